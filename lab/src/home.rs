@@ -8,6 +8,7 @@ use serde::Deserialize;
 use std::io::Write;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+use thermidor_api::states::{RadiatorState, ReplicaCondition, ServiceState};
 use thermidor_api::{Ask, Request, client, request};
 use thermidor_model::heat::HeatReport;
 use thermidor_planner::voters::VOTERS_MAX;
@@ -54,8 +55,7 @@ pub struct Address {
 #[derive(Debug, Clone, Deserialize)]
 pub struct Member {
     pub name: String,
-    /// `on`, `off`, `silent`, `expected`.
-    pub state: String,
+    pub state: RadiatorState,
     pub votes: bool,
     /// IP and port.
     pub address: Option<String>,
@@ -76,7 +76,7 @@ pub struct Service {
     pub name: String,
     /// The radiator that may run the service.
     pub active: Option<String>,
-    pub state: String,
+    pub state: ServiceState,
     /// Raised each time another radiator becomes active.
     pub epoch: u64,
     pub reason: String,
@@ -93,8 +93,7 @@ pub struct Replica {
     pub radiator: String,
     /// Whether it has every acknowledged write.
     pub in_sync: bool,
-    /// `active`, `following`, `failed: ...`
-    pub state: String,
+    pub state: ReplicaCondition,
 }
 
 impl Status {
@@ -104,7 +103,7 @@ impl Status {
 
     /// The radiator on which the service runs, if it runs.
     pub fn runs_on(&self, name: &str) -> Option<&str> {
-        self.service(name).filter(|s| s.state == "runs").and_then(|s| s.active.as_deref())
+        self.service(name).filter(|s| s.state == ServiceState::Runs).and_then(|s| s.active.as_deref())
     }
 
     /// Whether the radiator has all acknowledged writes of every volume.
@@ -216,7 +215,9 @@ impl Home {
         for name in rest {
             self.join(name, &[])?;
             self.start_units(name, true)?;
-            self.wait(60, &format!("{name} to be on"), |s| s.member(name).is_some_and(|m| m.state == "on"))?;
+            self.wait(60, &format!("{name} to be on"), |s| {
+                s.member(name).is_some_and(|m| m.state == RadiatorState::On)
+            })?;
         }
         let votes = match names.len() {
             1 | 2 => 1,
@@ -377,7 +378,7 @@ mod tests {
     fn a_service_that_starts_does_not_run_yet() {
         let mut status = status();
         assert_eq!(status.runs_on("mail"), None);
-        status.services[0].state = "runs".into();
+        status.services[0].state = ServiceState::Runs;
         assert_eq!(status.runs_on("mail"), Some("bureau"));
     }
 

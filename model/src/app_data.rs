@@ -3,6 +3,7 @@
 //! from a folder that has grown old.
 
 use crate::name::ServiceName;
+use crate::problem::{Problem, ProblemCode};
 use crate::spec::{AppSpec, Arrival, Content, Origin};
 use crate::state::{State, Volume};
 use std::collections::BTreeMap;
@@ -92,6 +93,20 @@ impl State {
 
     /// "waits for ./data: …", with the commands that end the wait.
     pub fn awaited_data_text(&self, app: &ServiceName) -> Option<String> {
+        self.awaited_data(app).map(|(sources, hint)| format!("waits for {sources}: {hint}"))
+    }
+
+    pub fn awaited_data_problem(&self, app: &ServiceName) -> Option<Problem> {
+        let (sources, hint) = self.awaited_data(app)?;
+        Some(
+            Problem::new(ProblemCode::DataAwaited, format!("{app} waits for {sources}"))
+                .about(app)
+                .advise(": ", hint),
+        )
+    }
+
+    /// Where the data come from, and what brings them.
+    fn awaited_data(&self, app: &ServiceName) -> Option<(String, String)> {
         let awaited = self.awaited_contents(app);
         let sources: Vec<String> = awaited.iter().map(|(at, content)| content.source_text(at)).collect();
         let how = match needs_import(&awaited) {
@@ -99,6 +114,6 @@ impl State {
             false => "`thermidor apply home.yaml` copies that, and goes on after an interruption".into(),
         };
         let without = format!("`thermidor import {app} --start-empty` starts it without");
-        (!sources.is_empty()).then(|| format!("waits for {}: {how}; {without}", sources.join(", ")))
+        (!sources.is_empty()).then(|| (sources.join(", "), format!("{how}; {without}")))
     }
 }

@@ -4,6 +4,7 @@
 use crate::Feature;
 use crate::backup_order::BackupOrder;
 use crate::name::{HomeName, NodeId, ServiceName, UnixMs};
+use crate::sentences::older;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -153,14 +154,21 @@ pub struct BackupFailure {
     pub count: u32,
     pub passes: FailureEnds,
     pub why: String,
+    /// This home's quota there is used up. Ask [`Self::is_for_quota`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub quota_used: bool,
 }
 
 impl BackupFailure {
+    pub fn is_for_quota(&self) -> bool {
+        self.quota_used || older::is_quota_used(&self.why)
+    }
+
     /// The failure after `before`.
     pub fn next(before: Option<&BackupFailure>, at: UnixMs, passes: FailureEnds, why: String) -> Self {
         let since = before.map_or(at, |failure| failure.since.min(at));
         let count = before.map_or(0, |failure| failure.count).saturating_add(1);
-        Self { at, since, count, passes, why }
+        Self { at, since, count, passes, why, quota_used: false }
     }
 }
 
@@ -310,6 +318,9 @@ impl BackupRecord {
         }
         if level < Feature::OrderedBackups.level() {
             self.order = None;
+        }
+        if level < Feature::Problems.level() {
+            self.failure = self.failure.map(|failure| BackupFailure { quota_used: false, ..failure });
         }
         self
     }

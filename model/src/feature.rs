@@ -72,6 +72,8 @@ pub enum Feature {
     Safeguards,
     /// What decisions need of the past is in `State::memory`, and is no longer searched for in the events.
     Memory,
+    /// A refusal has a code and a hint, and a failed backup says whether the quota is used up.
+    Problems,
 }
 
 impl Feature {
@@ -104,7 +106,7 @@ impl Feature {
             Self::LogFile => 7,
             Self::Heating => 8,
             Self::Apps | Self::MailFeatures => 9,
-            Self::Safeguards | Self::Memory => 10,
+            Self::Safeguards | Self::Memory | Self::Problems => 10,
         }
     }
 }

@@ -33,7 +33,7 @@ impl State {
     /// `ACCOUNT/FOLDER`; for other services also `VOLUME/PATH` itself.
     pub fn path_of_part(&self, service: &ServiceName, part: &str) -> Result<String, NoSuchPart> {
         let Some(spec) = self.spec().and_then(|spec| spec.services.get(service)) else {
-            return Err(NoSuchPart::UnknownService(self.unknown_service(service)));
+            return Err(NoSuchPart::UnknownService(self.unknown_service(service).to_string()));
         };
         let names = names(part);
         if part.is_empty() || names.contains(&"..") {

@@ -4,7 +4,9 @@ use crate::app_start::PartReport;
 use crate::folder_look::FolderLook;
 use crate::known_since::KnownSince;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
+use crate::problem::Problem;
 use crate::replica::ResyncMode;
+use crate::sentences::older;
 use crate::spec::{PartName, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,8 +76,20 @@ pub struct Report {
     /// `None` from a version that makes no heat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heat: Option<crate::heat::HeatReport>,
-    /// Problems of the radiator, for people.
+    /// The sentences of `problems`.
     pub troubles: Vec<String>,
+    /// Empty from an older version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
+}
+
+impl Report {
+    pub fn add_problems(&mut self, problems: impl IntoIterator<Item = Problem>) {
+        for problem in problems {
+            self.troubles.push(problem.to_string());
+            self.problems.push(problem);
+        }
+    }
 }
 
 /// Of a service's ports that are not open on a radiator, the one that has been so for longest.
@@ -160,12 +174,6 @@ impl Instance {
     }
 }
 
-/// Why an image could not be built, without the build's last output: that has ids and times, which differ between
-/// radiators and between tries that fail alike.
-pub fn without_last_output(why: &str) -> &str {
-    why.split_once("; last output: ").map_or(why, |(error, _)| error)
-}
-
 /// A replica on a radiator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
@@ -199,9 +207,7 @@ pub struct ReplicaReport {
 impl ReplicaReport {
     /// Whether it has stopped only because its disk is full: it has its data, and works again once there is room.
     pub fn waits_for_room(&self) -> bool {
-        // Volume processes of earlier versions report that only in these words.
-        self.disk_full
-            || matches!(&self.state, ReplicaState::Failed(why) if why.starts_with("the disk is full"))
+        self.disk_full || matches!(&self.state, ReplicaState::Failed(why) if older::is_disk_full(why))
     }
 }
 

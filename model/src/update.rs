@@ -404,7 +404,7 @@ impl State {
     pub fn update_refusal(&self, service: &ServiceName) -> Option<String> {
         let is_declared = self.spec().is_some_and(|spec| spec.services.contains_key(service));
         let Some(placed) = self.services.get(service).filter(|_| is_declared) else {
-            return Some(self.unknown_service(service));
+            return Some(self.unknown_service(service).to_string());
         };
         if self.is_update_in_the_way(service) || self.awaits_snapshot(service) {
             return Some(format!("an update of {service} is under way: see `thermidor status`"));

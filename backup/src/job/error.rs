@@ -7,9 +7,6 @@ use std::path::PathBuf;
 use thermidor_model::backup::{FailureEnds, Subject};
 use thermidor_model::name::HomeName;
 
-/// Part of the text of a failure because of the quota, by which a recorded one is recognized.
-pub const QUOTA_USED: &str = "has no room left for this home";
-
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {
     #[error(transparent)]
@@ -31,12 +28,15 @@ pub enum JobError {
     Damaged { vault: HomeName, subject: Subject, why: String },
     /// The friend's vault has space, but this home's quota is used up.
     #[error(
-        "{vault}'s vault {QUOTA_USED}: of its quota of {} MiB, {} MiB are used, and the next upload needs more than \
-         the rest. {}",
+        "{vault}'s vault has no room left for this home: of its quota of {} MiB, {} MiB are used, and the next upload \
+         needs more than the rest. {}",
         quota >> 20, used.div_ceil(1 << 20), ways_to_room(subject, vault, *is_first)
     )]
     QuotaUsed { vault: HomeName, subject: Subject, quota: u64, used: u64, is_first: bool },
-    #[error("{vault}'s vault {QUOTA_USED}: its quota allows no more files. {}", ways_to_room(subject, vault, *is_first))]
+    #[error(
+        "{vault}'s vault has no room left for this home: its quota allows no more files. {}",
+        ways_to_room(subject, vault, *is_first)
+    )]
     FileQuotaUsed { vault: HomeName, subject: Subject, is_first: bool },
     /// The agreed share of this home's data waits for deletion already.
     #[error(

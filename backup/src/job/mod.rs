@@ -14,7 +14,7 @@ mod signed_head;
 mod test_restore;
 mod tidying;
 
-pub use error::{JobError, QUOTA_USED};
+pub use error::JobError;
 pub use test_restore::TestRestoreResult;
 pub use tidying::{Forget, is_unfinished};
 
@@ -396,7 +396,10 @@ pub(crate) fn complete_record(
             was.failure.clone()
         }
         Ok(()) => None,
-        Err(error) => Some(BackupFailure::next(was.failure.as_ref(), now, error.passes(), error.to_string())),
+        Err(error) => Some(BackupFailure {
+            quota_used: matches!(error, JobError::QuotaUsed { .. } | JobError::FileQuotaUsed { .. }),
+            ..BackupFailure::next(was.failure.as_ref(), now, error.passes(), error.to_string())
+        }),
     };
     record
 }

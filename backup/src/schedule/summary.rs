@@ -6,6 +6,7 @@ use super::{
 use crate::vault::TransferLimits;
 use std::collections::BTreeMap;
 use thermidor_model::name::HomeName;
+use thermidor_model::problem::marked_command;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupSummary {
@@ -70,7 +71,7 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
         person |= failure.passes == FailureEnds::ByAPerson;
         let span = duration_text(now.saturating_sub(failure.since));
         text += &format!("; {friend} has failed for {span} ({}): {}", times_text(failure.count), failure.why);
-        if !failure.why.contains("`thermidor ") {
+        if marked_command(&failure.why).is_none() {
             text += &format!("; {run} tries again at once");
         }
     }

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
+use thermidor_api::states::RadiatorState;
 
 /// How long a radiator may take to be in sync again, s.
 const BACK_S: u64 = 90;
@@ -57,7 +58,9 @@ impl Demo {
 
     fn on(&self, name: &str) -> Result<()> {
         self.home.lab.radiator(name)?.power_on()?;
-        let back = |s: &Status| s.in_sync(name) && s.member(name).is_some_and(|m| m.votes && m.state == "on");
+        let back = |s: &Status| {
+            s.in_sync(name) && s.member(name).is_some_and(|m| m.votes && m.state == RadiatorState::On)
+        };
         self.home.wait(BACK_S, "it to be in sync and vote", back).map(drop)
     }
 }

@@ -12,6 +12,7 @@ use crate::{ClientProcess, LabError};
 use anyhow::{Context, Result};
 use std::fs;
 use std::time::{Duration, Instant};
+use thermidor_api::states::RadiatorState;
 
 /// The radiators; the first founds the home.
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "chambre"];
@@ -261,7 +262,9 @@ impl Demo {
         title(&format!("{dead} returns and resyncs"));
         let began = Instant::now();
         self.home.lab.radiator(dead)?.power_on()?;
-        let back = |s: &Status| s.in_sync(dead) && s.member(dead).is_some_and(|m| m.votes && m.state == "on");
+        let back = |s: &Status| {
+            s.in_sync(dead) && s.member(dead).is_some_and(|m| m.votes && m.state == RadiatorState::On)
+        };
         self.home.wait(90, "it to be in sync and vote", back)?;
         self.ledger.time("from power on until the radiator is in sync", ms(began));
         self.ledger.claim("the radiator returns, is in sync and votes again", true, "");
@@ -289,7 +292,7 @@ impl Demo {
         self.home.switch_to(seat);
         self.home.run_here(&["off", &off, "--power-off"])?;
         self.home.wait(60, "it to be off without a vote, the witness to vote", |s| {
-            let gone = s.member(&off).is_some_and(|m| m.state == "powered off" && !m.votes);
+            let gone = s.member(&off).is_some_and(|m| m.state == RadiatorState::PoweredOff && !m.votes);
             gone && s.member(WITNESS).is_some_and(|m| m.votes)
         })?;
         self.home.lab.radiator(&off)?.power_off()?;

@@ -3,7 +3,7 @@
 //!
 //! Pieces are kept among the contexts, as `HASH/NUMBER`, until the next declaration joins or drops them.
 
-use super::{Applied, invalid};
+use super::{Applied, advise, invalid};
 use crate::Feature;
 use crate::base64_bytes::SharedBytes;
 use crate::command::{Command, Outcome, Refusal};
@@ -65,9 +65,11 @@ impl State {
             if blake3::hash(&joined).to_hex().as_str() == hash {
                 contexts.insert(hash.clone(), joined.into());
             } else if !self.has_context_files() {
-                return invalid(format!(
-                    "the build context of {name} has not arrived whole: run the command again"
-                ));
+                return advise(
+                    format!("the build context of {name} has not arrived whole"),
+                    ": ",
+                    "run the command again",
+                );
             }
         }
         Ok(contexts)

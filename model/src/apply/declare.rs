@@ -1,6 +1,6 @@
 //! What people declare: home.yaml, targets, secrets, mail accounts.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, refuse, stale};
 use crate::Feature;
 use crate::base64_bytes::SharedBytes;
 use crate::command::Outcome;
@@ -47,10 +47,11 @@ impl State {
             }
             let has_bytes = not_grown.get(name).map_or(have.size_bytes, |bytes| have.size_bytes.min(*bytes));
             if wanted.size_bytes < has_bytes {
-                return invalid(format!(
-                    "volume {name} has {has_bytes} bytes and can't shrink to {}: create one with another name, copy the data, and remove the old one",
-                    wanted.size_bytes
-                ));
+                return advise(
+                    format!("volume {name} has {has_bytes} bytes and can't shrink to {}", wanted.size_bytes),
+                    ": ",
+                    "create one with another name, copy the data, and remove the old one",
+                );
             }
         }
         let contexts = &self.with_joined_pieces(spec, contexts)?;
@@ -299,7 +300,7 @@ impl State {
 
     pub(super) fn set_stopped(&mut self, at: UnixMs, service: &ServiceName, stopped: bool) -> Applied {
         if !self.spec().is_some_and(|spec| spec.services.contains_key(service)) {
-            return invalid(self.unknown_service(service));
+            return refuse(self.unknown_service(service));
         }
         let changed = match stopped {
             true => self.overrides.stopped.insert(service.clone()),
@@ -320,7 +321,7 @@ impl State {
     pub(super) fn target(&mut self, at: UnixMs, radiator: &RadiatorName, celsius: Option<f64>) -> Applied {
         let declared = self.spec().is_some_and(|s| s.radiators.contains_key(radiator));
         if !declared && self.node(radiator).is_none() {
-            return invalid(self.unknown_radiator(radiator));
+            return refuse(self.unknown_radiator(radiator));
         }
         match celsius {
             None => {
@@ -340,7 +341,7 @@ impl State {
                     format!("target temperature of {radiator} set to {c} °C"),
                 );
             }
-            Some(c) => return invalid(format!("{c} °C is out of range: give 0 to 90")),
+            Some(c) => return advise(format!("{c} °C is out of range"), ": ", "give 0 to 90"),
         }
         Ok(Outcome::Done)
     }
@@ -350,15 +351,17 @@ impl State {
             return invalid("a secret's name has 1 to 200 characters, like `mail/marie`");
         }
         if [crate::friends::KIT_SECRET, crate::friends::OLD_KIT_SECRET].contains(&name) {
-            return invalid("this name is reserved for the recovery kit: use `thermidor kit`");
+            return advise("this name is reserved for the recovery kit", ": ", "use `thermidor kit`");
         }
         if self.seals_declarations() && crate::spec::is_declarations_secret(name) {
             return invalid("this name is reserved for what `thermidor apply` seals");
         }
         if sealed.is_some() && self.dkim_secrets().iter().any(|own| own == name) {
-            return invalid(format!(
-                "the home makes its DKIM keys: `thermidor secret rm {name}` replaces this one"
-            ));
+            return advise(
+                "the home makes its DKIM keys",
+                ": ",
+                format!("`thermidor secret rm {name}` replaces this one"),
+            );
         }
         match sealed {
             Some(sealed) if sealed.key != self.keys.sealed_under => {
@@ -369,9 +372,11 @@ impl State {
             }
             None => {
                 if self.secrets.remove(name).is_none() {
-                    return invalid(format!(
-                        "there is no secret {name}: `thermidor secret ls` lists all secrets"
-                    ));
+                    return advise(
+                        format!("there is no secret {name}"),
+                        ": ",
+                        "`thermidor secret ls` lists all secrets",
+                    );
                 }
             }
         }
@@ -385,7 +390,7 @@ impl State {
         value: Option<&MailAccount>,
     ) -> Applied {
         let Some(spec) = self.spec().and_then(|s| s.services.get(service)) else {
-            return invalid(self.unknown_service(service));
+            return refuse(self.unknown_service(service));
         };
         let Some(RecipeSpec::Mail(mail)) = &spec.recipe else {
             return invalid(format!("{service} does not use the recipe `mail`"));
@@ -402,9 +407,11 @@ impl State {
             }
             None => {
                 if accounts.remove(account).is_none() {
-                    return invalid(format!(
-                        "{service} has no account {account}: `thermidor mail account ls` lists all accounts"
-                    ));
+                    return advise(
+                        format!("{service} has no account {account}"),
+                        ": ",
+                        "`thermidor mail account ls` lists all accounts",
+                    );
                 }
                 self.forget_removed_mail_accounts();
             }

@@ -1,6 +1,6 @@
 //! Friends: pairing, confirming and removing them; the recovery kit; the results of backups.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, stale};
 use crate::Feature;
 use crate::backup::{BackupRecord, Subject};
 use crate::command::Outcome;
@@ -206,7 +206,7 @@ impl State {
             return stale("the home has another kit by now");
         }
         if self.kit_change.is_some() {
-            return invalid("a kit is being replaced: see `thermidor kit show`");
+            return advise("a kit is being replaced", ": ", "see `thermidor kit show`");
         }
         if sealed.key != self.keys.sealed_under {
             return stale("the home key has been changed meanwhile");
@@ -306,5 +306,5 @@ impl State {
 }
 
 pub(super) fn unknown_friend(home: &HomeName) -> Applied {
-    invalid(format!("there is no friend {home}: `thermidor friend ls` lists all friends"))
+    advise(format!("there is no friend {home}"), ": ", "`thermidor friend ls` lists all friends")
 }

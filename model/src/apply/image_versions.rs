@@ -1,7 +1,7 @@
 //! The version of an image that every radiator runs. Without it each radiator would have the one that the tag meant when
 //! it was pulled there, and after a failover an older program could meet newer data.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, stale};
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::state::{ImageVersion, State, Weight};
@@ -65,9 +65,11 @@ impl State {
         if let Some(name) =
             images.keys().find(|name| self.is_update_undecided(name) && self.is_update_in_the_way(name))
         {
-            return invalid(format!(
-                "an update of {name} is under way: run the command again once it is over"
-            ));
+            return advise(
+                format!("an update of {name} is under way"),
+                ": ",
+                "run the command again once it is over",
+            );
         }
         for (name, image) in images {
             let Some(service) = self.services.get_mut(name) else { continue };

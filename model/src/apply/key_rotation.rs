@@ -1,7 +1,7 @@
 //! The public keys by which members know one another, and the replacement of the home's keys after a theft: new keys
 //! are made, each member stores its part, then the secrets are sealed again.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, stale};
 use crate::command::Outcome;
 use crate::name::{NodeId, UnixMs};
 use crate::state::{Keys, Role, Sealed, State, Weight};
@@ -56,11 +56,11 @@ impl State {
         let unknown = self.members.iter().filter(|(id, _)| !self.keys.members.contains_key(id));
         let unknown: Vec<String> = unknown.map(|(_, m)| m.name.to_string()).collect();
         if !unknown.is_empty() {
-            return invalid(format!(
-                "the home does not know the key of {} yet: switch it on, or run `thermidor leave {}`",
-                unknown.join(", "),
-                unknown[0]
-            ));
+            return advise(
+                format!("the home does not know the key of {} yet", unknown.join(", ")),
+                ": ",
+                format!("switch it on, or run `thermidor leave {}`", unknown[0]),
+            );
         }
         self.authority_pem = authority_pem.to_string();
         self.keys.number += 1;

@@ -2,7 +2,7 @@
 //! direction a friend's new kit is only a claim until a person here has asked.
 
 use super::friends::unknown_friend;
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, stale};
 use crate::command::Outcome;
 use crate::friends::{
     KIT_CLAIMS_MAX, KIT_SECRET, KitAcceptance, KitChange, KitClaim, KitRecord, OLD_KIT_SECRET, PublicKey,
@@ -39,16 +39,22 @@ impl State {
         waiting: &BTreeMap<HomeName, [String; 4]>,
     ) -> Applied {
         let Some(kit) = &self.kit else {
-            return invalid("there is no recovery kit to replace yet: `thermidor kit print` creates one");
+            return advise(
+                "there is no recovery kit to replace yet",
+                ": ",
+                "`thermidor kit print` creates one",
+            );
         };
         if self.superseded_by().is_some() {
             return invalid("this home was recovered elsewhere: replace the kit there");
         }
         if let Some(change) = &self.kit_change {
             let who = names(&change.waiting);
-            return invalid(format!(
-                "the kit was replaced already, and {who} must confirm that first: see `thermidor kit show`"
-            ));
+            return advise(
+                format!("the kit was replaced already, and {who} must confirm that first"),
+                ": ",
+                "see `thermidor kit show`",
+            );
         }
         if kit.key != was {
             return stale("the home has another kit by now");
@@ -129,10 +135,11 @@ impl State {
             return Ok(Outcome::Done);
         }
         if friend.kit_claims.len() >= KIT_CLAIMS_MAX {
-            return invalid(format!(
-                "{home} has reported more than {KIT_CLAIMS_MAX} new recovery kits: ask its person, then run `thermidor friend rm \
-                 {home}` in both homes and pair again"
-            ));
+            return advise(
+                format!("{home} has reported more than {KIT_CLAIMS_MAX} new recovery kits"),
+                ": ",
+                format!("ask its person, then run `thermidor friend rm {home}` in both homes and pair again"),
+            );
         }
         let others = friend.kit_claims.len();
         friend.kit_claims.push(KitClaim { heard_ms: at, ..claim.clone() });
@@ -160,10 +167,11 @@ impl State {
             [] => return stale(format!("{home} has reported no kit with those words")),
             [claim] => claim.clone(),
             [..] => {
-                return invalid(format!(
-                    "{home} has reported two kits with the same words, so one of them is forged: run \
-                     `thermidor friend rm {home}` in both homes and pair again"
-                ));
+                return advise(
+                    format!("{home} has reported two kits with the same words, so one of them is forged"),
+                    ": ",
+                    format!("run `thermidor friend rm {home}` in both homes and pair again"),
+                );
             }
         };
         let twin = self.friends.iter().find(|(name, friend)| {
@@ -171,9 +179,11 @@ impl State {
                 && (friend.identity.key == claim.key || friend.identity.transport == claim.transport)
         });
         if let Some((name, _)) = twin {
-            return invalid(format!(
-                "{home} shows the key of {name}: run `thermidor friend rm {name}` first"
-            ));
+            return advise(
+                format!("{home} shows the key of {name}"),
+                ": ",
+                format!("run `thermidor friend rm {name}` first"),
+            );
         }
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
         friend.identity.key = claim.key;

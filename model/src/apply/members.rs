@@ -1,9 +1,10 @@
 //! Members: founding the home, invitations, joining, leaving, off and on, generations.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, refuse, stale};
 use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{HomeName, NodeId, RadiatorName, UnixMs, VolumeName};
+use crate::problem::{Problem, ProblemCode};
 use crate::state::{Invitation, Member, Off, Phase, Role, State, TOKENS_MAX, Volume, Weight};
 use crate::timing::Timing;
 use std::net::SocketAddr;
@@ -35,7 +36,7 @@ impl State {
     pub(super) fn invite(&mut self, at: UnixMs, token_hash: &str, expires_ms: UnixMs) -> Applied {
         let open = self.tokens.values().filter(|t| t.expires_ms > at).count();
         if open >= TOKENS_MAX {
-            return invalid(format!("{open} invitations are open: wait until one is used or expires"));
+            return advise(format!("{open} invitations are open"), ": ", "wait until one is used or expires");
         }
         self.tokens.retain(|_, t| t.expires_ms > at);
         self.tokens.insert(token_hash.to_string(), Invitation { expires_ms });
@@ -51,17 +52,19 @@ impl State {
         role: Role,
     ) -> Applied {
         let Some(invitation) = self.tokens.get(token_hash) else {
-            return invalid(
-                "this token is not known: it was used, or was never given out. Ask for a new one with `thermidor invite`",
+            return advise(
+                "this token is not known: it was used, or was never given out",
+                ". ",
+                "ask for a new one with `thermidor invite`",
             );
         };
         if invitation.expires_ms <= at {
-            return invalid("this token has expired. Ask for a new one with `thermidor invite`");
+            return advise("this token has expired", ". ", "ask for a new one with `thermidor invite`");
         }
         if let Some((id, _)) = self.members.iter().find(|(_, m)| m.name == *name) {
-            return invalid(format!(
-                "member {id} is named {name} already: choose another name, or run `thermidor leave {name}` on a member first"
-            ));
+            let taken = Problem::new(ProblemCode::NameTaken, format!("member {id} is named {name} already"));
+            let hint = format!("choose another name, or run `thermidor leave {name}` on a member first");
+            return refuse(taken.about(name).advise(": ", hint).without_command());
         }
         if let Some((_, twin)) = self.members.iter().find(|(_, m)| m.address == address) {
             return invalid(format!("{} already uses the address {address}", twin.name));
@@ -99,26 +102,42 @@ impl State {
             .collect()
     }
 
+    /// Why nobody can leave a home that has only one member.
+    pub fn last_member_problem(&self) -> Option<Problem> {
+        let name = &self.members.values().next().filter(|_| self.members.len() == 1)?.name;
+        let text = format!("{name} is the last member: a home can't be left empty");
+        Some(Problem::new(ProblemCode::LastMember, text).about(name))
+    }
+
     pub(super) fn leave(&mut self, at: UnixMs, node: NodeId) -> Applied {
         let Some(member) = self.members.get(&node) else {
-            return invalid(format!(
-                "there is no member {node}: `thermidor radiator ls` lists all radiators"
-            ));
+            return advise(
+                format!("there is no member {node}"),
+                ": ",
+                "`thermidor radiator ls` lists all radiators",
+            );
         };
         let name = member.name.clone();
-        if self.members.len() == 1 {
-            return invalid(format!("{name} is the last member: a home can't be left empty"));
+        if let Some(problem) = self.last_member_problem() {
+            return refuse(problem);
         }
         let alone = self.volumes_only_on(node);
         if !alone.is_empty() {
-            return invalid(format!(
-                "{name} alone has the latest data of {}: wait until another radiator is in sync (`thermidor volume ls`). If \
-                 {name} is gone for good, continue with an older copy first (`thermidor volume promote`)",
-                alone.join(", ")
-            ));
+            return advise(
+                format!("{name} alone has the latest data of {}", alone.join(", ")),
+                ": ",
+                format!(
+                    "wait until another radiator is in sync (`thermidor volume ls`). If {name} is gone for good, continue \
+                     with an older copy first (`thermidor volume promote`)"
+                ),
+            );
         }
         if let Some((service, _)) = self.services.iter().find(|(_, s)| s.active == Some(node)) {
-            return invalid(format!("{service} is active on {name}: run `thermidor off {name}` first"));
+            return advise(
+                format!("{service} is active on {name}"),
+                ": ",
+                format!("run `thermidor off {name}` first"),
+            );
         }
         self.list_former_replicas(node);
         for volume in self.volumes.values_mut() {
@@ -234,9 +253,11 @@ impl State {
 
     pub(super) fn turn_off(&mut self, at: UnixMs, node: NodeId, off: Off) -> Applied {
         let Some(member) = self.members.get(&node) else {
-            return invalid(format!(
-                "there is no member {node}: `thermidor radiator ls` lists all radiators"
-            ));
+            return advise(
+                format!("there is no member {node}"),
+                ": ",
+                "`thermidor radiator ls` lists all radiators",
+            );
         };
         let name = member.name.clone();
         if off.until_ms.is_some_and(|until| until <= at) {
@@ -245,16 +266,19 @@ impl State {
         let others_on =
             self.members.iter().any(|(id, m)| *id != node && m.off.is_none() && m.role == Role::Radiator);
         if member.role == Role::Radiator && !others_on && !self.services.is_empty() {
-            return invalid(format!(
-                "{name} is the last radiator that is on, and the services need one. Run `thermidor on` for another first"
-            ));
+            return advise(
+                format!("{name} is the last radiator that is on, and the services need one"),
+                ". ",
+                "run `thermidor on` for another first",
+            );
         }
         let alone = self.volumes_only_on(node);
         if !alone.is_empty() {
-            return invalid(format!(
-                "{name} alone has the latest data of {}: wait until another radiator is in sync (`thermidor volume ls`)",
-                alone.join(", ")
-            ));
+            return advise(
+                format!("{name} alone has the latest data of {}", alone.join(", ")),
+                ": ",
+                "wait until another radiator is in sync (`thermidor volume ls`)",
+            );
         }
         if let Some(member) = self.members.get_mut(&node) {
             member.off = Some(off);
@@ -265,9 +289,11 @@ impl State {
 
     pub(super) fn turn_on(&mut self, at: UnixMs, node: NodeId) -> Applied {
         let Some(member) = self.members.get_mut(&node) else {
-            return invalid(format!(
-                "there is no member {node}: `thermidor radiator ls` lists all radiators"
-            ));
+            return advise(
+                format!("there is no member {node}"),
+                ": ",
+                "`thermidor radiator ls` lists all radiators",
+            );
         };
         if member.off.take().is_some() {
             let name = member.name.clone();

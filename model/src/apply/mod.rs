@@ -37,6 +37,7 @@ use crate::Feature;
 use crate::command::{Command, Outcome, Proposal, Refusal};
 use crate::memory::Memory;
 use crate::name::UnixMs;
+use crate::problem::{Problem, ProblemCode};
 use crate::state::{EVENTS_MAX, Event, State, Weight};
 
 type Applied = Result<Outcome, Refusal>;
@@ -49,6 +50,15 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::Invalid(text.into()))
 }
 
+fn refuse<T>(problem: Problem) -> Result<T, Refusal> {
+    Err(Refusal::Problem(Box::new(problem)))
+}
+
+/// A refusal without a code of its own that says what to do instead.
+fn advise<T>(text: impl Into<String>, separator: &str, hint: impl Into<String>) -> Result<T, Refusal> {
+    refuse(Problem::new(ProblemCode::Refused, text).advise(separator, hint))
+}
+
 impl State {
     /// Applies one proposal; a refused one leaves the state as it was.
     pub fn apply(&mut self, proposal: &Proposal) -> Outcome {
@@ -59,14 +69,22 @@ impl State {
             self.forget_unused_versions();
             self.forget_unused_host_folders();
         }
-        applied.unwrap_or_else(Outcome::Refused)
+        applied.unwrap_or_else(|refusal| {
+            Outcome::Refused(match refusal {
+                Refusal::Problem(problem) if !self.has(Feature::Problems) => {
+                    Refusal::Invalid(problem.to_string())
+                }
+                refusal => refusal,
+            })
+        })
     }
 
     /// Every handler checks first and changes afterwards, so that a refusal leaves the state as it was.
     fn decide(&mut self, at: UnixMs, command: &Command) -> Applied {
         if let Some(outlived) = self.superseded_by().filter(|_| self.is_blocked(command)) {
             let home = self.home.as_ref().map_or_else(|| "this home".into(), ToString::to_string);
-            return invalid(format!("{}: {}", outlived.description(&home), outlived.next()));
+            let problem = Problem::new(ProblemCode::Superseded, outlived.description(&home));
+            return refuse(problem.advise(": ", outlived.next()).without_command());
         }
         match command {
             Command::Found { home, radiator, address, authority_pem, timing, feature_level } => {

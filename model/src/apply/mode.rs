@@ -1,6 +1,6 @@
 //! The mode of the whole home. No home.yaml names it, so `apply` leaves it as it is.
 
-use super::{Applied, invalid};
+use super::{Applied, advise, invalid};
 use crate::Feature;
 use crate::command::Outcome;
 use crate::heat::{Mode, ModeOverride};
@@ -39,7 +39,11 @@ impl State {
         }
         match wanted.until_ms {
             Some(_) if wanted.mode == Mode::Home => {
-                return invalid("the mode home has no end: give `--until` with away, holiday or summer");
+                return advise(
+                    "the mode home has no end",
+                    ": ",
+                    "give `--until` with away, holiday or summer",
+                );
             }
             Some(until) if until <= at => return invalid(format!("the mode {word} can't end in the past")),
             _ => {}

@@ -1,6 +1,6 @@
 //! Which radiator runs a service, and which one holds the floating address.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, refuse, stale};
 use crate::Feature;
 use crate::command::{ActivationReason, Outcome, Refusal};
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
@@ -14,7 +14,7 @@ const MOVES_KEPT: usize = 32;
 impl State {
     fn service_at(&self, service: &ServiceName, epoch_was: u64) -> Result<&Service, Refusal> {
         match self.services.get(service) {
-            None => invalid(self.unknown_service(service)),
+            None => refuse(self.unknown_service(service)),
             Some(s) if s.epoch != epoch_was => {
                 stale(format!("{service} is in epoch {}, not {epoch_was}", s.epoch))
             }
@@ -26,9 +26,11 @@ impl State {
         match self.members.get(&node) {
             Some(m) if m.role == Role::Radiator => Ok(()),
             Some(m) => invalid(format!("{} is a witness and runs no services", m.name)),
-            None => {
-                invalid(format!("there is no member {node}: `thermidor radiator ls` lists all radiators"))
-            }
+            None => advise(
+                format!("there is no member {node}"),
+                ": ",
+                "`thermidor radiator ls` lists all radiators",
+            ),
         }
     }
 
@@ -36,13 +38,13 @@ impl State {
         self.radiator(to)?;
         if self.members.get(&to).is_some_and(|m| m.off.is_some()) {
             let name = self.name_of(to);
-            return invalid(format!("{name} is off: run `thermidor on {name}` first"));
+            return advise(format!("{name} is off"), ": ", format!("run `thermidor on {name}` first"));
         }
         let epoch = self.services.get(service).map_or(0, |s| s.epoch);
         self.service_at(service, epoch)?;
         if !self.members_with_data(service).contains(&to) {
             let name = self.name_of(to);
-            return invalid(format!("{name} is not in sync for {service}: see `thermidor volume ls`"));
+            return advise(format!("{name} is not in sync for {service}"), ": ", "see `thermidor volume ls`");
         }
         if let Some(s) = self.services.get_mut(service) {
             s.wish = (s.active != Some(to)).then_some(to);

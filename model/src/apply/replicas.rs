@@ -1,6 +1,6 @@
 //! Replicas and in-sync sets. Every command names the epoch and the set version it was computed from.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, refuse, stale};
 use crate::Feature;
 use crate::command::{Outcome, Refusal};
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
@@ -10,7 +10,7 @@ use crate::state::{PassedOver, RemovedImage, Role, State, Volume, Weight};
 impl State {
     fn volume_at(&self, name: &VolumeName, epoch: Option<u64>, set_was: u64) -> Result<&Volume, Refusal> {
         match self.volumes.get(name) {
-            None => invalid(self.unknown_volume(name)),
+            None => refuse(self.unknown_volume(name)),
             Some(v) if epoch.is_some_and(|e| e != v.epoch) => {
                 stale(format!("{name} is in epoch {}", v.epoch))
             }
@@ -243,9 +243,11 @@ impl State {
         }
         if let Some(active) = volume.active {
             let there = self.name_of(active);
-            return invalid(format!(
-                "{name} is active on {there}: nothing needs promoting. If {there} has just failed, try again in ten seconds"
-            ));
+            return advise(
+                format!("{name} is active on {there}: nothing needs promoting"),
+                ". ",
+                format!("if {there} has just failed, try again in ten seconds"),
+            );
         }
         if volume.in_sync.contains(&node) {
             return invalid(format!("{} is in sync for {name}: nothing needs promoting", self.name_of(node)));

@@ -1,6 +1,6 @@
 //! The stages of a restore: each one follows only from the one before it.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, refuse, stale};
 use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
@@ -40,13 +40,13 @@ impl State {
 
     fn begin_restore(&mut self, at: UnixMs, service: &ServiceName, wish: &RestoreOptions) -> Applied {
         if !self.spec().is_some_and(|s| s.services.contains_key(service)) {
-            return invalid(self.unknown_service(service));
+            return refuse(self.unknown_service(service));
         }
         if self.volumes_of(service).next().is_none() {
             return invalid(format!("{service} has no volume: there is nothing to restore"));
         }
         if self.is_update_in_the_way(service) {
-            return invalid(format!("an update of {service} is under way: see `thermidor status`"));
+            return advise(format!("an update of {service} is under way"), ": ", "see `thermidor status`");
         }
         let known = self.restores.get(service).cloned();
         let held = match known.as_ref().map(|restore| (restore, restore.stage)) {
@@ -59,7 +59,11 @@ impl State {
                 ));
             }
             Some(_) => {
-                return invalid(format!("a restore of {service} is under way: see `thermidor status`"));
+                return advise(
+                    format!("a restore of {service} is under way"),
+                    ": ",
+                    "see `thermidor status`",
+                );
             }
         };
         if held && wish.path.is_some() {
@@ -135,7 +139,9 @@ impl State {
                 restore.turn += u32::from(next == RestoreStage::Undoing);
                 Ok(Outcome::Done)
             }
-            Some(_) => invalid(format!("a restore of {service} is under way: watch `thermidor status`")),
+            Some(_) => {
+                advise(format!("a restore of {service} is under way"), ": ", "watch `thermidor status`")
+            }
             None => invalid(format!("no files from before a restore of {service} are kept")),
         }
     }

@@ -3,7 +3,7 @@
 
 mod applied;
 
-use super::{Applied, invalid, stale};
+use super::{Applied, advise, invalid, stale};
 use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
@@ -47,10 +47,11 @@ impl State {
             UpdateOrder::Undo => match self.updates.get(service).filter(|update| update.can_be_undone(at)) {
                 Some(update) => undone(update.clone()),
                 None => {
-                    return invalid(format!(
-                        "{service} has no snapshot of an update to go back to: `thermidor backup ls {service}` lists \
-                         its backups"
-                    ));
+                    return advise(
+                        format!("{service} has no snapshot of an update to go back to"),
+                        ": ",
+                        format!("`thermidor backup ls {service}` lists its backups"),
+                    );
                 }
             },
         };

@@ -1,7 +1,7 @@
 //! `thermidor volume rm`: the state drops the volume at once. Each radiator then deletes its image and reports that; a
 //! radiator that is away does so when it returns.
 
-use super::{Applied, invalid, stale};
+use super::{Applied, invalid, refuse, stale};
 use crate::command::Outcome;
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::state::{RemovedImage, State, Weight};
@@ -29,7 +29,7 @@ impl State {
 
     pub(super) fn remove_volume(&mut self, at: UnixMs, name: &VolumeName) -> Applied {
         if !self.volumes.contains_key(name) {
-            return invalid(self.unknown_volume(name));
+            return refuse(self.unknown_volume(name));
         }
         if let Some(why) = self.use_of_volume(name) {
             return invalid(why);

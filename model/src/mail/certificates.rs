@@ -2,6 +2,7 @@
 
 use super::acme::acme_secret;
 use crate::name::ServiceName;
+use crate::problem::{Problem, ProblemCode};
 use crate::spec::MailSpec;
 use crate::state::State;
 
@@ -32,23 +33,24 @@ impl State {
     }
 
     /// For `status`: the mail services that use the home's own certificate and should not.
-    pub fn own_certificate_warnings(&self) -> Vec<String> {
+    pub fn own_certificate_warnings(&self) -> Vec<Problem> {
         let warning = |(service, settings): (&ServiceName, &MailSpec)| {
+            let own = |more: &str, hint: &str| {
+                let text = format!("{service} uses the home's own certificate{more}");
+                Problem::new(ProblemCode::OwnCertificate, text).about(service).advise(": ", hint)
+            };
             if settings.certificate.is_some() || self.acme_chain(service).is_some() {
                 None
             } else if settings.features.acme {
-                Some(format!(
-                    "{service} uses the home's own certificate until the web server has one for {}: `thermidor \
-                     web` shows what that needs",
-                    settings.hostname
-                ))
+                let until = format!(" until the web server has one for {}", settings.hostname);
+                Some(own(&until, "`thermidor web` shows what that needs"))
             } else {
-                settings.features.dns.is_some().then(|| {
-                    format!(
-                        "{service} uses the home's own certificate, so mail programs ask whether to trust it: \
-                         `certificate: acme` in its settings gets a public one"
-                    )
-                })
+                let hint = "`certificate: acme` in its settings gets a public one";
+                settings
+                    .features
+                    .dns
+                    .is_some()
+                    .then(|| own(", so mail programs ask whether to trust it", hint))
             }
         };
         self.mail_services().filter_map(warning).collect()

@@ -169,7 +169,7 @@ fn without_a_provider_a_person_is_told_at_once_and_monthly_and_the_first_key_sta
 fn a_deleted_key_is_replaced_at_once_and_none_can_be_set_by_hand() {
     let mut home = SigningHome::signing();
     let set = |sealed| Command::SetSecret { name: public("a").secret(), sealed };
-    assert!(matches!(home.apply(1, set(Some(sealed()))), Err(Refusal::Invalid(_))));
+    assert!(matches!(home.apply(1, set(Some(sealed()))), Err(Refusal::Problem(_))));
     home.apply(1, set(None)).unwrap();
     assert_eq!(home.step(1), DkimStep::Make);
     home.change(1, made("b")).unwrap();

@@ -1,18 +1,22 @@
 //! A router forwards to one address, so mail fails over only if the home has a floating one. Decides whether that is
 //! missing, and which addresses can be proposed.
 
+use crate::problem::{Problem, ProblemCode};
 use crate::spec::{HomeSpec, RecipeSpec};
 use std::net::Ipv4Addr;
-
-pub const NO_FLOATING_ADDRESS: &str = "the home has no floating address, so mail can't be reached while the radiator that \
-    the router forwards to is off: add `address:` to home.yaml, with a free address of the radiators' network, and forward \
-    the ports to it";
 
 /// How many addresses are tried.
 const CANDIDATES: usize = 16;
 
 /// Routers and access points often have the last addresses of a network.
 const LEFT_AT_TOP: usize = 4;
+
+pub fn no_floating_address() -> Problem {
+    let text = "the home has no floating address, so mail can't be reached while the radiator that the router forwards \
+                to is off";
+    let hint = "add `address:` to home.yaml, with a free address of the radiators' network, and forward the ports to it";
+    Problem::new(ProblemCode::NoFloatingAddress, text).advise(": ", hint)
+}
 
 pub fn lacks_floating_address(home: &HomeSpec) -> bool {
     let has_mail = home.services.values().any(|service| matches!(service.recipe, Some(RecipeSpec::Mail(_))));

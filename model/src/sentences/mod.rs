@@ -1,4 +1,9 @@
-//! The only module that reads Thermidor's own English. Older versions sent and stored sentences where this one has codes
-//! and fields, so the phrases here are theirs, and stay when a message is reworded.
+//! The only module that reads Thermidor's own English, which a test enforces.
+//!
+//! Older versions sent and stored sentences where this one has codes and fields. The phrases in [`older`] and `events` are
+//! theirs, and stay when a message is reworded. [`reasons`] has what every version sends as text.
 
+mod advice;
 pub(crate) mod events;
+pub mod older;
+pub mod reasons;

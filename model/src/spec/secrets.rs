@@ -2,6 +2,7 @@
 
 use super::suggest::nearest;
 use super::{EnvValue, FillerSpec, HomeSpec, RecipeSpec, SecretName, SensorSpec, ServiceSpec, SwitchSpec};
+use crate::problem::{Problem, ProblemCode, ProblemSubject};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl HomeSpec {
@@ -33,15 +34,15 @@ impl HomeSpec {
     }
 
     /// For each secret that is referred to and not among the `known` ones: where, and what to do.
-    pub fn missing_secrets(&self, known: &BTreeSet<&str>) -> Vec<String> {
+    pub fn missing_secrets(&self, known: &BTreeSet<&str>) -> Vec<Problem> {
         let missing = self.secrets().into_iter().filter(|(name, _)| !known.contains(name));
         let words = |(name, paths): (&str, Vec<String>)| {
             let meant = nearest(name, known.iter().copied());
             let meant = meant.map_or_else(String::new, |near| format!(" (did you mean `secret:{near}`?)"));
-            format!(
-                "`{}`: there is no secret {name}{meant}: run `thermidor secret set {name}`",
-                paths.join("`, `")
-            )
+            let text = format!("`{}`: there is no secret {name}{meant}", paths.join("`, `"));
+            Problem::new(ProblemCode::SecretMissing, text)
+                .about(ProblemSubject::Secret { name: name.to_owned() })
+                .advise(": ", format!("run `thermidor secret set {name}`"))
         };
         missing.map(words).collect()
     }

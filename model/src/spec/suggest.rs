@@ -1,5 +1,6 @@
 //! The nearest known word to a mistyped one, and splitting a line as a shell does.
 
+use crate::problem::{Problem, ProblemCode};
 use strsim::osa_distance;
 
 /// The candidate that a mistyped word most likely means, if one is near enough.
@@ -28,8 +29,9 @@ pub fn unknown_name_hint<'a>(kind: &str, given: &str, known: impl IntoIterator<I
 }
 
 /// The refusal of such a name, with the hint.
-pub fn unknown_name<'a>(kind: &str, given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
-    format!("there is no {kind} {given}: {}", unknown_name_hint(kind, given, known))
+pub fn unknown_name<'a>(kind: &str, given: &str, known: impl IntoIterator<Item = &'a str>) -> Problem {
+    let problem = Problem::new(ProblemCode::UnknownName, format!("there is no {kind} {given}"));
+    problem.advise(": ", unknown_name_hint(kind, given, known))
 }
 
 /// Splits a line as a shell would, without expanding anything. An error names the open quote.
@@ -94,7 +96,7 @@ mod tests {
 
     #[test]
     fn an_unknown_name_is_refused_with_a_near_one() {
-        let refusal = |given| unknown_name("service", given, ["mail", "site"]);
+        let refusal = |given| unknown_name("service", given, ["mail", "site"]).to_string();
         let list = "`thermidor service ls` lists all services";
         assert_eq!(refusal("mial"), format!("there is no service mial: did you mean `mail`? {list}"));
         assert_eq!(refusal("wiki"), format!("there is no service wiki: {list}"));

@@ -27,8 +27,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file;
+use thermidor_model::sentences::older;
 use thermidor_model::state::{FEATURE_LEVEL, Role};
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName};
+use thermidor_model::{Problem, ProblemCode, Refusal};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
@@ -72,13 +74,41 @@ pub enum JoinError {
     Token(#[from] TokenError),
     #[error("the home refused to admit this machine: {0}")]
     Refused(String),
+    /// A member has that name already.
+    #[error("the home refused to admit this machine: {0}")]
+    NameTaken(String),
     #[error("can't reach any member of the home: {0}")]
     Unreachable(String),
+    /// Something answers at the token's last address, but does not have the home's key.
+    #[error("can't reach any member of the home: {0}")]
+    Stranger(String),
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// What failed, on a file or the listener.
     #[error("{0}")]
     Io(String, #[source] std::io::Error),
+}
+
+impl JoinError {
+    fn refused(code: &ProblemCode, why: String) -> Self {
+        if *code == ProblemCode::NameTaken { Self::NameTaken(why) } else { Self::Refused(why) }
+    }
+}
+
+/// Why a request without a certificate has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AskError {
+    #[error("unreachable: {0}")]
+    Stranger(String),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+}
+
+/// The answer in place of a welcome. Only a home with [`Feature::Problems`](thermidor_model::Feature::Problems) sends it,
+/// and that has turned older machines away before.
+#[derive(Serialize, Deserialize)]
+struct JoinRefusal {
+    refused: Box<Problem>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -167,21 +197,27 @@ pub(super) async fn ask_anyone<T: DeserializeOwned>(
     request: &impl Serialize,
 ) -> Result<T, JoinError> {
     let body = encode(request).map_err(|e| JoinError::Refused(e.to_string()))?;
-    let mut last = String::from("the token names no member");
+    let mut last = JoinError::Unreachable("the token names no member".into());
     for address in &token.addresses {
         match timeout(ASK_MAX, ask(token, *address, verb, body.clone())).await {
             Ok(Ok(bytes)) => {
+                if let Ok(JoinRefusal { refused }) = codec::decode(&bytes) {
+                    return Err(JoinError::refused(&refused.code, refused.to_string()));
+                }
                 return codec::decode(&bytes).map_err(|e| JoinError::Refused(e.to_string()));
             }
-            Ok(Err(RequestError::Failed(why))) => return Err(JoinError::Refused(why)),
-            Ok(Err(e)) => last = format!("{address}: {e}"),
-            Err(_) => last = format!("{address}: timed out"),
+            Ok(Err(AskError::Request(RequestError::Failed(why)))) => {
+                return Err(JoinError::refused(&older::refusal(&why).code, why));
+            }
+            Ok(Err(e @ AskError::Stranger(_))) => last = JoinError::Stranger(format!("{address}: {e}")),
+            Ok(Err(e)) => last = JoinError::Unreachable(format!("{address}: {e}")),
+            Err(_) => last = JoinError::Unreachable(format!("{address}: timed out")),
         }
     }
-    Err(JoinError::Unreachable(last))
+    Err(last)
 }
 
-async fn ask(token: &Token, address: SocketAddr, verb: &str, body: Bytes) -> Result<Bytes, RequestError> {
+async fn ask(token: &Token, address: SocketAddr, verb: &str, body: Bytes) -> Result<Bytes, AskError> {
     let tls = pinned_client(&token.fingerprint).map_err(|e| RequestError::NotSent(e.to_string()))?;
     let home = format!("the home {} that the token is for", token.home);
     request(address, (&home, tls), verb, body, ASK_MAX).await
@@ -194,12 +230,12 @@ pub(super) async fn request(
     verb: &str,
     body: Bytes,
     time: Duration,
-) -> Result<Bytes, RequestError> {
+) -> Result<Bytes, AskError> {
     let not_sent = |e: &dyn std::fmt::Display| RequestError::NotSent(e.to_string());
     let stream = TcpStream::connect(address).await.map_err(|e| not_sent(&e))?;
     tune(&stream).map_err(|e| not_sent(&e))?;
     let stream = TlsConnector::from(tls).connect(server_name(), stream).await;
-    let stream = stream.map_err(|e| not_sent(&format!("this is not {home} ({e})")))?;
+    let stream = stream.map_err(|e| AskError::Stranger(format!("this is not {home} ({e})")))?;
     let mut frames = Framed::new(stream, framing(FRAME_MAX));
     let deadline_ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
     let request = Frame::Request { id: 1, deadline_ms, verb: verb.into(), body };
@@ -209,9 +245,9 @@ pub(super) async fn request(
         frames.next().await.ok_or_else(|| lost(&"it closed the connection"))?.map_err(|e| lost(&e))?;
     match Frame::decode(answer.freeze()).map_err(|e| lost(&e))? {
         Frame::Answer { body, .. } => Ok(body),
-        Frame::Failure { text, .. } => Err(RequestError::Failed(text)),
-        Frame::NotLeader { leader, .. } => Err(RequestError::NotLeader(leader)),
-        _ => Err(lost(&"it sent an unexpected answer")),
+        Frame::Failure { text, .. } => Err(RequestError::Failed(text).into()),
+        Frame::NotLeader { leader, .. } => Err(RequestError::NotLeader(leader).into()),
+        _ => Err(lost(&"it sent an unexpected answer").into()),
     }
 }
 
@@ -245,6 +281,7 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
     let command = Command::Join { token_hash, name: request.name, address: request.address, role };
     let joined = match node.propose_once_at(at_ms, command, deadline).await.map_err(|e| failed(&e))? {
         Outcome::Joined(joined) => joined,
+        Outcome::Refused(Refusal::Problem(refused)) => return encode(&JoinRefusal { refused }),
         Outcome::Refused(why) => return Err(failed(&why)),
         other => return Err(RequestError::Failed(format!("unexpected outcome of the join: {other:?}"))),
     };

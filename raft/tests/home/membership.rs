@@ -44,7 +44,7 @@ async fn a_token_admits_one_machine_once() {
     let body = format!("{}/{}/{}/{}/{}", fields[0], fields[1], fields[2], fields[3], home.node.address());
     let check = blake3::hash(body.as_bytes()).to_hex()[..8].to_string();
     let error = try_join(&format!("{body}/{check}"), "chambre", false).await.unwrap_err();
-    assert!(error.to_string().contains("not the home"), "{error}");
+    assert!(matches!(&error, JoinError::Stranger(why) if why.contains("not the home")), "{error}");
 
     let token = home.node.invite(Duration::from_secs(600)).await.unwrap().text();
     assert!(matches!(try_join(&token[1..], "chambre", false).await, Err(JoinError::Token(_))));
@@ -89,7 +89,7 @@ async fn an_interrupted_join_is_repeated_with_a_new_token() {
     // A running member is not replaced by a new machine of the same name.
     let token = home.node.invite(Duration::from_secs(600)).await.unwrap();
     let error = try_join(&token.text(), "bureau", false).await.unwrap_err();
-    assert!(matches!(&error, JoinError::Refused(why) if why.contains("named bureau already")), "{error}");
+    assert!(matches!(&error, JoinError::NameTaken(why) if why.contains("named bureau already")), "{error}");
     shut_all(vec![machine, home]).await;
 }
 

@@ -14,7 +14,7 @@ use std::process::Stdio;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use thermidor_model::base64_bytes::SharedBytes;
-use thermidor_model::telemetry::without_last_output;
+use thermidor_model::sentences::reasons::without_last_output;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 

@@ -103,7 +103,7 @@ impl TryFrom<Outcome> for Done {
             Outcome::Joined(node) => format!("Joined({node})"),
             Outcome::Epoch(epoch) => format!("Epoch({epoch})"),
             Outcome::Set(version) => format!("Set({version})"),
-            Outcome::Refused(refusal) => return Err(CommandError::new(refusal.to_string())),
+            Outcome::Refused(refusal) => return Err(refusal.into()),
         };
         Ok(Self { done })
     }

@@ -1,5 +1,6 @@
 //! Backups as `backup ls` and `status` show them.
 
+use crate::states::BackupState;
 use serde::{Deserialize, Serialize};
 use thermidor_backup::schedule::{BackupSchedule, Task, summarize};
 use thermidor_model::backup::{BackupRecord, FailureEnds, TestRestore};
@@ -20,8 +21,7 @@ pub struct BackupLine {
     /// The service's name, or `home-itself`.
     pub subject: String,
     pub friend: String,
-    /// `proved`, `not proved`, `failing`, `never`, `runs`, `being deleted`, `deleted`.
-    pub state: String,
+    pub state: BackupState,
     /// When the last snapshot was made.
     pub made_ms: Option<UnixMs>,
     /// When the last snapshot was made of which a part was read back.
@@ -113,17 +113,17 @@ impl BackupLine {
     /// `by` is the name of the radiator that made the last snapshot.
     pub fn of(subject: &str, friend: &str, record: &BackupRecord, by: Option<String>) -> Self {
         let state = match record {
-            BackupRecord { failure: Some(_), .. } => "failing",
-            BackupRecord { made: None, .. } => "never",
-            BackupRecord { made, proven, .. } if proven >= made => "proved",
-            _ => "not proved",
+            BackupRecord { failure: Some(_), .. } => BackupState::Failing,
+            BackupRecord { made: None, .. } => BackupState::Never,
+            BackupRecord { made, proven, .. } if proven >= made => BackupState::Proved,
+            _ => BackupState::NotProved,
         };
         let failure = record.failure.as_ref();
         let asked = record.asked.as_ref();
         Self {
             subject: subject.into(),
             friend: friend.into(),
-            state: state.into(),
+            state,
             made_ms: record.made,
             proved_ms: record.proven,
             drilled_ms: record.drilled,

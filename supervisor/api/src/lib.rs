@@ -3,11 +3,11 @@
 
 #![forbid(unsafe_code)]
 
-pub mod advice;
 mod answer;
 pub mod backup_change;
 pub mod backups;
 pub mod client;
+mod command_error;
 pub mod energy;
 pub mod format;
 pub mod friends;
@@ -20,9 +20,12 @@ pub mod request;
 pub mod restores;
 pub mod scrub;
 pub mod sources;
+pub mod states;
 pub mod status;
 pub mod updates;
 pub mod upgrade;
+
+pub use command_error::CommandError;
 
 pub use answer::{Ask, Done, EncodedAnswer, Expected, Warned};
 pub use request::{Request, RestoreRequest, SnapshotCommand};
@@ -41,36 +44,4 @@ pub enum Reply {
     /// One line of a log, or of progress.
     Line(String),
     Refused(CommandError),
-}
-
-/// An error as the command line prints it, and the exit code.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("{text}")]
-pub struct CommandError {
-    /// What happened, to what.
-    pub text: String,
-    /// What to do next, with the command to run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hint: Option<String>,
-    /// 1 refused or failed, 2 wrong usage, 3 no quorum.
-    pub exit: u8,
-}
-
-impl CommandError {
-    pub fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), hint: None, exit: 1 }
-    }
-
-    pub fn no_quorum(text: impl Into<String>) -> Self {
-        Self { text: text.into(), hint: None, exit: 3 }
-    }
-
-    pub fn is_no_quorum(&self) -> bool {
-        self.exit == 3
-    }
-
-    /// Adds what to do next.
-    pub fn with_hint(self, hint: impl Into<String>) -> Self {
-        Self { hint: Some(hint.into()), ..self }
-    }
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_model::State;
 use thermidor_model::friends::{Friend, KitAcceptance, KitSplit};
 use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::restore::{Restore, RestoreSource, RestoreStage};
 
 /// The result of `kit print`. A secret.
@@ -135,17 +136,17 @@ pub fn unconfirmed_kits(state: &State) -> Vec<UnconfirmedKitLine> {
 }
 
 /// Warnings about friends that report a new recovery kit. Nothing changes until the user confirms it.
-pub fn kit_claims(state: &State) -> Vec<String> {
-    let claim = |(home, friend): (&HomeName, &Friend)| match friend.kit_claims.len() {
-        0 => None,
-        1 => Some(format!(
-            "{home} reports that its recovery kit was replaced: call its person, then run \
-             `thermidor friend confirm {home}`"
-        )),
-        count => Some(format!(
-            "{home} reports {count} different new recovery kits, because somebody found its old one: call its person, \
-             then run `thermidor friend confirm {home}`"
-        )),
+pub fn kit_claims(state: &State) -> Vec<Problem> {
+    let claim = |(home, friend): (&HomeName, &Friend)| {
+        let text = match friend.kit_claims.len() {
+            0 => return None,
+            1 => format!("{home} reports that its recovery kit was replaced"),
+            count => format!(
+                "{home} reports {count} different new recovery kits, because somebody found its old one"
+            ),
+        };
+        let hint = format!("call its person, then run `thermidor friend confirm {home}`");
+        Some(Problem::new(ProblemCode::FriendKit, text).about(home).advise(": ", hint))
     };
     state.friends.iter().filter_map(claim).collect()
 }

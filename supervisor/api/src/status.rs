@@ -3,7 +3,7 @@
 pub use super::leader_view::LeaderView;
 pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
-use crate::format::timestamp;
+use crate::states::{ReplicaCondition, ServiceState, VolumeState};
 pub use apps::{AppLine, PartLine, app_obstacles};
 pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
@@ -11,17 +11,15 @@ use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::{Mode, ModeOverride};
-use thermidor_model::mail::home_address::{NO_FLOATING_ADDRESS, lacks_floating_address};
 use thermidor_model::name::UnixMs;
+use thermidor_model::problem::{Problem, sentences_of};
+use thermidor_model::sentences::older;
 use thermidor_model::spec::VolumeDriver;
-use thermidor_model::state::{FEATURE_LEVEL, Phase, Service, State, Volume};
+use thermidor_model::state::{Phase, Service, State, Volume};
 use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::{Instance, ProbeReport, Readiness, ReplicaState, ResyncProgress};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_planner::placement::Reason;
-
-/// The first warning without a leader.
-const NO_QUORUM: &str = "no quorum: this is the last state known here, and may be out of date";
 
 /// Version of every view.
 pub const VERSION: u32 = 1;
@@ -60,8 +58,11 @@ pub struct HomeStatus {
     /// Why the home refuses this machine; `None`: it does not, as far as that is known.
     #[serde(default)]
     pub refused: Option<String>,
-    /// Sentences about what the user should know or do.
+    /// The sentences of `problems`.
     pub warnings: Vec<String>,
+    /// What the user should know or do. An older daemon leaves this out, so ask [`Self::home_problems`].
+    #[serde(default)]
+    pub problems: Vec<Problem>,
 }
 
 /// A newer generation of this home, elsewhere.
@@ -92,8 +93,7 @@ pub struct ServiceLine {
     pub name: String,
     /// The radiator on which it runs or starts.
     pub active: Option<String>,
-    /// `runs`, `starts`, `stops`, `sick`, `waits`, `down`.
-    pub state: String,
+    pub state: ServiceState,
     pub epoch: u64,
     /// Since when that radiator is the active one, Unix ms.
     pub since_ms: UnixMs,
@@ -121,8 +121,7 @@ pub struct ServiceLine {
 pub struct VolumeLine {
     pub name: String,
     pub service: String,
-    /// `whole`, `behind`, `degraded`, `new`, `shared`, `on one radiator only`.
-    pub state: String,
+    pub state: VolumeState,
     pub epoch: u64,
     /// Size of the device, bytes.
     pub size_bytes: u64,
@@ -144,8 +143,7 @@ pub struct ReplicaLine {
     pub radiator: String,
     /// Whether it holds every acknowledged write.
     pub in_sync: bool,
-    /// `active`, `following`, `catching up`, `waiting`, `failed: ...`, `not heard`.
-    pub state: String,
+    pub state: ReplicaCondition,
     /// Bytes that it still lacks.
     pub behind_bytes: u64,
     /// Space that it uses on disk, bytes.
@@ -218,71 +216,12 @@ pub struct EventLine {
 impl HomeStatus {
     /// From the state as applied here and, if a leader answered, what it knows.
     pub fn of(state: &State, leader: Option<&LeaderView>) -> Self {
-        let mut warnings: Vec<String> = leader.and_then(|l| l.warning.clone()).into_iter().collect();
-        if leader.is_none() {
-            warnings.insert(0, NO_QUORUM.into());
-        }
-        if state.spec().is_none() {
-            warnings.push(
-                "no home.yaml was applied yet: run `thermidor add mail` or `thermidor apply home.yaml`"
-                    .into(),
-            );
-        }
-        warnings.extend(leader.and_then(|l| older_words(state, l)));
         let address = address_line(state, leader);
-        warnings.extend(address.as_ref().and_then(|line| {
-            Some(format!("the address {} is not there: {}", line.address, line.trouble.as_ref()?))
-        }));
-        warnings.extend(keys_missing(state));
-        let secrets = state.secrets.keys().map(String::as_str).collect();
-        warnings.extend(state.spec().into_iter().flat_map(|spec| spec.missing_secrets(&secrets)));
-        warnings.extend(state.own_certificate_warnings());
-        warnings.extend(state.spec().is_some_and(lacks_floating_address).then(|| NO_FLOATING_ADDRESS.into()));
-        warnings.extend(super::recovery::kit_claims(state));
-        if let Some(words) = outlived_words(state) {
-            warnings.insert(0, words);
-        }
         let volumes: Vec<_> =
             state.volumes.iter().map(|(n, v)| volume_line(state, leader, n.as_str(), v)).collect();
-        // Without an epoch it has never held data.
-        let has_data =
-            |v: &&VolumeLine| state.volumes.get(v.name.as_str()).is_some_and(|volume| volume.epoch > 0);
-        warnings.extend(volumes.iter().filter(|v| v.state == "degraded").filter(has_data).map(|v| {
-            let below =
-                format!("{} has fewer in-sync replicas than its durability of {}", v.name, v.durability);
-            match state.volumes.get(v.name.as_str()).filter(|volume| volume.stops_its_service()) {
-                Some(volume) => {
-                    format!(
-                        "{below}: {} is stopped until it has enough again (on_degraded: stop)",
-                        volume.service
-                    )
-                }
-                None => format!("{below}: if another radiator fails, data may be lost"),
-            }
-        }));
-        warnings
-            .extend(state.volumes.iter().filter_map(|(name, volume)| behind::warning(state, name, volume)));
-        warnings.extend(leader.into_iter().flat_map(|l| l.small_disks.iter().cloned()));
         let services: Vec<_> =
             state.services.iter().map(|(n, s)| service_line(state, leader, n, s)).collect();
-        warnings.extend(services.iter().filter_map(sick_words));
-        warnings.extend(services.iter().flat_map(|s| apps::warnings(&s.name, s.app.as_ref())));
-        warnings.extend(state.services.keys().filter_map(|name| apps::lack_warning(state, leader?, name)));
-        warnings.extend(state.services.keys().filter_map(|name| down_words(leader?, name)));
-        warnings.extend(state.services.iter().filter_map(|(name, s)| ended_words(state, leader?, name, s)));
-        warnings
-            .extend(state.services.keys().filter_map(|name| different_images::warning(state, leader?, name)));
-        let awaiting = |name: &ServiceName| Some(format!("{name} {}", state.awaited_data_text(name)?));
-        warnings.extend(state.services.keys().filter_map(awaiting));
-        warnings.extend(state.services.keys().filter_map(|name| old_image::warning(state, leader?, name)));
-        let missing = |name| Some(missing_image::warnings(state, leader?, name));
-        warnings.extend(state.services.keys().filter_map(missing).flatten());
-        let differ = |v: &VolumeLine| {
-            let words = v.check.iter().flat_map(|c| c.differences.clone());
-            words.map(|words| format!("{}: {words}", v.name)).collect::<Vec<_>>()
-        };
-        warnings.extend(volumes.iter().flat_map(differ));
-        Self {
+        let mut home = Self {
             version: VERSION,
             home: state.home.as_ref().map(|h| h.to_string()).unwrap_or_default(),
             generation: state.generation,
@@ -299,8 +238,36 @@ impl HomeStatus {
             backups: Vec::new(),
             outlived: state.outlived.as_ref().map(outlived_line),
             refused: None,
-            warnings,
+            warnings: Vec::new(),
+            problems: Vec::new(),
+        };
+        home.add_problems(problems::of_home(state, leader, &home));
+        let reported: Vec<_> = home.radiators.iter().map(|radiator| home.problems_on(radiator)).collect();
+        home.radiators.iter_mut().zip(reported).for_each(|(radiator, problems)| radiator.problems = problems);
+        home
+    }
+
+    pub fn add_problems(&mut self, problems: impl IntoIterator<Item = Problem>) {
+        self.problems.extend(problems);
+        self.warnings = sentences_of(&self.problems);
+    }
+
+    /// The home's problems, also if an older daemon has sent only their sentences.
+    pub fn home_problems(&self) -> Vec<Problem> {
+        if !self.problems.is_empty() {
+            return self.problems.clone();
         }
+        let services: Vec<_> = self.services.iter().map(|s| (s.name.as_str(), s.reason.as_str())).collect();
+        self.warnings.iter().map(|sentence| older::warning(sentence, &services)).collect()
+    }
+
+    /// The same for what a radiator reports.
+    pub fn problems_on(&self, radiator: &RadiatorLine) -> Vec<Problem> {
+        if !radiator.problems.is_empty() {
+            return radiator.problems.clone();
+        }
+        let services: Vec<_> = self.services.iter().map(|service| service.name.as_str()).collect();
+        radiator.troubles.iter().map(|sentence| older::trouble(sentence, &radiator.name, &services)).collect()
     }
 }
 
@@ -328,72 +295,6 @@ fn outlived_line(known: &NewerGeneration) -> NewerGenerationLine {
     }
 }
 
-/// Which radiators still have to be upgraded, as far as that is known: an older leader can't say.
-fn older_words(state: &State, leader: &LeaderView) -> Option<String> {
-    let names: Vec<String> = leader.older.iter().map(|node| state.name_of(*node)).collect();
-    let Some((last, first)) = names.split_last() else {
-        let words = "the home still works like an older version of thermidor, until every member has been on with the \
-                     new one: `thermidor upgrade` shows who is missing, and `thermidor leave` removes one that is gone";
-        return (state.home.is_some() && state.feature_level < FEATURE_LEVEL).then(|| words.into());
-    };
-    let (names, run) = match first {
-        [] => (last.clone(), "runs"),
-        _ => (format!("{} and {last}", first.join(", ")), "run"),
-    };
-    Some(format!(
-        "{names} {run} an older version of thermidor: install the new one there. What it adds is used once all have it"
-    ))
-}
-
-/// The warning about a newer generation of this home.
-fn outlived_words(state: &State) -> Option<String> {
-    let known = state.outlived.as_ref()?;
-    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
-    let since = timestamp(known.since_ms).filter(|_| known.since_ms > 0).map_or_else(String::new, |time| {
-        format!(" ({})", time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M"))
-    });
-    let what = known.description(&home);
-    Some(match known.overruled_ms {
-        None => format!("{what}{since}: its services are stopped here, its data is kept; {}", known.next()),
-        Some(_) => format!(
-            "{what}{since}; its services run here because somebody ran `thermidor resume`. Friends that confirmed the \
-             newer generation accept no backups from here: pair with them again"
-        ),
-    })
-}
-
-/// The warning about a service whose probe fails.
-fn sick_words(service: &ServiceLine) -> Option<String> {
-    let probe = service.probe.as_ref().filter(|probe| probe.healthy == Some(false))?;
-    let at = service.active.as_ref().map(|radiator| format!(" on {radiator}")).unwrap_or_default();
-    Some(format!("{} runs{at} but is sick: {}", service.name, probe.trouble))
-}
-
-/// The warning about a service that no radiator can run.
-fn down_words(leader: &LeaderView, name: &ServiceName) -> Option<String> {
-    let reason = leader.reasons.get(name)?;
-    let remedy = reason.remedy.as_ref()?;
-    let gap = if remedy.is_empty() { "" } else { ". " };
-    Some(format!("{}{gap}{remedy}", reason.sentence))
-}
-
-/// The warning about a service that has ended where it should run.
-fn ended_words(state: &State, leader: &LeaderView, name: &ServiceName, service: &Service) -> Option<String> {
-    let active = service.active.filter(|_| service.phase == Phase::Run)?;
-    let instance = leader.reports.get(&active)?.instances.get(name)?;
-    if instance.running || instance.ended_count == 0 || !instance.parts.is_empty() {
-        return None;
-    }
-    let then = match instance.stays_ended(state.spec()?.services.get(name)?, service.epoch) {
-        true => {
-            format!("it stays ended (`restart: no`) until `thermidor service stop {name}` and then `start`")
-        }
-        false => "it is started again".into(),
-    };
-    let (here, detail) = (state.name_of(active), &instance.detail);
-    Some(format!("{name} has ended on {here} ({detail}); {then}. `thermidor logs {name}` may show why"))
-}
-
 /// Why clients of the floating address don't reach a service, wherever it runs.
 fn blocked_at_address(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<String> {
     let holder = state.address.holder?;
@@ -412,21 +313,21 @@ fn service_line(
     let declared = state.spec().and_then(|spec| spec.services.get(name));
     let stays_ended = instance.zip(declared).is_some_and(|(i, spec)| i.stays_ended(spec, service.epoch));
     let blocked = leader.and_then(|leader| blocked_at_address(state, leader, name));
-    let state_word = match (service.active, service.phase, instance) {
-        (None, ..) => "down",
-        (_, Phase::Stop { .. }, _) => "stops",
+    let condition = match (service.active, service.phase, instance) {
+        (None, ..) => ServiceState::Down,
+        (_, Phase::Stop { .. }, _) => ServiceState::Stops,
         (_, _, Some(Instance { running: true, epoch, healthy, .. })) if *epoch == service.epoch => {
             match healthy {
-                _ if instance.is_some_and(apps::is_unsteady) => "sick",
-                None if instance.is_some_and(apps::is_coming_up) => "starts",
-                Some(false) => "sick",
-                _ if blocked.is_some() => "sick",
-                _ => "runs",
+                _ if instance.is_some_and(apps::is_unsteady) => ServiceState::Sick,
+                None if instance.is_some_and(apps::is_coming_up) => ServiceState::Starts,
+                Some(false) => ServiceState::Sick,
+                _ if blocked.is_some() => ServiceState::Sick,
+                _ => ServiceState::Runs,
             }
         }
-        _ if stays_ended => "down",
-        _ if degraded || state.awaits_data(name) => "waits",
-        _ => "starts",
+        _ if stays_ended => ServiceState::Down,
+        _ if degraded || state.awaits_data(name) => ServiceState::Waits,
+        _ => ServiceState::Starts,
     };
     let ready = leader.into_iter().flat_map(|l| &l.reports);
     let ready = ready.filter(|(_, r)| r.images.get(name) == Some(&Readiness::Ready));
@@ -434,7 +335,7 @@ fn service_line(
     ServiceLine {
         name: name.to_string(),
         active: service.active.map(|n| state.name_of(n)),
-        state: state_word.into(),
+        state: condition,
         epoch: service.epoch,
         since_ms: service.since_ms,
         ready: ready.map(|(n, _)| state.name_of(*n)).collect(),
@@ -459,12 +360,12 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
             radiator: state.name_of(*node),
             in_sync: volume.in_sync.contains(node),
             state: match report.map(|r| &r.state) {
-                None => "not heard".into(),
-                Some(ReplicaState::Active) => "active".into(),
-                Some(ReplicaState::Following) => "following".into(),
-                Some(ReplicaState::Resyncing) => "catching up".into(),
-                Some(ReplicaState::Waiting) => "waiting".into(),
-                Some(ReplicaState::Failed(why)) => format!("failed: {why}"),
+                None => ReplicaCondition::NotHeard,
+                Some(ReplicaState::Active) => ReplicaCondition::Active,
+                Some(ReplicaState::Following) => ReplicaCondition::Following,
+                Some(ReplicaState::Resyncing) => ReplicaCondition::CatchingUp,
+                Some(ReplicaState::Waiting) => ReplicaCondition::Waiting,
+                Some(ReplicaState::Failed(why)) => ReplicaCondition::Failed(why.clone()),
             },
             behind_bytes: report.map_or(0, |r| r.behind_bytes),
             used_bytes: report.map_or(0, |r| r.used_bytes),
@@ -474,18 +375,18 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
     let report = volume.active.and_then(|node| leader?.reports.get(&node)?.replicas.get(name));
     let scrub = report.and_then(|r| r.scrub.as_ref());
     let in_sync = volume.in_sync.len() as u32;
-    let state_word = match in_sync {
-        0 => "new",
-        _ if volume.driver == VolumeDriver::Local => "on one radiator only",
-        _ if volume.driver.is_folder() => "shared",
-        n if n < volume.durability => "degraded",
-        n if n < volume.replicas_wanted => "behind",
-        _ => "whole",
+    let condition = match in_sync {
+        0 => VolumeState::New,
+        _ if volume.driver == VolumeDriver::Local => VolumeState::OnOneRadiatorOnly,
+        _ if volume.driver.is_folder() => VolumeState::Shared,
+        n if n < volume.durability => VolumeState::Degraded,
+        n if n < volume.replicas_wanted => VolumeState::Behind,
+        _ => VolumeState::Whole,
     };
     VolumeLine {
         name: name.into(),
         service: volume.service.to_string(),
-        state: state_word.into(),
+        state: condition,
         epoch: volume.epoch,
         size_bytes: volume.size_bytes,
         not_grown_bytes: leader.and_then(|leader| leader.undersized_bytes(name, volume)),
@@ -518,30 +419,13 @@ pub fn members_without_keys(state: &State) -> Vec<String> {
     missing.filter(|_| state.keys.number > 0).map(|(_, m)| m.name.to_string()).collect()
 }
 
-/// The warning about an unfinished change of the home's keys.
-fn keys_missing(state: &State) -> Option<String> {
-    let missing = members_without_keys(state).join(", ");
-    match (state.keys.is_rotating_keys(), missing.is_empty()) {
-        (true, true) => Some(
-            "the home's keys are being replaced: all members have the new ones, and the secrets are still sealed under \
-             the old one"
-                .into(),
-        ),
-        (true, false) => Some(format!(
-            "the home's keys are being replaced: the secrets are still sealed under the old one; without the new keys: \
-             {missing}"
-        )),
-        (false, false) => Some(format!("without the home's new keys until they are switched on: {missing}")),
-        (false, true) => None,
-    }
-}
-
 mod apps;
 mod behind;
 mod different_images;
 mod missing_image;
 mod no_majority;
 mod old_image;
+mod problems;
 mod radiators;
 mod snapshots;
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Requests of `thermidor update`, and their answers.
 
 use crate::answer::requests;
+use crate::states::UpdateState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
@@ -44,8 +45,7 @@ pub struct UpdateOffer {
 pub struct UpdateLine {
     pub service: String,
     pub number: u64,
-    /// `fetching`, `stopping`, `trying` or `going-back`; at the end `updated`, `unchanged`, `went-back` or `stays-new`.
-    pub state: String,
+    pub state: UpdateState,
     /// Whether nothing is left to do.
     pub over: bool,
     pub since_ms: UnixMs,
@@ -55,21 +55,21 @@ pub struct UpdateLine {
 impl UpdateLine {
     pub fn of(service: &ServiceName, update: &Update) -> Self {
         let state = match update.stage {
-            UpdateStage::Fetching => "fetching",
-            UpdateStage::Stopping => "stopping",
-            UpdateStage::Trying => "trying",
-            UpdateStage::Copying | UpdateStage::Swapping => "going-back",
+            UpdateStage::Fetching => UpdateState::Fetching,
+            UpdateStage::Stopping => UpdateState::Stopping,
+            UpdateStage::Trying => UpdateState::Trying,
+            UpdateStage::Copying | UpdateStage::Swapping => UpdateState::GoingBack,
             UpdateStage::Cleaning(end) | UpdateStage::Over(end) => match end {
-                UpdateEnd::Good => "updated",
-                UpdateEnd::Unchanged => "unchanged",
-                UpdateEnd::WentBack => "went-back",
-                UpdateEnd::StaysNew => "stays-new",
+                UpdateEnd::Good => UpdateState::Updated,
+                UpdateEnd::Unchanged => UpdateState::Unchanged,
+                UpdateEnd::WentBack => UpdateState::WentBack,
+                UpdateEnd::StaysNew => UpdateState::StaysNew,
             },
         };
         Self {
             service: service.to_string(),
             number: update.number,
-            state: state.into(),
+            state,
             over: update.stage.is_over(),
             since_ms: update.since_ms,
             text: update.description(service),
@@ -77,11 +77,11 @@ impl UpdateLine {
     }
 
     pub fn is_good(&self) -> bool {
-        self.state == "updated"
+        self.state == UpdateState::Updated
     }
 
     pub fn has_gone_back(&self) -> bool {
-        self.state == "went-back"
+        self.state == UpdateState::WentBack
     }
 }
 

@@ -18,6 +18,7 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use thermidor_api::format::bytes;
 use thermidor_api::sources::SourceFiles;
+use thermidor_api::states::RadiatorUse;
 use thermidor_api::status::{HomeStatus, RadiatorLine};
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::context_files::ContextFiles;
@@ -388,7 +389,7 @@ fn compared(
 /// Volumes that are new or to grow, and would be larger than the disk of every radiator.
 fn too_large(new: &HomeSpec, state: &State, home: &HomeStatus) -> Vec<String> {
     let disk = |radiator: &RadiatorLine| Some((radiator.disk_size_bytes?, radiator.name.clone()));
-    let radiators = home.radiators.iter().filter(|r| r.address.is_some() && r.heats != "witness");
+    let radiators = home.radiators.iter().filter(|r| r.address.is_some() && r.heats != RadiatorUse::Witness);
     // A radiator that is silent may have a larger disk.
     let disks: Option<Vec<(u64, String)>> = radiators.map(disk).collect();
     let Some((most_bytes, largest)) = disks.and_then(|disks| disks.into_iter().max()) else { return vec![] };

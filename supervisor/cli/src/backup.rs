@@ -8,6 +8,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 use thermidor_api::backups::{BackupLine, BackupList, BackupTask, StartedTasks};
 use thermidor_api::format::bytes;
+use thermidor_api::states::BackupState;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
@@ -81,7 +82,7 @@ fn row(line: &BackupLine) -> [String; 7] {
     let state = match (&line.progress, &line.failure) {
         (Some((done, total)), _) if *total > 0 => format!("running: {} of {}", bytes(*done), bytes(*total)),
         (_, Some(why)) => format!("{}: {why}", line.state),
-        _ => line.state.clone(),
+        _ => line.state.to_string(),
     };
     [
         line.subject.clone(),
@@ -191,12 +192,14 @@ fn wait(
         let list: BackupList = client::ask(paths, request::Backups)?;
         let line = list.items.iter().find(|l| l.subject == subject && l.friend == friend);
         let line = line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend")))?;
-        let ended =
-            line.ended.as_ref().filter(|(ended, _)| *ended >= at_ms && (was_idle || line.state != "runs"));
+        let ended = line
+            .ended
+            .as_ref()
+            .filter(|(ended, _)| *ended >= at_ms && (was_idle || line.state != BackupState::Runs));
         if let Some((_, why)) = ended {
             return Ok((line.clone(), why.clone()));
         }
-        if line.state == "runs" {
+        if line.state == BackupState::Runs {
             seen = Instant::now();
         } else if seen.elapsed() > GONE {
             let why = format!(

@@ -26,7 +26,7 @@ fn or_dash(text: Option<&str>) -> String {
 pub fn radiator_state(r: &RadiatorLine) -> String {
     match r.off_until_ms {
         Some(until_ms) => format!("{} until {}", r.state, local_time(until_ms)),
-        None => r.state.clone(),
+        None => r.state.to_string(),
     }
 }
 
@@ -38,7 +38,7 @@ pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
     let mut lines = vec![
         ("radiator", r.name.clone()),
         ("address", or_dash(r.address.as_deref())),
-        ("heats", r.heats.clone()),
+        ("heats", r.heats.to_string()),
         ("state", radiator_state(r)),
         ("votes", if r.votes { "yes" } else { "no" }.into()),
         ("last report", heard),
@@ -59,7 +59,7 @@ pub fn service(s: &ServiceLine) -> String {
     let mut lines = vec![
         ("service", s.name.clone()),
         ("active", or_dash(s.active.as_deref())),
-        ("state", s.state.clone()),
+        ("state", s.state.to_string()),
         ("epoch", s.epoch.to_string()),
         ("since", local_time(s.since_ms)),
         ("power", watts(s.power_w)),
@@ -128,7 +128,7 @@ pub fn volume(v: &VolumeLine) -> String {
     sheet(&[
         ("volume", v.name.clone()),
         ("service", v.service.clone()),
-        ("state", v.state.clone()),
+        ("state", v.state.to_string()),
         ("size", size),
         ("durability", v.durability.to_string()),
         ("epoch", v.epoch.to_string()),

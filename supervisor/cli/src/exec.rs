@@ -56,7 +56,8 @@ fn find_here(
 ) -> Result<(ServiceName, Option<String>), CommandError> {
     let (name, part) = target.split_once('/').map_or((target, None), |(app, part)| (app, Some(part)));
     let name = ServiceName::new(name).map_err(refused)?;
-    let service = state.services.get(&name).ok_or_else(|| refused(state.unknown_service(&name)))?;
+    let service =
+        state.services.get(&name).ok_or_else(|| CommandError::from(state.unknown_service(&name)))?;
     let app = state.spec().and_then(|spec| spec.services.get(&name)?.app.as_deref());
     let parts: Vec<&str> = app.iter().flat_map(|app| app.parts.keys()).map(String::as_str).collect();
     let part = match (part, parts.as_slice()) {

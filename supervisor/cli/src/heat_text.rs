@@ -1,6 +1,7 @@
 //! How radiators heat, in words: for `status`, `radiator` and `top`.
 
 use crate::output::{local_time, watts};
+use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::{HomeStatus, RadiatorLine};
 use thermidor_model::heat::{Activity, Air, HeatReport};
 
@@ -56,7 +57,7 @@ pub fn facts(radiator: &RadiatorLine) -> Vec<(&'static str, String)> {
 pub fn cold_hint(radiator: &RadiatorLine) -> Option<String> {
     let is_cold =
         radiator.temperature_c? < radiator.target_c? - COLD_K && radiator.demand_w? > radiator.power_w?;
-    let could_heat = radiator.heats == "room" && radiator.state == "on";
+    let could_heat = radiator.heats == RadiatorUse::Room && radiator.state == RadiatorState::On;
     (is_cold && could_heat && radiator.has_filler == Some(false)).then(|| {
         format!("{} is cold, and only services heat it: add `filler: [load]` to home.yaml", radiator.name)
     })

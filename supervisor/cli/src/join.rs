@@ -143,10 +143,10 @@ fn token_for_refused_machine(
 
 fn not_joined(error: JoinError, token: &Token) -> CommandError {
     match (&error, token.addresses.first()) {
-        (JoinError::Refused(why), _) if why.contains("choose another name") => {
+        (JoinError::NameTaken(_), _) => {
             refused(error).with_hint("`--radiator NAME` gives it one")
         }
-        (JoinError::Unreachable(why), Some(address)) if !why.contains("this is not the home") => refused(error).with_hint(format!(
+        (JoinError::Unreachable(_), Some(address)) => refused(error).with_hint(format!(
             "check that the radiator at {} is on, and that no firewall there blocks TCP {1}: with ufw, run `ufw allow \
              {1}/tcp` on it",
             address.ip(),

@@ -7,6 +7,7 @@ use std::io::IsTerminal;
 use thermidor_api::status::RemovedStolenRadiator;
 use thermidor_api::{CommandError, client, refusal, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::ProblemCode;
 use thermidor_model::{NodeId, RadiatorName, State};
 use thermidor_raft::Refusal;
 
@@ -41,7 +42,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
         }
     }
     let left = client::ask(paths, request::Leave { radiator: radiator.clone() });
-    left.map_err(|refused| match refused.text.contains("is the last member") {
+    left.map_err(|refused| match refused.problem().code == ProblemCode::LastMember {
         true => refused.with_hint(
             "`thermidor init HOME --start-over` creates a new home on this machine, and `thermidor join --start-over` joins \
              another one. Both keep the old data aside",

@@ -6,6 +6,7 @@ use serde::Serialize;
 use std::io::{BufRead, IsTerminal, Write};
 use thermidor_api::CommandError;
 use thermidor_api::format::timestamp;
+use thermidor_api::states::ReplicaCondition;
 use thermidor_api::status::{Listing, VERSION};
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::telemetry::ProbeReport;
@@ -81,11 +82,11 @@ pub fn probe_text(probe: Option<&ProbeReport>) -> String {
 }
 
 /// A replica's state as a table shows it. The words in `-o json` stay as they are, because programs compare them.
-pub fn replica_state(state: &str) -> &str {
+pub fn replica_state(state: &ReplicaCondition) -> String {
     match state {
-        "catching up" => "resyncing",
-        "not heard" => "no answer",
-        other => other,
+        ReplicaCondition::CatchingUp => "resyncing".into(),
+        ReplicaCondition::NotHeard => "no answer".into(),
+        other => other.to_string(),
     }
 }
 

@@ -2,23 +2,26 @@
 //! one line that names them; `-o json` has it for each of them.
 
 use thermidor_api::status::HomeStatus;
-use thermidor_model::telemetry::without_last_output;
+use thermidor_model::sentences::reasons::{
+    after_service, is_only_reason, secret_command, without_last_output,
+};
+use thermidor_model::{Problem, ProblemCode};
 
 /// What radiators report, about services or about themselves.
 struct Failure<'a> {
     radiators: Vec<&'a str>,
     /// Empty: it is about the radiators.
-    services: Vec<&'a str>,
-    why: &'a str,
+    services: Vec<String>,
+    why: String,
 }
 
 impl Failure<'_> {
     /// Whether a line has said this already, about the same radiators and services.
     fn is_in(&self, line: &str) -> bool {
-        let mut names = self.radiators.iter().chain(&self.services);
-        let is_told = line.contains(without_last_output(self.why)) && names.all(|name| line.contains(*name));
+        let mut names = self.radiators.iter().copied().chain(self.services.iter().map(String::as_str));
+        let is_told = line.contains(without_last_output(&self.why)) && names.all(|name| line.contains(name));
         // A secret is missing everywhere at once.
-        is_told || secret_command(self.why).is_some_and(|command| line.contains(command))
+        is_told || secret_command(&self.why).is_some_and(|command| line.contains(command))
     }
 
     fn line(&self) -> String {
@@ -43,9 +46,10 @@ pub fn problems(home: &HomeStatus) -> Vec<String> {
 
 /// The home's warnings; services that are down for the same reason share one.
 fn warnings(home: &HomeStatus) -> Vec<String> {
-    let mut lines: Vec<(Vec<&str>, &str)> = Vec::new();
-    for warning in &home.warnings {
-        let Some((service, why)) = service_down(home, warning) else {
+    let (problems, mut lines) = (home.home_problems(), Vec::<(Vec<&str>, &str)>::new());
+    for (problem, warning) in problems.iter().zip(&home.warnings) {
+        let is_down = matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceWaiting);
+        let Some((service, why)) = service_and_cause(problem, warning).filter(|_| is_down) else {
             lines.push((vec![], warning.as_str()));
             continue;
         };
@@ -69,51 +73,36 @@ fn warnings(home: &HomeStatus) -> Vec<String> {
     lines.iter().map(line).collect()
 }
 
-/// The service that a warning reports as down, and why.
-fn service_down<'a>(home: &HomeStatus, warning: &'a str) -> Option<(&'a str, &'a str)> {
-    warning.split_once(" is down: ").filter(|(name, _)| is_service(home, name))
-}
-
-fn is_service(home: &HomeStatus, name: &str) -> bool {
-    home.services.iter().any(|service| service.name == name)
-}
-
-/// The command that sets a missing secret, where a text names one.
-fn secret_command(text: &str) -> Option<&str> {
-    let command = &text[text.find("`thermidor secret set ")?..];
-    let end = command[1..].find('`')? + 2;
-    Some(&command[..end])
-}
-
-/// Whether a service is down only for lack of a secret: semicolons separate the reasons.
-fn is_only_reason(why: &str, command: &str) -> bool {
-    why.split_once(command).is_some_and(|(before, after)| !before.contains("; ") && !after.starts_with(';'))
+/// The service that a problem is about, and what its sentence says after the name.
+fn service_and_cause<'a>(problem: &'a Problem, sentence: &'a str) -> Option<(&'a str, &'a str)> {
+    let service = problem.service()?;
+    Some((service, after_service(sentence, service)?))
 }
 
 /// What the radiators report.
 fn failures(home: &HomeStatus) -> Vec<Failure<'_>> {
     let mut all: Vec<Failure<'_>> = Vec::new();
     for radiator in &home.radiators {
-        for trouble in &radiator.troubles {
-            let about = trouble.split_once(": ").filter(|(name, _)| is_service(home, name));
+        for (problem, trouble) in home.problems_on(radiator).iter().zip(&radiator.troubles) {
+            let about = service_and_cause(problem, trouble);
             let (service, why) = about.map_or((None, trouble.as_str()), |(name, why)| (Some(name), why));
             let is_alike = |other: &str| without_last_output(other) == without_last_output(why);
             let known =
-                all.iter().position(|f| is_alike(f.why) && f.services.is_empty() == service.is_none());
+                all.iter().position(|f| is_alike(&f.why) && f.services.is_empty() == service.is_none());
             let at = known.unwrap_or(all.len());
             if known.is_none() {
-                all.push(Failure { radiators: vec![], services: vec![], why });
+                all.push(Failure { radiators: vec![], services: vec![], why: why.to_owned() });
             }
-            add(&mut all[at].radiators, &radiator.name);
+            add(&mut all[at].radiators, radiator.name.as_str());
             if let Some(service) = service {
-                add(&mut all[at].services, service);
+                add(&mut all[at].services, service.to_owned());
             }
         }
     }
     all
 }
 
-fn add<'a>(names: &mut Vec<&'a str>, name: &'a str) {
+fn add<T: PartialEq>(names: &mut Vec<T>, name: T) {
     if !names.contains(&name) {
         names.push(name);
     }
@@ -124,12 +113,13 @@ mod tests {
     use super::*;
     use thermidor_model::testing::serving_home;
 
-    /// A home of salon, bureau and cave with the services mail and notes.
+    /// A home of salon, bureau and cave with the services mail and notes, as an older daemon describes it.
     fn home(warnings: &[&str], troubles: [&[&str]; 3]) -> HomeStatus {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
         let mut notes = home.services[0].clone();
         notes.name = "notes".into();
         home.services.push(notes);
+        home.problems.clear();
         home.warnings = warnings.iter().map(|text| text.to_string()).collect();
         for (name, texts) in ["salon", "bureau", "cave"].iter().zip(troubles) {
             let radiator = home.radiators.iter_mut().find(|radiator| radiator.name == *name).unwrap();

@@ -3,7 +3,7 @@
 use crate::standard_streams;
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use thermidor_api::{CommandError, advice};
+use thermidor_api::CommandError;
 use tracing_subscriber::EnvFilter;
 
 /// Sends the log to standard error, and chooses the implementation of TLS.
@@ -35,12 +35,12 @@ pub fn end(result: Result<ExitCode, CommandError>) -> ExitCode {
     }
 }
 
-/// The error and, after an empty line, its hint. Without a hint, advice at the end of its text becomes one.
+/// The error and, after an empty line, its hint.
 fn error_text(refused: &CommandError) -> String {
-    let given = refused.hint.clone().map(|hint| (refused.text.clone(), hint));
-    match given.or_else(|| advice::split(&refused.text)) {
-        Some((error, hint)) => format!("error: {error}\n\nhint: {hint}"),
-        None => format!("error: {refused}"),
+    let problem = refused.problem();
+    match problem.hint {
+        Some(hint) => format!("error: {}\n\nhint: {hint}", problem.text),
+        None => format!("error: {}", problem.text),
     }
 }
 

@@ -4,6 +4,7 @@ use super::arguments::refused;
 use super::output::confirmed;
 use clap::Subcommand;
 use std::time::Duration;
+use thermidor_api::states::ServiceState;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -93,7 +94,7 @@ fn starts(service: &ServiceName) -> String {
 /// Why a running service could not start again at once.
 fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
     let line = home.services.iter().find(|line| line.name == service.as_str())?;
-    (["runs", "sick"].contains(&line.state.as_str()) && line.ready.is_empty()).then(|| {
+    (matches!(line.state, ServiceState::Runs | ServiceState::Sick) && line.ready.is_empty()).then(|| {
         format!("no radiator is ready to start {service} again: `thermidor explain {service}` says why")
     })
 }
@@ -106,7 +107,7 @@ fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
     }
     let home: HomeStatus = client::ask(paths, request::Status).ok()?;
     let line = home.services.into_iter().find(|line| line.name == service.as_str());
-    Some(match line.filter(|line| line.state == "runs").and_then(|line| line.active) {
+    Some(match line.filter(|line| line.state == ServiceState::Runs).and_then(|line| line.active) {
         Some(radiator) => format!("{service} runs already, on {radiator}."),
         None => format!(
             "{service} is not stopped. `thermidor service restart {service}` stops it and starts it again."
@@ -160,7 +161,7 @@ mod tests {
     fn a_restart_warns_only_if_no_radiator_could_start_the_service() {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
         assert_eq!(would_wait(&home, &mail()), None, "nothing is known of it");
-        home.services[0].state = "runs".into();
+        home.services[0].state = ServiceState::Runs;
         assert!(would_wait(&home, &mail()).unwrap().contains("no radiator is ready"));
         home.services[0].ready.push("cave".into());
         assert_eq!(would_wait(&home, &mail()), None);

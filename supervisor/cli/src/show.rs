@@ -94,7 +94,7 @@ fn radiator_table(lines: &[RadiatorLine]) -> String {
         let votes = if r.votes { "votes" } else { "-" };
         [
             r.name.clone(),
-            r.heats.clone(),
+            r.heats.to_string(),
             details::radiator_state(r),
             votes.into(),
             celsius(r.temperature_c),
@@ -112,7 +112,7 @@ fn service_table(lines: &[ServiceLine]) -> String {
         let active = s.active.clone().unwrap_or("-".into());
         let ready = if s.ready.is_empty() { "-".into() } else { s.ready.join(" ") };
         let probe = probe_text(s.probe.as_ref());
-        [s.name.clone(), active, s.state.clone(), s.epoch.to_string(), ready, probe, s.reason.clone()]
+        [s.name.clone(), active, s.state.to_string(), s.epoch.to_string(), ready, probe, s.reason.clone()]
     };
     table(["SERVICE", "ACTIVE", "STATE", "EPOCH", "READY ON", "PROBE", "WHY"], lines.iter().map(row))
 }
@@ -140,7 +140,7 @@ fn volume_table(lines: &[VolumeLine]) -> String {
         [
             v.name.clone(),
             v.service.clone(),
-            v.state.clone(),
+            v.state.to_string(),
             bytes(v.size_bytes),
             v.epoch.to_string(),
             replicas,
@@ -303,7 +303,11 @@ mod tests {
         let text = status_text(&home);
         assert_eq!(text.matches("code 7").count(), 1, "an earlier image still runs: {text}");
         home.services[0].reason = format!("mail is down: bureau, cave, salon: {}", failed(9));
-        home.warnings = vec![format!("{}. It is tried again", home.services[0].reason)];
+        let down = thermidor_model::Problem::new(
+            thermidor_model::ProblemCode::ServiceDown,
+            &home.services[0].reason,
+        );
+        home.add_problems([down.about(&thermidor_model::testing::mail()).advise(". ", "it is tried again")]);
         let text = status_text(&home);
         assert_eq!(text.matches("code 7").count(), 1, "{text}");
         assert!(text.contains("see below") && text.contains("! mail is down: "), "{text}");

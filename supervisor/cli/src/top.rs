@@ -48,7 +48,7 @@ fn text(home: &HomeStatus) -> String {
         let hosts: Vec<&str> = hosts.map(|s| s.name.as_str()).collect();
         [
             r.name.clone(),
-            r.state.clone(),
+            r.state.to_string(),
             celsius(r.temperature_c),
             celsius(r.target_c),
             watts(r.demand_w),
@@ -60,7 +60,7 @@ fn text(home: &HomeStatus) -> String {
     let services = home.services.iter().map(|s| {
         let active = s.active.clone().unwrap_or("-".into());
         let health = probe_text(s.probe.as_ref());
-        [s.name.clone(), active, s.state.clone(), watts(s.power_w), health]
+        [s.name.clone(), active, s.state.to_string(), watts(s.power_w), health]
     });
     let services = table(["SERVICE", "ACTIVE", "STATE", "POWER", "PROBE"], services);
     let (mode, details) = (heat_text::mode(home), heat_text::below_table(&home.radiators));

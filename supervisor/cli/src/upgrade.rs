@@ -10,6 +10,7 @@ use clap::Args;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use thermidor_api::states::RadiatorState;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::upgrade::{
     Inspect, Install, InstallationStage, Receive, RestartOutdated, Software, UpgradeStep,
@@ -184,7 +185,8 @@ fn refuse_downgrade(member: &str, action: &UpgradeAction<'_>) -> Result<(), Comm
 
 fn confirm(args: &UpgradeArgs, home: &HomeStatus) -> Result<(), CommandError> {
     let voters = home.radiators.iter().filter(|member| member.votes);
-    let spare = voters.clone().filter(|member| member.state != "silent").count() > voters.count() / 2 + 1;
+    let spare = voters.clone().filter(|member| member.state != RadiatorState::Silent).count()
+        > voters.count() / 2 + 1;
     eprintln!(
         "Each service restarts once, and once more if it gets a new image: open sessions end, and new connections \
          wait meanwhile."

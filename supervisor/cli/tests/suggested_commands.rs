@@ -4,7 +4,9 @@ use clap::CommandFactory;
 use clap::error::{ContextKind, ErrorKind};
 use std::fs;
 use std::path::Path;
+use thermidor_api::status::HomeStatus;
 use thermidor_cli::Cli;
+use thermidor_model::testing::{box_volume, joined, mail, serving_home};
 
 const FOLDERS: [&str; 7] = ["backup", "docs", "examples", "model", "raft", "services", "supervisor"];
 
@@ -70,4 +72,21 @@ fn a_wrong_one_would_be_seen() {
         assert!(fault(wrong).is_some(), "{wrong}");
     }
     assert_eq!(fault("thermidor restore {service} --from FRIEND"), None);
+}
+
+/// A problem's command is copied from between the backticks of its hint, so the first test has seen each. This one fills
+/// some in.
+#[test]
+fn the_commands_of_problems_can_be_run() {
+    let mut state = serving_home(3, 1);
+    state.overrides.stopped.insert(mail());
+    let volume = state.volumes.get_mut(&box_volume()).unwrap();
+    (volume.active, volume.in_sync) = (None, [1, 2].into());
+    let mut problems = [&state, &joined(1)].map(|state| HomeStatus::of(state, None).problems).concat();
+    problems.push(state.unknown_volume(&"bx".parse().unwrap()));
+    let commands: Vec<String> = problems.into_iter().filter_map(|problem| problem.command).collect();
+    assert_eq!(commands, ["thermidor service start mail", "thermidor add mail", "thermidor volume ls"]);
+    for command in commands {
+        Cli::command().try_get_matches_from(command.split(' ')).unwrap();
+    }
 }

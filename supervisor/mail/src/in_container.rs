@@ -139,7 +139,7 @@ pub(super) async fn run_in(
     let known = state
         .services
         .get(service)
-        .ok_or_else(|| ToolError::UnknownService(state.unknown_service(service)))?;
+        .ok_or_else(|| ToolError::UnknownService(state.unknown_service(service).to_string()))?;
     let active = known.active.ok_or_else(|| ToolError::NotRunning(service.clone()))?;
     let asked = ToolRequest { service: service.clone(), tool };
     if active == parts.node.id() {

@@ -7,6 +7,7 @@ use std::time::Instant;
 use thermidor_host::paths::TUNNEL_PORT;
 use thermidor_ingress::IngressStatus;
 use thermidor_model::app_data::needs_import;
+use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject};
 use thermidor_model::telemetry::{BlockedPort, Report};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe::publications::{PortKind, publications};
@@ -32,7 +33,11 @@ impl BlockedPorts {
             let mut named: BTreeMap<&ServiceName, usize> = BTreeMap::new();
             for (port, why) in ports {
                 let Some(service) = publisher(state, kind, port) else {
-                    report.troubles.extend(unpublished(state, kind, port, why));
+                    let here = ProblemSubject::Radiator { name: state.name_of(report.node) };
+                    let text = unpublished(state, kind, port, why);
+                    report.add_problems(
+                        text.map(|text| Problem::new(ProblemCode::PortBlocked, text).about(here)),
+                    );
                     continue;
                 };
                 let count = named.entry(service).or_default();
@@ -57,11 +62,12 @@ impl BlockedPorts {
                 }
             }
         }
-        report.troubles.extend(status.clients_unseen.iter().map(|service| {
-            format!(
+        report.add_problems(status.clients_unseen.iter().map(|service| {
+            let text = format!(
                 "{service}: it sees the radiator's address in place of its clients', because its answers to them do not \
                  come back: firewall or routing rules are missing here, or it sends them through a VPN"
-            )
+            );
+            Problem::new(ProblemCode::ClientsUnseen, text).about(ProblemSubject::Service { name: service.to_string() })
         }));
     }
 }
@@ -95,7 +101,7 @@ fn add_trouble(report: &mut Report, service: &ServiceName, words: String) {
     if let Some(instance) = report.instances.get_mut(service).filter(|instance| instance.running) {
         (instance.healthy, instance.detail) = (Some(false), words.clone());
     }
-    report.troubles.push(words);
+    report.add_problems([Problem::new(ProblemCode::PortBlocked, words).about(service)]);
 }
 
 #[cfg(test)]

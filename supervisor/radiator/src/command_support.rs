@@ -8,6 +8,7 @@ use thermidor_api::{CommandError, Done, Reply};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::name::UnixMs;
+use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::Volume;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 use thermidor_model::{Command, NodeId, RadiatorName, State, VolumeName};
@@ -23,19 +24,20 @@ pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 const TAKE_MAX: Duration = Duration::from_secs(30);
 
 pub fn member(state: &State, name: &RadiatorName) -> Result<NodeId, CommandError> {
-    state.node(name).ok_or_else(|| CommandError::new(state.unknown_radiator(name)))
+    state.node(name).ok_or_else(|| CommandError::from(state.unknown_radiator(name)))
 }
 
 /// The volume of that name, or an error that a person understands.
 pub fn find_volume<'a>(state: &'a State, volume: &VolumeName) -> Result<&'a Volume, CommandError> {
-    let unknown = || CommandError::new(state.unknown_volume(volume));
+    let unknown = || CommandError::from(state.unknown_volume(volume));
     state.volumes.get(volume).ok_or_else(unknown)
 }
 
 /// Why a command of a later feature level can't be used yet.
 pub fn older_member() -> CommandError {
-    CommandError::new("a radiator with an older version does not know this yet")
+    Problem::new(ProblemCode::OlderMember, "a radiator with an older version does not know this yet")
         .with_hint("`thermidor status` names it: upgrade it first")
+        .into()
 }
 
 /// Refuses an option that names a time, if this machine's clock is not that of most members.

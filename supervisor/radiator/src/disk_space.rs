@@ -13,6 +13,7 @@ use std::time::Duration;
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
+use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_raft::{Node, Reserve};
 
 const EVERY: Duration = Duration::from_secs(2);
@@ -29,16 +30,17 @@ const NOTHING_BYTES: u64 = 1 << 20;
 const BESIDE_BYTES: u64 = 16 << 20;
 
 /// The warning about this disk, if there is one.
-fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64) -> Option<String> {
+fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64) -> Option<Problem> {
     let mib = |bytes: u64| bytes >> 20;
     let (free, size, data) = (mib(space.free), mib(space.size), data.display());
     if space.free < NOTHING_BYTES || reserve_missing > 0 {
-        Some(format!(
-            "the disk is full: {free} of {size} MiB are free under {data}. Free some space on this disk, but delete \
-             nothing in {data}: it holds the home's data. Services that stopped then continue automatically"
-        ))
+        let hint = format!(
+            "free some space on this disk, but delete nothing in {data}: it holds the home's data. Services that stopped \
+             then continue automatically"
+        );
+        Some(full(format!("the disk is full: {free} of {size} MiB are free under {data}")).advise(". ", hint))
     } else if space.free < (space.size / LOW_SHARE).min(LOW_MAX_BYTES) && !is_out_of_files(space) {
-        Some(format!("the disk is nearly full: {free} of {size} MiB are free under {data}"))
+        Some(full(format!("the disk is nearly full: {free} of {size} MiB are free under {data}")))
     } else {
         files_trouble(space, &data)
     }
@@ -49,20 +51,22 @@ fn is_out_of_files(space: DiskSpace) -> bool {
 }
 
 /// The warning about a disk that has free bytes but hardly any room for more files.
-fn files_trouble(space: DiskSpace, data: &impl std::fmt::Display) -> Option<String> {
+fn files_trouble(space: DiskSpace, data: &impl std::fmt::Display) -> Option<Problem> {
     let files = space.free_files.filter(|files| *files < FILES_LOW)?;
-    let rest = format!(
-        "Delete files that nobody needs on this disk (`du --inodes` shows where many are), but none in {data}: it \
+    let hint = format!(
+        "delete files that nobody needs on this disk (`du --inodes` shows where many are), but none in {data}: it \
          holds the home's data"
     );
-    Some(if is_out_of_files(space) {
-        format!(
-            "the disk is full: it has no room for more files, although {} MiB are free. {rest}",
-            space.free >> 20
-        )
+    let text = if is_out_of_files(space) {
+        format!("the disk is full: it has no room for more files, although {} MiB are free", space.free >> 20)
     } else {
-        format!("the disk is nearly full: it has room for only {files} more files. {rest}")
-    })
+        format!("the disk is nearly full: it has room for only {files} more files")
+    };
+    Some(full(text).advise(". ", hint))
+}
+
+fn full(text: String) -> Problem {
+    Problem::new(ProblemCode::DiskFull, text)
 }
 
 /// Checks for as long as the daemon lives.
@@ -77,7 +81,10 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         });
         let (looked, space, reusable) =
             looking.await.unwrap_or_else(|e| (Err(io::Error::other(e)), None, BTreeMap::new()));
-        tell(&shared, looked.unwrap_or_else(|e| Some(format!("can't read the free space of the disk: {e}"))));
+        tell(
+            &shared,
+            looked.unwrap_or_else(|e| Some(full(format!("can't read the free space of the disk: {e}")))),
+        );
         shared.lock().disk = space;
         shared.lock().reusable_bytes = reusable;
         let (me, paths) = (node.id(), paths.clone());
@@ -107,7 +114,7 @@ fn space_for_volumes(data: &Path) -> Option<DiskSpace> {
     DiskSpace::of(&data.join("volumes")).or_else(|_| DiskSpace::of(data)).ok()
 }
 
-fn look(data: &Path, reserve: &Reserve) -> io::Result<Option<String>> {
+fn look(data: &Path, reserve: &Reserve) -> io::Result<Option<Problem>> {
     let space = DiskSpace::of(data)?;
     let mut missing = reserve.missing_bytes()?;
     if missing > 0 && space.free > missing + BESIDE_BYTES {
@@ -117,7 +124,7 @@ fn look(data: &Path, reserve: &Reserve) -> io::Result<Option<String>> {
     Ok(disk_trouble(space, data, missing))
 }
 
-fn tell(shared: &SharedObserved, trouble: Option<String>) {
+fn tell(shared: &SharedObserved, trouble: Option<Problem>) {
     let mut found = shared.lock();
     if found.space_trouble.is_some() != trouble.is_some() {
         match &trouble {
@@ -138,8 +145,10 @@ mod tests {
     #[test]
     fn a_disk_is_called_nearly_full_and_full_with_figures() {
         let data = Path::new("/var/lib/thermidor");
-        let words =
-            |free, size, missing| disk_trouble(DiskSpace { free, size, free_files: None }, data, missing);
+        let words = |free, size, missing| {
+            disk_trouble(DiskSpace { free, size, free_files: None }, data, missing)
+                .map(|problem| problem.to_string())
+        };
         assert_eq!(words(2 * GIB, 500 * GIB, 0), None, "a large disk with two GiB goes on for long");
         assert_eq!(words(30 << 20, 480 << 20, 0), None);
         let nearly = words(20 << 20, 480 << 20, 0).unwrap();
@@ -156,7 +165,7 @@ mod tests {
     fn a_disk_without_room_for_more_files_is_full_whatever_is_free() {
         let trouble = |free, free_files| {
             let space = DiskSpace { free, size: 500 * GIB, free_files };
-            disk_trouble(space, Path::new("/var/lib/thermidor"), 0)
+            disk_trouble(space, Path::new("/var/lib/thermidor"), 0).map(|problem| problem.to_string())
         };
         let words = |free_files| trouble(300 * GIB, free_files);
         assert_eq!(words(None), None, "the file system has no limit");

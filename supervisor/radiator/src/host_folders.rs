@@ -102,7 +102,7 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
     }
     let state = node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum::error(node))?;
     if !state.services.contains_key(&app) {
-        return Err(CommandError::new(state.unknown_service(&app)));
+        return Err(CommandError::from(state.unknown_service(&app)));
     }
     if !state.has(Feature::Safeguards) {
         return Err(older_member());

@@ -18,7 +18,7 @@ use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{
     ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport,
 };
-use thermidor_model::{NodeId, ServiceName, State, VolumeName};
+use thermidor_model::{NodeId, Problem, ProblemCode, ProblemSubject, ServiceName, State, VolumeName};
 use thermidor_services::docker;
 use tokio::sync::{Notify, watch};
 
@@ -88,9 +88,9 @@ pub struct Observed {
     /// Space there that new replicas have already, bytes.
     pub reusable_bytes: BTreeMap<VolumeName, u64>,
     /// A warning about a full disk.
-    pub space_trouble: Option<String>,
+    pub space_trouble: Option<Problem>,
     /// Warnings about volumes that are full, or nearly, and about files that apps have kept there.
-    pub full_volumes: Vec<String>,
+    pub full_volumes: Vec<Problem>,
     /// That the firewall's rules can't be loaded, or what they have refused.
     pub network_troubles: Vec<String>,
     /// Why Home Assistant's broker can't be reached.
@@ -385,26 +385,28 @@ impl Observed {
         })
     }
 
-    /// Everything that is wrong here, in words.
-    pub fn problems(&self) -> Vec<String> {
-        let mut words: Vec<String> = self
-            .engine_trouble
-            .iter()
-            .chain(&self.guard_trouble)
-            .chain(&self.ingress_trouble)
-            .chain(&self.space_trouble)
-            .chain(&self.full_volumes)
-            .chain(&self.network_troubles)
-            .chain(&self.assistant_trouble)
-            .cloned()
-            .collect();
-        words.extend(self.short.iter().map(|(volume, why)| format!("volume {volume}: {why}")));
-        words.extend(self.step_troubles.iter().map(|(service, why)| format!("{service}: {why}")));
+    /// Everything that is wrong on this radiator, which is the subject of what has no other.
+    pub fn problems(&self, radiator: &ProblemSubject) -> Vec<Problem> {
+        let own = |code: ProblemCode, texts: &[String]| -> Vec<Problem> {
+            texts.iter().map(|text| Problem::new(code.clone(), text).about(radiator.clone())).collect()
+        };
+        let mut all = own(ProblemCode::Engine, self.engine_trouble.as_slice());
+        all.extend(own(ProblemCode::Guard, self.guard_trouble.as_slice()));
+        all.extend(own(ProblemCode::Ingress, self.ingress_trouble.as_slice()));
+        all.extend(self.space_trouble.clone().map(|problem| problem.about(radiator.clone())));
+        all.extend(self.full_volumes.iter().cloned());
+        all.extend(own(ProblemCode::Network, &self.network_troubles));
+        all.extend(own(ProblemCode::HomeAssistant, self.assistant_trouble.as_slice()));
+        all.extend(self.short.iter().map(|(volume, why)| {
+            Problem::new(ProblemCode::ReplicaShort, format!("volume {volume}: {why}")).about(volume)
+        }));
         let untold =
             self.missing_contexts.iter().filter(|(name, why)| self.step_troubles.get(*name) != Some(*why));
-        words.extend(untold.map(|(service, why)| format!("{service}: {why}")));
-        words.extend(self.quiet_friends.iter().cloned());
-        words
+        all.extend(self.step_troubles.iter().chain(untold).map(|(service, why)| {
+            Problem::new(ProblemCode::StepFailed, format!("{service}: {why}")).about(service)
+        }));
+        all.extend(own(ProblemCode::FriendQuiet, &self.quiet_friends));
+        all
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, within};
+use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject, sentences_of};
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{Leadership, Node};
@@ -77,9 +78,13 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
     let declared = || state.services.keys();
     let images: BTreeMap<ServiceName, Readiness> =
         declared().map(|s| (s.clone(), found.readiness(s, at))).collect();
-    let mut troubles = found.problems();
-    troubles.extend(own_volumes::warnings(found, state));
-    troubles.extend(climate.troubles);
+    let radiator = ProblemSubject::Radiator { name: state.name_of(node) };
+    let mut problems = found.problems(&radiator);
+    let own = |code, text: String| Problem::new(code, text).about(radiator.clone());
+    problems.extend(
+        own_volumes::warnings(found, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
+    );
+    problems.extend(climate.troubles.into_iter().map(|text| own(ProblemCode::Heat, text)));
     Report {
         node,
         demand_w: climate.demand_w,
@@ -111,7 +116,8 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         address_trouble: found.address_trouble.clone(),
         blocked_ports: BTreeMap::new(),
         heat: climate.heat,
-        troubles,
+        troubles: sentences_of(&problems),
+        problems,
     }
 }
 

@@ -141,7 +141,7 @@ async fn container_lines(
 pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, LogError> {
     let state = node.state().borrow().clone();
     let Some(service) = state.services.get(&asked.service) else {
-        return Err(LogError::UnknownService(state.unknown_service(&asked.service)));
+        return Err(LogError::UnknownService(state.unknown_service(&asked.service).to_string()));
     };
     if let Some(part) = &asked.part {
         let app = state.spec().and_then(|spec| spec.services.get(&asked.service)?.app.as_deref());

@@ -3,7 +3,7 @@
 use crate::volumes::write_back::served_by;
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW};
 use thermidor_host::paths::Paths;
-use thermidor_model::{NodeId, State, VolumeName};
+use thermidor_model::{NodeId, Problem, ProblemCode, State, VolumeName};
 use thermidor_volume::file_system::FileSystem;
 use thermidor_volume::loop_device::VolumePaths;
 
@@ -15,7 +15,7 @@ const LOW_MAX_BYTES: u64 = 1 << 30;
 const BYTES_PER_FILE_MAX: u64 = 64 << 10;
 
 /// The warnings about the volumes that this radiator serves. It blocks.
-pub fn troubles(state: &State, node: NodeId, paths: &Paths) -> Vec<String> {
+pub fn troubles(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem> {
     let of_volume = |volume: &VolumeName| {
         let mounted = FileSystem::open(&VolumePaths { dir: paths.volume(volume.as_str()) });
         // A device that has failed is reported by its volume process.
@@ -24,7 +24,7 @@ pub fn troubles(state: &State, node: NodeId, paths: &Paths) -> Vec<String> {
     served_by(state, node).filter_map(of_volume).collect()
 }
 
-fn trouble(volume: &VolumeName, space: DiskSpace) -> Option<String> {
+fn trouble(volume: &VolumeName, space: DiskSpace) -> Option<Problem> {
     let (free, size) = (space.free >> 20, space.size >> 20);
     let files_low = (space.size / BYTES_PER_FILE_MAX / LOW_SHARE).min(FILES_LOW);
     let what = match space.free_files {
@@ -37,9 +37,9 @@ fn trouble(volume: &VolumeName, space: DiskSpace) -> Option<String> {
         _ => return None,
     };
     let how = if free == 0 || space.free_files == Some(0) { "full" } else { "nearly full" };
-    Some(format!(
-        "volume {volume} is {how}: {what}. Raise its `size:` in home.yaml and run `thermidor apply home.yaml`"
-    ))
+    let problem =
+        Problem::new(ProblemCode::VolumeFull, format!("volume {volume} is {how}: {what}")).about(volume);
+    Some(problem.advise(". ", "raise its `size:` in home.yaml and run `thermidor apply home.yaml`"))
 }
 
 #[cfg(test)]
@@ -51,7 +51,7 @@ mod tests {
     fn a_volume_that_runs_out_of_bytes_or_files_is_reported_with_the_remedy() {
         let words = |free_mib: u64, size_mib: u64, files| {
             let space = DiskSpace { free: free_mib << 20, size: size_mib << 20, free_files: Some(files) };
-            trouble(&box_volume(), space).unwrap_or_default()
+            trouble(&box_volume(), space).map(|problem| problem.to_string()).unwrap_or_default()
         };
         assert_eq!(words(5_000, 10_000, 100_000), "");
         assert_eq!(words(10, 11, 240), "", "a small volume never has room for many files");

@@ -173,7 +173,12 @@ async fn a_lost_context_is_reported_until_it_is_applied_again_and_stops_no_backu
     assert!(salon.contexts().state_for_export(&state).await.contexts.is_empty());
 
     tokio::spawn(salon.contexts().clone().run(salon.parts.shared.clone()));
-    let problems = || salon.parts.shared.lock().problems().join("\n");
+    let problems = || {
+        thermidor_model::problem::sentences_of(
+            &salon.parts.shared.lock().problems(&thermidor_model::ProblemSubject::Home),
+        )
+        .join("\n")
+    };
     until("the report", || problems().contains("mail: no radiator that answers has its build context")).await;
 
     salon.apply(&site).await.unwrap();

@@ -15,6 +15,7 @@ use thermidor_heat::energy_report;
 use thermidor_heat::mode::{set_mode, turn_on};
 use thermidor_heat::target::set_target;
 use thermidor_model::apply::context_pieces;
+use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject};
 use thermidor_model::spec::{
     HomeSpec, PROBE_ACCOUNT, RecipeSpec, unknown_apps, unknown_mail_features, unknown_name,
 };
@@ -84,10 +85,15 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             }
             let (statuses, warnings) = backups::backup_statuses(&state);
             home.backups = statuses;
-            home.warnings.extend(warnings);
-            home.warnings.extend(context.shared.lock().heaters.warnings(&state, node.id()));
-            home.warnings.extend(node.address_missing());
-            home.warnings.extend(node.rolled_back_disk_warning());
+            home.add_problems(warnings);
+            let heaters = context.shared.lock().heaters.warnings(&state, node.id());
+            home.add_problems(
+                heaters.into_iter().map(|text| Problem::new(ProblemCode::HeaterUnwatched, text)),
+            );
+            let here = || ProblemSubject::Radiator { name: state.name_of(node.id()) };
+            let own = |code, text: Option<String>| text.map(|text| Problem::new(code, text).about(here()));
+            home.add_problems(own(ProblemCode::AddressMissing, node.address_missing()));
+            home.add_problems(own(ProblemCode::DiskRolledBack, node.rolled_back_disk_warning()));
             context.restores.add_progress(&state, &mut home.restores).await;
             reply.with(home)
         }
@@ -123,6 +129,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::JoinCode(reply) => reply.with(node.join_code()),
         Request::Leave { radiator, reply } => {
             let member = member(&state, &radiator)?;
+            if let Some(problem) = state.last_member_problem() {
+                return Err(problem.into());
+            }
             ensure_data_stays(leader, &state, &radiator, member).await?;
             leader.request_removal(member).await?;
             reply.with(Done::left())
@@ -353,7 +362,7 @@ async fn explain(
         }
         None => {
             let known = view.reasons.keys().map(ServiceName::as_str);
-            Err(CommandError::new(unknown_name("service", service.as_str(), known)))
+            Err(CommandError::from(unknown_name("service", service.as_str(), known)))
         }
     }
 }
@@ -550,6 +559,7 @@ mod tests {
             host_folders: BTreeMap::new(),
             heat: None,
             troubles: vec![],
+            problems: vec![],
         };
         let reports = [(2, report(2, 1, true)), (3, report(3, 1, false))].into();
         let leader = LeaderView { leader: 2, reports, ..LeaderView::default() };

@@ -74,7 +74,7 @@ fn check_steps(state: &State, thief_has: Option<NodeId>) -> Result<(), CommandEr
     let leave = thief_has.map(|node| Command::Leave { node });
     for command in leave.into_iter().chain([change]) {
         if let Outcome::Refused(why) = after.apply(&Proposal { at_ms: 0, command }) {
-            return Err(CommandError::new(why.to_string()));
+            return Err(why.into());
         }
     }
     Ok(())

@@ -23,6 +23,7 @@ use thermidor_machine::systemd;
 use thermidor_machine::upgrade::dpkg::PackageFile;
 use thermidor_machine::upgrade::record::InstallationRecord;
 use thermidor_machine::upgrade::{dpkg, installer, record};
+use thermidor_model::sentences::older;
 use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Weight};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
@@ -56,9 +57,6 @@ impl MemberCall for UpgradeCall {
     /// Each step names the type that is in it.
     type Answer = EncodedAnswer;
 }
-
-/// How released versions refuse a request that they do not know.
-const UNKNOWN_REQUEST: [&str; 2] = ["does not know the request", "nothing here answers"];
 
 /// How much of a package is sent at once, bytes.
 const PART_BYTES: usize = 512 << 10;
@@ -107,9 +105,7 @@ pub async fn forward(
     };
     match call(node, to, &UpgradeCall { step, part: part.into() }, ANSWER_MAX).await {
         Ok(answer) => Ok(answer),
-        Err(MemberError::Call(CallError::Failed(why)))
-            if UNKNOWN_REQUEST.iter().any(|words| why.contains(words)) =>
-        {
+        Err(MemberError::Call(CallError::Failed(why))) if older::is_unknown_request(&why) => {
             Err(CommandError::new(
                 "its version does not have `thermidor upgrade` yet: install the package there with apt, this one time",
             ))

@@ -7,6 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::command::output;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options, Radiator};
@@ -80,7 +81,7 @@ pub fn wait_until_whole(home: &Home, app: &str) -> Result<()> {
     let is_whole = |status: &Status| {
         let replicas = status.volumes.iter().filter(|v| v.name == app).flat_map(|v| &v.replicas);
         status.runs_on(app).is_some()
-            && status.radiators.iter().all(|member| member.state == "on")
+            && status.radiators.iter().all(|member| member.state == RadiatorState::On)
             && replicas.filter(|replica| replica.in_sync).count() == status.radiators.len()
     };
     home.wait(APP_PATIENCE_S, &format!("{app} to run, in sync everywhere"), is_whole).map(drop)

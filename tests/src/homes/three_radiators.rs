@@ -4,6 +4,7 @@
 use crate::{options, replicas};
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::client::audit::audit;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::client::record;
@@ -47,7 +48,7 @@ fn yaml(address: &str, services: &str, volumes: &str) -> String {
 pub fn is_healed(status: &Status) -> bool {
     status.runs_on(SERVICE).is_some()
         && RADIATORS.iter().all(|r| status.in_sync(r))
-        && RADIATORS.iter().all(|r| status.member(r).is_some_and(|m| m.state == "on" && m.votes))
+        && RADIATORS.iter().all(|r| status.member(r).is_some_and(|m| m.state == RadiatorState::On && m.votes))
 }
 
 impl RecordHome {

@@ -7,6 +7,7 @@ use anyhow::{Result, anyhow, ensure};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use thermidor_api::states::{RadiatorState, ReplicaCondition};
 use thermidor_lab::Lab;
 use thermidor_lab::client::imap::{Imap, ImapError, Listing};
 use thermidor_lab::command::output;
@@ -134,7 +135,9 @@ impl MailHome {
         let is_there = |s: &Status, radiator: &Radiator| {
             let at = format!("{}:", radiator.address());
             s.member(radiator.name()).is_some_and(|m| {
-                m.state == "on" && m.votes && m.address.as_ref().is_some_and(|known| known.starts_with(&at))
+                m.state == RadiatorState::On
+                    && m.votes
+                    && m.address.as_ref().is_some_and(|known| known.starts_with(&at))
             })
         };
         self.wait_for_so_many(RADIATORS.len(), "a healed home", |s| {
@@ -170,8 +173,9 @@ impl MailHome {
     pub fn detach_and_check(&self) -> Result<()> {
         self.declare(None)?;
         self.wait("every replica at rest", |s| {
-            let resting =
-                |v: &thermidor_lab::home::Volume| v.replicas.iter().all(|r| r.in_sync && r.state != "active");
+            let resting = |v: &thermidor_lab::home::Volume| {
+                v.replicas.iter().all(|r| r.in_sync && r.state != ReplicaCondition::Active)
+            };
             s.service(SERVICE).is_none() && s.volumes.iter().all(resting)
         })?;
         self.detached()?;

@@ -5,6 +5,7 @@ mod crates;
 mod deleting_hints;
 mod error_types;
 mod import_circles;
+mod own_sentences;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -3,6 +3,7 @@
 //! from before the loss.
 
 use std::time::Duration;
+use thermidor_api::states::ServiceState;
 use thermidor_lab::command::until;
 use thermidor_tests::homes::recovery::{
     confirm, form, in_notes, wait_for_backup, wait_until_backups_allowed,
@@ -31,7 +32,8 @@ fn what_was_there_before_a_home_was_lost_is_still_what_a_restore_brings() {
     home.switch_to("neuf");
     home.wait(60, "the recovered home", |s| s.leader.is_some()).unwrap();
     home.run_on("neuf", &["restore", "notes", "--cancel"]).unwrap();
-    home.wait(120, "the notes to run", |s| s.service("notes").is_some_and(|n| n.state == "runs")).unwrap();
+    home.wait(120, "the notes to run", |s| s.service("notes").is_some_and(|n| n.state == ServiceState::Runs))
+        .unwrap();
 
     home.lab.radiator("chalet").unwrap().power_on().unwrap();
     home.lab.radiator("chalet").unwrap().engine_ready().unwrap();

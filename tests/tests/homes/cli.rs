@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
@@ -383,7 +384,8 @@ fn a_removed_volume_goes_from_every_radiator_also_from_one_that_was_away() {
     home.run_commands_away_from(&[away]).unwrap();
     home.radiator(away).unwrap().power_off().unwrap();
     let led = |s: &thermidor_lab::home::Status| {
-        s.leader.as_deref().is_some_and(|l| l != *away) && s.member(away).is_some_and(|m| m.state == "silent")
+        s.leader.as_deref().is_some_and(|l| l != *away)
+            && s.member(away).is_some_and(|m| m.state == RadiatorState::Silent)
     };
     home.home.wait(30, "the others to be led", led).unwrap();
     let radiators: String =

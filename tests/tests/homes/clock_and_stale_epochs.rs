@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::peers::PeerReport;
+use thermidor_api::states::RadiatorState;
 use thermidor_api::{client, request};
 use thermidor_lab::Radiator;
 use thermidor_lab::command::until;
@@ -89,7 +90,7 @@ fn a_leader_years_ahead_switches_no_radiator_on(home: &RecordHome) -> Result<()>
     set_clock_and_wait(home, &leader, YEARS_S)?;
     let refused = home.home.expect_refusal_on(&leader, &["off", other, "--until", "1h"])?;
     ensure!(refused.contains("clock differs"), "{refused}");
-    home.home.wait(30, "it to be on", |s| s.member(other).is_some_and(|m| m.state == "on"))?;
+    home.home.wait(30, "it to be on", |s| s.member(other).is_some_and(|m| m.state == RadiatorState::On))?;
     ensure!(began.elapsed() > Duration::from_secs(4), "{other} was switched on before its time");
     set_clock_and_wait(home, &leader, 0)
 }

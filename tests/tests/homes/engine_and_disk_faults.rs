@@ -4,6 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
+use thermidor_api::states::{RadiatorState, ServiceState};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Member, Status};
 use thermidor_lab::radiator::ENGINE;
@@ -187,16 +188,18 @@ fn a_full_disk_is_reported_loses_nothing_and_heals_when_there_is_space() {
         let member = status.member(&active).context("the radiator")?;
         println!("{:?}", member.troubles);
         // The home's log uses its reserved space, so the radiator still answers and votes.
-        ensure!(member.state == "on", "it fell silent: {member:?}");
+        ensure!(member.state == RadiatorState::On, "it fell silent: {member:?}");
         // Every process starts while the disk is full.
         radiator.fill_disk()?;
         radiator.run("sh", &["-c", "sync $THERMIDOR_DATA/ballast"])?;
         radiator.power_off()?;
-        home.home.wait(60, "its silence", |s| s.member(&active).is_some_and(|m| m.state != "on"))?;
+        home.home
+            .wait(60, "its silence", |s| s.member(&active).is_some_and(|m| m.state != RadiatorState::On))?;
         radiator.power_on()?;
         home.home.wait(60, "its report of the full disk after a start", |s| {
-            let is_full =
-                |m: &Member| m.state == "on" && m.troubles.iter().any(|t| t.contains("the disk is full"));
+            let is_full = |m: &Member| {
+                m.state == RadiatorState::On && m.troubles.iter().any(|t| t.contains("the disk is full"))
+            };
             s.member(&active).is_some_and(is_full)
         })?;
         radiator.free_disk()?;
@@ -233,7 +236,8 @@ fn a_service_whose_degraded_volume_is_to_stop_it_stops_says_why_and_heals_by_its
         // The standby may have led the home. On a busy machine the election then takes longer than a lease, and the
         // other service starts again; but it must not wait for the third replica.
         let stopped = |s: &Status| {
-            s.service("ledger").is_some_and(|l| l.state == "waits") && s.runs_on(SERVICE).is_some()
+            s.service("ledger").is_some_and(|l| l.state == ServiceState::Waits)
+                && s.runs_on(SERVICE).is_some()
         };
         let status = home.home.wait(60, "the ledger to stop and the service beside it to run", stopped)?;
         println!("{:?}", status.service("ledger"));

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::command::{output_and_status, until};
 use thermidor_lab::home::Home;
 use thermidor_lab::{CLIENT, switch};
@@ -84,7 +85,7 @@ fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
     shows(&broker, &of_climate("temperature_state_topic"), "22.5");
     broker.publish(&set_target, "yaml", false).unwrap();
     shows(&broker, &of_climate("temperature_state_topic"), "20.0");
-    for (mode, state) in [("off", "off"), ("heat", "on")] {
+    for (mode, state) in [("off", RadiatorState::Off), ("heat", RadiatorState::On)] {
         broker.publish(&topic("bureau/mode/set"), mode, false).unwrap();
         home.wait(30, mode, |s| s.member("bureau").is_some_and(|m| m.state == state)).unwrap();
         shows(&broker, &topic("bureau/mode"), mode);
@@ -153,8 +154,10 @@ fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_fros
     home.lab.heal().unwrap();
     prints(&home, &["events"], "the heat of bureau is off");
     prints(&home, &["status"], "bureau: thermostat is switched off");
-    home.wait(60, "bureau to stay in service", |s| s.member("bureau").is_some_and(|m| m.state == "on"))
-        .unwrap();
+    home.wait(60, "bureau to stay in service", |s| {
+        s.member("bureau").is_some_and(|m| m.state == RadiatorState::On)
+    })
+    .unwrap();
 
     declare(6);
     element_is(true);

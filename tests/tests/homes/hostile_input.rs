@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_api::states::RadiatorState;
 use thermidor_api::{client, request};
 use thermidor_lab::Radiator;
 use thermidor_model::State;
@@ -180,7 +181,7 @@ fn malformed_input_and_silent_connections_on_every_port_stop_nothing_and_cost_li
     home.home.wait(60, "an answer", |_| true).unwrap();
     assert!(radiator.unit("run", |u| u.kill9()).unwrap());
     let member = |s: &thermidor_lab::home::Status| {
-        s.member(RADIATORS[0]).is_some_and(|m| m.state == "on" && m.troubles.is_empty())
+        s.member(RADIATORS[0]).is_some_and(|m| m.state == RadiatorState::On && m.troubles.is_empty())
     };
     home.home.wait(60, "its daemon to be well", member).unwrap();
     home.audit_during(|_| Ok(())).unwrap();

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::process::Stdio;
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::home::Home;
 use thermidor_tests::lab;
 
@@ -23,5 +24,6 @@ fn a_machine_finds_the_home_and_joins_with_its_code() {
     let words = String::from_utf8(said.stderr).unwrap();
     assert!(said.status.success() && words.contains("Found maison."), "{words}");
     home.start_units("bureau", true).unwrap();
-    home.wait(60, "bureau to be on", |s| s.member("bureau").is_some_and(|m| m.state == "on")).unwrap();
+    home.wait(60, "bureau to be on", |s| s.member("bureau").is_some_and(|m| m.state == RadiatorState::On))
+        .unwrap();
 }

@@ -4,6 +4,7 @@
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use std::time::Duration;
+use thermidor_api::states::ServiceState;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::recovery::{create_homes, json_output, pair_homes};
@@ -114,7 +115,8 @@ fn recovered(home: &mut Home, old: &str, shares: &[String], friend: &str) -> Res
     home.start_units("neuf", true)?;
     home.switch_to("neuf");
     home.wait(180, "the notes with their data", |s| {
-        s.service("notes").is_some_and(|n| n.state == "runs" && n.active.as_deref() == Some("salon"))
+        s.service("notes")
+            .is_some_and(|n| n.state == ServiceState::Runs && n.active.as_deref() == Some("salon"))
     })?;
     Ok(())
 }

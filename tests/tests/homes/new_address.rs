@@ -1,6 +1,7 @@
 //! The router gives one radiator another address, then new routers give one to each: the home finds itself again.
 
 use std::net::{IpAddr, SocketAddr};
+use thermidor_api::states::RadiatorState;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 const NO_MULTICAST: &str = "add table inet lan; add chain inet lan in { type filter hook input priority 0; }; \
@@ -13,7 +14,8 @@ fn found(home: &RecordHome, addresses: [IpAddr; 3]) {
         members.all(|(name, ip)| {
             let at = |a: &String| a.parse::<SocketAddr>().is_ok_and(|a| a.ip() == ip);
             s.in_sync(name)
-                && s.member(name).is_some_and(|m| m.state == "on" && m.address.as_ref().is_some_and(at))
+                && s.member(name)
+                    .is_some_and(|m| m.state == RadiatorState::On && m.address.as_ref().is_some_and(at))
         }) && s.runs_on(SERVICE).is_some()
     });
     assert!(found.is_ok(), "{:#}", found.unwrap_err());

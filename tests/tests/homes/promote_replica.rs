@@ -4,6 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::time::Duration;
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::command::until;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
@@ -62,7 +63,7 @@ fn an_older_replica_is_promoted_where_the_last_in_sync_radiator_died_and_a_major
 
     home.radiator(&newer).unwrap().power_on().unwrap();
     let whole = |s: &thermidor_lab::home::Status| {
-        let on = |name: &&str| s.member(name).is_some_and(|m| m.state == "on" && m.votes);
+        let on = |name: &&str| s.member(name).is_some_and(|m| m.state == RadiatorState::On && m.votes);
         s.runs_on(SERVICE).is_some() && RADIATORS.iter().all(on)
     };
     home.home.wait(120, "everybody to be back", whole).unwrap();

@@ -4,6 +4,7 @@
 
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
+use thermidor_api::states::ServiceState;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::recovery::{
@@ -65,7 +66,8 @@ fn recover(home: &mut Home, words: &str, sum: &str, friend: &str) -> Result<()> 
     home.start_units("neuf", true)?;
     home.switch_to("neuf");
     home.wait(180, "the notes with their data", |s| {
-        s.service("notes").is_some_and(|n| n.state == "runs" && n.active.as_deref() == Some("salon"))
+        s.service("notes")
+            .is_some_and(|n| n.state == ServiceState::Runs && n.active.as_deref() == Some("salon"))
     })?;
     let now = in_notes(home, "neuf", "sha256sum /data/it")?;
     ensure!(now == sum, "{now} is not {sum}");

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::{CLIENT, switch};
@@ -99,8 +100,10 @@ fn let_the_witness_lead(home: &Home) {
             home.status_on("router").unwrap().and_then(|s| s.leader).is_some_and(|now| now != leader)
         });
         daemon.unit("run", |unit| unit.up()).unwrap();
-        home.wait(PATIENCE_S, "all to be on", |s| s.quorum && s.radiators.iter().all(|m| m.state == "on"))
-            .unwrap();
+        home.wait(PATIENCE_S, "all to be on", |s| {
+            s.quorum && s.radiators.iter().all(|m| m.state == RadiatorState::On)
+        })
+        .unwrap();
     }
     panic!("the witness was never elected");
 }

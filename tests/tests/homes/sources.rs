@@ -4,6 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::process::Command;
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::command::output;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options};
@@ -140,7 +141,8 @@ fn the_files_outlive_a_theft(home: &mut Home) -> Result<()> {
     home.lab.radiator("salon")?.power_off()?;
     home.switch_to("bureau");
     let has_taken_over = |status: &Status| {
-        status.runs_on("wiki") == Some("bureau") && status.member("salon").is_some_and(|it| it.state != "on")
+        status.runs_on("wiki") == Some("bureau")
+            && status.member("salon").is_some_and(|it| it.state != RadiatorState::On)
     };
     home.wait(APP_PATIENCE_S, "wiki on bureau", has_taken_over)?;
     the_app_has_its_passwords(home)?;

@@ -3,6 +3,7 @@
 
 use std::net::TcpListener;
 use std::time::Duration;
+use thermidor_api::states::ServiceState;
 use thermidor_lab::home::Status;
 use thermidor_planner::placement::PORT_BLOCKED_MAX_MS;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
@@ -27,7 +28,7 @@ fn a_port_that_another_program_has_is_named_with_that_program() {
 
     home.home
         .wait(30, "status to name the program", |s| {
-            s.service("web").is_some_and(|web| web.state == "sick")
+            s.service("web").is_some_and(|web| web.state == ServiceState::Sick)
                 && s.radiators.iter().all(|radiator| radiator.troubles.iter().any(|text| names_it(text)))
         })
         .unwrap();
@@ -72,7 +73,8 @@ fn the_address_and_the_service_leave_a_taken_port(home: &RecordHome) {
     home.declare(&format!("{wiki}    place: {{ only: [ {taken} ] }}\n")).unwrap();
     home.home
         .wait(60, "the address to leave, since the service can't", |s| {
-            s.service("wiki").is_some_and(|wiki| wiki.state == "sick" && wiki.reason.contains("port 8081"))
+            s.service("wiki")
+                .is_some_and(|wiki| wiki.state == ServiceState::Sick && wiki.reason.contains("port 8081"))
                 && s.address_holder().is_some_and(|holder| holder != taken)
         })
         .unwrap();
@@ -89,7 +91,7 @@ fn a_port_that_is_taken_at_the_address_makes_its_service_sick(home: &RecordHome)
     let _listeners = RADIATORS.map(|name| take_port(home, name, if name == holder { 8082 } else { 8083 }));
     let shop = format!("{}    place: {{ never: [ {holder} ] }}\n", service("shop", 8082));
     home.declare(&format!("{shop}{}", service("talk", 8083))).unwrap();
-    let is_sick = |s: &Status| s.service("shop").is_some_and(|shop| shop.state == "sick");
+    let is_sick = |s: &Status| s.service("shop").is_some_and(|shop| shop.state == ServiceState::Sick);
     let before = home.home.wait(60, "shop to be sick", is_sick).unwrap();
     std::thread::sleep(Duration::from_millis(PORT_BLOCKED_MAX_MS + 2_000));
     let after = home.home.wait(30, "shop to be still sick", is_sick).unwrap();
@@ -104,7 +106,9 @@ fn a_service_with_restart_no_stays_ended(home: &RecordHome) {
     )
     .unwrap();
     let ended_in = |s: &Status| {
-        s.service("task").filter(|task| task.state == "down" && task.active.is_some()).map(|task| task.epoch)
+        s.service("task")
+            .filter(|task| task.state == ServiceState::Down && task.active.is_some())
+            .map(|task| task.epoch)
     };
     let epoch = ended_in(&home.home.wait(60, "task to end", |s| ended_in(s).is_some()).unwrap());
     // Longer than the first pause before a restart, and shorter than the run that would follow.

@@ -1,6 +1,7 @@
 //! A service must move while a person's shell has its working directory in the volume's folder.
 
 use std::fs::File;
+use thermidor_api::states::ServiceState;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 #[test]
@@ -15,7 +16,7 @@ fn an_open_file_does_not_keep_a_service_down() {
     let epoch = status.service(SERVICE).unwrap().epoch;
     home.home.run_here(&["move", SERVICE, other]).unwrap();
     let runs = home.home.wait(35, "the service to run again somewhere", |s| {
-        s.service(SERVICE).is_some_and(|service| service.state == "runs" && service.epoch > epoch)
+        s.service(SERVICE).is_some_and(|service| service.state == ServiceState::Runs && service.epoch > epoch)
     });
     drop(open);
     assert!(runs.is_ok(), "{:#}", runs.unwrap_err());

@@ -4,6 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use std::thread::{scope, sleep};
 use std::time::Duration;
+use thermidor_api::states::BackupState;
 use thermidor_tests::homes::friends::{FriendHomes, LONG_INTERVAL, MAISON, NOTES, files};
 
 /// Terms of a friend that is slow enough to interrupt an upload.
@@ -51,7 +52,7 @@ fn away(homes: &FriendHomes) -> Result<()> {
     homes.home.lab.heal()?;
     let line = homes.wait_for("an automatic backup to plaine", || {
         let line = homes.backup_line("plaine")?;
-        Ok(Some(line).filter(|line| line.state == "proved" && line.made_ms > before[1]))
+        Ok(Some(line).filter(|line| line.state == BackupState::Proved && line.made_ms > before[1]))
     })?;
     ensure!(line.failure.is_none() && line.failures == 0, "{line:?}");
     homes.set_backup_interval(LONG_INTERVAL)
@@ -67,7 +68,7 @@ fn slow(homes: &FriendHomes) -> Result<()> {
         homes.run_ok(&["backup", "run", NOTES, "--to", "plaine"])?;
         let (found, all) = homes.wait_for("progress to be shown", || {
             let line = homes.backup_line("alpes")?;
-            ensure!(line.state == "runs", "{line:?}");
+            ensure!(line.state == BackupState::Runs, "{line:?}");
             Ok(line.progress.filter(|(found, _)| *found > 0))
         })?;
         ensure!(all >= found, "{found} of {all} bytes");
@@ -106,7 +107,7 @@ fn proved(
     let said = backup.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
     ensure!(said.done, "{}", said.text);
     let line = homes.backup_line("alpes")?;
-    ensure!(line.state == "proved" && line.failure.is_none(), "{line:?}");
+    ensure!(line.state == BackupState::Proved && line.failure.is_none(), "{line:?}");
     homes.wait_for_no_upload("alpes")?;
     no_lock(homes)
 }
@@ -120,7 +121,7 @@ fn cut_while_backing_up(homes: &FriendHomes) -> Result<()> {
         sleep(CUT);
         let line = homes.backup_line("alpes")?;
         homes.home.lab.heal()?;
-        ensure!(line.state == "runs", "a blink ends nothing: {line:?}");
+        ensure!(line.state == BackupState::Runs, "a blink ends nothing: {line:?}");
         proved(homes, backup)
     })
 }
@@ -146,7 +147,7 @@ fn moved(homes: &FriendHomes) -> Result<()> {
     homes.write("since", 1)?;
     homes.run_ok(&["backup", "run", NOTES, "--to", "alpes"])?;
     let line = homes.backup_line("alpes")?;
-    ensure!(line.by.as_deref() == Some(active.as_str()) && line.state == "proved", "{line:?}");
+    ensure!(line.by.as_deref() == Some(active.as_str()) && line.state == BackupState::Proved, "{line:?}");
     Ok(())
 }
 
@@ -174,7 +175,7 @@ fn doer_dies(homes: &FriendHomes) -> Result<()> {
     // Nothing was written since bureau lost its power, so it still counts as in sync.
     homes.run_ok(&["backup", "run", NOTES, "--to", "alpes"])?;
     let line = homes.backup_line("alpes")?;
-    ensure!(line.by.as_deref() == Some(salon) && line.state == "proved", "{line:?}");
+    ensure!(line.by.as_deref() == Some(salon) && line.state == BackupState::Proved, "{line:?}");
     no_lock(homes)?;
     homes.home.lab.radiator(bureau)?.power_on()?;
     homes.home.wait(120, "bureau to be in sync again", |s| s.in_sync(bureau)).map(drop)

@@ -37,7 +37,7 @@ fn mount(home: &RecordHome, radiator: &str) -> Result<()> {
 /// The status text of the folder on a radiator.
 fn word(status: &Status, radiator: &str) -> Option<String> {
     let volume = status.volumes.iter().find(|v| v.name == "notes")?;
-    Some(volume.replicas.iter().find(|r| r.radiator == radiator)?.state.clone())
+    Some(volume.replicas.iter().find(|r| r.radiator == radiator)?.state.to_string())
 }
 
 fn wait_for_word(home: &RecordHome, radiator: &str, words: &str) -> Result<Status> {

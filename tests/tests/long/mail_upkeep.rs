@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use std::cell::Cell;
+use thermidor_api::states::RadiatorState;
 use thermidor_api::{client, request};
 use thermidor_lab::command::output;
 use thermidor_model::State;
@@ -105,7 +106,7 @@ impl AgeingHome {
         let run_elsewhere = [MAIL, "web"];
         // A member is silent only in a home that has a leader, which `leave` needs.
         home.wait(60, "mail and web on the others", |status| {
-            status.member(stolen).is_some_and(|member| member.state == "silent")
+            status.member(stolen).is_some_and(|member| member.state == RadiatorState::Silent)
                 && run_elsewhere.iter().all(|service| status.runs_on(service).is_some_and(|on| on != stolen))
         })?;
         home.run_here(&["leave", stolen, "--stolen"])?;

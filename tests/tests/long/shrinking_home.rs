@@ -3,6 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
+use thermidor_api::states::RadiatorState;
 use thermidor_api::{client, request};
 use thermidor_host::paths::Paths;
 use thermidor_lab::command::until;
@@ -84,7 +85,8 @@ fn a_silent_voter_is_replaced_and_a_member_that_was_away_for_long_returns_by_sna
     let silent = others(&home, &active)[0];
     home.run_commands_away_from(&[silent]).unwrap();
     let silence = |home: &RecordHome| -> Result<()> {
-        let four = |s: &Status| s.member("grenier").is_some_and(|m| m.state == "on") && s.voters() == 3;
+        let four =
+            |s: &Status| s.member("grenier").is_some_and(|m| m.state == RadiatorState::On) && s.voters() == 3;
         let status = home.home.wait(30, "a witness that does not vote yet", four)?;
         ensure!(!votes(&status, "grenier") && votes(&status, silent), "{status:?}");
         home.radiator(silent)?.power_off()?;

@@ -5,6 +5,7 @@
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_api::states::BackupState;
 use thermidor_tests::homes::friends::{FriendHomes, LONG_INTERVAL, NOTES, check_packs, files};
 
 /// Terms of a friend that is slow enough to take some seconds for each pack.
@@ -66,7 +67,7 @@ fn goes_on(homes: &FriendHomes, acknowledged: &BTreeSet<String>, before: Option<
     ensure!(line.failure.is_none() && !line.person, "{line:?}");
     homes.set_backup_interval(LONG_INTERVAL)?;
     homes.wait_for("its backups to be at rest", || {
-        Ok((homes.backup_line("alpes")?.state == "proved").then_some(()))
+        Ok((homes.backup_line("alpes")?.state == BackupState::Proved).then_some(()))
     })?;
     let whole = check_packs(homes, "alpes")?;
     ensure!(
@@ -103,6 +104,6 @@ fn comes_back(homes: &mut FriendHomes, acknowledged: &BTreeSet<String>) -> Resul
     );
     homes.write("since", 1)?;
     homes.run_ok(&["backup", "run", NOTES, "--to", "alpes"])?;
-    ensure!(homes.backup_line("alpes")?.state == "proved", "{:?}", homes.backup_line("alpes")?);
+    ensure!(homes.backup_line("alpes")?.state == BackupState::Proved, "{:?}", homes.backup_line("alpes")?);
     Ok(())
 }

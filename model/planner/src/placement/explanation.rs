@@ -4,16 +4,18 @@ use super::feasible::{Remedy, feasible};
 use super::rank::{unlimited_worth_on, worth_on};
 use super::view::{View, is_avoided};
 use super::{RankedRadiator, Reason};
+use thermidor_model::sentences::reasons::without_last_output;
 use thermidor_model::spec::units::rounded_duration;
-use thermidor_model::telemetry::without_last_output;
 use thermidor_model::{NodeId, ServiceName};
+
+const UNKNOWN_DEMAND: &str = "its heat demand is unknown";
 
 /// How much heat a radiator wants, once what other services give there is taken off.
 pub(super) fn heat_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {
     let rounded = |w: f64| w.round() as i64;
     let worth = worth_on(view, service, node).map(rounded);
     match worth.zip(unlimited_worth_on(view, service, node).map(rounded)) {
-        None => "its heat demand is unknown".into(),
+        None => UNKNOWN_DEMAND.into(),
         Some((w, wanted)) if w < wanted => format!("wants {wanted} W but its limit leaves {w} W"),
         Some((w, _)) if w < 0 => format!("has {} W of excess heat", -w),
         Some((0, _)) => "wants no heat".into(),
@@ -23,7 +25,7 @@ pub(super) fn heat_text(view: &View<'_>, service: &ServiceName, node: NodeId) ->
 
 /// Puts a subject before the text of [`heat_text`] or [`rank_text`]: "it wants 40 W". "Its heat demand is unknown" has one.
 pub(super) fn with_subject(words: &str) -> String {
-    if words.starts_with("its ") { words.into() } else { format!("it {words}") }
+    if words.starts_with(UNKNOWN_DEMAND) { words.into() } else { format!("it {words}") }
 }
 
 /// All that decides a radiator's rank, for `explain`.
@@ -97,7 +99,7 @@ pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec
     };
     let unable: Vec<RankedRadiator> = ranks.iter().map(with_obstacle).collect();
     let mut sentence = format!("{service} is down: {}", obstacles(&unable, None));
-    let mut remedy = None;
+    let mut is_advised = false;
     for (volume, v) in view.state.volumes_of(service) {
         if !v.in_sync.is_empty() && !v.in_sync.iter().any(|n| view.is_reachable(*n)) {
             let who: Vec<String> = v.in_sync.iter().map(|n| view.name(*n)).collect();
@@ -107,16 +109,21 @@ pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec
                 if who.len() == 1 { "alone has" } else { "have" },
                 if who.len() == 1 { "it" } else { "one of them" },
             ));
-            remedy = Some(String::new());
+            is_advised = true;
         }
     }
-    let remedy = remedy.or_else(|| Some(remedy_of(view, service, &ranks)));
-    Reason { sentence, ranks, remedy }
+    let nearest = nearest_remedy(view, service, &ranks).filter(|_| !is_advised);
+    let remedy = match &nearest {
+        Some(remedy) => remedy.describe(service),
+        None if is_advised || !view.spec.services.contains_key(service) => String::new(),
+        None => "Add a radiator with `thermidor invite`".into(),
+    };
+    Reason { sentence, ranks, remedy: Some(remedy), passes: nearest == Some(Remedy::Wait) }
 }
 
 /// What a person can do for a service that no radiator can run. The radiators that have its data are nearest to it.
-fn remedy_of(view: &View<'_>, service: &ServiceName, ranks: &[RankedRadiator]) -> String {
-    let Some(spec) = view.spec.services.get(service) else { return String::new() };
+fn nearest_remedy(view: &View<'_>, service: &ServiceName, ranks: &[RankedRadiator]) -> Option<Remedy> {
+    let spec = view.spec.services.get(service)?;
     let holders = view.state.members_with_data(service);
     let obstacle = |ranked: &RankedRadiator| {
         let obstacle = feasible(view, service, spec, ranked.node).err()?;
@@ -126,11 +133,7 @@ fn remedy_of(view: &View<'_>, service: &ServiceName, ranks: &[RankedRadiator]) -
     let for_folder = Some((false, Remedy::Provide { has_folders: true }));
     let lacks_folder = ranks.iter().any(|ranked| obstacle(ranked) == for_folder);
     let counted = ranks.iter().filter(|ranked| !lacks_folder || view.is_reachable(ranked.node));
-    let nearest = counted.filter_map(obstacle).min();
-    nearest.map_or_else(
-        || "Add a radiator with `thermidor invite`".into(),
-        |(_, remedy)| remedy.describe(service),
-    )
+    counted.filter_map(obstacle).min().map(|(_, remedy)| remedy)
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ impl Remedy {
     pub fn describe(&self, service: &ServiceName) -> String {
         match self {
             Self::StartGuard(radiator) => format!("Run `{START_GUARD}` on {radiator}"),
-            Self::Wait => super::REMEDY_WAIT.into(),
+            Self::Wait => "It starts automatically as soon as a radiator can run it".into(),
             Self::Correct => {
                 "It is tried again; if home.yaml is wrong, correct it and run `thermidor apply home.yaml`"
                     .into()

@@ -86,9 +86,6 @@ pub struct Plan {
     pub reasons: BTreeMap<ServiceName, Reason>,
 }
 
-/// [`Reason::remedy`] where waiting is enough.
-pub const REMEDY_WAIT: &str = "It starts automatically as soon as a radiator can run it";
-
 /// Starts a guard that does not run, on its radiator.
 pub const START_GUARD: &str = "systemctl start thermidor-guard";
 
@@ -102,6 +99,9 @@ pub struct Reason {
     /// Set if no radiator can run the service: what a person can do; empty if the sentence says it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
+    /// Whether that remedy is to wait. An older leader does not say.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub passes: bool,
 }
 
 /// How suitable one radiator is for one service.

@@ -108,7 +108,7 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
         let reason = if sentence.is_empty() {
             explanation::why_not_running(view, name, case.ranks)
         } else {
-            Reason { sentence, ranks: case.ranks, remedy: None }
+            Reason { sentence, ranks: case.ranks, remedy: None, passes: false }
         };
         plan.actions.extend(commands.into_iter().map(Action::Propose));
         plan.reasons.insert(name.clone(), reason);
@@ -133,7 +133,7 @@ fn stop_as_requested(view: &View<'_>, name: &ServiceName, service: &Service, pla
             sentence
         }
     };
-    plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None });
+    plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None, passes: false });
 }
 
 /// The radiator of a service that is no longer declared stops it. If that radiator or its guard is gone, the leader
@@ -142,7 +142,7 @@ fn end_removed(view: &View<'_>, name: &ServiceName, service: &Service, plan: &mu
     let Some(active) = service.active else { return };
     record_stop_if_gone(view, name, service, active, plan);
     let sentence = format!("{name} was removed from home.yaml and is stopping on {}", view.name(active));
-    plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None });
+    plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None, passes: false });
 }
 
 fn record_stop_if_gone(
@@ -174,7 +174,7 @@ pub(super) fn stand_down(view: &View<'_>, outlived: &NewerGeneration, plan: &mut
             }
             None => format!("{name} is stopped: a newer copy of this home exists (generation {generation})"),
         };
-        plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None });
+        plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None, passes: false });
     }
     let address = &view.state.address;
     if address.holder.is_some() {

@@ -58,6 +58,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         host_folders: BTreeMap::new(),
         heat: None,
         troubles: vec![],
+        problems: vec![],
     }
 }
 

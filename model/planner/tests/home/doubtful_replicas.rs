@@ -47,6 +47,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         host_folders: Default::default(),
         heat: None,
         troubles: vec![],
+        problems: vec![],
     };
     (node, report)
 }

@@ -1,7 +1,7 @@
 //! An update that `apply` begins by changing an image. The new declaration counts at once, but its containers start only
 //! after the snapshot. The update keeps the former declaration of the service, and going back puts that in force again.
 
-use super::super::{Applied, invalid};
+use super::super::{Applied, advise, invalid};
 use crate::Feature;
 use crate::command::Outcome;
 use crate::image_name::{is_same_image, is_same_repository};
@@ -253,7 +253,7 @@ impl State {
     pub(super) fn waive_update(&mut self, name: &ServiceName) -> Applied {
         let waits = |update: &Update| update.gives_way() && update.stage.end() != Some(UpdateEnd::Unchanged);
         if !self.updates.get(name).is_some_and(waits) {
-            return invalid(format!("{name} waits for no snapshot: see `thermidor status`"));
+            return advise(format!("{name} waits for no snapshot"), ": ", "see `thermidor status`");
         }
         self.end_applied_update(name, UpdateEnd::StaysNew, "it was applied with `--no-snapshot`");
         Ok(Outcome::Done)

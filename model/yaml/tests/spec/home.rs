@@ -366,7 +366,9 @@ notify: { to: a@b.c, smtp: { host: s, user: u, password: \"secret:notify\" } }
     ];
     assert_eq!(shown, expected);
     assert_eq!(
-        spec.missing_secrets(&["mail/mari", "notify", "search", "web"].into()),
+        thermidor_model::problem::sentences_of(
+            &spec.missing_secrets(&["mail/mari", "notify", "search", "web"].into())
+        ),
         ["`services.mail.settings.accounts.marie.password`: there is no secret mail/marie (did you mean \
           `secret:mail/mari`?): run `thermidor secret set mail/marie`"]
     );

@@ -249,7 +249,9 @@ fn the_policy_is_enforced_and_the_warning_ends_once_mail_has_its_certificate() {
     }
     assert_eq!(state.acme_chains(state.mail_settings(&service).unwrap()), "\nthird\nsecond");
     assert!(
-        state.own_certificate_warnings()[0].contains("until the web server has one for mail.example.org")
+        state.own_certificate_warnings()[0]
+            .text
+            .contains("until the web server has one for mail.example.org")
     );
 
     state.secrets.insert(acme_secret("mail.example.org"), Sealed { nonce: [0; 12], bytes: vec![1], key: 0 });

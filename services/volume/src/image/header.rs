@@ -2,6 +2,7 @@
 //! so a torn write damages only the newer slot.
 
 use serde::{Deserialize, Serialize};
+use thermidor_model::sentences::older;
 use thermidor_model::{ReplicaId, VolumeName};
 use thermidor_replication::{ImageHeader, ImageHistory, WIRE_VERSION};
 
@@ -108,7 +109,7 @@ impl Header {
 
     /// Earlier versions marked an image as failed for good when its disk was full, although it was intact.
     pub fn clear_full_disk_failure(&mut self) {
-        if self.image.failed && self.words.starts_with("the disk is full") {
+        if self.image.failed && older::is_disk_full(&self.words) {
             self.image.failed = false;
             self.words.clear();
         }

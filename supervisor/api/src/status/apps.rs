@@ -8,7 +8,7 @@ use thermidor_model::app_start::{PartReport, PartState};
 use thermidor_model::host_needs::{accept_hint, is_lack};
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{Instance, Readiness};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName, State};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AppLine {
@@ -76,37 +76,37 @@ pub(super) fn is_unsteady(instance: &Instance) -> bool {
 }
 
 /// A warning for each part in trouble.
-pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<String> {
+pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<Problem> {
     let parts = app.into_iter().flat_map(|app| &app.parts);
     let troubled = parts.filter(|part| part.report.state.is_trouble() || part.report.is_unsteady());
     let warning = |part: &PartLine| {
-        let words = format!("{name}/{} {}", part.name, part.report.with_ends());
+        let text = format!("{name}/{} {}", part.name, part.report.with_ends());
+        let problem = Problem::new(ProblemCode::PartUnwell, text)
+            .about(ProblemSubject::Service { name: name.to_owned() });
+        let logs = format!("`thermidor logs {name}/{}` may show why", part.name);
         match part.report.state {
-            PartState::Blocked => words,
-            PartState::Unhealthy if !part.report.detail.is_empty() => words,
-            PartState::Failed => format!(
-                "{words}. `thermidor logs {name}/{}` may show why; `thermidor service restart {name}` runs it \
-                 again",
-                part.name
-            ),
-            _ => format!("{words}. `thermidor logs {name}/{}` may show why", part.name),
+            PartState::Blocked => problem,
+            PartState::Unhealthy if !part.report.detail.is_empty() => problem,
+            PartState::Failed => {
+                problem.advise(". ", format!("{logs}; `thermidor service restart {name}` runs it again"))
+            }
+            _ => problem.advise(". ", logs),
         }
     };
     troubled.map(warning).collect()
 }
 
 /// The warning about an app whose active no longer has one of its devices or paths.
-pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<String> {
+pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
     let active = state.services.get(name)?.active?;
+    let Readiness::Failed(why) = leader.reports.get(&active)?.images.get(name)? else { return None };
+    let here = state.name_of(active);
+    let text = format!(
+        "{name} can't work on {here}: {why}. It moves as soon as another radiator with its data has that"
+    );
+    let problem = Problem::new(ProblemCode::DeviceMissing, text).about(name);
     let has_folders = !state.host_folders_of(name).is_empty();
-    let hint = if has_folders { format!(". {}", accept_hint(name)) } else { String::new() };
-    match leader.reports.get(&active)?.images.get(name)? {
-        Readiness::Failed(why) if is_lack(why) => Some(format!(
-            "{name} can't work on {}: {why}. It moves as soon as another radiator with its data has that{hint}",
-            state.name_of(active)
-        )),
-        _ => None,
-    }
+    is_lack(why).then(|| if has_folders { problem.advise(". ", accept_hint(name)) } else { problem })
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
             vec![part("cron", PartState::Crashing, "ended with code 3"), part("web", PartState::Runs, "")];
         let app = AppLine { parts, host_address: None };
         let words = "wiki/cron keeps crashing (ended with code 3). `thermidor logs wiki/cron` may show why";
-        assert_eq!(warnings("wiki", Some(&app)), [words]);
+        assert_eq!(thermidor_model::problem::sentences_of(&warnings("wiki", Some(&app))), [words]);
         let json = r#"{"parts":[{"name":"cron","state":"crashing","detail":"ended with code 3"},{"name":"web","state":"runs"}]}"#;
         assert_eq!(serde_json::to_string(&app).unwrap(), json);
     }

@@ -1,10 +1,10 @@
 //! Replicas that are behind and stay so: they catch up from the active one, and only a service makes a replica active.
 
 use thermidor_model::state::Volume;
-use thermidor_model::{State, VolumeName};
+use thermidor_model::{Problem, ProblemCode, State, VolumeName};
 
 /// The warning about such a volume, if its service was stopped or taken out of home.yaml.
-pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<String> {
+pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<Problem> {
     if volume.active.is_some() || volume.in_sync.is_empty() || volume.driver.is_folder() {
         return None;
     }
@@ -18,10 +18,9 @@ pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<Stri
     let behind = volume.replicas.keys().filter(|node| !volume.in_sync.contains(node));
     let names: Vec<String> = behind.map(|node| state.name_of(*node)).collect();
     (!names.is_empty()).then(|| {
-        format!(
-            "{name} is behind on {}, and catches up only while its service runs: {remedy}",
-            names.join(", ")
-        )
+        let text =
+            format!("{name} is behind on {}, and catches up only while its service runs", names.join(", "));
+        Problem::new(ProblemCode::VolumeBehind, text).about(name).advise(": ", remedy)
     })
 }
 

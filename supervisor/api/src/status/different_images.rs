@@ -3,12 +3,12 @@
 
 use crate::leader_view::LeaderView;
 use std::collections::BTreeMap;
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
 /// Digits of an image's id, as `docker images` shows it.
 const ID_DIGITS: usize = 12;
 
-pub(super) fn warning(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<String> {
+pub(super) fn warning(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
     let mut holders: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (node, report) in &leader.reports {
         if let Some(id) = report.unagreed_images.get(service) {
@@ -22,9 +22,7 @@ pub(super) fn warning(state: &State, leader: &LeaderView, service: &ServiceName)
         .iter()
         .map(|(id, names)| format!("{} on {}", id.get(..ID_DIGITS).unwrap_or(*id), names.join(" and ")))
         .collect();
-    Some(format!(
-        "the radiators have different images of {service}: {}. Load one image with a new tag on each, and name that \
-         tag in home.yaml",
-        each.join(", ")
-    ))
+    let text = format!("the radiators have different images of {service}: {}", each.join(", "));
+    let hint = "load one image with a new tag on each, and name that tag in home.yaml";
+    Some(Problem::new(ProblemCode::ImagesDiffer, text).about(service).advise(". ", hint))
 }

@@ -2,14 +2,16 @@
 
 use crate::leader_view::LeaderView;
 use thermidor_model::host_needs::is_lack;
-use thermidor_model::telemetry::{Readiness, without_last_output};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::sentences::reasons::without_last_output;
+use thermidor_model::telemetry::Readiness;
+use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
-pub(super) fn warnings(state: &State, leader: &LeaderView, service: &ServiceName) -> Vec<String> {
-    [no_standby(state, leader, service), previous_image(state, leader, service)]
-        .into_iter()
-        .flatten()
-        .collect()
+pub(super) fn warnings(state: &State, leader: &LeaderView, service: &ServiceName) -> Vec<Problem> {
+    let all = [
+        (ProblemCode::NoStandby, no_standby(state, leader, service)),
+        (ProblemCode::ImageAwaited, previous_image(state, leader, service)),
+    ];
+    all.into_iter().filter_map(|(code, text)| Some(Problem::new(code, text?).about(service))).collect()
 }
 
 /// Radiators that are silent, lack its data or lack one of its devices have warnings of their own.
@@ -62,7 +64,7 @@ mod tests {
             report.awaited_images.extend(matches!(ready, Readiness::Preparing(_)).then(mail));
             leader.reports.insert(node, report);
         }
-        warnings(&state, &leader, &mail())
+        thermidor_model::problem::sentences_of(&warnings(&state, &leader, &mail()))
     }
 
     #[test]

@@ -1,9 +1,11 @@
 //! What a radiator can say by itself while the home has no leader.
 
-use super::{HomeStatus, NO_QUORUM};
+use super::HomeStatus;
 use crate::CommandError;
+use crate::states::RadiatorState;
 use std::collections::BTreeSet;
-use thermidor_model::{NodeId, State};
+use thermidor_model::problem::sentences_of;
+use thermidor_model::{NodeId, Problem, ProblemCode, State};
 
 /// The voters that a member can't reach, if the others are no majority.
 pub struct MissingVoters {
@@ -39,26 +41,34 @@ impl HomeStatus {
     /// Adds what a member knows by itself while no leader answers: how many vote, and which of them it can't reach.
     pub fn add_unreachable(&mut self, state: &State, voters: usize, unreachable: &BTreeSet<NodeId>) {
         let names: Vec<String> = unreachable.iter().map(|node| state.name_of(*node)).collect();
-        for line in self.radiators.iter_mut().filter(|line| line.state == "on" && names.contains(&line.name))
+        for line in self
+            .radiators
+            .iter_mut()
+            .filter(|line| line.state == RadiatorState::On && names.contains(&line.name))
         {
-            line.state = "silent".into();
+            line.state = RadiatorState::Silent;
         }
-        let at = self.warnings.iter().position(|words| words == NO_QUORUM).map_or(0, |at| at + 1);
-        let Some(missing) = MissingVoters::of(state, voters, unreachable) else {
-            let words =
-                "enough voters are reachable: a leader is being elected, so try again in a few seconds";
-            self.warnings.insert(at, words.into());
-            return;
-        };
-        let (needed, names) = (missing.needed(), missing.names);
-        let missing = format!(
-            "no answer from {names}: switch on what is off, and check the network; {needed} of {voters} votes are needed"
-        );
-        let rescue = format!(
-            "only if {names} will never come back: unplug what is left there, then run `systemctl stop thermidor`, \
-             `thermidor rescue --others-are-unplugged` and `systemctl start thermidor` on one radiator that you still \
-             have. Never do this while others may still run or return: two homes would serve at once"
-        );
-        self.warnings.splice(at..at, [missing, rescue]);
+        let at = self.problems.iter().position(|it| it.code == ProblemCode::NoQuorum).map_or(0, |at| at + 1);
+        self.problems.splice(at..at, ways_out(MissingVoters::of(state, voters, unreachable)));
+        self.warnings = sentences_of(&self.problems);
     }
+}
+
+fn ways_out(missing: Option<MissingVoters>) -> Vec<Problem> {
+    let problem = |text: &str| Problem::new(ProblemCode::NoQuorum, text);
+    let Some(missing) = missing else {
+        return vec![problem(
+            "enough voters are reachable: a leader is being elected, so try again in a few seconds",
+        )];
+    };
+    let (needed, MissingVoters { names, voters }) = (missing.needed(), missing);
+    let switch_on =
+        format!("switch on what is off, and check the network; {needed} of {voters} votes are needed");
+    let rescue = "unplug what is left there, then run `systemctl stop thermidor`, `thermidor rescue \
+                  --others-are-unplugged` and `systemctl start thermidor` on one radiator that you still have. Never do \
+                  this while others may still run or return: two homes would serve at once";
+    vec![
+        problem(&format!("no answer from {names}")).advise(": ", switch_on),
+        problem(&format!("only if {names} will never come back")).advise(": ", rescue).without_command(),
+    ]
 }

@@ -1,12 +1,13 @@
 //! The radiators of a home, as `status` shows them.
 
 use crate::leader_view::LeaderView;
+use crate::states::{RadiatorState, RadiatorUse};
 use serde::{Deserialize, Serialize};
-use thermidor_model::NodeId;
 use thermidor_model::heat::HeatReport;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{HeatClass, Heats, RadiatorSpec};
 use thermidor_model::state::{Role, State};
+use thermidor_model::{NodeId, Problem};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RadiatorLine {
@@ -14,10 +15,8 @@ pub struct RadiatorLine {
     /// Address and port on which it listens; `None`: it has not joined yet.
     #[serde(default)]
     pub address: Option<String>,
-    /// `room`, `water`, `witness`, `not declared`.
-    pub heats: String,
-    /// `on`, `off`, `silent`, `expected`.
-    pub state: String,
+    pub heats: RadiatorUse,
+    pub state: RadiatorState,
     /// When it counts as on again, Unix ms; `None`: it is on, or off until `thermidor on`.
     #[serde(default)]
     pub off_until_ms: Option<UnixMs>,
@@ -44,8 +43,11 @@ pub struct RadiatorLine {
     /// Size of the disk with its volumes, bytes.
     #[serde(default)]
     pub disk_size_bytes: Option<u64>,
-    /// Problems that it reports.
+    /// The sentences of `problems`.
     pub troubles: Vec<String>,
+    /// What it reports. An older daemon leaves this out, so ask [`HomeStatus::problems_on`](super::HomeStatus::problems_on).
+    #[serde(default)]
+    pub problems: Vec<Problem>,
 }
 
 pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<RadiatorLine> {
@@ -57,26 +59,26 @@ pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<
             let report = leader.and_then(|l| l.reports.get(node));
             let declared = spec.and_then(|s| s.radiators.get(&member.name));
             let heats = match (member.role, declared) {
-                (Role::Witness, _) => "witness",
-                (_, Some(declared)) => heats_word(declared),
-                (_, None) => "not declared",
+                (Role::Witness, _) => RadiatorUse::Witness,
+                (_, Some(declared)) => use_of(declared),
+                (_, None) => RadiatorUse::NotDeclared,
             };
-            let state_word = match (&member.off, leader, report) {
+            let radiator_state = match (&member.off, leader, report) {
                 (Some(off), ..) => {
                     if off.power_off {
-                        "powered off"
+                        RadiatorState::PoweredOff
                     } else {
-                        "off"
+                        RadiatorState::Off
                     }
                 }
-                (None, Some(_), None) if member.role == Role::Radiator => "silent",
-                _ => "on",
+                (None, Some(_), None) if member.role == Role::Radiator => RadiatorState::Silent,
+                _ => RadiatorState::On,
             };
             RadiatorLine {
                 name: member.name.to_string(),
                 address: Some(member.address.to_string()),
-                heats: heats.into(),
-                state: state_word.into(),
+                heats,
+                state: radiator_state,
                 off_until_ms: member.off.and_then(|off| off.until_ms),
                 votes: leader.is_some_and(|l| l.voters.contains(node)),
                 temperature_c: report.and_then(|r| r.temperature_c),
@@ -89,6 +91,7 @@ pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<
                 silent_ms: leader.and_then(|l| l.silent_ms.get(node).copied()),
                 disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
                 troubles: report.map(|r| r.troubles.clone()).unwrap_or_default(),
+                problems: report.map(|r| r.problems.clone()).unwrap_or_default(),
             }
         })
         .collect();
@@ -96,8 +99,8 @@ pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<
     lines.extend(expected.map(|(name, declared)| RadiatorLine {
         name: name.to_string(),
         address: None,
-        heats: heats_word(declared).into(),
-        state: "expected".into(),
+        heats: use_of(declared),
+        state: RadiatorState::Expected,
         off_until_ms: None,
         votes: false,
         temperature_c: None,
@@ -110,14 +113,15 @@ pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<
         silent_ms: None,
         disk_size_bytes: None,
         troubles: vec![],
+        problems: vec![],
     }));
     lines
 }
 
-fn heats_word(declared: &RadiatorSpec) -> &'static str {
+fn use_of(declared: &RadiatorSpec) -> RadiatorUse {
     match declared.heats {
-        Heats::Room => "room",
-        Heats::Water { .. } => "water",
+        Heats::Room => RadiatorUse::Room,
+        Heats::Water { .. } => RadiatorUse::Water,
     }
 }
 

@@ -69,7 +69,7 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
     state.services.get_mut(&mail()).unwrap().active = None;
     let mut reason = |remedy: Option<&str>| {
         let sentence = "mail is down: salon: it is being powered off".into();
-        let reason = Reason { sentence, ranks: vec![], remedy: remedy.map(Into::into) };
+        let reason = Reason { sentence, ranks: vec![], remedy: remedy.map(Into::into), passes: false };
         leader.reasons.insert(mail(), reason);
         warnings(&state, &leader)
     };
@@ -105,10 +105,10 @@ fn a_service_is_sick_while_its_port_is_blocked_where_the_floating_address_is() {
     let leader = LeaderView { reports: [(1, salon), (2, bureau)].into(), ..LeaderView::default() };
     state.address.holder = Some(1);
     let line = HomeStatus::of(&state, Some(&leader)).services.remove(0);
-    assert_eq!(line.state, "sick");
+    assert_eq!(line.state, ServiceState::Sick);
     assert_eq!(line.detail, "port 25 is not open on salon, which has the floating address: exim4 uses it");
     state.address.holder = Some(2);
-    assert_eq!(HomeStatus::of(&state, Some(&leader)).services[0].state, "runs");
+    assert_eq!(HomeStatus::of(&state, Some(&leader)).services[0].state, ServiceState::Runs);
 }
 
 #[test]
@@ -130,12 +130,13 @@ fn without_a_majority_the_missing_radiators_and_the_way_out_are_named() {
     let warnings = |unreachable: &[NodeId]| {
         let mut home = HomeStatus::of(&state, None);
         home.add_unreachable(&state, 3, &unreachable.iter().copied().collect());
-        let silent = home.radiators.iter().filter(|line| line.state == "silent").count();
+        let silent =
+            home.radiators.iter().filter(|line| line.state == crate::states::RadiatorState::Silent).count();
         assert_eq!(silent, unreachable.len());
         home.warnings
     };
     let two = warnings(&[2, 3]);
-    assert_eq!(two[0], NO_QUORUM);
+    assert_eq!(two[0], "no quorum: this is the last state known here, and may be out of date");
     assert!(two[1].starts_with("no answer from bureau, cave: switch on"), "{two:?}");
     assert!(two[1].ends_with("2 of 3 votes are needed"), "{two:?}");
     assert!(two[2].starts_with("only if bureau, cave will never come back"), "{two:?}");

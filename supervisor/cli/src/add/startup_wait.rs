@@ -6,11 +6,11 @@ use crate::checks::{print_obstacle, print_step};
 use crate::output::print_line;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
+use thermidor_api::states::{ServiceState, VolumeState};
 use thermidor_api::status::{HomeStatus, ServiceLine, VolumeLine};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
-use thermidor_planner::placement::REMEDY_WAIT;
+use thermidor_model::{ProblemCode, ServiceName};
 use thermidor_services::probe::{ProbeError, greet, greet_imap, page};
 use tokio::net::TcpStream;
 
@@ -69,7 +69,7 @@ impl StartupWait<'_> {
                         3 => match runtime.block_on(self.greeted(home)) {
                             Ok(address) => {
                                 print_step("answers");
-                                troubles(home, service).iter().for_each(|words| print_obstacle(words));
+                                troubles(home, service).iter().for_each(|(_, words)| print_obstacle(words));
                                 print_line(&address);
                                 return Ok(());
                             }
@@ -155,16 +155,16 @@ fn line<'h>(home: &'h HomeStatus, service: &ServiceName) -> Option<&'h ServiceLi
 }
 
 /// What is wrong with the service on any radiator although it answers, such as a port that another program has.
-fn troubles(home: &HomeStatus, service: &ServiceName) -> Vec<String> {
-    let all = home.radiators.iter().flat_map(|r| r.troubles.iter().map(move |words| (&r.name, words)));
-    let about = format!(" {service} ");
-    all.filter(|(_, words)| words.contains(&about))
-        .map(|(radiator, words)| format!("{radiator}: {words}"))
+fn troubles(home: &HomeStatus, service: &ServiceName) -> Vec<(ProblemCode, String)> {
+    let all =
+        home.radiators.iter().flat_map(|r| home.problems_on(r).into_iter().map(move |it| (&r.name, it)));
+    all.filter(|(_, problem)| problem.service() == Some(service.as_str()))
+        .map(|(radiator, problem)| (problem.code.clone(), format!("{radiator}: {problem}")))
         .collect()
 }
 
 fn is_started(home: &HomeStatus, service: &ServiceName) -> bool {
-    line(home, service).is_some_and(|line| matches!(line.state.as_str(), "runs" | "sick"))
+    line(home, service).is_some_and(|line| matches!(line.state, ServiceState::Runs | ServiceState::Sick))
 }
 
 /// The steps that are done, in their order: image, volume, start. With patience all replicas of the volume count.
@@ -172,7 +172,8 @@ fn steps(home: &HomeStatus, service: &ServiceName, patient: bool) -> Vec<String>
     let Some(found) = line(home, service) else { return vec![] };
     let image = (!found.ready.is_empty()).then(|| format!("image ready on {}", found.ready.join(", ")));
     let volumes: Vec<&VolumeLine> = home.volumes.iter().filter(|v| v.service == found.name).collect();
-    let follows = |v: &&VolumeLine| matches!(v.state.as_str(), "new" | "behind" | "degraded");
+    let follows =
+        |v: &&VolumeLine| matches!(v.state, VolumeState::New | VolumeState::Behind | VolumeState::Degraded);
     let in_sync = !volumes.is_empty() && (!patient || !volumes.iter().any(follows));
     let volume = in_sync.then(|| {
         let replicas = || volumes.iter().flat_map(|v| &v.replicas);
@@ -208,8 +209,8 @@ impl Obstacle {
 
     /// The service runs, but does not answer. A radiator may know why, as with a port that another program has.
     fn silent(home: &HomeStatus, service: &ServiceName, why: &str) -> Self {
-        match troubles(home, service).into_iter().find(|words| words.contains("is not open")) {
-            Some(words) => Self { passes: false, ..Self::passing(&words, None) },
+        match troubles(home, service).into_iter().find(|(code, _)| *code == ProblemCode::PortBlocked) {
+            Some((_, words)) => Self { passes: false, ..Self::passing(&words, None) },
             None => Self::passing(why, Some(format!("`thermidor logs {service}` may show why"))),
         }
     }
@@ -219,20 +220,19 @@ fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
     let Some(found) = line(home, service) else {
         return Obstacle::passing("the home has not planned it yet", None);
     };
-    // A warning about it has the planner's sentence, and what a person can do.
-    let warning = home.warnings.iter().find(|warning| {
-        let about = if found.reason.is_empty() { found.name.as_str() } else { &found.reason };
-        warning.starts_with(about)
+    // These have the planner's sentence, and what a person can do.
+    let explaining = [ProblemCode::ServiceDown, ProblemCode::ServiceWaiting, ProblemCode::DataAwaited];
+    let problem = home.home_problems().into_iter().find(|problem| {
+        problem.service() == Some(service.as_str())
+            && (found.reason.is_empty() || explaining.contains(&problem.code))
     });
-    match (found.state.as_str(), warning) {
-        ("down", Some(warning)) if !warning.ends_with(REMEDY_WAIT) => {
-            let remedy =
-                warning.strip_prefix(&found.reason).unwrap_or_default().trim_start_matches(['.', ' ']);
-            let next = if remedy.is_empty() { "`thermidor status` shows more" } else { remedy };
-            Obstacle { words: found.reason.clone(), passes: false, next: next.into() }
+    match (&found.state, problem) {
+        (ServiceState::Down, Some(problem)) if problem.code != ProblemCode::ServiceWaiting => {
+            let next = problem.hint.unwrap_or_else(|| "`thermidor status` shows more".into());
+            Obstacle { words: problem.text, passes: false, next }
         }
-        ("down", _) if !found.reason.is_empty() => Obstacle::passing(&found.reason, None),
-        (_, Some(warning)) => Obstacle::passing(warning, None),
+        (ServiceState::Down, _) if !found.reason.is_empty() => Obstacle::passing(&found.reason, None),
+        (_, Some(problem)) => Obstacle::passing(&problem.to_string(), None),
         (_, None) if is_started(home, service) => Obstacle::passing(
             "it runs, and the other replicas of its volume follow",
             Some(format!("`thermidor volume show {service}` shows how far they are")),
@@ -244,14 +244,15 @@ fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::Problem;
     use thermidor_model::testing::{mail, serving_home};
 
     /// A home of three that runs mail on salon.
     fn home() -> HomeStatus {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
-        home.warnings.clear();
+        (home.warnings, home.problems) = Default::default();
         home.services[0].ready = vec!["salon".into()];
-        home.services[0].state = "runs".into();
+        home.services[0].state = ServiceState::Runs;
         home
     }
 
@@ -260,7 +261,7 @@ mod tests {
         let mut home = home();
         let all = ["image ready on salon", "volume in sync on salon, bureau, cave", "started on salon"];
         assert_eq!(steps(&home, &mail(), true), all);
-        home.volumes[0].state = "behind".into();
+        home.volumes[0].state = VolumeState::Behind;
         home.volumes[0].replicas[2].in_sync = false;
         assert_eq!(steps(&home, &mail(), true), all[..1]);
         let late = "volume in sync on salon, bureau, not yet on cave";
@@ -273,14 +274,15 @@ mod tests {
     #[test]
     fn what_is_in_the_way_comes_with_what_helps() {
         let mut home = home();
-        home.services[0].state = "down".into();
+        home.services[0].state = ServiceState::Down;
         home.services[0].reason = "mail is down: salon: image is being built".into();
-        home.warnings = vec![format!("{}. {REMEDY_WAIT}", home.services[0].reason)];
+        let down = |code, home: &HomeStatus| Problem::new(code, &home.services[0].reason).about(&mail());
+        home.problems = vec![down(ProblemCode::ServiceWaiting, &home)];
         assert!(obstacle(&home, &mail()).passes);
         home.services[0].reason = "mail is down: salon: it is being powered off".into();
-        home.warnings = vec![format!("{}. Run `thermidor on salon`", home.services[0].reason)];
+        home.problems = vec![down(ProblemCode::ServiceDown, &home).advise(". ", "Run `thermidor on salon`")];
         let found = obstacle(&home, &mail());
-        assert_eq!((found.passes, found.next.as_str()), (false, "Run `thermidor on salon`"));
+        assert_eq!((found.passes, found.next.as_str()), (false, "run `thermidor on salon`"));
         assert_eq!(found.words, home.services[0].reason);
     }
 

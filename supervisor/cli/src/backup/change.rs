@@ -6,6 +6,7 @@ use crate::restore::moment_s;
 use clap::Args;
 use thermidor_api::backup_change::{BackupChange, ChangeRequest};
 use thermidor_api::backups::{BackupLine, BackupList, StartedTasks};
+use thermidor_api::states::BackupState;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
@@ -84,7 +85,7 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
 fn outcome(change: BackupChange, line: &BackupLine) -> &'static str {
     match change {
         BackupChange::Repair => "repaired; `thermidor events` shows what was deleted",
-        _ if line.state == "being deleted" => {
+        _ if line.state == BackupState::BeingDeleted => {
             "deleted. A friend frees at most half of a home's data in two weeks; the rest follows automatically"
         }
         _ => "deleted",

@@ -13,6 +13,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding};
 use thermidor_model::mail::dns_records::RecordKind;
 use thermidor_model::mail::findings::{ADDRESS_FINDING, CheckFinding, CheckVerdict};
+use thermidor_model::sentences::reasons::why_unchecked;
 use thermidor_model::spec::MailSpec;
 
 const PARAGRAPH_WIDTH: usize = 100;
@@ -210,8 +211,7 @@ fn paragraphs(findings: &[CheckFinding]) -> Vec<String> {
     for finding in findings {
         // That of the address has advice of its own.
         let may_repeat = finding.verdict == CheckVerdict::Unchecked && finding.key != ADDRESS_FINDING;
-        let why = finding.text.split_once(" could not be checked: ").filter(|_| may_repeat);
-        let reason = why.and_then(|(_, why)| why.split(". ").next());
+        let reason = why_unchecked(&finding.text).filter(|_| may_repeat);
         let group = reason.map_or(groups.len(), |reason| *group_of.entry(reason).or_insert(groups.len()));
         match groups.get_mut(group) {
             Some((_, more)) => *more += 1,

@@ -1,9 +1,10 @@
 //! What `thermidor upgrade` does with each member, and in which order.
 
+use thermidor_api::states::RadiatorState;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::upgrade::{Installation, InstallationStage, NO_ANSWER, Software};
 use thermidor_machine::upgrade::dpkg::PackageFile;
-use thermidor_model::telemetry::without_last_output;
+use thermidor_model::sentences::reasons::without_last_output;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum UpgradeAction<'a> {
@@ -39,7 +40,8 @@ pub fn order(home: &HomeStatus) -> Vec<&str> {
 
 /// What to do with a member that does not say what it has. A voter may be trying a version that does not start.
 pub fn without_answer<'a>(home: &HomeStatus, member: &str, why: String) -> UpgradeAction<'a> {
-    let is_needed = home.radiators.iter().any(|r| r.name == member && r.votes && r.state != "powered off");
+    let is_needed =
+        home.radiators.iter().any(|r| r.name == member && r.votes && r.state != RadiatorState::PoweredOff);
     match is_needed && why == NO_ANSWER {
         true => UpgradeAction::Block("it votes, and does not answer".into()),
         false => UpgradeAction::Skip(why),

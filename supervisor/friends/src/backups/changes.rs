@@ -10,12 +10,13 @@ use thermidor_api::CommandError;
 use thermidor_api::backup_change::{BackupChange, ChangeRequest};
 use thermidor_api::backups::StartedTasks;
 use thermidor_api::format::timestamp;
-use thermidor_backup::job::{Forget, QUOTA_USED, Repaired};
+use thermidor_backup::job::{Forget, Repaired};
 use thermidor_backup::schedule::JobKey;
 use thermidor_host::ticks::within;
 use thermidor_model::Command;
-use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::backup::{BackupFailure, BackupRecord, Subject};
 use thermidor_model::name::UnixMs;
+use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::{State, Weight};
 use thermidor_radiator::command_support::ensure_clock_agrees;
 use thermidor_raft::Node;
@@ -133,11 +134,9 @@ fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, 
 }
 
 /// For `status`: backups that home.yaml no longer asks for, at friends whose quota is used up.
-pub(super) fn ways_to_room(state: &State) -> Vec<String> {
+pub(super) fn ways_to_room(state: &State) -> Vec<Problem> {
     let (known, wishes) = (records(state), wanted_backups(state));
-    let is_full = |record: &BackupRecord| {
-        record.failure.as_ref().is_some_and(|failure| failure.why.contains(QUOTA_USED))
-    };
+    let is_full = |record: &BackupRecord| record.failure.as_ref().is_some_and(BackupFailure::is_for_quota);
     let full: BTreeSet<_> = known
         .iter()
         .filter(|(pair, record)| is_full(record) && is_wanted(&wishes, pair))
@@ -148,10 +147,11 @@ pub(super) fn ways_to_room(state: &State) -> Vec<String> {
         .iter()
         .filter(|(pair, record)| full.contains(&pair.1) && has_data(record) && !is_wanted(&wishes, pair));
     let words = |((subject, friend), _): (&JobKey, _)| {
-        format!(
-            "{friend} has no room left, and still keeps {subject}, which is no longer backed up there: `thermidor backup \
-             forget {subject} --at {friend}` deletes those backups"
-        )
+        let text = format!(
+            "{friend} has no room left, and still keeps {subject}, which is no longer backed up there"
+        );
+        let hint = format!("`thermidor backup forget {subject} --at {friend}` deletes those backups");
+        Problem::new(ProblemCode::FriendFull, text).about(friend).advise(": ", hint)
     };
     left.map(words).collect()
 }
@@ -205,7 +205,7 @@ mod tests {
     use super::super::wanted::tests::{home, state};
     use super::*;
     use thermidor_model::ServiceName;
-    use thermidor_model::backup::{BackupFailure, FailureEnds};
+    use thermidor_model::backup::FailureEnds;
 
     fn service(name: &str) -> Subject {
         Subject::Service(ServiceName::new(name).unwrap())
@@ -250,14 +250,16 @@ mod tests {
     #[test]
     fn a_full_quota_names_the_backups_that_nobody_asks_for() {
         let mut state = with_films();
-        assert_eq!(ways_to_room(&state), [""; 0]);
-        let failure =
-            BackupFailure::next(None, 1, FailureEnds::ByAPerson, format!("alice's vault {QUOTA_USED}"));
+        assert_eq!(ways_to_room(&state), []);
+        let failure = BackupFailure {
+            quota_used: true,
+            ..BackupFailure::next(None, 1, FailureEnds::ByAPerson, "it is full".into())
+        };
         state.backups.get_mut(&service("mail")).unwrap().get_mut(&home("alice")).unwrap().failure =
             Some(failure);
         let ways = ways_to_room(&state);
         assert!(
-            ways.len() == 1 && ways[0].contains("`thermidor backup forget films --at alice`"),
+            ways.len() == 1 && ways[0].command.as_deref() == Some("thermidor backup forget films --at alice"),
             "{ways:?}"
         );
     }

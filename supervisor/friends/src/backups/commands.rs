@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::backups::{BackupLine, BackupList, ServiceBackupStatus, StartedTasks};
+use thermidor_api::states::BackupState;
 use thermidor_backup::job::{Forget, is_unfinished};
 use thermidor_backup::restic::Progress;
 use thermidor_backup::schedule::{JobKey, Task};
@@ -16,6 +17,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::HomeName;
+use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::{Role, State};
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_raft::Node;
@@ -152,7 +154,8 @@ pub async fn list(node: &Node, state: &State) -> Result<BackupList, CommandError
         let by = record.by.map(|node| state.name_of(node));
         let mut line = BackupLine::of(pair.0.as_str(), pair.1.as_str(), &record, by);
         if record.made.is_none() && record.failure.is_none() && !is_wanted(&wishes, pair) {
-            line.state = if is_unfinished(&record) { "being deleted" } else { "deleted" }.into();
+            line.state =
+                if is_unfinished(&record) { BackupState::BeingDeleted } else { BackupState::Deleted };
         }
         list.items.push(line);
     }
@@ -224,7 +227,7 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
     };
     for (subject, friend, done, total) in doing.running {
         if let Some(at) = find(list, &subject, &friend) {
-            list.items[at].state = "runs".into();
+            list.items[at].state = BackupState::Runs;
             list.items[at].progress = Some((done, total));
         }
     }
@@ -261,7 +264,7 @@ fn wanted(
     }
     if let Some(Subject::Service(service)) = subject {
         let spec = state.spec().and_then(|spec| spec.services.get(service));
-        let spec = spec.ok_or_else(|| CommandError::new(state.unknown_service(service)))?;
+        let spec = spec.ok_or_else(|| CommandError::from(state.unknown_service(service)))?;
         if spec.backup.is_none() {
             return Err(CommandError::new(format!(
                 "home.yaml declares no backup of {service}: add `backup: {{ every: 1h, to: [alice] }}`"
@@ -285,25 +288,36 @@ fn wanted(
 }
 
 /// The state of each wanted backup, for `status`, and warnings about friends that cannot take one yet.
-pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>) {
+pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>) {
     let (known, now) = (records(state), unix_ms());
     let wishes = wanted_backups(state);
     let statuses: Vec<_> = wishes.iter().map(|wish| ServiceBackupStatus::of(wish, &known, now)).collect();
-    let mut warnings: Vec<String> =
-        statuses.iter().filter(|s| s.is_warning()).map(|s| format!("backup: {}", s.text)).collect();
+    let mut warnings = Vec::new();
+    for (wish, status) in wishes.iter().zip(&statuses).filter(|(_, status)| status.is_warning()) {
+        let problem = Problem::new(ProblemCode::BackupAtRisk, format!("backup: {}", status.text));
+        warnings.push(match &wish.subject {
+            Subject::Service(service) => problem.about(service),
+            Subject::HomeItself => problem,
+        });
+    }
     for (service, spec) in declared(state) {
         for friend in &spec.to {
+            let unusable = |text: String| Problem::new(ProblemCode::FriendUnusable, text).about(friend);
             match state.friends.get(friend) {
-                None => warnings.push(format!(
-                    "{service} can't be backed up to {friend}, which is not a friend yet: run \
-                     `thermidor friend invite`"
-                )),
-                Some(known) if !known.is_confirmed() => warnings.push(format!(
-                    "{friend} is paired but not confirmed: compare the words, then run \
-                     `thermidor friend confirm {friend}`"
-                )),
+                None => warnings.push(
+                    unusable(format!("{service} can't be backed up to {friend}, which is not a friend yet"))
+                        .advise(": ", "run `thermidor friend invite`"),
+                ),
+                Some(known) if !known.is_confirmed() => {
+                    warnings.push(unusable(format!("{friend} is paired but not confirmed")).advise(
+                        ": ",
+                        format!("compare the words, then run `thermidor friend confirm {friend}`"),
+                    ))
+                }
                 Some(known) if known.identity.addresses.is_empty() => {
-                    warnings.push(format!("{service} can't be backed up to {friend}, which lends no space"));
+                    warnings.push(unusable(format!(
+                        "{service} can't be backed up to {friend}, which lends no space"
+                    )));
                 }
                 Some(_) => {}
             }
@@ -313,10 +327,12 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>)
     for friend in state.friends.keys() {
         let there = wishes.iter().filter(|wish| wish.friends.contains(friend));
         let mut kept = there.filter_map(|wish| state.backups.get(&wish.subject)?.get(friend));
-        warnings.extend(kept.find_map(|record| record.clock_warning(friend)));
+        let text = kept.find_map(|record| record.clock_warning(friend));
+        warnings.extend(text.map(|text| Problem::new(ProblemCode::FriendClock, text).about(friend)));
     }
     warnings.extend(super::changes::ways_to_room(state));
-    warnings.extend(state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state)));
+    let overlent = state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state));
+    warnings.extend(overlent.map(|text| Problem::new(ProblemCode::Overlent, text)));
     warnings.dedup();
     (statuses, warnings)
 }

@@ -268,8 +268,14 @@ pub(super) mod tests {
         );
         assert_eq!((&all[1].subject, all[1].every), (&Subject::HomeItself, SOON));
         let (_, warnings) = backup_statuses(&state);
-        assert!(warnings.iter().any(|w| w.contains("carol, which is not a friend yet")), "{warnings:?}");
-        assert!(warnings.iter().any(|w| w.contains("no backup has been proved yet")), "{warnings:?}");
+        assert!(
+            warnings.iter().any(|w| w.to_string().contains("carol, which is not a friend yet")),
+            "{warnings:?}"
+        );
+        assert!(
+            warnings.iter().any(|w| w.to_string().contains("no backup has been proved yet")),
+            "{warnings:?}"
+        );
         state.friends.get_mut(&home("alice")).unwrap().confirmed_ms = None;
         assert_eq!(wanted_backups(&state), []);
     }
@@ -297,7 +303,9 @@ pub(super) mod tests {
             state.backups.insert(Subject::Service(mail()), known);
             let (statuses, warnings) = backup_statuses(&state);
             assert!(!statuses[0].late, "{statuses:?}");
-            warnings.iter().any(|w| w.contains("alice has failed") && w.contains("it has lost something"))
+            warnings.iter().any(|w| {
+                w.to_string().contains("alice has failed") && w.to_string().contains("it has lost something")
+            })
         };
         assert!(warned(FailureEnds::ByAPerson));
         assert!(!warned(FailureEnds::ByItself), "one that is away comes back");
@@ -314,7 +322,7 @@ pub(super) mod tests {
                 lend_bytes,
                 friends: BTreeMap::new(),
             }));
-            backup_statuses(&state).1.iter().any(|warning| warning.contains("or lower `lend`"))
+            backup_statuses(&state).1.iter().any(|warning| warning.to_string().contains("or lower `lend`"))
         };
         assert!(is_warned(1 << 50) && !is_warned(1 << 10));
     }
@@ -326,7 +334,10 @@ pub(super) mod tests {
         let mut warnings_with = |subject: Subject| {
             state.backups.insert(subject, [(home("alice"), record.clone())].into());
             let (_, warnings) = backup_statuses(&state);
-            warnings.iter().filter(|warning| warning.contains("its clock is 400 days ahead")).count()
+            warnings
+                .iter()
+                .filter(|warning| warning.to_string().contains("its clock is 400 days ahead"))
+                .count()
         };
         assert_eq!(
             warnings_with(Subject::Service("films".parse().unwrap())),

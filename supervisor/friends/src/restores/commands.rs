@@ -88,7 +88,7 @@ pub fn validate_request(
         (true, _) => Some(path.to_owned()),
         (false, [only]) => Some(format!("{only}/{path}")),
         (false, []) if !state.services.contains_key(service) => {
-            return Err(CommandError::new(state.unknown_service(service)));
+            return Err(CommandError::from(state.unknown_service(service)));
         }
         (false, []) => {
             return Err(CommandError::new(format!(

@@ -296,7 +296,7 @@ impl AssistantBridge {
         }
         let command = Command::SetHeat { radiator: radiator.clone(), on: !off };
         match self.node.propose(command, within(APPLIED_MAX)).await {
-            Ok(Outcome::Refused(refusal)) => self.tell(CommandError::new(refusal.to_string())).await,
+            Ok(Outcome::Refused(refusal)) => self.tell(refusal.into()).await,
             Ok(_) => {
                 let applied = states.wait_for(|state| state.overrides.heat_off.contains(radiator) == off);
                 if tokio::time::timeout(APPLIED_MAX, applied).await.is_err() {

@@ -31,18 +31,16 @@ pub struct Readings {
     pub chip_hot: bool,
     pub on_battery: bool,
     /// Each in words that stay the same for as long as it lasts.
-    pub troubles: Vec<String>,
+    pub troubles: Vec<SensorTrouble>,
     /// The same about topics that have had no value yet, but have not failed: `stale` has not passed since their start.
-    pub awaited: Vec<String>,
+    pub awaited: Vec<SensorTrouble>,
 }
 
-impl Readings {
-    /// The key in home.yaml of the sensor that one of the troubles is about.
-    pub fn sensor_in(trouble: &str) -> &str {
-        let key = trouble.split_once(": ").map(|(before, _)| before);
-        // The words about a temperature may begin with a command, but go on after it.
-        key.filter(|key| key.starts_with('`') && key.ends_with('`')).unwrap_or("`sensor`")
-    }
+#[derive(Debug, Clone, PartialEq)]
+pub struct SensorTrouble {
+    /// The sensor's key in home.yaml, in backticks.
+    pub sensor: &'static str,
+    pub words: String,
 }
 
 /// What a sensor is declared for.
@@ -83,20 +81,21 @@ impl SensorRole {
         })
     }
 
-    /// What stands before its troubles: its key in home.yaml.
-    fn prefix(self) -> &'static str {
-        match self {
-            Self::Temperature => "",
-            Self::Outdoor => "`outdoor`: ",
-            Self::Case => "`case`: ",
-            Self::Co2 => "`air.co2`: ",
-            Self::Humidity => "`air.humidity`: ",
-            Self::Window => "`air.window`: ",
-            Self::InRoom => "`air.presence`: ",
-            Self::AtHome => "`presence`: ",
-            Self::Surplus => "`energy.surplus`: ",
-            Self::Price => "`energy.price`: ",
-        }
+    /// The words begin with the sensor's key, unless they are about the temperature.
+    fn trouble(self, why: String) -> SensorTrouble {
+        let sensor = match self {
+            Self::Temperature => return SensorTrouble { sensor: "`sensor`", words: why },
+            Self::Outdoor => "`outdoor`",
+            Self::Case => "`case`",
+            Self::Co2 => "`air.co2`",
+            Self::Humidity => "`air.humidity`",
+            Self::Window => "`air.window`",
+            Self::InRoom => "`air.presence`",
+            Self::AtHome => "`presence`",
+            Self::Surplus => "`energy.surplus`",
+            Self::Price => "`energy.price`",
+        };
+        SensorTrouble { sensor, words: format!("{sensor}: {why}") }
     }
 }
 
@@ -163,7 +162,7 @@ impl Sensors {
         home: &HomeHeating,
         radiator: &RadiatorSpec,
         open: impl Fn(&SecretName) -> anyhow::Result<String>,
-        troubles: &mut Vec<String>,
+        troubles: &mut Vec<SensorTrouble>,
     ) -> bool {
         let mut before = std::mem::take(&mut self.running);
         let mut started = false;
@@ -171,7 +170,7 @@ impl Sensors {
             let setup = match setup(spec, home, &open) {
                 Ok(setup) => setup,
                 Err(why) => {
-                    troubles.push(format!("{}can't ask the sensor: {why:#}", role.prefix()));
+                    troubles.push(role.trouble(format!("can't ask the sensor: {why:#}")));
                     continue;
                 }
             };
@@ -200,7 +199,7 @@ impl Sensors {
         for (role, sensor) in &self.running {
             let (value, trouble) = sensor.latest();
             let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.troubles };
-            list.extend(trouble.map(|why| format!("{}{why}", role.prefix())));
+            list.extend(trouble.map(|why| role.trouble(why.to_string())));
             values.extend(value.map(|value| (*role, value)));
         }
         let number = |role: SensorRole| values.get(&role).and_then(SensorValue::number);

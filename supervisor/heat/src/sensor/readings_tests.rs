@@ -61,7 +61,7 @@ impl SensedRadiator {
     }
 
     async fn trouble(&mut self, words: &str) -> Readings {
-        self.until(|readings| readings.troubles.iter().any(|trouble| trouble.contains(words))).await
+        self.until(|readings| readings.troubles.iter().any(|trouble| trouble.words.contains(words))).await
     }
 
     async fn temperature(&mut self, celsius: f64) -> Readings {
@@ -150,7 +150,10 @@ async fn nobody_waits_for_sensors_that_hang_and_they_are_ended() {
     radiator.home.outdoor = Some(http(http_device(|_| None).await));
     assert_eq!(radiator.read().await, Readings::default());
     let readings = radiator.until(|readings| readings.troubles.len() == 2).await;
-    assert!(readings.troubles.iter().all(|why| why.contains("did not answer within 5 s")), "{readings:?}");
+    assert!(
+        readings.troubles.iter().all(|why| why.words.contains("did not answer within 5 s")),
+        "{readings:?}"
+    );
     let stat = format!("/proc/{}/stat", fs::read_to_string(pid_file).unwrap().trim());
     eventually("the command has ended", || !fs::read_to_string(&stat).is_ok_and(|s| !s.contains(") Z ")))
         .await;
@@ -174,9 +177,11 @@ async fn a_token_is_sent_to_its_server_alone_is_in_no_error_and_counts_when_it_c
     };
     let mut radiator = SensedRadiator::new(with_login(url.clone()));
     radiator.secret = "wrong";
-    assert!(!radiator.trouble("401").await.troubles[0].contains("wrong"));
+    assert!(!radiator.trouble("401").await.troubles[0].words.contains("wrong"));
     radiator.secret = "two\nparts";
-    assert!(!radiator.trouble("the secret ha must be a single line").await.troubles[0].contains("parts"));
+    assert!(
+        !radiator.trouble("the secret ha must be a single line").await.troubles[0].words.contains("parts")
+    );
     radiator.secret = "right\n";
     radiator.temperature(19.5).await;
     radiator.spec.sensor = with_login(answering(&format!("302 Found\r\nlocation: {url}"), "").await);
@@ -189,7 +194,7 @@ async fn a_password_in_a_url_is_in_no_trouble() {
         let url = answering(status, "tepid").await;
         let with_password = format!("{}/cm?password=sesame", url.replace("://", "://ada:sesame@"));
         let readings = SensedRadiator::new(Some(http(with_password))).trouble(&format!("{url}/cm")).await;
-        assert!(!readings.troubles[0].contains("sesame"), "{readings:?}");
+        assert!(!readings.troubles[0].words.contains("sesame"), "{readings:?}");
     }
 }
 
@@ -202,7 +207,7 @@ async fn a_command_s_arguments_are_in_no_trouble() {
         (["sh", "-c", "head -c 100000 /dev/zero # sesame"], "the answer of sh is longer"),
     ] {
         let readings = SensedRadiator::new(Some(command(&argv))).trouble(words).await;
-        assert!(!readings.troubles[0].contains("sesame"), "{readings:?}");
+        assert!(!readings.troubles[0].words.contains("sesame"), "{readings:?}");
     }
 }
 
@@ -268,9 +273,10 @@ async fn mosquitto_s_topics_survive_a_wrong_password_garbage_and_its_death() {
         "`outdoor`: the answer of the topic outdoor is longer than 1048576 bytes",
         "`case`: the last reading of the topic case expired after 600 s",
     ];
-    assert_eq!(readings.troubles, troubles);
+    assert_eq!(readings.troubles.iter().map(|trouble| &trouble.words).collect::<Vec<_>>(), troubles);
+    assert_eq!(readings.troubles[0].sensor, "`sensor`");
     broker.publish("salon", "19.5", false).unwrap();
-    assert_eq!(radiator.temperature(19.5).await.troubles, troubles[1..]);
+    assert_eq!(radiator.temperature(19.5).await.troubles, readings.troubles[1..]);
     broker.publish("salon", "oops", false).unwrap();
     assert_eq!(radiator.trouble("`oops`").await.temperature_c, Some(19.5));
     broker.kill().unwrap();
@@ -307,10 +313,12 @@ async fn mosquitto_s_silent_topic_is_awaited_until_its_stale_has_passed() {
     radiator.home.mqtt = Some(broker.spec());
     radiator.home.outdoor = Some(topic("outdoor", 1));
     radiator.spec.heating.case = Some(topic("case", 7200));
-    radiator.until(|readings| readings.awaited.iter().any(|why| why.contains("case did not return"))).await;
+    radiator
+        .until(|readings| readings.awaited.iter().any(|why| why.words.contains("case did not return")))
+        .await;
     let readings = radiator.trouble("`outdoor`: the topic outdoor has had no message").await;
     assert_eq!((readings.troubles.len(), readings.awaited.len()), (1, 2), "{readings:?}");
-    assert!(readings.awaited[0].starts_with("waiting for the first message of the topic salon"));
+    assert!(readings.awaited[0].words.starts_with("waiting for the first message of the topic salon"));
     broker.publish("salon", "19.5", false).unwrap();
     assert_eq!(radiator.temperature(19.5).await.awaited, readings.awaited[1..]);
 }

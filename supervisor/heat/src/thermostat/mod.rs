@@ -119,14 +119,13 @@ impl Thermostat {
         if let Some(passed) = self.sources.follow(state, self.room.as_ref(), &decision).await {
             self.record(state, passed, &readings, &decision).await;
         }
-        let mut troubles =
-            [readings.troubles.as_slice(), readings.awaited.as_slice(), decision.troubles.as_slice()]
-                .concat();
+        let of_sensors = readings.troubles.iter().chain(&readings.awaited).map(|trouble| &trouble.words);
+        let mut troubles: Vec<String> = of_sensors.chain(&decision.troubles).cloned().collect();
         troubles.extend(self.sources.element_state().trouble.into_iter().chain(self.memory_trouble.clone()));
         troubles.extend(self.sources.troubles());
         if let Some(room) = &self.room {
-            for words in &readings.awaited {
-                self.teller.leave_open(&trouble_name(Readings::sensor_in(words)));
+            for awaited in &readings.awaited {
+                self.teller.leave_open(&trouble_name(awaited.sensor));
             }
             let lasting = self.worth_a_mail(&readings, &decision);
             self.teller.tell(&self.node, state, &room.name, &lasting);
@@ -208,7 +207,7 @@ impl Thermostat {
     /// A sensor has one name, whichever way it fails.
     fn worth_a_mail(&self, readings: &Readings, decision: &Decision) -> NamedTroubles {
         let named = |what: &str, words: &String| (trouble_name(what), words.clone());
-        let of_sensors = readings.troubles.iter().map(|words| named(Readings::sensor_in(words), words));
+        let of_sensors = readings.troubles.iter().map(|trouble| named(trouble.sensor, &trouble.words));
         let mut troubles: NamedTroubles = of_sensors.collect();
         troubles.extend(decision.troubles.iter().map(|words| (words.clone(), words.clone())));
         let element = self.sources.element_state();

@@ -3,8 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use thermidor_api::states::{RadiatorState, ReplicaCondition, ServiceState};
 use thermidor_api::status::{HomeStatus, ServiceLine};
 use thermidor_api::upgrade::Software;
+use thermidor_model::sentences::older;
 
 /// What works, as one member sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,17 +30,24 @@ pub struct MemberHealth {
 
 impl MemberHealth {
     pub fn of(software: &Software, home: &HomeStatus, member: &str) -> Self {
-        let works = |state: &str| state != "not heard" && !state.starts_with("failed");
+        let works = |state: &ReplicaCondition| {
+            !matches!(state, ReplicaCondition::NotHeard | ReplicaCondition::Failed(_))
+        };
         let replicas = home.volumes.iter().filter(|volume| {
             volume.replicas.iter().any(|r| r.radiator == member && r.in_sync && works(&r.state))
         });
         let ready = home.services.iter().filter(|service| service.ready.iter().any(|name| name == member));
         Self {
             quorum: home.quorum,
-            reports: home.radiators.iter().any(|r| r.name == member && r.state != "silent"),
+            reports: home.radiators.iter().any(|r| r.name == member && r.state != RadiatorState::Silent),
             processes: software.processes.keys().cloned().collect(),
             replicas: replicas.map(|volume| volume.name.clone()).collect(),
-            services: home.services.iter().filter(|s| s.state == "runs").map(|s| s.name.clone()).collect(),
+            services: home
+                .services
+                .iter()
+                .filter(|s| s.state == ServiceState::Runs)
+                .map(|s| s.name.clone())
+                .collect(),
             ready: ready.map(|service| service.name.clone()).collect(),
             unready: software.unready.keys().cloned().collect(),
         }
@@ -140,9 +149,7 @@ impl MemberHealth {
 /// A daemon of an earlier version has only the leader's sentence. An installer of such a version reads nothing else, so
 /// these words must stay in it.
 fn is_down_on_purpose(service: &ServiceLine) -> bool {
-    service.down_on_purpose.unwrap_or_else(|| {
-        ["was stopped by command", "(`restart: no`)"].iter().any(|words| service.reason.contains(words))
-    })
+    service.down_on_purpose.unwrap_or_else(|| older::is_down_on_purpose(&service.reason))
 }
 
 /// The closest that a member has come to being healthy. What only goes back and forth is no progress.
@@ -179,9 +186,9 @@ mod tests {
     fn healthy() -> HomeStatus {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
         home.quorum = true;
-        home.services[0].state = "runs".into();
+        home.services[0].state = ServiceState::Runs;
         home.services[0].ready = vec!["salon".into(), "bureau".into()];
-        home.volumes[0].replicas.iter_mut().for_each(|replica| replica.state = "following".into());
+        home.volumes[0].replicas.iter_mut().for_each(|replica| replica.state = ReplicaCondition::Following);
         home
     }
 
@@ -208,7 +215,7 @@ mod tests {
     #[test]
     fn a_service_that_ran_only_now_and_then_does_not_count() {
         let (software, mut crashed) = (Software::default(), healthy());
-        crashed.services[0].state = "starts".into();
+        crashed.services[0].state = ServiceState::Starts;
         let before = MemberHealth::of(&software, &healthy(), "salon")
             .merged(&MemberHealth::of(&software, &crashed, "salon"));
         assert_eq!(before.regression(&software, &crashed, "salon"), None);
@@ -217,12 +224,12 @@ mod tests {
     #[test]
     fn only_what_worked_before_counts_against_a_new_version() {
         assert_eq!(after(|home| home.quorum = false).unwrap(), "it does not reach the home's leader");
-        let silent = after(|home| home.radiators[0].state = "silent".into());
+        let silent = after(|home| home.radiators[0].state = RadiatorState::Silent);
         assert_eq!(silent.unwrap(), "it does not report to the home's leader");
-        assert_eq!(after(|home| home.services[0].state = "sick".into()).unwrap(), "mail does not run");
+        assert_eq!(after(|home| home.services[0].state = ServiceState::Sick).unwrap(), "mail does not run");
         let behind = after(|home| home.volumes[0].replicas[0].in_sync = false);
         assert_eq!(behind.unwrap(), "its replica of box is not in sync");
-        let without_process = after(|home| home.volumes[0].replicas[0].state = "not heard".into());
+        let without_process = after(|home| home.volumes[0].replicas[0].state = ReplicaCondition::NotHeard);
         assert_eq!(without_process.unwrap(), "its replica of box is not in sync");
     }
 
@@ -246,7 +253,7 @@ mod tests {
 
         let lacked_it_before = MemberHealth::of(&failed, &home, "bureau");
         assert_eq!(lacked_it_before.regression(&failed, &home, "bureau"), None);
-        home.services[0].state = "down".into();
+        home.services[0].state = ServiceState::Down;
         assert!(!before.is_getting_images(&building, &home, "bureau"), "mail must not be down for a build");
     }
 
@@ -261,7 +268,7 @@ mod tests {
     #[test]
     fn other_members_and_what_was_removed_meanwhile_do_not_count() {
         assert_eq!(after(|home| home.volumes[0].replicas[1].in_sync = false), None);
-        assert_eq!(after(|home| home.radiators[1].state = "silent".into()), None);
+        assert_eq!(after(|home| home.radiators[1].state = RadiatorState::Silent), None);
         assert_eq!(after(|home| home.services.clear()), None);
         assert_eq!(after(|home| home.volumes.clear()), None);
     }
@@ -276,7 +283,7 @@ mod tests {
         });
         assert_eq!(stopped, None);
         let crashed = after(|home| {
-            home.services[0].state = "down".into();
+            home.services[0].state = ServiceState::Down;
             home.services[0].reason = "mail is down: salon: its build was stopped by command".into();
         });
         assert_eq!(crashed.unwrap(), "mail does not run");
@@ -287,11 +294,11 @@ mod tests {
         let mut state = serving_home(3, 1);
         state.overrides.stopped.insert(mail());
         let observed = Observed { leader: 1, ..Observed::default() };
-        for (active, word) in [(Some(1), "stops"), (None, "down")] {
+        for (active, word) in [(Some(1), ServiceState::Stops), (None, ServiceState::Down)] {
             state.services.get_mut(&mail()).unwrap().active = active;
             let planned = plan(&state, &observed, Now { unix_ms: 0, minute_of_day: 0 });
             let stopped = after(|home| {
-                home.services[0].state = word.into();
+                home.services[0].state = word.clone();
                 home.services[0].down_on_purpose = None;
                 home.services[0].reason.clone_from(&planned.reasons[&mail()].sentence);
             });
@@ -303,7 +310,7 @@ mod tests {
     fn without_the_key_a_service_that_has_ended_and_stays_so_does_not_count() {
         let ended = after(|home| {
             home.services[0].down_on_purpose = None;
-            home.services[0].state = "down".into();
+            home.services[0].state = ServiceState::Down;
             home.services[0].reason =
                 "mail stays on salon: it has ended, and is not started again (`restart: no`)".into();
         });
@@ -330,7 +337,7 @@ mod tests {
         };
         assert_eq!(awaited(&healthy(), &resyncing), BTreeMap::from([("box".to_owned(), 7)]));
         assert!(awaited(&resyncing, &resyncing).is_empty(), "it was behind before");
-        resyncing.radiators[0].state = "silent".into();
+        resyncing.radiators[0].state = RadiatorState::Silent;
         assert!(awaited(&healthy(), &resyncing).is_empty(), "no resync mends that");
     }
 }

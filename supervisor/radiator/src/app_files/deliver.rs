@@ -11,6 +11,7 @@ use thermidor_app_data::placing::never_copied;
 use thermidor_backup::restore::OpenFolder;
 use thermidor_host::paths::Paths;
 use thermidor_model::app_data::is_within;
+use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::spec::{EnvValue, Origin};
 use thermidor_model::state::Phase;
 use thermidor_model::{NodeId, ServiceName, State};
@@ -69,7 +70,7 @@ pub fn apps_here(state: &State, node: NodeId) -> impl Iterator<Item = &ServiceNa
 }
 
 /// Blocks.
-pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<String> {
+pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem> {
     let of_app = |name: &ServiceName| {
         let point = mountpoint(paths, name);
         // A volume that can't be read is reported by its volume process, a damaged record by the next start.
@@ -80,20 +81,23 @@ pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<String> 
         let source: PathBuf =
             Path::new(&content.source_text(at)).join(path.strip_prefix(at).ok()?).components().collect();
         let more = if kept.len() > 1 { format!(" (and {} more)", kept.len() - 1) } else { String::new() };
-        Some(format!(
-            "{name} keeps its own version of {}{more}: both it and you have changed that. Its version is {}. To go on \
-             with it, copy it over yours and run `thermidor apply home.yaml`; to use yours, move it out of the volume \
-             and run `thermidor service stop {name}` and then `start`",
+        let text = format!(
+            "{name} keeps its own version of {}{more}: both it and you have changed that. Its version is {}",
             source.display(),
             point.join(path).display()
-        ))
+        );
+        let hint = format!(
+            "to go on with it, copy it over yours and run `thermidor apply home.yaml`; to use yours, move it out of the \
+             volume and run `thermidor service stop {name}` and then `start`"
+        );
+        Some(Problem::new(ProblemCode::FilesKept, text).about(name).advise(". ", hint).without_command())
     };
     let uncopied = apps_here(state, node).filter_map(|name| uncopied_warning(state, name, paths));
     apps_here(state, node).filter_map(of_app).chain(uncopied).collect()
 }
 
 /// Data that counts as copied, in a volume that was restored to an earlier time or was lost.
-fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<String> {
+fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<Problem> {
     if state.awaits_data(name) || state.is_restoring(name) || state.is_between_versions(name) {
         return None;
     }
@@ -113,11 +117,14 @@ fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<
         "restore a later backup".into()
     };
     (!sources.is_empty()).then(|| {
-        format!(
-            "{name} runs without what was once copied from {}: its volume is from before that copy, or was lost. To get \
-             it back, {back}; to copy a folder again, rename it, also in the Compose file, and run `thermidor apply \
-             home.yaml`",
+        let text = format!(
+            "{name} runs without what was once copied from {}: its volume is from before that copy, or was lost",
             sources.join(", ")
-        )
+        );
+        let hint = format!(
+            "to get it back, {back}; to copy a folder again, rename it, also in the Compose file, and run `thermidor \
+             apply home.yaml`"
+        );
+        Problem::new(ProblemCode::DataMissing, text).about(name).advise(". ", hint).without_command()
     })
 }

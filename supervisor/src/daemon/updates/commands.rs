@@ -70,7 +70,7 @@ impl Updates {
         if let Some(named) = &named {
             services.retain(|service| *service == named);
             if services.is_empty() {
-                return Err(CommandError::new(state.unknown_service(named)));
+                return Err(CommandError::from(state.unknown_service(named)));
             }
         }
         let mut offers = Vec::new();

@@ -5,6 +5,7 @@ use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
+use thermidor_api::states::ReplicaCondition;
 use thermidor_lab::Radiator;
 use thermidor_lab::client::line_protocol::Lines;
 use thermidor_lab::home::Status;
@@ -110,7 +111,8 @@ pub fn is_whole_since(status: &Status, began: Instant) -> bool {
     let mut replicas = status.volumes.iter().flat_map(|volume| &volume.replicas);
     let mut silences = status.radiators.iter().filter_map(|member| member.silent_ms);
     is_healed(status)
-        && replicas.all(|replica| matches!(replica.state.as_str(), "active" | "following"))
+        && replicas
+            .all(|replica| matches!(replica.state, ReplicaCondition::Active | ReplicaCondition::Following))
         && silences.all(|ms| Duration::from_millis(ms) < began.elapsed())
 }
 

@@ -3,6 +3,7 @@
 use super::home::{EventHome, seconds_until};
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
+use thermidor_api::states::RadiatorState;
 use thermidor_host::paths::{HOME_PORT, TUNNEL_PORT};
 use thermidor_tests::homes::thief::{TAKEN_AFTER, copied, taken_at};
 
@@ -30,7 +31,7 @@ pub fn radiator_stolen(home: &EventHome) -> Result<f64> {
         Ok(taken_at(&home.record, files.path(), radiator, &[port], patience)?.contains(&true))
     };
     stolen.power_off()?;
-    home.wait("its silence", |s| s.member(stolen.name()).is_some_and(|m| m.state == "silent"))?;
+    home.wait("its silence", |s| s.member(stolen.name()).is_some_and(|m| m.state == RadiatorState::Silent))?;
     ensure!(is_let_in(rest[0].name(), HOME_PORT, TAKEN_AFTER)?, "its keys were refused before the command");
     let began = Instant::now();
     home.record.home.run_here(&["leave", stolen.name(), "--stolen"])?;

@@ -5,6 +5,7 @@ use anyhow::{Result, ensure};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Instant;
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::Radiator;
 use thermidor_lab::home::Status;
 use thermidor_lab::switch::PREFIX;
@@ -21,7 +22,9 @@ pub fn address_late(home: &EventHome) -> Result<f64> {
         let status = home.record.home.status_on(radiator.name())?;
         Ok(status.is_some_and(|s| s.warnings.iter().any(|text| text.contains("waits for its address"))))
     })?;
-    home.wait("its silence", |s| s.member(radiator.name()).is_some_and(|m| m.state == "silent"))?;
+    home.wait("its silence", |s| {
+        s.member(radiator.name()).is_some_and(|m| m.state == RadiatorState::Silent)
+    })?;
     let began = Instant::now();
     radiator.run("ip", &["addr", "add", &address, "dev", "eth0"])?;
     home.seconds_until_status(began, "the home to be whole", |s| is_whole_since(s, began))

@@ -4,6 +4,7 @@ use super::greetings::{Gap, GreetedClient};
 use anyhow::{Context, Result, ensure};
 use rand::Rng;
 use std::time::{Duration, Instant};
+use thermidor_api::states::RadiatorState;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{ClientProcess, Lab, Radiator, home_images};
@@ -114,7 +115,9 @@ impl PowerCutHome {
         self.home.wait(PATIENCE_S, "the home to heal", |s| {
             self.services.iter().all(|p| s.runs_on(p.name).is_some())
                 && RADIATORS.iter().all(|r| s.in_sync(r))
-                && RADIATORS.iter().all(|r| s.member(r).is_some_and(|m| m.state == "on" && m.votes))
+                && RADIATORS
+                    .iter()
+                    .all(|r| s.member(r).is_some_and(|m| m.state == RadiatorState::On && m.votes))
         })
     }
 

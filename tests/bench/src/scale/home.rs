@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
+use thermidor_api::states::{RadiatorState, ReplicaCondition, ServiceState};
 use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Replica, Status};
@@ -61,11 +62,15 @@ impl HomeSize {
 
     /// Whether all radiators are on, all services run, and all replicas are in sync.
     fn is_healthy(self, status: &Status) -> bool {
-        let works = |r: &&Replica| r.in_sync && matches!(r.state.as_str(), "active" | "following");
+        let works = |r: &&Replica| {
+            r.in_sync && matches!(r.state, ReplicaCondition::Active | ReplicaCondition::Following)
+        };
         status.quorum
             && status.address_holder().is_some()
-            && status.radiators.iter().filter(|m| m.state == "on").count() == self.radiators as usize
-            && status.services.iter().filter(|s| s.state == "runs").count() == self.services as usize
+            && status.radiators.iter().filter(|m| m.state == RadiatorState::On).count()
+                == self.radiators as usize
+            && status.services.iter().filter(|s| s.state == ServiceState::Runs).count()
+                == self.services as usize
             && status.volumes.iter().flat_map(|v| &v.replicas).filter(works).count() == REPLICAS
     }
 }

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::Path;
+use thermidor_api::states::BackupState;
 use thermidor_lab::Radiator;
 use thermidor_tests::homes::friends::{DEFAULT_TERMS, FriendHomes, NOTES, check_packs, files, fill_script};
 
@@ -38,9 +39,9 @@ fn refused_by_plaine(homes: &FriendHomes, words: &[&str]) -> Result<()> {
         ensure!(text.contains(word), "no `{word}` in {text}");
     }
     let line = homes.backup_line("plaine")?;
-    ensure!(line.state == "failing" && line.person && line.made_ms == before.made_ms, "{line:?}");
+    ensure!(line.state == BackupState::Failing && line.person && line.made_ms == before.made_ms, "{line:?}");
     let alpes = homes.backup_line("alpes")?;
-    ensure!(alpes.state == "proved" && alpes.made_ms > before.made_ms, "{alpes:?}");
+    ensure!(alpes.state == BackupState::Proved && alpes.made_ms > before.made_ms, "{alpes:?}");
     // There is a warning although alpes has a current backup.
     let warnings = homes.warnings()?;
     ensure!(warnings.contains("plaine has failed") && warnings.contains(words[0]), "{warnings}");
@@ -51,7 +52,7 @@ fn refused_by_plaine(homes: &FriendHomes, words: &[&str]) -> Result<()> {
 fn taken_by_plaine(homes: &FriendHomes) -> Result<()> {
     homes.run_ok(&["backup", "run", NOTES, "--to", "plaine"])?;
     let line = homes.backup_line("plaine")?;
-    ensure!(line.state == "proved" && line.failure.is_none(), "{line:?}");
+    ensure!(line.state == BackupState::Proved && line.failure.is_none(), "{line:?}");
     let warnings = homes.warnings()?;
     ensure!(!warnings.contains("plaine has failed"), "{warnings}");
     Ok(())

@@ -1,5 +1,4 @@
-//! Finds the advice at the end of an error's text, so that it can be printed as a hint. Refusals travel between members
-//! of different versions as one string, so they are split only where they are printed.
+//! Finds the advice at the end of a refusal that has come as one string.
 
 /// How advice begins, in lower case. A verb that is also a noun in errors ("write error") has its next word with it.
 const OPENINGS: &str = "`thermidor |did you mean |add |ask |bring |check that |check with |choose |compare |copy it |\

@@ -1,0 +1,112 @@
+//! The kinds of problems, and how serious each is. Scripts rely on these words, so none is ever renamed.
+
+crate::open_enum! {
+    ProblemCode {
+        /// A refusal without a code of its own.
+        Refused = "refused",
+        /// The state has changed since the command was decided.
+        Stale = "stale",
+        Usage = "usage",
+        UnknownName = "unknown-name",
+        NameTaken = "name-taken",
+        LastMember = "last-member",
+        OlderMember = "older-member",
+        NoQuorum = "no-quorum",
+        /// An older version has sent only the sentence.
+        Unclassified = "unclassified",
+        /// The home can't bear the loss of another voter.
+        Voters = "voters",
+        Superseded = "superseded",
+        NotDeclared = "not-declared",
+        KeysMissing = "keys-missing",
+        SecretMissing = "secret-missing",
+        OwnCertificate = "own-certificate",
+        NoFloatingAddress = "no-floating-address",
+        FloatingAddressMissing = "floating-address-missing",
+        ServiceDown = "service-down",
+        /// It is down, and starts by itself as soon as it can.
+        ServiceWaiting = "service-waiting",
+        ServiceSick = "service-sick",
+        ServiceEnded = "service-ended",
+        PartUnwell = "part-unwell",
+        DeviceMissing = "device-missing",
+        DataAwaited = "data-awaited",
+        NoStandby = "no-standby",
+        ImagesDiffer = "images-differ",
+        ImageAwaited = "image-awaited",
+        ImageOld = "image-old",
+        VolumeDegraded = "volume-degraded",
+        VolumeBehind = "volume-behind",
+        VolumeFull = "volume-full",
+        ReplicasDiffer = "replicas-differ",
+        ReplicaShort = "replica-short",
+        DiskTooSmall = "disk-too-small",
+        /// It is late or fails, or its restore was not tested.
+        BackupAtRisk = "backup-at-risk",
+        FriendUnusable = "friend-unusable",
+        FriendClock = "friend-clock",
+        FriendFull = "friend-full",
+        FriendKit = "friend-kit",
+        FriendQuiet = "friend-quiet",
+        Overlent = "overlent",
+        HeaterUnwatched = "heater-unwatched",
+        AddressMissing = "address-missing",
+        DiskRolledBack = "disk-rolled-back",
+        DiskFull = "disk-full",
+        Engine = "engine",
+        Guard = "guard",
+        Ingress = "ingress",
+        Network = "network",
+        Heat = "heat",
+        HomeAssistant = "home-assistant",
+        PortBlocked = "port-blocked",
+        ClientsUnseen = "clients-unseen",
+        StepFailed = "step-failed",
+        /// Files are kept outside of what is replicated or backed up, or in place of delivered ones.
+        FilesKept = "files-kept",
+        DataMissing = "data-missing",
+    }
+}
+
+crate::open_enum! {
+    Severity {
+        /// Something does not work.
+        Error = "error",
+        /// It works, but is at risk.
+        Warning = "warning",
+        /// It passes by itself, or is a matter of choice.
+        Notice = "notice",
+    }
+}
+
+impl ProblemCode {
+    pub(super) fn severity(&self) -> Severity {
+        use ProblemCode::*;
+        match self {
+            Refused
+            | Stale
+            | Usage
+            | UnknownName
+            | NameTaken
+            | LastMember
+            | NoQuorum
+            | Superseded
+            | SecretMissing
+            | FloatingAddressMissing
+            | ServiceDown
+            | ServiceWaiting
+            | ServiceSick
+            | ServiceEnded
+            | PartUnwell
+            | DeviceMissing
+            | AddressMissing
+            | Engine
+            | Guard
+            | Ingress
+            | PortBlocked
+            | StepFailed => Severity::Error,
+            OlderMember | NotDeclared | OwnCertificate | NoFloatingAddress | ImageAwaited => Severity::Notice,
+            _ => Severity::Warning,
+        }
+    }
+}

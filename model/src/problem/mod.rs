@@ -1,0 +1,169 @@
+//! What is wrong, or why a command was refused, as a value. Programs look at its code and subject, never at its text.
+
+mod code;
+
+pub use code::{ProblemCode, Severity};
+
+use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// It is displayed as the one sentence that `warnings`, `troubles` and older versions have of it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    pub code: ProblemCode,
+    pub subject: ProblemSubject,
+    pub severity: Severity,
+    /// What is wrong.
+    pub text: String,
+    /// What to do, beginning in lower case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
+    /// The `thermidor` command that the hint suggests first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// What joins text and hint to one sentence; `None`: the sentence is only the text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub separator: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum ProblemSubject {
+    Home,
+    Radiator {
+        name: String,
+    },
+    Service {
+        name: String,
+    },
+    Volume {
+        name: String,
+    },
+    Friend {
+        name: String,
+    },
+    Secret {
+        name: String,
+    },
+    /// From a newer version.
+    #[serde(other)]
+    Other,
+}
+
+impl Problem {
+    /// A problem of the whole home, without a hint.
+    pub fn new(code: ProblemCode, text: impl Into<String>) -> Self {
+        let (subject, severity) = (ProblemSubject::Home, code.severity());
+        Self { code, subject, severity, text: text.into(), hint: None, command: None, separator: None }
+    }
+
+    pub fn about(self, subject: impl Into<ProblemSubject>) -> Self {
+        Self { subject: subject.into(), ..self }
+    }
+
+    /// Adds what to do, which is shown apart from the text. The hint marks its command with backticks.
+    pub fn with_hint(self, hint: impl Into<String>) -> Self {
+        let hint = hint.into();
+        let command = marked_command(&hint).map(str::to_owned);
+        Self { hint: Some(hint), command, separator: None, ..self }
+    }
+
+    /// The same for a hint that also ends the sentence, after `": "`, `"; "` or `". "`.
+    pub fn advise(self, separator: &str, hint: impl Into<String>) -> Self {
+        let mut hint = hint.into();
+        hint.get_mut(..1).into_iter().for_each(str::make_ascii_lowercase);
+        Self { separator: Some(separator.to_owned()), ..self.with_hint(hint) }
+    }
+
+    /// For a hint whose command must not be run without reading it.
+    pub fn without_command(self) -> Self {
+        Self { command: None, ..self }
+    }
+
+    /// The name of the service that it is about.
+    pub fn service(&self) -> Option<&str> {
+        match &self.subject {
+            ProblemSubject::Service { name } => Some(name),
+            _ => None,
+        }
+    }
+}
+
+/// The first `thermidor` command between backticks. A test parses all of these in the source tree.
+pub fn marked_command(text: &str) -> Option<&str> {
+    text.split('`').skip(1).step_by(2).find(|code| code.split(' ').next() == Some("thermidor"))
+}
+
+/// The sentence of each, for the lists that older versions read.
+pub fn sentences_of(problems: &[Problem]) -> Vec<String> {
+    problems.iter().map(Problem::to_string).collect()
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)?;
+        let (Some(separator), Some(mut hint)) = (&self.separator, self.hint.clone()) else { return Ok(()) };
+        hint.get_mut(..1)
+            .filter(|_| separator.starts_with('.'))
+            .into_iter()
+            .for_each(str::make_ascii_uppercase);
+        write!(f, "{separator}{hint}")
+    }
+}
+
+impl From<&RadiatorName> for ProblemSubject {
+    fn from(name: &RadiatorName) -> Self {
+        Self::Radiator { name: name.to_string() }
+    }
+}
+
+impl From<&ServiceName> for ProblemSubject {
+    fn from(name: &ServiceName) -> Self {
+        Self::Service { name: name.to_string() }
+    }
+}
+
+impl From<&VolumeName> for ProblemSubject {
+    fn from(name: &VolumeName) -> Self {
+        Self::Volume { name: name.to_string() }
+    }
+}
+
+impl From<&HomeName> for ProblemSubject {
+    fn from(name: &HomeName) -> Self {
+        Self::Friend { name: name.to_string() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::mail;
+    use serde_json::json;
+
+    #[test]
+    fn a_problem_has_its_parts_and_is_one_sentence() {
+        let down = Problem::new(ProblemCode::ServiceDown, "mail is down").about(&mail());
+        let advised = down.clone().advise(". ", "Plug `/dev/x` in, and run `thermidor on salon`");
+        assert_eq!(advised.to_string(), "mail is down. Plug `/dev/x` in, and run `thermidor on salon`");
+        let written = json!({
+            "code": "service-down", "subject": { "kind": "service", "name": "mail" }, "severity": "error",
+            "text": "mail is down", "hint": "plug `/dev/x` in, and run `thermidor on salon`",
+            "command": "thermidor on salon", "separator": ". ",
+        });
+        assert_eq!(serde_json::to_value(advised).unwrap(), written);
+        assert_eq!(down.clone().advise(": ", "wait").to_string(), "mail is down: wait");
+        assert_eq!(down.with_hint("wait").to_string(), "mail is down");
+    }
+
+    #[test]
+    fn a_problem_of_a_newer_version_can_be_read() {
+        let subject = json!({ "kind": "job", "number": 7 });
+        let newer =
+            json!({ "code": "job-failed", "subject": subject, "severity": "fatal", "text": "it has failed" });
+        let problem: Problem = serde_json::from_value(newer).unwrap();
+        assert_eq!((problem.code.to_string(), problem.subject), ("job-failed".into(), ProblemSubject::Other));
+        assert_eq!(problem.severity, Severity::Other("fatal".into()));
+    }
+}

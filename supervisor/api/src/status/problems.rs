@@ -1,0 +1,174 @@
+//! The problems that follow from the state and from what the leader knows, in the order in which `status` shows them.
+
+use super::{HomeStatus, ServiceLine, VolumeLine, members_without_keys};
+use super::{apps, behind, different_images, missing_image, old_image};
+use crate::format::timestamp;
+use crate::leader_view::LeaderView;
+use crate::states::VolumeState;
+use thermidor_model::mail::home_address::{lacks_floating_address, no_floating_address};
+use thermidor_model::sentences::older;
+use thermidor_model::state::{FEATURE_LEVEL, Phase, Service, State};
+use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName};
+
+pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeStatus) -> Vec<Problem> {
+    let mut all = Vec::from_iter(outlived(state));
+    all.extend(match leader {
+        Some(leader) => leader.warning.as_ref().map(|text| Problem::new(ProblemCode::Voters, text)),
+        None => Some(Problem::new(
+            ProblemCode::NoQuorum,
+            "no quorum: this is the last state known here, and may be out of date",
+        )),
+    });
+    all.extend(state.spec().is_none().then(|| {
+        Problem::new(ProblemCode::NotDeclared, "no home.yaml was applied yet")
+            .advise(": ", "run `thermidor add mail` or `thermidor apply home.yaml`")
+    }));
+    all.extend(leader.and_then(|leader| older_members(state, leader)));
+    all.extend(home.address.as_ref().and_then(|line| {
+        let text = format!("the address {} is not there: {}", line.address, line.trouble.as_ref()?);
+        Some(Problem::new(ProblemCode::FloatingAddressMissing, text))
+    }));
+    all.extend(keys_missing(state).map(|text| Problem::new(ProblemCode::KeysMissing, text)));
+    let secrets = state.secrets.keys().map(String::as_str).collect();
+    all.extend(state.spec().into_iter().flat_map(|spec| spec.missing_secrets(&secrets)));
+    all.extend(state.own_certificate_warnings());
+    all.extend(state.spec().is_some_and(lacks_floating_address).then(no_floating_address));
+    all.extend(crate::recovery::kit_claims(state));
+    all.extend(home.volumes.iter().filter_map(|line| degraded(state, line)));
+    all.extend(state.volumes.iter().filter_map(|(name, volume)| behind::warning(state, name, volume)));
+    let small_disks = leader.into_iter().flat_map(|leader| &leader.small_disks);
+    all.extend(small_disks.map(|text| Problem::new(ProblemCode::DiskTooSmall, text)));
+    all.extend(of_services(state, leader, &home.services));
+    all.extend(home.volumes.iter().flat_map(differences));
+    all
+}
+
+fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]) -> Vec<Problem> {
+    let names = || state.services.keys();
+    let mut all: Vec<Problem> = lines.iter().filter_map(sick).collect();
+    all.extend(lines.iter().flat_map(|line| apps::warnings(&line.name, line.app.as_ref())));
+    all.extend(names().filter_map(|name| apps::lack_warning(state, leader?, name)));
+    all.extend(names().filter_map(|name| down(leader?, name)));
+    all.extend(state.services.iter().filter_map(|(name, service)| ended(state, leader?, name, service)));
+    all.extend(names().filter_map(|name| different_images::warning(state, leader?, name)));
+    all.extend(names().filter_map(|name| state.awaited_data_problem(name)));
+    all.extend(names().filter_map(|name| old_image::warning(state, leader?, name)));
+    all.extend(names().filter_map(|name| Some(missing_image::warnings(state, leader?, name))).flatten());
+    all
+}
+
+/// Which radiators still have to be upgraded, as far as that is known: an older leader can't say.
+fn older_members(state: &State, leader: &LeaderView) -> Option<Problem> {
+    let names: Vec<String> = leader.older.iter().map(|node| state.name_of(*node)).collect();
+    let Some((last, first)) = names.split_last() else {
+        let text = "the home still works like an older version of thermidor, until every member has been on with the \
+                    new one";
+        let hint = "`thermidor upgrade` shows who is missing, and `thermidor leave` removes one that is gone";
+        return (state.home.is_some() && state.feature_level < FEATURE_LEVEL)
+            .then(|| Problem::new(ProblemCode::OlderMember, text).advise(": ", hint));
+    };
+    let (names, run) = match first {
+        [] => (last.clone(), "runs"),
+        _ => (format!("{} and {last}", first.join(", ")), "run"),
+    };
+    let problem =
+        Problem::new(ProblemCode::OlderMember, format!("{names} {run} an older version of thermidor"));
+    Some(problem.advise(": ", "install the new one there. What it adds is used once all have it"))
+}
+
+/// A newer generation of this home exists.
+fn outlived(state: &State) -> Option<Problem> {
+    let known = state.outlived.as_ref()?;
+    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
+    let since = timestamp(known.since_ms).filter(|_| known.since_ms > 0).map_or_else(String::new, |time| {
+        format!(" ({})", time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M"))
+    });
+    let problem = |more: &str| {
+        Problem::new(ProblemCode::Superseded, format!("{}{since}{more}", known.description(&home)))
+    };
+    let overruled = "; its services run here because somebody ran `thermidor resume`. Friends that confirmed the newer \
+                     generation accept no backups from here";
+    Some(match known.overruled_ms {
+        None => problem(": its services are stopped here, its data is kept")
+            .advise("; ", known.next())
+            .without_command(),
+        Some(_) => problem(overruled).advise(": ", "pair with them again"),
+    })
+}
+
+/// A change of the home's keys is unfinished.
+fn keys_missing(state: &State) -> Option<String> {
+    let missing = members_without_keys(state).join(", ");
+    match (state.keys.is_rotating_keys(), missing.is_empty()) {
+        (true, true) => Some(
+            "the home's keys are being replaced: all members have the new ones, and the secrets are still sealed under \
+             the old one"
+                .into(),
+        ),
+        (true, false) => Some(format!(
+            "the home's keys are being replaced: the secrets are still sealed under the old one; without the new keys: \
+             {missing}"
+        )),
+        (false, false) => Some(format!("without the home's new keys until they are switched on: {missing}")),
+        (false, true) => None,
+    }
+}
+
+fn degraded(state: &State, line: &VolumeLine) -> Option<Problem> {
+    // Without an epoch it has never held data.
+    let (name, volume) =
+        state.volumes.get_key_value(line.name.as_str()).filter(|(_, volume)| volume.epoch > 0)?;
+    let then = match volume.stops_its_service() {
+        true => format!("{} is stopped until it has enough again (on_degraded: stop)", volume.service),
+        false => "if another radiator fails, data may be lost".into(),
+    };
+    let text =
+        format!("{name} has fewer in-sync replicas than its durability of {}: {then}", line.durability);
+    (line.state == VolumeState::Degraded).then(|| Problem::new(ProblemCode::VolumeDegraded, text).about(name))
+}
+
+fn differences(line: &VolumeLine) -> impl Iterator<Item = Problem> {
+    line.check.iter().flat_map(|check| &check.differences).map(|words| {
+        Problem::new(ProblemCode::ReplicasDiffer, format!("{}: {words}", line.name))
+            .about(ProblemSubject::Volume { name: line.name.clone() })
+    })
+}
+
+/// A service's probe fails.
+fn sick(service: &ServiceLine) -> Option<Problem> {
+    let probe = service.probe.as_ref().filter(|probe| probe.healthy == Some(false))?;
+    let at = service.active.as_ref().map(|radiator| format!(" on {radiator}")).unwrap_or_default();
+    let text = format!("{} runs{at} but is sick: {}", service.name, probe.trouble);
+    Some(
+        Problem::new(ProblemCode::ServiceSick, text)
+            .about(ProblemSubject::Service { name: service.name.clone() }),
+    )
+}
+
+/// No radiator can run a service.
+fn down(leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
+    let reason = leader.reasons.get(name)?;
+    let remedy = reason.remedy.as_ref()?;
+    let passes = reason.passes || older::is_to_wait(remedy);
+    let code = if passes { ProblemCode::ServiceWaiting } else { ProblemCode::ServiceDown };
+    let problem = Problem::new(code, &reason.sentence).about(name);
+    Some(if remedy.is_empty() { problem } else { problem.advise(". ", remedy) })
+}
+
+/// A service has ended where it should run.
+fn ended(state: &State, leader: &LeaderView, name: &ServiceName, service: &Service) -> Option<Problem> {
+    let active = service.active.filter(|_| service.phase == Phase::Run)?;
+    let instance = leader.reports.get(&active)?.instances.get(name)?;
+    if instance.running || instance.ended_count == 0 || !instance.parts.is_empty() {
+        return None;
+    }
+    let then = match instance.stays_ended(state.spec()?.services.get(name)?, service.epoch) {
+        true => {
+            format!("it stays ended (`restart: no`) until `thermidor service stop {name}` and then `start`")
+        }
+        false => "it is started again".into(),
+    };
+    let text = format!("{name} has ended on {} ({}); {then}", state.name_of(active), instance.detail);
+    let problem = Problem::new(ProblemCode::ServiceEnded, text).about(name);
+    Some(problem.advise(". ", format!("`thermidor logs {name}` may show why")))
+}
