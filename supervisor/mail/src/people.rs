@@ -46,7 +46,11 @@ pub(super) async fn answer(
 ) -> Result<EncodedAnswer, CommandError> {
     let state = parts.node.state().borrow().clone();
     if state.mail_settings(&service).is_none() {
-        return Err(CommandError::new(format!("{service} is not a mail service: name one with --service")));
+        return Err(CommandError::advised(
+            format!("{service} is not a mail service"),
+            ": ",
+            "name one with --service",
+        ));
     }
     let (change, reply) = match ask {
         PeopleRequest::Aliases(reply) => return reply.with(aliases(&state, &service)),

@@ -63,9 +63,11 @@ pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) ->
         Err(e @ ProposeError::Unknown(_)) => {
             let why =
                 no_quorum::missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
-            Err(CommandError::new(format!(
-                "{why}. The command may have taken effect: check with `thermidor status` before you try again"
-            )))
+            Err(CommandError::advised(
+                format!("{why}. The command may have taken effect"),
+                ": ",
+                "check with `thermidor status` before you try again",
+            ))
         }
         Err(ProposeError::NoLeader(_)) => Err(no_quorum::error(node)),
         Err(e) => Err(CommandError::no_quorum(e.to_string())),

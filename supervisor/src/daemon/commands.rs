@@ -407,14 +407,18 @@ fn mail_account(
     }
     let names = std::iter::once(&account).chain(aliases.iter().flatten());
     if names.clone().any(|n| n == PROBE_ACCOUNT) {
-        return Err(CommandError::new(format!(
-            "{PROBE_ACCOUNT} is the mailbox of the home's own probe: choose another name"
-        )));
+        return Err(CommandError::advised(
+            format!("{PROBE_ACCOUNT} is the mailbox of the home's own probe"),
+            ": ",
+            "choose another name",
+        ));
     }
     if let Some(bad) = names.clone().find(|n| !thermidor_services::recipe::mail::is_account(n)) {
-        return Err(CommandError::new(format!(
-            "`{bad}` is not a valid account name: use a-z, 0-9, `.`, `_` and `-`"
-        )));
+        return Err(CommandError::advised(
+            format!("`{bad}` is not a valid account name"),
+            ": ",
+            "use a-z, 0-9, `.`, `_` and `-`",
+        ));
     }
     let known = state.mail_accounts.get(&service).and_then(|a| a.get(&account));
     if aliases.is_none() && known.is_none() {
@@ -455,7 +459,9 @@ fn no_such_account(state: &State, service: &ServiceName, account: &str) -> Comma
                 "`thermidor mail account ls` lists all accounts, and `thermidor mail account add` makes one",
             ),
         },
-        _ => CommandError::new(format!("{service} is not a mail service: name one with --service")),
+        _ => {
+            CommandError::advised(format!("{service} is not a mail service"), ": ", "name one with --service")
+        }
     }
 }
 

@@ -24,13 +24,15 @@ pub(super) async fn leave_stolen(
 ) -> Result<RemovedStolenRadiator, CommandError> {
     let identity = node.identity();
     if identity.own.role == Role::Witness {
-        return Err(CommandError::new("a witness holds no keys: run this on a radiator"));
+        return Err(CommandError::advised("a witness holds no keys", ": ", "run this on a radiator"));
     }
     let thief_has = stolen_member(state, radiator)?;
     if thief_has == Some(node.id()) {
-        return Err(CommandError::new(format!(
-            "this is {radiator}: run this on a radiator that you still have"
-        )));
+        return Err(CommandError::advised(
+            format!("this is {radiator}"),
+            ": ",
+            "run this on a radiator that you still have",
+        ));
     }
     check_steps(state, thief_has)?;
     let is_replaced_by_home = |name: &str| name.starts_with(DKIM_SECRETS) || name.starts_with(ACME_SECRETS);
@@ -43,10 +45,11 @@ pub(super) async fn leave_stolen(
     }
     let changed = node.change_keys(within(COMMAND_TIMEOUT)).await;
     let number = changed.map_err(|e| {
-        CommandError::new(format!(
-            "{radiator} has left the home, but the home's keys are not replaced yet: {e}. \
-             Run `thermidor leave {radiator} --stolen` again"
-        ))
+        CommandError::advised(
+            format!("{radiator} has left the home, but the home's keys are not replaced yet: {e}"),
+            ". ",
+            format!("run `thermidor leave {radiator} --stolen` again"),
+        )
     })?;
     let mut applied = node.state();
     let sealed = applied.wait_for(|s| s.keys.number >= number && !s.keys.is_rotating_keys());

@@ -106,8 +106,10 @@ pub async fn forward(
     match call(node, to, &UpgradeCall { step, part: part.into() }, ANSWER_MAX).await {
         Ok(answer) => Ok(answer),
         Err(MemberError::Call(CallError::Failed(why))) if older::is_unknown_request(&why) => {
-            Err(CommandError::new(
-                "its version does not have `thermidor upgrade` yet: install the package there with apt, this one time",
+            Err(CommandError::advised(
+                "its version does not have `thermidor upgrade` yet",
+                ": ",
+                "install the package there with apt, this one time",
             ))
         }
         Err(MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_))) => {

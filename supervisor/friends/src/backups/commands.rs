@@ -192,9 +192,11 @@ pub async fn start_backups(
         let asked = BackupRequest::Do { subject: subject.clone(), friend: friend.clone(), prove, drill };
         let doing = begun_by_one(node, state, &able, &asked).await.map_err(|why| match why {
             Some(why) => CommandError::new(why),
-            None => CommandError::new(format!(
-                "no radiator holds {subject} in sync: see `thermidor explain {subject}`"
-            )),
+            None => CommandError::advised(
+                format!("no radiator holds {subject} in sync"),
+                ": ",
+                format!("see `thermidor explain {subject}`"),
+            ),
         })?;
         ordered.pairs.push((subject.to_string(), friend.to_string(), doing.now_ms));
     }
@@ -266,9 +268,11 @@ fn wanted(
         let spec = state.spec().and_then(|spec| spec.services.get(service));
         let spec = spec.ok_or_else(|| CommandError::from(state.unknown_service(service)))?;
         if spec.backup.is_none() {
-            return Err(CommandError::new(format!(
-                "home.yaml declares no backup of {service}: add `backup: {{ every: 1h, to: [alice] }}`"
-            )));
+            return Err(CommandError::advised(
+                format!("home.yaml declares no backup of {service}"),
+                ": ",
+                "add `backup: { every: 1h, to: [alice] }`",
+            ));
         }
     }
     let mut pairs = Vec::new();
@@ -279,9 +283,10 @@ fn wanted(
         pairs.extend(friends.map(|friend| (wish.subject.clone(), friend.clone())));
     }
     if pairs.is_empty() {
-        return Err(CommandError::new(
-            "there is nothing to back up: no service has a `backup:` to a confirmed friend that lends \
-             space. See `thermidor friend ls` and `backup:` in home.yaml",
+        return Err(CommandError::advised(
+            "there is nothing to back up: no service has a `backup:` to a confirmed friend that lends space",
+            ". ",
+            "see `thermidor friend ls` and `backup:` in home.yaml",
         ));
     }
     Ok(pairs)

@@ -53,20 +53,27 @@ pub async fn invite_friend(
     // Before the proposal: an older member would apply it without the name.
     check_given_name(&state, name.as_ref())?;
     let Some((vault, _, _)) = vault_of(&state) else {
-        return Err(CommandError::new(
-            "this home has no vault for a friend to connect to: declare a service of the recipe vault in \
-             home.yaml, or let the other home invite and run `thermidor friend accept` here",
+        return Err(CommandError::advised(
+            "this home has no vault for a friend to connect to",
+            ": ",
+            "declare a service of the recipe vault in home.yaml, or let the other home invite and run `thermidor \
+             friend accept` here",
         ));
     };
     let addresses = own_addresses(&state);
     if addresses.is_empty() {
-        return Err(CommandError::new(format!(
-            "no address is declared at which friends reach this home: add `addresses` to the \
-             settings of {vault} in home.yaml"
-        )));
+        return Err(CommandError::advised(
+            "no address is declared at which friends reach this home",
+            ": ",
+            format!("add `addresses` to the settings of {vault} in home.yaml"),
+        ));
     }
     if ttl_s > TTL_MAX_S {
-        return Err(CommandError::new("a code is valid for at most seven days: give a shorter --ttl"));
+        return Err(CommandError::advised(
+            "a code is valid for at most seven days",
+            ": ",
+            "give a shorter --ttl",
+        ));
     }
     ensure_kit(node).await?;
     // The radiator that receives the guest has another clock.

@@ -68,7 +68,9 @@ fn kit_in(node: &Node, state: &State, name: &str) -> anyhow::Result<Option<Kit>>
 
 fn holds_keys(node: &Node) -> Result<(), CommandError> {
     match node.identity().own.role {
-        Role::Witness => Err(CommandError::new("a witness holds no keys: run this on a radiator")),
+        Role::Witness => {
+            Err(CommandError::advised("a witness holds no keys", ": ", "run this on a radiator"))
+        }
         Role::Radiator => Ok(()),
     }
 }
@@ -95,7 +97,7 @@ pub async fn ensure_kit(node: &Node) -> Result<Kit, CommandError> {
             Err(e) => return Err(CommandError::no_quorum(e.to_string())),
         }
     }
-    Err(CommandError::new("the home's keys are being replaced: try again in a moment"))
+    Err(CommandError::advised("the home's keys are being replaced", ": ", "try again in a moment"))
 }
 
 /// Creates another kit; each friend keeps to the previous one until somebody there has confirmed the new one.
@@ -114,15 +116,16 @@ pub async fn replace_kit(node: &Node) -> Result<KitReplaced, CommandError> {
                 return Ok(KitReplaced { version: VERSION, waits: unconfirmed_kits(&state) });
             }
             Err(e @ ProposeError::Unknown(_)) => {
-                return Err(CommandError::new(format!(
-                    "{e}. The recovery kit may have been replaced or not: check with \
-                     `thermidor kit show` before you try again"
-                )));
+                return Err(CommandError::advised(
+                    format!("{e}. The recovery kit may have been replaced or not"),
+                    ": ",
+                    "check with `thermidor kit show` before you try again",
+                ));
             }
             Err(e) => return Err(CommandError::no_quorum(e.to_string())),
         }
     }
-    Err(CommandError::new("the home's keys or friends are changing: try again in a moment"))
+    Err(CommandError::advised("the home's keys or friends are changing", ": ", "try again in a moment"))
 }
 
 /// The command that replaces the present kit with another one.

@@ -64,22 +64,29 @@ pub fn validate_request(
     if let Some(friend) = &wish.from
         && !state.friends.get(friend).is_some_and(|f| f.is_confirmed())
     {
-        return Err(CommandError::new(format!(
-            "{friend} is not a friend: `thermidor friend ls` lists all friends"
-        )));
+        return Err(CommandError::advised(
+            format!("{friend} is not a friend"),
+            ": ",
+            "`thermidor friend ls` lists all friends",
+        ));
     }
     if let Some(id) = wish.snapshot.as_deref().filter(|id| SnapshotId::new(id).is_none()) {
-        return Err(CommandError::new(format!(
-            "`{id}` is not a snapshot id: give 8 to 64 characters of 0-9 and a-f, as \
-             `thermidor backup ls {service}` shows them"
-        )));
+        return Err(CommandError::advised(
+            format!("`{id}` is not a snapshot id"),
+            ": ",
+            format!("give 8 to 64 characters of 0-9 and a-f, as `thermidor backup ls {service}` shows them"),
+        ));
     }
     let Some(path) = wish.path.take() else { return Ok(wish) };
     let path = path.trim_matches('/');
     let plain =
         !path.is_empty() && Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
     if !plain {
-        return Err(CommandError::new(format!("`{path}` is not a folder of a volume: give VOLUME/FOLDER")));
+        return Err(CommandError::advised(
+            format!("`{path}` is not a folder of a volume"),
+            ": ",
+            "give VOLUME/FOLDER",
+        ));
     }
     let volumes: Vec<&str> = state.volumes_of(service).map(|(name, _)| name.as_str()).collect();
     let first = path.split('/').next().unwrap_or_default();
@@ -91,15 +98,18 @@ pub fn validate_request(
             return Err(CommandError::from(state.unknown_service(service)));
         }
         (false, []) => {
-            return Err(CommandError::new(format!(
-                "there is no service {service} with volumes: `thermidor service ls` lists the services"
-            )));
+            return Err(CommandError::advised(
+                format!("there is no service {service} with volumes"),
+                ": ",
+                "`thermidor service ls` lists the services",
+            ));
         }
         (false, several) => {
-            return Err(CommandError::new(format!(
-                "{service} has several volumes: give VOLUME/FOLDER, with one of {}",
-                several.join(", ")
-            )));
+            return Err(CommandError::advised(
+                format!("{service} has several volumes"),
+                ": ",
+                format!("give VOLUME/FOLDER, with one of {}", several.join(", ")),
+            ));
         }
     };
     Ok(wish)

@@ -126,7 +126,7 @@ impl<'a> ServiceDns<'a> {
         let once = Command::Once { number, command: Box::new(own) };
         let outcome = parts.node.propose(once, within(COMMAND_TIMEOUT)).await;
         if let Outcome::Refused(why) = outcome.map_err(|e| not_written(e.to_string()))? {
-            return Err(CommandError::new(why.to_string()));
+            return Err(why.into());
         }
         let mut applied = parts.node.state();
         let is_applied = applied.wait_for(|state| state.once.iter().any(|(known, _)| *known == number));

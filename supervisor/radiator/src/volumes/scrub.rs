@@ -47,11 +47,11 @@ pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedChe
         )));
     }
     let Some(active) = record.active else {
-        return Err(CommandError::new(format!(
-            "{volume} is not attached on any radiator, so its replicas can't be compared: see \
-             `thermidor explain {}`",
-            record.service
-        )));
+        return Err(CommandError::advised(
+            format!("{volume} is not attached on any radiator, so its replicas can't be compared"),
+            ": ",
+            format!("see `thermidor explain {}`", record.service),
+        ));
     };
     let pass = call(node, active, &BeginCheck(volume.clone()), BEGIN_MAX)
         .await

@@ -140,9 +140,11 @@ async fn list(node: &Node, state: &State, volume: &VolumeName, holders: Vec<Node
 }
 
 fn nobody(volume: &VolumeName) -> CommandError {
-    CommandError::new(format!(
-        "no radiator has an in-sync replica of {volume}: see `thermidor volume show {volume}`"
-    ))
+    CommandError::advised(
+        format!("no radiator has an in-sync replica of {volume}"),
+        ": ",
+        format!("see `thermidor volume show {volume}`"),
+    )
 }
 
 /// The radiator that was named, if it has a replica.
@@ -187,14 +189,17 @@ fn whose(
                 [] => String::new(),
                 silent => format!(" (no answer from {})", silent.join("; ")),
             };
-            Err(CommandError::new(format!(
-                "there is no snapshot {name} of {volume}: `thermidor volume snapshots {volume}` lists them{silent}"
-            )))
+            Err(CommandError::advised(
+                format!("there is no snapshot {name} of {volume}"),
+                ": ",
+                format!("`thermidor volume snapshots {volume}` lists them{silent}"),
+            ))
         }
-        several => Err(CommandError::new(format!(
-            "{} each have a snapshot {name} of {volume}: choose one with --on",
-            several.join(" and ")
-        ))),
+        several => Err(CommandError::advised(
+            format!("{} each have a snapshot {name} of {volume}", several.join(" and ")),
+            ": ",
+            "choose one with --on",
+        )),
     }
 }
 

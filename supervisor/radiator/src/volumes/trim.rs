@@ -37,9 +37,11 @@ pub async fn trim(node: &Node, state: &State, volume: &VolumeName) -> Result<Tri
         return Err(CommandError::new(why));
     }
     let Some(active) = record.active else {
-        return Err(CommandError::new(format!(
-            "{volume} is not mounted, because its service is not running: see `thermidor status`"
-        )));
+        return Err(CommandError::advised(
+            format!("{volume} is not mounted, because its service is not running"),
+            ": ",
+            "see `thermidor status`",
+        ));
     };
     let radiator = state.name_of(active);
     let freed = call(node, active, &TrimVolume(volume.clone()), TRIM_MAX).await;
