@@ -44,14 +44,14 @@ pub struct Mailbox {
 pub type Listing = BTreeMap<String, Mailbox>;
 
 #[derive(Debug)]
-pub struct Session<S> {
+pub struct ImapSession<S> {
     lines: Lines<S>,
     tag: u64,
     selected: Option<String>,
 }
 
 /// A session over TLS.
-pub type Imap = Session<StreamOwned<ClientConnection, TcpStream>>;
+pub type Imap = ImapSession<StreamOwned<ClientConnection, TcpStream>>;
 
 impl Imap {
     /// Connects and logs in.
@@ -66,7 +66,7 @@ impl Imap {
     }
 }
 
-impl<S: Read + Write> Session<S> {
+impl<S: Read + Write> ImapSession<S> {
     fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImapError> {
         let _greeting = self.lines.read_line()?;
         self.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).map(drop)
@@ -223,9 +223,9 @@ mod tests {
         }
     }
 
-    fn answering(text: &str) -> Session<Server> {
+    fn answering(text: &str) -> ImapSession<Server> {
         let answers = io::Cursor::new(text.replace('\n', "\r\n").into_bytes());
-        Session { lines: Lines::new(Server { answers }), tag: 0, selected: None }
+        ImapSession { lines: Lines::new(Server { answers }), tag: 0, selected: None }
     }
 
     #[test]

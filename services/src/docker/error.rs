@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 use thermidor_host::error_chain::chain_without_repeats;
+use thermidor_model::ServiceName;
 
 /// Why a call to the container engine failed.
 #[derive(Debug, thiserror::Error)]
@@ -101,6 +102,24 @@ impl EngineError {
             e => Self::Garbled { what, why: chain_without_repeats(&e) },
         }
     }
+}
+
+/// Why a command in a container has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub enum ExecError {
+    #[error("{0} is not running")]
+    NotRunning(ServiceName),
+    #[error("the part does not run")]
+    PartNotRunning,
+    #[error("exit code {code}{}{output}", if .output.is_empty() { "" } else { "; last output: " })]
+    Failed { code: i64, output: String },
+    /// A tool of Thermidor's own images has failed, and its output says why.
+    #[error("{0}")]
+    ToolSaid(String),
+    #[error("it did not end within {} s", .0.as_secs())]
+    Late(Duration),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
 }
 
 #[cfg(test)]

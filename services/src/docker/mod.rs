@@ -36,14 +36,13 @@ mod stand_in;
 mod subpath;
 mod test_restore;
 
-pub use app::exec::ExecError;
 pub use app::plan::{AppPlan, PartPlan};
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
 pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};
 pub(crate) use create::memory_of_machine;
 pub use engine_socket::{podman_socket, usual_socket};
-pub use error::EngineError;
+pub use error::{EngineError, ExecError};
 pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
 pub use inspect::ignores_sigterm;
 pub use lifecycle::ContainerStatus;

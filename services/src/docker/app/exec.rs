@@ -1,7 +1,7 @@
 //! Runs commands in a container: a part's hooks and its health test, and the tools of a recipe.
 
 use crate::docker::inspect::Config;
-use crate::docker::{Engine, EngineError};
+use crate::docker::{Engine, EngineError, ExecError};
 use bollard::exec::StartExecResults;
 use bollard::models::ExecConfig;
 use futures::StreamExt;
@@ -24,24 +24,6 @@ const ANSWER_MAX: usize = 4 << 20;
 
 /// The engine may know the exit code a moment after the output has ended.
 const CODE_EVERY: Duration = Duration::from_millis(10);
-
-/// Why a command in a container has not succeeded.
-#[derive(Debug, thiserror::Error)]
-pub enum ExecError {
-    #[error("{0} is not running")]
-    NotRunning(ServiceName),
-    #[error("the part does not run")]
-    PartNotRunning,
-    #[error("exit code {code}{}{output}", if .output.is_empty() { "" } else { "; last output: " })]
-    Failed { code: i64, output: String },
-    /// A tool of Thermidor's own images has failed, and its output says why.
-    #[error("{0}")]
-    ToolSaid(String),
-    #[error("it did not end within {} s", .0.as_secs())]
-    Late(Duration),
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-}
 
 enum ExecEnd {
     Code(i64, String),

@@ -1,7 +1,7 @@
 //! Apps: several containers, their parts, that lie below one control group and count as one.
 
 mod epochs;
-pub(super) mod exec;
+mod exec;
 mod folders;
 mod label;
 pub(super) mod memory;
