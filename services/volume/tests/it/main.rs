@@ -14,12 +14,12 @@ mod unreadable;
 #[test]
 #[ignore = "other tests start it as a process"]
 fn be_a_process() {
-    home::be_a_process();
+    home::process::be_a_process();
 }
 
 /// Not a test: lets this binary run as the watchdog.
 #[test]
 #[ignore = "other tests start it as a process"]
 fn be_a_watchdog() {
-    home::be_a_watchdog();
+    home::process::be_a_watchdog();
 }

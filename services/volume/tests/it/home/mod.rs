@@ -3,9 +3,10 @@
 
 mod keys;
 pub mod letters;
+pub mod process;
 
-use keys::{issue, link, refusal};
-use serde::{Deserialize, Serialize};
+use keys::{issue, refusal};
+use process::{Orders, ROLE, again};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::future::Future;
@@ -19,20 +20,16 @@ use thermidor_fence::lease_page::{LeasePage, PageLease};
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::{memory_cgroup, mountinfo};
 use thermidor_model::command::Proposal;
-use thermidor_model::scrub::Pace;
 use thermidor_model::spec::OnDegraded;
 use thermidor_model::state::{Member, Role, Volume};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ReplicaId, ServiceName, State, VolumeName};
-use thermidor_volume::Unknown;
 use thermidor_volume::control::{Configuration, ControlError, Status, VolumeControl};
 use thermidor_volume::loop_device::{VolumePaths, loops_of};
-use thermidor_volume::process::{VolumeOptions, prepare, run};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
 
-const ROLE: &str = "THERMIDOR_VOLUME_TEST";
 /// Tests run side by side, so each home has a port of its own from here on, below those that clients get.
 const FIRST_PORT: u16 = 27_000;
 static HOMES: AtomicU32 = AtomicU32::new(0);
@@ -57,91 +54,6 @@ pub fn skip(test: &str) -> bool {
     };
     eprintln!("SKIPPED {test}: {why}");
     true
-}
-
-/// The options of a process under test.
-#[derive(Serialize, Deserialize)]
-struct Orders {
-    node: NodeId,
-    root: PathBuf,
-    listen: IpAddr,
-    replica_timeout_ms: u64,
-    /// Pauses between two passes of the search for bit rot, and between two extents; `None`: the defaults.
-    pace_ms: Option<(u64, u64)>,
-    trim_every_ms: u64,
-}
-
-/// Runs the re-executed test binary as a volume process.
-pub fn be_a_process() {
-    let Ok(orders) = std::env::var(ROLE) else { return };
-    let orders: Orders = serde_json::from_str(&orders).unwrap();
-    for refused in prepare(&volume()) {
-        eprintln!("refused: {refused}");
-    }
-    tracing_subscriber::fmt()
-        .with_env_filter(std::env::var("RUST_LOG").unwrap_or("thermidor_volume=info".into()))
-        .with_writer(std::io::stderr)
-        .init();
-    let Orders { node, root, listen, replica_timeout_ms, pace_ms, trim_every_ms } = orders;
-    let pace = pace_ms.map_or_else(Pace::default, |(pass_every_ms, extent_every_ms)| Pace {
-        pass_every_ms,
-        extent_every_ms,
-        quiet_ms: extent_every_ms,
-        patience_ms: 4 * extent_every_ms,
-        ..Pace::default()
-    });
-    let raft = root.join("raft.sock");
-    let options = VolumeOptions {
-        name: volume(),
-        dir: root.join(node.to_string()).join("volumes/mail"),
-        run_dir: root.join(node.to_string()),
-        node,
-        link: link(&root, node),
-        listen,
-        propose: Arc::new(move |command| {
-            let raft = raft.clone();
-            Box::pin(async move { propose(&raft, &command).await.map_err(|_| Unknown) })
-        }),
-        lease_page: root.join(node.to_string()).join("leases"),
-        watchdog: again("be_a_watchdog").into_iter().map(OsString::from).collect(),
-        replica_timeout: Duration::from_millis(replica_timeout_ms),
-        pace,
-        trim_every: Duration::from_millis(trim_every_ms),
-    };
-    std::fs::create_dir_all(&options.dir).unwrap();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(3).enable_all().build().unwrap();
-    runtime.block_on(run(options)).unwrap();
-    std::process::exit(0);
-}
-
-/// The same for the watchdog.
-pub fn be_a_watchdog() {
-    use thermidor_volume::watchdog;
-    if std::env::var(ROLE).is_err() {
-        return;
-    }
-    let arguments: Vec<OsString> = std::env::args_os().collect();
-    let watch = watchdog::Watch::from_arguments(&arguments[arguments.len() - 6..]).unwrap();
-    let ended = watchdog::run(&watch, std::io::stdin()).unwrap();
-    eprintln!("the watchdog ended: {ended:?}");
-    std::process::exit(0);
-}
-
-fn again(entry: &str) -> Vec<String> {
-    let exe = std::env::current_exe().unwrap();
-    [exe.to_str().unwrap(), "--ignored", "--exact", entry, "--nocapture", "--test-threads=1"]
-        .map(String::from)
-        .to_vec()
-}
-
-async fn propose(raft: &Path, command: &Command) -> std::io::Result<Outcome> {
-    let mut stream = BufReader::new(UnixStream::connect(raft).await?);
-    let mut line = serde_json::to_vec(command)?;
-    line.push(b'\n');
-    stream.write_all(&line).await?;
-    let mut line = String::new();
-    stream.read_line(&mut line).await?;
-    Ok(serde_json::from_str(&line)?)
 }
 
 /// A Raft with a single state.
