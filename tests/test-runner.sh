@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 nextest=$(scripts/program cargo-nextest)
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-mkdir -p "$dir"/{.config,scripts,src,target/debug}
+mkdir -p "$dir"/{.config,scripts,tests,target/debug}
 cp scripts/{test,one-test} "$dir/scripts/"
 ln -s /bin/true "$dir/scripts/setup"
 ln -s /bin/true "$dir/target/debug/thermidor"
@@ -14,9 +14,8 @@ printf '#!/bin/sh\necho %s\n' "$nextest" >"$dir/scripts/program"
 printf '#!/bin/sh\nshift\nexec "$@"\n' >"$dir/scripts/with-images"
 chmod +x "$dir"/scripts/{program,with-images}
 sed '/^# The longest tests/,$d; s/^test-threads = .*/test-threads = 1/' .config/nextest.toml >"$dir/.config/nextest.toml"
-printf '[package]\nname = "small"\nedition = "2021"\n[workspace]\n' >"$dir/Cargo.toml"
-cat >"$dir/src/lib.rs" <<'END'
-#[cfg(test)]
+printf '[package]\nname = "thermidor-tests"\nedition = "2021"\n[workspace]\n' >"$dir/Cargo.toml"
+cat >"$dir/tests/it.rs" <<'END'
 mod long {
     #[test]
     fn a_first() {
