@@ -1,14 +1,14 @@
 //! Requests of the CLI, turned into commands for the home.
 
+use super::mail_accounts::{mail_account, mail_accounts};
 use super::readdress::try_address;
 use super::revoke_member::leave_stolen;
 use super::upgrade;
 use crate::daemon::context::Context;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::leader_view::LeaderView;
 use thermidor_api::peers::PeerReport;
-use thermidor_api::status::{AccountLine, Explanation, HomeStatus, VERSION};
+use thermidor_api::status::{Explanation, HomeStatus, VERSION};
 use thermidor_api::{CommandError, Done, EncodedAnswer, Request, RestoreRequest, refusal, status};
 use thermidor_friends::{backups, friends, recovery_kit, restores};
 use thermidor_heat::energy_report;
@@ -16,10 +16,8 @@ use thermidor_heat::mode::{set_mode, turn_on};
 use thermidor_heat::target::set_target;
 use thermidor_model::apply::context_pieces;
 use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject};
-use thermidor_model::spec::{
-    HomeSpec, PROBE_ACCOUNT, RecipeSpec, unknown_apps, unknown_mail_features, unknown_name,
-};
-use thermidor_model::state::{MailAccount, Off};
+use thermidor_model::spec::{HomeSpec, unknown_apps, unknown_mail_features, unknown_name};
+use thermidor_model::state::Off;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command};
@@ -374,97 +372,6 @@ fn later_generation(state: &State) -> Result<u64, CommandError> {
     })
 }
 
-fn mail_accounts(state: &State, service: &ServiceName) -> Result<Vec<AccountLine>, CommandError> {
-    let spec = state.spec().and_then(|s| s.services.get(service));
-    let Some(RecipeSpec::Mail(mail)) = spec.and_then(|s| s.recipe.as_ref()) else {
-        return Err(CommandError::new(format!("{service} is not a mail service"))
-            .with_hint("`thermidor mail setup DOMAIN` makes one; name another with --service"));
-    };
-    let line = |name: &str, aliases: &BTreeSet<String>, from: &str| AccountLine {
-        address: format!("{name}@{}", mail.domain),
-        aliases: aliases.iter().cloned().collect(),
-        from: from.into(),
-        quota_bytes: state.mail_quota_bytes(service, name),
-        used_bytes: None,
-    };
-    let declared = mail.accounts.iter().map(|(n, a)| line(n, &a.aliases, "home.yaml"));
-    let made = state.mail_accounts.get(service).into_iter().flatten();
-    let lines: Vec<AccountLine> =
-        declared.chain(made.map(|(n, a)| line(n, &a.aliases, "command line"))).collect();
-    Ok(lines)
-}
-
-fn mail_account(
-    state: &State,
-    service: ServiceName,
-    account: String,
-    password: Option<String>,
-    aliases: Option<Vec<String>>,
-    remove: bool,
-) -> Result<Command, CommandError> {
-    if remove {
-        return Ok(Command::SetMailAccount { service, account, value: None });
-    }
-    let names = std::iter::once(&account).chain(aliases.iter().flatten());
-    if names.clone().any(|n| n == PROBE_ACCOUNT) {
-        return Err(CommandError::advised(
-            format!("{PROBE_ACCOUNT} is the mailbox of the home's own probe"),
-            ": ",
-            "choose another name",
-        ));
-    }
-    if let Some(bad) = names.clone().find(|n| !thermidor_services::recipe::mail::is_account(n)) {
-        return Err(CommandError::advised(
-            format!("`{bad}` is not a valid account name"),
-            ": ",
-            "use a-z, 0-9, `.`, `_` and `-`",
-        ));
-    }
-    let known = state.mail_accounts.get(&service).and_then(|a| a.get(&account));
-    if aliases.is_none() && known.is_none() {
-        return Err(no_such_account(state, &service, &account));
-    }
-    if aliases.is_some() {
-        names
-            .clone()
-            .try_for_each(|name| state.ensure_mail_name_is_free(&service, name, &account))
-            .map_err(|e| CommandError::new(e.to_string()))?;
-    }
-    let password_hash = match (password, known) {
-        (Some(password), Some(known))
-            if thermidor_services::recipe::mail::is_password_of(&known.password_hash, &password) =>
-        {
-            known.password_hash.clone()
-        }
-        (Some(password), _) => thermidor_services::recipe::mail::hash_password(&password)
-            .map_err(|e| CommandError::new(e.to_string()))?,
-        (None, Some(known)) => known.password_hash.clone(),
-        (None, None) => return Err(CommandError::new(format!("{account} needs a password"))),
-    };
-    let kept = known.into_iter().flat_map(|known| known.aliases.iter().cloned());
-    let aliases = kept.chain(aliases.into_iter().flatten()).collect();
-    Ok(Command::SetMailAccount { service, account, value: Some(MailAccount { password_hash, aliases }) })
-}
-
-/// Why the password of an account can't be changed that was not made by command.
-fn no_such_account(state: &State, service: &ServiceName, account: &str) -> CommandError {
-    let recipe = state.spec().and_then(|spec| spec.services.get(service)?.recipe.as_ref());
-    match recipe {
-        Some(RecipeSpec::Mail(mail)) => match mail.accounts.get(account) {
-            Some(declared) => {
-                CommandError::new(format!("{account} is declared in home.yaml, with a secret as password"))
-                    .with_hint(format!("run `thermidor secret set {}`", declared.password.0))
-            }
-            None => CommandError::new(format!("{service} has no account {account}")).with_hint(
-                "`thermidor mail account ls` lists all accounts, and `thermidor mail account add` makes one",
-            ),
-        },
-        _ => {
-            CommandError::advised(format!("{service} is not a mail service"), ": ", "name one with --service")
-        }
-    }
-}
-
 fn promote(
     state: &State,
     volume: VolumeName,
@@ -592,48 +499,5 @@ mod tests {
         let state = serving_home(3, 1);
         let nobody = RadiatorName::new("nobody").unwrap();
         assert!(member(&state, &nobody).unwrap_err().text.contains("thermidor radiator ls"));
-        let mail = ServiceName::new("mail").unwrap();
-        assert!(mail_accounts(&state, &mail).unwrap_err().text.contains("not a mail service"));
-        let bad = mail_account(&state, mail, "Marie Dupont".into(), Some("x".into()), None, false);
-        assert!(bad.unwrap_err().text.contains("not a valid account name"));
-    }
-
-    #[test]
-    fn only_an_account_that_is_there_gets_another_password() {
-        use thermidor_model::spec::{MailAccountSpec, SecretName};
-        use thermidor_model::testing::{declare, done, home_spec, joined, mail_on};
-        let (mut state, name) = (joined(1), ServiceName::new("mail").unwrap());
-        let mut service = mail_on(box_volume());
-        if let Some(RecipeSpec::Mail(settings)) = &mut service.recipe {
-            let password = SecretName("mail/marie".into());
-            settings.accounts.insert("marie".into(), MailAccountSpec { password, aliases: [].into() });
-        }
-        let mut spec = home_spec(1);
-        spec.services.insert(name.clone(), service);
-        let first = declare(&state, spec);
-        done(&mut state, first);
-        let change = |state: &State, account: &str, aliases| {
-            mail_account(state, name.clone(), account.into(), Some("x".into()), aliases, false)
-        };
-        assert!(change(&state, "mari", None).unwrap_err().text.contains("mail has no account mari"));
-        assert_eq!(
-            change(&state, "marie", None).unwrap_err().hint.unwrap(),
-            "run `thermidor secret set mail/marie`"
-        );
-        let made = change(&state, "paul", Some(vec![])).unwrap();
-        done(&mut state, made.clone());
-        assert_eq!(change(&state, "paul", None).unwrap(), made, "the same password keeps its hash");
-    }
-
-    #[test]
-    fn an_account_that_is_added_again_keeps_its_aliases() {
-        let (mut state, service) = (joined(1), ServiceName::new("mail").unwrap());
-        let old = MailAccount { password_hash: "old".into(), aliases: ["office".to_owned()].into() };
-        state.mail_accounts.entry(service.clone()).or_default().insert("lea".into(), old);
-        let added =
-            mail_account(&state, service, "lea".into(), Some("new".into()), Some(vec!["shop".into()]), false);
-        let Command::SetMailAccount { value: Some(new), .. } = added.unwrap() else { panic!("no account") };
-        assert_ne!(new.password_hash, "old");
-        assert_eq!(Vec::from_iter(new.aliases), ["office", "shop"]);
     }
 }

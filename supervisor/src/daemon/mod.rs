@@ -6,6 +6,7 @@ mod auto_update;
 mod build_context_tests;
 mod commands;
 mod context;
+mod mail_accounts;
 #[cfg(test)]
 mod member_call_tests;
 mod probes;
