@@ -37,6 +37,9 @@ impl State {
         let mut state = self.clone();
         let node = state.next_node + NUMBERS_APART;
         state.feature_level = FEATURE_LEVEL;
+        if !self.has(crate::Feature::Memory) {
+            state.memory = crate::sentences::events::memory(self);
+        }
         state.generation += 1;
         state.generation_ms = at;
         state.outlived = None;

@@ -7,11 +7,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The topic of what comparisons of replicas find. A volume's findings share a key, and each of them is remembered.
+/// The topic of what comparisons of replicas find. A volume's findings share a key, which counts as a topic of its own,
+/// and each of them is remembered.
 pub const FINDINGS_TOPIC: &str = "check";
 
 /// Most events that are remembered of one topic.
 pub const TOLD_MAX: usize = 128;
+
+/// An event is forgotten after 30 days, ms. So a trouble that lasts or returns is told again, even if nobody told its end.
+pub const TOLD_FOR_MS: UnixMs = 30 * 24 * 3_600_000;
 
 /// Most removals that are remembered of one replica. The pause before the next one has stopped growing by then.
 const REMOVALS_MAX: usize = 8;
@@ -28,7 +32,7 @@ pub struct Memory {
 }
 
 fn topic(key: &str) -> &str {
-    key.split('/').next().unwrap_or(key)
+    key.split('/').next().filter(|topic| *topic != FINDINGS_TOPIC).unwrap_or(key)
 }
 
 impl Memory {
@@ -56,13 +60,23 @@ impl Memory {
 
     /// A full topic forgets its oldest note, and only without one its oldest mail, which might be sent again.
     pub(crate) fn note_event(&mut self, event: &Event) {
-        let topic = topic(&event.key);
-        let told = Arc::make_mut(self.told.entry(topic.to_owned()).or_default());
-        told.retain(|old| old.key != event.key || (topic == FINDINGS_TOPIC && old.text != event.text));
+        self.forget_events_before(event.at_ms.saturating_sub(TOLD_FOR_MS));
+        let is_finding = event.key.split('/').next() == Some(FINDINGS_TOPIC);
+        let told = Arc::make_mut(self.told.entry(topic(&event.key).to_owned()).or_default());
+        told.retain(|old| old.key != event.key || (is_finding && old.text != event.text));
         if told.len() >= TOLD_MAX {
             told.remove(told.iter().position(|old| old.weight == Weight::Note).unwrap_or(0));
         }
         told.push(event.clone());
+    }
+
+    fn forget_events_before(&mut self, at: UnixMs) {
+        self.told.retain(|_, told| {
+            if told.iter().any(|event| event.at_ms < at) {
+                Arc::make_mut(told).retain(|event| event.at_ms >= at);
+            }
+            !told.is_empty()
+        });
     }
 
     /// What is remembered of the topic of that key, oldest first.

@@ -48,8 +48,9 @@ impl State {
 mod tests {
     use super::*;
     use crate::Command;
+    use crate::disaster_recovery::Recoverer;
     use crate::event::Weight;
-    use crate::memory::{Memory, TOLD_MAX};
+    use crate::memory::{Memory, TOLD_FOR_MS, TOLD_MAX};
     use crate::testing::{box_volume, declare, done, flood, home_spec, serving_home};
 
     fn tell(state: &mut State, weight: Weight, key: &str, text: &str) {
@@ -99,13 +100,32 @@ mod tests {
     }
 
     #[test]
+    fn a_mail_is_forgotten_after_a_month_so_that_its_trouble_is_told_again() {
+        let mut state = with_a_past(Feature::Memory.level());
+        let mailed = state.last_told("late/mail").unwrap().at_ms;
+        state.record_event(mailed + TOLD_FOR_MS, Weight::Note, "other", "a month has passed".into());
+        assert_eq!(answers(&state), KNOWN);
+        state.record_event(mailed + TOLD_FOR_MS + 1, Weight::Note, "other", "and a moment".into());
+        assert_eq!(answers(&state), (1, true, None));
+    }
+
+    #[test]
+    fn a_home_that_is_recovered_from_an_older_versions_backup_keeps_the_answers_of_its_events() {
+        let (radiator, address) = ("neuf".parse().unwrap(), "192.0.2.9:7946".parse().unwrap());
+        let recoverer = Recoverer { radiator, address, key: "key".into() };
+        let (_, state) = with_a_past(Feature::Memory.level() - 1).recovered(7, &recoverer);
+        assert_eq!(answers(&state), KNOWN);
+    }
+
+    #[test]
     fn notes_of_a_topic_do_not_push_out_its_mails_and_each_finding_is_kept() {
         let mut state = with_a_past(Feature::Memory.level());
         (0..2 * TOLD_MAX).for_each(|n| tell(&mut state, Weight::Note, &format!("late/{n}"), "it is in time"));
         assert_eq!(answers(&state), KNOWN);
         ["one", "two", "one"].iter().for_each(|text| tell(&mut state, Weight::Mail, "check/box", text));
+        (0..TOLD_MAX).for_each(|n| tell(&mut state, Weight::Mail, "check/other", &n.to_string()));
         let findings: Vec<&str> =
-            state.told_under("check/").iter().map(|event| event.text.as_str()).collect();
+            state.told_under("check/box").iter().map(|event| event.text.as_str()).collect();
         assert_eq!(findings, ["two", "one"]);
     }
 }

@@ -65,7 +65,7 @@ impl Problem {
     /// Adds what to do, which is shown apart from the text. The hint marks its command with backticks.
     pub fn with_hint(self, hint: impl Into<String>) -> Self {
         let hint = hint.into();
-        let command = marked_command(&hint).map(str::to_owned);
+        let command = marked_command(&hint).filter(|command| !needs_a_person(command)).map(str::to_owned);
         Self { hint: Some(hint), command, separator: None, ..self }
     }
 
@@ -88,6 +88,25 @@ impl Problem {
             _ => None,
         }
     }
+}
+
+/// Whether a command deletes data or overrides a safeguard, so that no script may run it because a problem names it.
+fn needs_a_person(command: &str) -> bool {
+    const WORDS: [&str; 12] = [
+        "accept-folders",
+        "confirm",
+        "forget",
+        "leave",
+        "promote",
+        "rescue",
+        "restore",
+        "resume",
+        "rm",
+        "--accept-loss",
+        "--delete-data",
+        "--start-empty",
+    ];
+    command.split(' ').any(|word| WORDS.contains(&word))
 }
 
 /// The first `thermidor` command between backticks. A test parses all of these in the source tree.
@@ -155,6 +174,17 @@ mod tests {
         assert_eq!(serde_json::to_value(advised).unwrap(), written);
         assert_eq!(down.clone().advise(": ", "wait").to_string(), "mail is down: wait");
         assert_eq!(down.with_hint("wait").to_string(), "mail is down");
+    }
+
+    #[test]
+    fn a_command_that_deletes_or_overrides_is_only_in_the_hint() {
+        for command in
+            ["backup forget mail --at alpes", "service accept-folders wiki", "friend confirm alpes"]
+        {
+            let hint = format!("run `thermidor {command}`");
+            let problem = Problem::new(ProblemCode::Refused, "it is so").with_hint(&hint);
+            assert_eq!((problem.hint, problem.command), (Some(hint), None));
+        }
     }
 
     #[test]

@@ -95,7 +95,7 @@ mod tests {
             (taken.code, taken.text.as_str()),
             (ProblemCode::NameTaken, "member 2 is named bureau already")
         );
-        assert_eq!(taken.command.as_deref(), Some("thermidor leave bureau"));
+        assert!(taken.hint.is_some_and(|hint| hint.contains("`thermidor leave bureau`")));
         assert_eq!(
             refusal("salon is the last member: a home can't be left empty").code,
             ProblemCode::LastMember

@@ -9,7 +9,11 @@ use std::path::Path;
 pub async fn count(imap: &mut ImapSession) -> Result<u64, ImapError> {
     let mut all = 0;
     for folder in imap.folders().await? {
-        all += u64::from(imap.examine(&folder.name).await?.messages);
+        let opened = imap.examine(&folder.name).await.map_err(|error| match error {
+            ImapError::Refused(why) => ImapError::Refused(format!("the folder {}: {why}", folder.name)),
+            other => other,
+        });
+        all += u64::from(opened?.messages);
     }
     Ok(all)
 }
