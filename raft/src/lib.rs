@@ -36,6 +36,7 @@ pub use membership::rescue::{RescueError, RescueOptions, RescueReport, rescue};
 pub use membership::voters::MembershipError;
 pub use node::start::StartOptions;
 pub use node::start_error::StartError;
+pub use node::state_watch::StateWatch;
 pub use node::{Handler, MemberStatus, Node, Refusal};
 pub use propose::ProposeError;
 pub use rpc::call_error::CallError;

@@ -86,7 +86,7 @@ impl Node {
             return Err(RotationError::Witness);
         }
         let _alone = self.0.rekeying.lock().await;
-        let state = self.state().borrow().clone();
+        let state = self.state().borrow();
         let number = state.keys.number + 1;
         // An earlier attempt may have been agreed on without an answer to us, so prepared keys are proposed again.
         let before = self.ready().await.filter(|ready| {
@@ -231,7 +231,7 @@ async fn step(
         // Members wait for different times, so that normally only one does it.
         let before_me = state.keys.holders.iter().take_while(|id| **id != me).count();
         tokio::time::sleep(AGAIN * u32::try_from(before_me).unwrap_or(1)).await;
-        let fresh = node.state().borrow().clone();
+        let fresh = node.state().borrow();
         if fresh.keys.number == number && fresh.keys.is_rotating_keys() {
             reseal(node, &fresh).await?;
         }
@@ -302,7 +302,7 @@ pub(crate) fn send_keys(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes,
     let failed = |why: &dyn std::fmt::Display| RequestError::Failed(why.to_string());
     let KeyRequest { number, request_pem } = decode(body)?;
     let identity = node.identity();
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let Some(member) = state.members.get(&from) else { return Err(failed(&"not a member of this home")) };
     if identity.own.keys != number || state.keys.number != number {
         return Err(RequestError::Failed(format!("this member does not have keys number {number}")));

@@ -34,7 +34,7 @@ pub(crate) async fn follow(node: Node) {
 
 /// Whether any known member confirms that this key belongs to the newcomer.
 async fn vouched(node: &Node, newcomer: NodeId, key: &str) -> bool {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let Ok(body) = encode(&newcomer) else { return false };
     for known in state.keys.members.keys().filter(|id| **id != node.id()) {
         let deadline = Instant::now() + ASK_MAX;

@@ -48,7 +48,7 @@ enum Answer {
 /// Returns how much of the log this member has.
 pub(crate) async fn answer(node: &Node, from: NodeId) -> Result<Bytes, RequestError> {
     let index = committed_index(node).await.map_err(RequestError::Failed)?;
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let name = state.members.get(&node.id()).map_or_else(|| node.id().to_string(), |m| m.name.to_string());
     encode(&Applied { index, name, alone_from: node.awaited_members().all().get(&from).copied() })
 }

@@ -84,7 +84,7 @@ async fn raise(node: &Node, up_to_date: &BTreeSet<NodeId>) {
     let level = node.feature_level();
     // The index first: if entries are applied in between, the command is refused, and this is tried again.
     let after = node.raft().metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let all_do = state.members.keys().all(|id| up_to_date.contains(id));
     if state.feature_level >= level || state.home.is_none() || !all_do || offered(node) < level {
         return;

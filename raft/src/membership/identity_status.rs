@@ -63,7 +63,7 @@ pub async fn identity_status(identity: &Identity, token: &Token) -> Result<Ident
 
 pub(crate) fn answer(node: &Node, body: &[u8]) -> Result<Bytes, RequestError> {
     let asked: IdentityRequest = decode(body)?;
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let is_listed = state.members.contains_key(&asked.node);
     encode(&IdentityAnswer {
         generation: node.identity().generation,

@@ -89,7 +89,7 @@ impl Node {
         if let Outcome::Refused(why) = outcome {
             return Err(TokenError::Refused(why.to_string()));
         }
-        let state = self.state().borrow().clone();
+        let state = self.state().borrow();
         {
             let mut ends = self.0.invitation_ends_ns.lock();
             ends.retain(|hash, _| state.tokens.contains_key(hash));
@@ -117,7 +117,7 @@ impl Node {
         secret: &str,
         wanted: Role,
     ) -> Result<ShownInvitation, &'static str> {
-        let mut state = self.state().borrow().clone();
+        let mut state = self.state().borrow();
         if invited_role(&state, secret).is_none() {
             // Without a leader the join fails too, and says why.
             state = self.current_state(Instant::now() + CATCH_UP_MAX).await.unwrap_or(state);

@@ -295,6 +295,7 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
         .issue_for(&request.request_pem, &own.home, joined, identity.generation)
         .map_err(|e| failed(&e))?;
     let home_keys = if request.witness { BTreeMap::new() } else { identity.home_keys.clone() };
+    let state = state.borrow();
     let welcome = Welcome {
         parts: Parts {
             own: LocalMember {
@@ -302,7 +303,7 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
                 home: own.home.clone(),
                 role,
                 advertise_ip: request.address.ip(),
-                timing: state.borrow().timing,
+                timing: state.timing,
                 keys: own.keys,
             },
             certificate_pem,
@@ -310,8 +311,8 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
             authority_key_pem: (!request.witness).then(|| authority.key_pem().to_string()),
             home_keys,
         },
-        members: state.borrow().members.iter().map(|(id, m)| (*id, m.address)).collect(),
-        keys: state.borrow().keys.members.clone(),
+        members: state.members.iter().map(|(id, m)| (*id, m.address)).collect(),
+        keys: state.keys.members.clone(),
     };
     tracing::info!(member = joined, "a machine joined the home");
     encode(&welcome)
@@ -335,7 +336,7 @@ async fn forget_through_leader(node: &Node, body: Bytes) -> Result<(), RequestEr
 pub(crate) async fn remove_interrupted_join(node: &Node, body: &[u8]) -> Result<Bytes, RequestError> {
     let PendingMember { name, address } = decode(body)?;
     let refused = |why: &str| Err(RequestError::Failed(why.to_string()));
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let Some(id) = state.node(&name) else { return refused("there is no such member") };
     if state.members.get(&id).is_none_or(|member| member.address.ip() != address.ip()) {
         return refused("a member of that name has another address");

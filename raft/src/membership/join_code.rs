@@ -77,7 +77,7 @@ impl Node {
 pub(crate) fn answer(node: &Node, body: &[u8]) -> Result<Vec<u8>, RequestError> {
     let failed = |why: &str| RequestError::Failed(why.to_string());
     let asked: Exchange = codec::decode(body).map_err(|e| failed(&e.to_string()))?;
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let mut open = node.0.join_code.lock();
     let code = open.as_mut().ok_or_else(|| failed(NO_CODE))?;
     code.count_guess(&state).map_err(failed)?;

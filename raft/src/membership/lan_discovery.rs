@@ -94,7 +94,7 @@ fn id(node: &Node) -> String {
 
 /// The floating address is another radiator's at any time.
 fn floating(node: &Node) -> Option<IpAddr> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     state.spec().and_then(|spec| spec.address).map(|address| address.ip)
 }
 
@@ -149,7 +149,7 @@ async fn listen(node: &Node, own_id: &str, found: &mdns_sd::Receiver<ServiceEven
 }
 
 fn take(node: &Node, own_id: &str, service: &ResolvedService) {
-    let (identity, state) = (node.identity(), node.state().borrow().clone());
+    let (identity, state) = (node.identity(), node.state().borrow());
     let seen =
         believed(service, own_id, state.feature_level, |member| identity.credentials().key_of_member(member));
     let Some(Sighting { member, mut addresses, is_signed }) = seen else { return };

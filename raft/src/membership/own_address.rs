@@ -17,7 +17,7 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(2);
 /// The address that takes the place of a missing one: that from which other members are reached. The only member of a
 /// home takes the one that it uses towards other networks.
 fn replacement(node: &Node) -> Option<IpAddr> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let is_alone = state.members.len() == 1;
     let found = node.pool().last_local_ip().or_else(|| outbound_ip().filter(|_| is_alone))?;
     // The floating address moves to another radiator.

@@ -2,6 +2,7 @@
 
 pub(crate) mod start;
 pub(crate) mod start_error;
+pub(crate) mod state_watch;
 mod thread;
 
 use crate::codec;
@@ -24,6 +25,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::{Mutex, RwLock};
+use state_watch::StateWatch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -212,8 +214,8 @@ impl Node {
     }
 
     /// The applied state; the receiver is notified of changes.
-    pub fn state(&self) -> watch::Receiver<Arc<State>> {
-        self.0.state.clone()
+    pub fn state(&self) -> StateWatch {
+        self.0.state.clone().into()
     }
 
     /// Which member leads; the receiver is notified of changes.

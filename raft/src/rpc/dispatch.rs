@@ -88,7 +88,7 @@ pub(crate) fn serve<'a>(
 ) -> Answering<'a> {
     let identity = node.identity();
     let ours = identity.generation;
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let failed = |text: &str| -> Answering<'a> { at_once(Err(RequestError::Failed(text.into()))) };
     let from = match admit(asker, verb, ours, &state, identity.credentials()) {
         Admission::Member(member) => {

@@ -50,7 +50,7 @@ impl Node {
             let waited = self.raft().wait(Some(left)).metrics(is_there, "what the leader has applied").await;
             waited.map_err(|e| CallError::Lost(e.to_string()))?;
         }
-        Ok(self.state().borrow().clone())
+        Ok(self.state().borrow())
     }
 
     async fn ask_leader(&self, verb: &str, body: Bytes, deadline: Instant) -> Result<Bytes, CallError> {

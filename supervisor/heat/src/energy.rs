@@ -67,7 +67,7 @@ impl EnergyRecorder {
         let saved_kwh = Mutex::new(ledger.total_kwh);
         let file = Arc::new(LedgerFile { path, node: node.id(), written_s: Mutex::new(0.0), saved_kwh });
         shared.lock().energy = ledger;
-        let state = node.state().borrow().clone();
+        let state = node.state().borrow();
         let was_off = is_off(&state, node.id());
         let mut recorder =
             Self { node, shared, file, noted: None, save_in_s: SAVE_FIRST_S, was_off, has_counted: false };
@@ -77,7 +77,7 @@ impl EnergyRecorder {
 
     /// Waits for neither disk nor home.
     pub fn record(&mut self, metered: Metered<'_>) {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         self.follow(&state);
         let Metered { seconds, given, service_w, demand_w, price, surplus_w } = metered;
         let declared = state.spec().map(|spec| &spec.heating.energy);

@@ -112,7 +112,7 @@ async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)>
 async fn switch_off(node: Node, shared: SharedObserved, radiator: NodeId) {
     let mut has_failed = false;
     loop {
-        let state = node.state().borrow().clone();
+        let state = node.state().borrow();
         if !shared.lock().heaters.duties(&state, node.id()).switch_off.contains(&radiator) {
             return;
         }
@@ -151,7 +151,7 @@ async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
                 Err(e) => debug!("can't record an event about a silent radiator: {e}"),
             }
         }
-        let state = node.state().borrow().clone();
+        let state = node.state().borrow();
         let can_mail = *weight == Weight::Mail && state.spec().is_some_and(|spec| spec.notify.is_some());
         if can_mail && mail_at <= Instant::now() {
             match notifier::mail_directly(node, &state, text).await {

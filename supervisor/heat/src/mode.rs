@@ -20,7 +20,7 @@ pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Done, CommandEr
 
 /// `thermidor on`: the radiator takes services again, and its heat is on.
 pub async fn turn_on(node: &Node, radiator: RadiatorName) -> Result<Done, CommandError> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let done = propose_command(node, Command::On { node: member(&state, &radiator)? }).await?;
     if !state.overrides.heat_off.contains(&radiator) {
         return Ok(done);

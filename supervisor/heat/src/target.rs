@@ -15,7 +15,7 @@ pub async fn set_target(
     radiator: RadiatorName,
     celsius: Option<f64>,
 ) -> Result<Warned<Done>, CommandError> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let warnings = match celsius {
         Some(target_c) => check(&state, &radiator, target_c)?,
         None => Vec::new(),

@@ -135,7 +135,7 @@ pub(super) async fn run_in(
     service: &ServiceName,
     tool: Tool,
 ) -> Result<String, ToolError> {
-    let state = parts.node.state().borrow().clone();
+    let state = parts.node.state().borrow();
     let known = state
         .services
         .get(service)

@@ -44,7 +44,7 @@ pub(super) async fn answer(
     service: ServiceName,
     ask: PeopleRequest,
 ) -> Result<EncodedAnswer, CommandError> {
-    let state = parts.node.state().borrow().clone();
+    let state = parts.node.state().borrow();
     if state.mail_settings(&service).is_none() {
         return Err(CommandError::advised(
             format!("{service} is not a mail service"),
@@ -95,7 +95,7 @@ pub(super) async fn change_own_password(
         return Err(PasswordRefusal::Unfit("the new password must differ from the present one".to_owned()));
     }
     check_password(parts, service, account, old).await?;
-    let state = parts.node.state().borrow().clone();
+    let state = parts.node.state().borrow();
     let declared = &state.mail_settings(service).ok_or(PasswordRefusal::Wrong)?.accounts;
     let made = state.mail_accounts.get(service).and_then(|all| all.get(account));
     let command = match (made, declared.get(account)) {
@@ -162,7 +162,7 @@ async fn check_password(
     account: &str,
     password: &str,
 ) -> Result<(), PasswordRefusal> {
-    let state = parts.node.state().borrow().clone();
+    let state = parts.node.state().borrow();
     let hash = parts.configs.account_hash(&state, service, account).map_err(failed)?;
     let (hash, password) = (hash.unwrap_or_else(|| NOBODYS_HASH.to_owned()), password.to_owned());
     let is_right =

@@ -36,7 +36,7 @@ pub(super) async fn answer(
     service: ServiceName,
     ask: QueueRequest,
 ) -> Result<EncodedAnswer, CommandError> {
-    let state = parts.node.state().borrow().clone();
+    let state = parts.node.state().borrow();
     let Some(settings) = state.mail_settings(&service) else {
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name one with `--service`"));

@@ -104,7 +104,7 @@ async fn start_part(
 }
 
 fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     containers.has_lease(service, epoch)
         && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
         && state.blocked_by_restore(service).or(state.blocked_by_update(service)).is_none()
@@ -138,7 +138,7 @@ fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap<Par
 /// Stops the parts that start again with one that they depend on.
 pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let Some((decided, _)) = decision(containers, service, epoch) else { return Ok(()) };
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let note = |run: &mut AppRun| decided.stop.iter().for_each(|part| run.note_part_stop(part));
     containers.shared.lock().apps.note(service, note);
     let app = containers.specs.sealed.app(&state, service);
@@ -160,7 +160,7 @@ fn note_stop(containers: &Containers, service: &ServiceName) {
 
 /// Stops all parts, each before those that it depends on.
 pub async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let app = containers.specs.sealed.app(&state, service);
     note_stop(containers, service);
     info!(%service, epoch, "stopping its parts");

@@ -66,7 +66,7 @@ impl ContainerSpecs {
 
     /// Both, of the same state.
     pub(super) fn all_plans(&self) -> (Arc<ContainerPlans>, Arc<AppPlans>) {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let mut kept = self.plans.lock();
         // Writing the web server's files reports a failure.
         let lan = state.spec().and_then(|home| home.web_server()).and_then(|_| lan_prefixes().ok());

@@ -216,7 +216,7 @@ impl Containers {
                 return if is_slow { ListingEnd::TimedOut } else { ListingEnd::Answered };
             }
         };
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let mut awaiting = BTreeSet::new();
         let mut current = BTreeSet::new();
         let mut stand_ins = BTreeSet::new();
@@ -296,7 +296,7 @@ impl Containers {
 
     /// Decides again about the parts of the apps that are active here.
     pub fn follow_apps(&self) {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         if self.shared.lock().follow_apps(&state, self.node.id(), uptime_ms()) {
             self.shared.report_now.notify_one();
         }
@@ -304,7 +304,7 @@ impl Containers {
 
     /// Whether what runs here under that name is an app. home.yaml may say otherwise by now.
     pub fn runs_as_app(&self, service: &ServiceName) -> bool {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         self.shared.lock().containers.get(service).is_some_and(|seen| is_app(&state, &seen.found))
     }
 
@@ -334,7 +334,7 @@ impl Containers {
             let registered = self.registered_containers();
             self.shared.lock().containers = registered;
         }
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let is_alive = |found: &ContainerStatus| self.lives(&state, found);
         if self.shared.lock().note_engine_failure(why.to_string(), Instant::now(), is_alive) {
             self.shared.containers_changed.send_modify(|n| *n += 1);
@@ -362,7 +362,7 @@ impl Containers {
     /// away has never listed a container.
     fn registered_containers(&self) -> BTreeMap<ServiceName, ObservedContainer> {
         let Ok(registry) = FenceRegistry::read(&self.paths.run) else { return BTreeMap::new() };
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let active = state.services.iter().filter(|(_, service)| service.active == Some(self.node.id()));
         let container = |service: &ServiceName| {
             let known = registry.services.get(service);
@@ -456,7 +456,7 @@ async fn until_refresh_is_due(containers: &Containers) {
         let troubled = containers.shared.lock().engine_trouble.is_some();
         let every = if troubled { TROUBLE_EVERY } else { slowness::stretched_less(LOOK_EVERY) };
         sleep_until(next_tick(every)).await;
-        let state = containers.node.state().borrow().clone();
+        let state = containers.node.state().borrow();
         let standbys = containers.shared.lock().standbys(&state, containers.node.id());
         let Some(standbys) = standbys.filter(|_| began.elapsed() < STANDBY_EVERY) else { return };
         match containers.engine.services().await {
@@ -509,7 +509,7 @@ async fn follow_events(containers: Containers) {
 
 /// Removes stopped containers of services that are no longer declared, unless they lead to data.
 async fn remove_strays(containers: &Containers) {
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let strays = own_volumes::strays_without_data(&containers.shared.lock(), &state);
     for service in strays {
         match containers.engine.remove_unless_it_has_data(&service).await {

@@ -72,7 +72,7 @@ fn full(text: String) -> Problem {
 /// Checks for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     loop {
-        let state = node.state().borrow().clone();
+        let state = node.state().borrow();
         let (on_disk, of, reserve) = (paths.clone(), state.clone(), node.reserve().clone());
         let looking = tokio::task::spawn_blocking(move || {
             // An image that can't be read is no room for anything; the new replica logs why.

@@ -79,10 +79,10 @@ pub async fn execute(
             tracing::info!(%service, epoch = *epoch, ms = elapsed_ms(began), "attached its volumes");
         }
         Step::Start { epoch } => {
-            let state = containers.node.state().borrow().clone();
+            let state = containers.node.state().borrow();
             let starting = async {
                 // This start may have waited while an update copied or exchanged the files.
-                let state = containers.node.state().borrow().clone();
+                let state = containers.node.state().borrow();
                 if state.blocked_by_update(service).is_some() {
                     return Ok(());
                 }
@@ -204,7 +204,7 @@ async fn ended_by_itself(containers: &Containers, service: &ServiceName, epoch: 
 }
 
 async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let spec = state.spec().and_then(|s| s.services.get(service));
     let grace = Duration::from_secs(spec.map_or(10, |s| s.stop_grace_s));
     containers.shared.lock().stopping.insert(service.clone());

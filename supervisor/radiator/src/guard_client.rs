@@ -15,6 +15,7 @@ use thermidor_machine::guard::{Call, GuardClient, GuardReply, StatusReply, end_u
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_planner::placement::START_GUARD;
 use thermidor_raft::Leadership;
+use thermidor_raft::StateWatch;
 use tokio::sync::{Mutex, watch};
 use tracing::warn;
 
@@ -164,12 +165,7 @@ impl GuardConnection {
     /// of this radiator, its right to them or the leader have changed. The guard has to ask a new leader at once: while
     /// it holds nothing it asks rarely, and would ask the old one just when every moment counts. Gives the floating
     /// address back when the home has taken it from this radiator.
-    pub async fn run(
-        self,
-        node: NodeId,
-        mut state: watch::Receiver<Arc<State>>,
-        mut leadership: watch::Receiver<Leadership>,
-    ) {
+    pub async fn run(self, node: NodeId, mut state: StateWatch, mut leadership: watch::Receiver<Leadership>) {
         let mut asked = Rights::default();
         let mut release = AddressRelease::default();
         let (mut known, began) = (None, Instant::now());

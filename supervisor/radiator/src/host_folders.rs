@@ -25,7 +25,7 @@ type Looks = BTreeMap<String, Option<FolderLook>>;
 /// Runs for as long as the daemon lives.
 pub async fn run(containers: Containers) {
     for round in 0_u64.. {
-        let state = containers.node.state().borrow().clone();
+        let state = containers.node.state().borrow();
         let mut for_leader = BTreeMap::new();
         for app in state.services.keys() {
             let looks = follow(&containers, &state, app, round.is_multiple_of(KNOWN_EVERY_ROUNDS)).await;

@@ -43,7 +43,7 @@ pub async fn run(containers: Containers) {
 /// The ids of the built images in which recipes run here.
 fn running_recipe_images(containers: &Containers) -> Vec<String> {
     let plans = containers.specs.plans();
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let found = containers.shared.lock();
     let mut images = Vec::new();
     for (service, container) in &found.containers {

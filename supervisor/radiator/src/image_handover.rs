@@ -196,7 +196,7 @@ impl ImageHandover {
 
     /// Returns whether the image is here now.
     async fn get_from_members(&self, image: &WantedImage) -> bool {
-        let (state, me) = (self.node.state().borrow().clone(), self.node.id());
+        let (state, me) = (self.node.state().borrow(), self.node.id());
         if !state.has(Feature::Apps) {
             return false;
         }
@@ -238,7 +238,7 @@ impl ImageHandover {
         let of_apps = of_apps.flat_map(|app| app.parts.values().map(|p| (&app.service, &p.container.image)));
         let users = of_services.chain(of_apps).filter(|(_, source)| source.reference() == image);
         let users: BTreeSet<ServiceName> = users.map(|(service, _)| service.clone()).collect();
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         for service in &users {
             if self.is_down(&state, service, image).await {
                 return true;
@@ -332,7 +332,7 @@ impl ImageHandover {
 
 impl ImageSupply for ImageHandover {
     fn logins(&self) -> BTreeMap<String, RegistryLogin> {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let mut logins = BTreeMap::new();
         for (registry, login) in state.spec().into_iter().flat_map(|spec| &spec.registries) {
             match home_keys::open_named(&self.node, &state, &login.password) {
@@ -356,7 +356,7 @@ impl ImageSupply for ImageHandover {
     }
 
     fn may_go_back(&self, service: &ServiceName) -> bool {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         state.is_update_undecided(service)
     }
 }

@@ -158,7 +158,7 @@ fn is_rejected(update: &Update, whole: &ContainerStatus) -> bool {
 }
 
 fn unagreed_here(containers: &Containers) -> Vec<UnagreedImage> {
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let active = state.services.iter().filter(|(_, service)| service.active == Some(containers.node.id()));
     // What can't be planned does not start either.
     let images =

@@ -86,7 +86,7 @@ fn running(containers: &Containers) -> BTreeSet<ServiceName> {
 
 /// `None` while no container has had a network of its own: such a home needs no nft.
 fn wanted_rules(containers: &Containers, firewall: &Firewall) -> Option<FirewallRules> {
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let has_networks = |spec: &HomeSpec| {
         spec.services.values().any(|service| service.own_network)
             || spec.heating.filler.iter().any(|filler| matches!(filler, FillerSpec::Boinc { .. }))
@@ -152,7 +152,7 @@ fn problems(containers: &Containers, firewall: &Firewall) -> Vec<String> {
             "services can reach this radiator and the LAN, for lack of firewall rules: {why}"
         )];
     }
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let told = |name: ServiceName| {
         // Who has written `lan: false` wants it refused.
         let service = state.spec()?.services.get(&name).filter(|service| service.lan.is_none())?;
@@ -181,7 +181,7 @@ fn refusals(service: &ServiceName, bridges: &[String], all: &[RefusedTarget]) ->
 pub async fn remove_unused(containers: Containers) {
     let mut kept = None;
     loop {
-        let state = containers.node.state().borrow().clone();
+        let state = containers.node.state().borrow();
         let mut used: BTreeSet<ServiceName> = state.services.keys().cloned().collect();
         used.extend(containers.shared.lock().containers.keys().cloned());
         if state.spec().is_some() && kept.as_ref() != Some(&used) {

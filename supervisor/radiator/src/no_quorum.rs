@@ -6,7 +6,7 @@ use thermidor_raft::Node;
 
 /// The voters that this member can't reach, if the others are no majority.
 pub fn missing_voters(node: &Node) -> Option<MissingVoters> {
-    let (state, voters) = (node.state().borrow().clone(), node.leadership().borrow().voters.len());
+    let (state, voters) = (node.state().borrow(), node.leadership().borrow().voters.len());
     MissingVoters::of(&state, voters, &node.unreachable_voters())
 }
 

@@ -35,7 +35,7 @@ pub async fn run(node: Node, leader: Leader) {
 }
 
 async fn deliver(node: &Node, leader: &Leader) -> anyhow::Result<()> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let Some(leading) = node.leadership().borrow().leader else { return Ok(()) };
     let stands_in = lacks_password(&state, leading);
     if !stands_in && !node.leadership().borrow().is_me {

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 use thermidor_model::State;
-use tokio::sync::watch;
+use thermidor_raft::StateWatch;
 
 /// Waits until what is to run, or where, may differ from `seen`. `false`: the daemon is ending.
-pub(super) async fn placement_changed(state: &mut watch::Receiver<Arc<State>>, seen: &State) -> bool {
+pub(super) async fn placement_changed(state: &mut StateWatch, seen: &State) -> bool {
     state.wait_for(|now| !std::ptr::eq(Arc::as_ptr(now), seen) && !is_placed_alike(now, seen)).await.is_ok()
 }
 
@@ -36,6 +36,7 @@ mod tests {
     use thermidor_model::Command;
     use thermidor_model::state::{Sealed, Weight};
     use thermidor_model::testing::{box_volume, done, mail, serving_home};
+    use tokio::sync::watch;
 
     #[test]
     fn a_secret_ends_no_wait_but_what_the_planner_reads_does() {
@@ -44,8 +45,8 @@ mod tests {
             let mut now = seen.clone();
             change(&mut now);
             assert!(now != seen);
-            let (_sender, mut state) = watch::channel(Arc::new(now));
-            placement_changed(&mut state, &seen).now_or_never() == Some(true)
+            let (_sender, state) = watch::channel(Arc::new(now));
+            placement_changed(&mut state.into(), &seen).now_or_never() == Some(true)
         };
         assert!(!ends_wait(|state| {
             let sealed = Some(Sealed { nonce: [0; 12], bytes: vec![1], key: state.keys.sealed_under });
@@ -67,7 +68,7 @@ mod tests {
         let mut unequal_to_itself = serving_home(3, 1);
         unequal_to_itself.overrides.targets_c.insert("salon".parse().unwrap(), f64::NAN);
         let seen = Arc::new(unequal_to_itself);
-        let (_sender, mut state) = watch::channel(seen.clone());
-        assert_eq!(placement_changed(&mut state, &seen).now_or_never(), None);
+        let (_sender, state) = watch::channel(seen.clone());
+        assert_eq!(placement_changed(&mut state.into(), &seen).now_or_never(), None);
     }
 }

@@ -37,7 +37,7 @@ pub async fn run(
     let mut leadership = node.leadership();
     let mut blocked_ports = BlockedPorts::default();
     loop {
-        let state = node.state().borrow().clone();
+        let state = node.state().borrow();
         let reading = dial.read(&state).await;
         let mut report = draw(node.id(), &shared.lock(), &state, reading);
         blocked_ports.add_to(&mut report, &run_dir, &state, Instant::now());

@@ -204,7 +204,7 @@ impl SealedDeclaration {
 
     /// The values to take out of what the engine says.
     pub fn mask(&self) -> Arc<ValueMask> {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let mut kept = self.mask.lock();
         if !kept.0.ptr_eq(&Arc::downgrade(&state)) {
             *kept = (Arc::downgrade(&state), Arc::new(self.mask_of(&state)));

@@ -139,7 +139,7 @@ async fn container_lines(
 
 /// The lines from the radiator that runs the service, or ran it before it was stopped.
 pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, LogError> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let Some(service) = state.services.get(&asked.service) else {
         return Err(LogError::UnknownService(state.unknown_service(&asked.service).to_string()));
     };

@@ -99,7 +99,7 @@ async fn attend(
     wait_s: u64,
     watch: &mut RebuildWatch,
 ) -> Result<(), String> {
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let record = state.auto_update_record(service);
     if record.prepared.is_none() && unix_ms().abs_diff(watch.looked_ms) < LOOK_EVERY_MS {
         return Ok(());

@@ -70,7 +70,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
     if !matches!(request, Request::Status(_) | Request::State(_) | Request::CheckPeers { .. }) {
         wait_for_first_state(node).await;
     }
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let propose = |command| propose_command(node, command);
     match request {
         Request::Status(reply) => {

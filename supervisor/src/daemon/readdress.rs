@@ -19,7 +19,7 @@ pub(super) async fn try_address(
     ip: IpAddr,
     port: Option<u16>,
 ) -> Result<(), CommandError> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let wanted = member(&state, radiator)?;
     if wanted == node.id() {
         return Err(CommandError::new(format!("{radiator} is this machine, which knows its own address"))

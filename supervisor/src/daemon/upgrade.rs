@@ -208,7 +208,7 @@ impl Upgrades {
             })),
             Some(OutdatedProcess::Beside(_, pid)) => kill_process(pid, Signal::HUP)?,
             Some(OutdatedProcess::Service(service)) => {
-                let (state, here) = (self.node.state().borrow().clone(), self.node.id());
+                let (state, here) = (self.node.state().borrow(), self.node.id());
                 let running =
                     state.services.get(&service).filter(|s| s.active == Some(here) && s.phase == Phase::Run);
                 let Some(epoch_was) = running.map(|s| s.epoch) else { return Ok(()) };

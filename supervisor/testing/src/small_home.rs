@@ -50,7 +50,7 @@ impl SmallHome {
     }
 
     pub fn state(&self) -> Arc<State> {
-        self.node.state().borrow().clone()
+        self.node.state().borrow()
     }
 
     pub async fn apply(&self, command: Command) {

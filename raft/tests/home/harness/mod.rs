@@ -243,7 +243,7 @@ pub async fn done(node: &Node, command: Command) -> Outcome {
 }
 
 pub fn state(node: &Node) -> Arc<State> {
-    node.state().borrow().clone()
+    node.state().borrow()
 }
 
 pub fn events(state: &State) -> BTreeSet<String> {

@@ -266,7 +266,7 @@ impl Holds {
 
     /// Brings what the service has written into its replicas, also if it has not asked for that.
     async fn write_out(&self, service: &ServiceName) -> anyhow::Result<()> {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let replicated = state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder());
         let written = try_join_all(replicated.map(|(name, _)| write_back::here(&self.paths, name)));
         timeout(WRITE_OUT_MAX, written)

@@ -26,7 +26,7 @@ pub async fn run(node: Node) {
     let mut watch = TroubleWatch::default();
     loop {
         tokio::time::sleep(Duration::from_millis(LOOK_EVERY_MS)).await;
-        let state = node.state().borrow().clone();
+        let state = node.state().borrow();
         let busy = running(&node, &state, &BTreeSet::new()).await;
         let events = watch.look(&state, busy, unix_ms());
         let leader = node.leadership().borrow().leader;

@@ -71,7 +71,7 @@ pub async fn run(backups: Backups) {
         while jobs.try_join_next().is_some() {
             tidied = None;
         }
-        let state = backups.node.state().borrow().clone();
+        let state = backups.node.state().borrow();
         cleanup::delete_orphans(&backups.queue, &backups.paths, &state, &mut tidied);
         let gone = backups.gone(&state).await;
         let mut elsewhere = BTreeSet::new();
@@ -142,7 +142,7 @@ impl Backups {
         let leader = self.node.leadership().borrow().leader;
         // The queue first: a task that it no longer has is in the state.
         let queue = self.queue.lock();
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let (me, now, instant) = (self.node.id(), unix_ms(), Instant::now());
         let runs =
             ScheduleInputs { state: &state, queue: &queue, me, leader, gone, elsewhere, awake, now, instant }

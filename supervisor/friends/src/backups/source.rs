@@ -7,16 +7,15 @@ use super::{Backups, folder_copy};
 use anyhow::Context as _;
 use futures::future::join_all;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupMode, Subject};
 use thermidor_model::state::State;
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
 use thermidor_radiator::volumes::write_back;
+use thermidor_raft::StateWatch;
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::host_path::Folder;
-use tokio::sync::watch;
 
 /// Prefix of the snapshots that backups take: each backup removes those that no other one reads.
 const PREFIX: &str = "backup-";
@@ -187,12 +186,7 @@ impl BackupSource {
 
     /// Waits until a restore begins to exchange the files of a folder that is read in place. `earlier` is the state in
     /// which the backup began. Never ends for snapshots and copies.
-    pub async fn until_exchanged(
-        &self,
-        mut states: watch::Receiver<Arc<State>>,
-        earlier: &State,
-        service: &ServiceName,
-    ) {
+    pub async fn until_exchanged(&self, mut states: StateWatch, earlier: &State, service: &ServiceName) {
         let is_in_place = self.copies.is_none() && self.volumes.len() > self.snapshots.len();
         if is_in_place && states.wait_for(|state| state.has_swapped_since(earlier, service)).await.is_ok() {
             return;
@@ -223,8 +217,10 @@ async fn remove(control: &VolumeControl, name: SnapshotName) {
 mod tests {
     use super::*;
     use futures::FutureExt as _;
+    use std::sync::Arc;
     use thermidor_model::restore::{Restore, RestoreStage};
     use thermidor_model::testing::{box_volume, mail, serving_home};
+    use tokio::sync::watch;
 
     #[tokio::test]
     async fn a_folder_that_is_read_in_place_is_given_up_when_a_restore_exchanges_its_files() {
@@ -233,7 +229,7 @@ mod tests {
             let mut state = earlier.clone();
             state.restores.insert(mail(), Restore { stage, ..Restore::new(1, Default::default(), false, 0) });
             let (_sender, states) = watch::channel(Arc::new(state));
-            source.until_exchanged(states, &earlier, &mail()).now_or_never().is_some()
+            source.until_exchanged(states.into(), &earlier, &mail()).now_or_never().is_some()
         };
         let mut source = BackupSource::empty(&BackupQueue::default()).unwrap();
         source.volumes.push((box_volume(), "folder".into()));

@@ -46,7 +46,7 @@ pub async fn run(node: Node, refused: Arc<Notify>) {
             _ = tokio::time::sleep(wait) => false,
             _ = refused.notified() => true,
         };
-        let state = node.state().borrow().clone();
+        let state = node.state().borrow();
         let leader = node.leadership().borrow().leader;
         // One radiator speaks for the home: the one that backs it up, because it has the keys. A radiator that was
         // refused asks why.

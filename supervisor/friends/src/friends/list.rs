@@ -24,7 +24,7 @@ type Reach = (Option<bool>, String);
 
 /// All friends; with `look` each one is contacted.
 pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let vault = if look { vault_status(node, paths, &state).await } else { None };
     let (status, vault_trouble) = match vault {
         Some(Ok(status)) => (Some(status), None),

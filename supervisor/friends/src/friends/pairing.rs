@@ -49,7 +49,7 @@ pub async fn invite_friend(
     ttl_s: u64,
     name: Option<HomeName>,
 ) -> Result<FriendInvitation, CommandError> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     // Before the proposal: an older member would apply it without the name.
     check_given_name(&state, name.as_ref())?;
     let Some((vault, _, _)) = vault_of(&state) else {
@@ -89,7 +89,7 @@ pub async fn invite_friend(
 
 /// Receives a guest that the vault forwards to this radiator.
 pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Result<()> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     // If no code was given out, the guest gets the same answer as for an expired one.
     let nobody = Invitation { version: Invitation::VERSION, code: Code::generate(), until: 0 };
     let (id, invitation) = match &state.pairing {
@@ -179,7 +179,7 @@ pub async fn accept_friend(
     // A typing mistake is noticed before the only guess is spent.
     let code = Code::read(code).map_err(refused)?;
     let kit = ensure_kit(node).await?;
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     check_given_name(&state, name.as_ref())?;
     let own = introduction(&kit, &state, name).map_err(refused)?;
     let stream = dial_pairing(addresses, DIAL_MAX).await.map_err(refused)?;

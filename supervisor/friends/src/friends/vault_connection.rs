@@ -34,7 +34,7 @@ pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
 
 /// Connects to a friend's vault, authenticated by its pinned key, with the recovery kit that the friend knows.
 pub async fn connect_to_vault(node: &Node, friend: &HomeName) -> anyhow::Result<VaultConnection> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
     connect(&state, friend, &kit, declared_throttle(node)).await
 }

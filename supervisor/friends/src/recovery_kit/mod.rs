@@ -29,7 +29,7 @@ const DRAWN_MAX: u32 = 5;
 
 /// The home's kit; `None`: there is none yet. A witness cannot open it.
 pub fn kit(node: &Node) -> anyhow::Result<Option<Kit>> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     kit_in(node, &state, KIT_SECRET)
 }
 
@@ -112,7 +112,7 @@ pub async fn replace_kit(node: &Node) -> Result<KitReplaced, CommandError> {
             Ok(Outcome::Refused(Refusal::Stale(_))) => {}
             Ok(Outcome::Refused(why)) => return Err(refused(&why)),
             Ok(_) => {
-                let state = node.state().borrow().clone();
+                let state = node.state().borrow();
                 return Ok(KitReplaced { version: VERSION, waits: unconfirmed_kits(&state) });
             }
             Err(e @ ProposeError::Unknown(_)) => {
@@ -130,7 +130,7 @@ pub async fn replace_kit(node: &Node) -> Result<KitReplaced, CommandError> {
 
 /// The command that replaces the present kit with another one.
 async fn replacement(node: &Node) -> anyhow::Result<Command> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let (Some(record), Some(before)) = (&state.kit, kit_in(node, &state, KIT_SECRET)?) else {
         anyhow::bail!("there is no recovery kit to replace yet: `thermidor kit print` creates one");
     };
@@ -165,7 +165,7 @@ async fn replacement(node: &Node) -> anyhow::Result<Command> {
 pub async fn print_kit(node: &Node) -> Result<KitPrint, CommandError> {
     let refused = |e: &dyn std::fmt::Display| CommandError::new(e.to_string());
     let kit = ensure_kit(node).await?;
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let home = state.home.clone().ok_or_else(|| CommandError::new("this home is not created yet"))?;
     let page = kit.page(&home, &today(), &printed_friends(&state)).map_err(|e| refused(&e))?;
     let words = kit.words().map_err(|e| refused(&e))?.map(str::to_owned).to_vec();

@@ -62,7 +62,7 @@ pub async fn run(node: Node, paths: Paths, queue: BackupQueue) {
     let mut wait = SOON;
     loop {
         tick(wait).await;
-        let state = node.state().borrow().clone();
+        let state = node.state().borrow();
         if state.kit_change.is_none() || state.superseded_by().is_some() {
             admitted.clear();
             wait = SOON;
@@ -188,7 +188,7 @@ impl Change<'_> {
             if !round.add_password(self.before).await? {
                 continue;
             }
-            let now = self.node.state().borrow().clone();
+            let now = self.node.state().borrow();
             anyhow::ensure!(
                 now.backup_folder(&subject) == self.state.backup_folder(&subject),
                 "{subject} was renamed meanwhile"

@@ -16,7 +16,7 @@ pub async fn split_kit(node: &Node, among: &[String], needed: usize) -> Result<K
     let persons = check_names(among).map_err(|e| refused(&e))?;
     let terms = SplitTerms::new(needed, persons.len()).map_err(|e| refused(&e))?;
     let kit = ensure_kit(node).await?;
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let home = state.home.clone().ok_or_else(|| CommandError::new("this home is not created yet"))?;
     let shares = kit.split(terms).map_err(|e| refused(&e))?;
     let (date, friends) = (today(), printed_friends(&state));

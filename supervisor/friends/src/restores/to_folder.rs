@@ -73,7 +73,7 @@ impl Restores {
         dir: &Path,
         telling: &watch::Sender<String>,
     ) -> anyhow::Result<String> {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         ensure!(dir.is_absolute(), "{} is not an absolute path", dir.display());
         let _alone = FolderClaim::if_free(dir).with_context(|| {
             format!("a restore into {} is still running: wait for its end", dir.display())

@@ -185,7 +185,7 @@ impl AssistantBridge {
 
     /// Publishes what the broker does not have yet.
     fn show(&mut self, report: Option<&Report>) {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let mode = state.mode_at(unix_ms()).mode;
         if self.speaks_for_home() != Some(true) {
             self.sent_home.clear();
@@ -316,7 +316,7 @@ impl AssistantBridge {
         let text = format!("a command from Home Assistant failed: {refused}");
         warn!("{text}");
         let key = format!("home-assistant/{}", self.settings.radiator);
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let is_told = state.last_told(&key).is_some_and(|last| last.text == text);
         if !is_told
             && !refused.is_no_quorum()

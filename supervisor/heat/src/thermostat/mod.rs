@@ -101,7 +101,7 @@ impl Thermostat {
     pub async fn run(mut self) {
         let every = Duration::from_millis(self.node.state().borrow().timing.report_ms).min(STEP_MAX);
         loop {
-            let state = self.node.state().borrow().clone();
+            let state = self.node.state().borrow();
             let measurements = self.step(&state).await;
             self.latest.send_replace(Some(measurements));
             tokio::select! {

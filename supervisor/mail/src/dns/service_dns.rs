@@ -66,7 +66,7 @@ pub(super) struct ServiceDns<'a> {
 
 impl<'a> ServiceDns<'a> {
     pub(super) async fn of(parts: &'a MailParts, service: &'a ServiceName) -> Result<Self, CommandError> {
-        let state = parts.node.state().borrow().clone();
+        let state = parts.node.state().borrow();
         let settings = state.mail_settings(service).cloned().ok_or_else(|| {
             CommandError::new(format!("{service} is not a service with the recipe `mail`"))
                 .with_hint("name it with `--service`, or make one with `thermidor mail setup DOMAIN`")
@@ -85,7 +85,7 @@ impl<'a> ServiceDns<'a> {
     }
 
     pub(super) fn record(&self) -> ChecksRecord {
-        let state = self.parts.node.state().borrow().clone();
+        let state = self.parts.node.state().borrow();
         state.mail.get(self.service).map(|records| records.checks.clone()).unwrap_or_default()
     }
 
@@ -255,7 +255,7 @@ impl<'a> ServiceDns<'a> {
 
     async fn writer(&self) -> Result<Option<Writer>, CommandError> {
         let Some(provider) = self.provider() else { return Ok(None) };
-        let state = self.parts.node.state().borrow().clone();
+        let state = self.parts.node.state().borrow();
         let mut keys = provider.values.clone();
         for (key, name) in &provider.secrets {
             let value = self.parts.configs.secret(&state, name).ok_or_else(|| {

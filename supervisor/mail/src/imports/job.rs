@@ -41,7 +41,7 @@ struct RunningImport {
 
 /// Runs the imports of one account until they have ended.
 pub async fn take_turns(parts: MailParts, service: ServiceName, ids: Vec<u32>) {
-    let state = parts.node.state().borrow().clone();
+    let state = parts.node.state().borrow();
     let jobs = state.mail.get(&service).into_iter().flat_map(|records| records.imports.running());
     let mut imports = Vec::new();
     for job in jobs.filter(|job| ids.contains(&job.id)) {
@@ -68,7 +68,7 @@ pub async fn take_turns(parts: MailParts, service: ServiceName, ids: Vec<u32>) {
 
 impl RunningImport {
     fn state(&self) -> Arc<State> {
-        self.parts.node.state().borrow().clone()
+        self.parts.node.state().borrow()
     }
 
     /// Returns whether the import has ended.

@@ -26,7 +26,7 @@ pub async fn answer(
     ask: ImportsRequest,
 ) -> Result<EncodedAnswer, CommandError> {
     let (node, service) = (&parts.node, &service);
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let Some(settings) = state.mail_settings(service) else {
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name the mail service with `--service`"));

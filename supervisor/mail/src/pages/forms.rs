@@ -54,7 +54,7 @@ impl AnswerPage {
 }
 
 pub(super) async fn answer(parts: &MailParts, pauses: &Mutex<LoginPauses>, form: &PostedForm) -> AnswerPage {
-    let state = parts.node.state().borrow().clone();
+    let state = parts.node.state().borrow();
     let found = state.mail_services().find(|(_, mail)| mail.features.pages && mail.hostname == form.host);
     let Some((service, settings)) = found else { return AnswerPage::bad_request() };
     let is_change = match form.path.as_str() {

@@ -20,7 +20,7 @@ use thermidor_model::{NodeId, ServiceName, State};
 pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Result<()> {
     let session = containers.shared.lock().copy_sessions.entry(name.clone()).or_default().clone();
     let mut session = session.lock_owned().await;
-    let state = containers.node.state().borrow().clone();
+    let state = containers.node.state().borrow();
     let app = containers.specs.sealed.app(&state, name);
     let app = &app.context("it is not declared in home.yaml, or its variables can't be opened")?;
     ensure!(!state.awaits_data(name), "it waits for its data");

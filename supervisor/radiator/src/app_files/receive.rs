@@ -79,7 +79,7 @@ async fn carry_out(
     // The state here may lack the declaration that was applied a moment ago.
     let state = match begins || finishes {
         true => node.current_state(within(COMMAND_TIMEOUT)).await,
-        false => Ok(node.state().borrow().clone()),
+        false => Ok(node.state().borrow()),
     };
     let state = match state {
         Ok(state) => state,
@@ -111,7 +111,7 @@ async fn carry_out(
     let (answer, arrived) = match working.await {
         Ok(done) => done,
         Err(e) => {
-            let now = node.state().borrow().clone();
+            let now = node.state().borrow();
             return failed(&app, &e, open_epoch(&now, node.id(), shared, &app) == Ok(epoch));
         }
     };

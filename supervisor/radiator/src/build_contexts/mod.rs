@@ -183,7 +183,7 @@ impl BuildContexts {
     pub async fn delete_unused(&self, unused_max: Duration) -> anyhow::Result<()> {
         let files = self.files.clone();
         let mut unused = spawn_blocking(move || files.names()).await??;
-        let applied = self.node.state().borrow().clone();
+        let applied = self.node.state().borrow();
         drop_used(&mut unused, &applied);
         if unused.is_empty() {
             return Ok(());

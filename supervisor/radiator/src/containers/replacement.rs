@@ -41,7 +41,7 @@ impl Containers {
     /// The services that may run here and whose images are built from this program's files, so that a new version of it
     /// may need new ones.
     pub fn services_with_own_images(&self) -> Vec<ServiceName> {
-        let (state, plans) = (self.node.state().borrow().clone(), self.specs.plans());
+        let (state, plans) = (self.node.state().borrow(), self.specs.plans());
         let me = state.members.get(&self.node.id()).filter(|me| me.role == Role::Radiator);
         let Some((me, spec)) = me.zip(state.spec()) else { return Vec::new() };
         let is_built = |name: &ServiceName| {

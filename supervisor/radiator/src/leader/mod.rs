@@ -153,7 +153,7 @@ impl Leader {
         let before = self.leadership()?;
         let received_ns = boottime_ns();
         let only_renews = {
-            let state = self.node.state().borrow().clone();
+            let state = self.node.state().borrow();
             let mut book = self.book(&before)?;
             if book.ledger.record_releases(&state, &request) {
                 self.wake.notify_one();
@@ -174,7 +174,7 @@ impl Leader {
         if leadership.since_boottime_ns != before.since_boottime_ns {
             return Err(LeaderError::LeadershipChanged);
         }
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         // Counted from when the request arrived, which is later than when the guard sent it: never too short.
         Ok(self.book(&leadership)?.ledger.grant(&state, &request, received_ns, unix_ms()))
     }
@@ -217,7 +217,7 @@ impl Leader {
             return Err(LeaderError::VotersSilent);
         }
         let reasons = self.book(&leadership)?.reasons.clone();
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let warning = voters::warning(&state, &observed);
         let small_disks = small_disks(&state, &observed, now());
         Ok(LeaderView {
@@ -235,7 +235,7 @@ impl Leader {
 
     fn observe(&self, leadership: &Leadership) -> Result<Observed, LeaderError> {
         let now = boottime_ns();
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let mut silent_ms = self.node.silent_ms();
         let mut book = self.book(leadership)?;
         book.known.observe(&state, now / 1_000_000);
@@ -298,7 +298,7 @@ impl Leader {
 
     async fn look(&self, leadership: &Leadership) -> Result<(), LeaderError> {
         self.book(leadership)?.looked_ns = boottime_ns();
-        let state: Arc<State> = self.node.state().borrow().clone();
+        let state: Arc<State> = self.node.state().borrow();
         let observed = self.observe(leadership)?;
         let plan = plan(&state, &observed, now());
         let failed = {
@@ -337,7 +337,7 @@ impl Leader {
         leadership: &Leadership,
         action: &Action,
     ) -> Result<Option<LeaseScope>, LeaderError> {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let is_active =
             |service: &ServiceName| state.services.get(service).is_some_and(|s| s.active.is_some());
         let (right, epoch) = match action {

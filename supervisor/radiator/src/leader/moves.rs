@@ -27,7 +27,7 @@ impl Leader {
         loop {
             // Without a leader the command itself fails.
             let observed = self.ask_view().await.map(observed);
-            let state = self.node.state().borrow().clone();
+            let state = self.node.state().borrow();
             let to = member(&state, radiator)?;
             let warnings = match observed.and_then(|seen| move_obstacle(&state, &seen, now(), &service, to)) {
                 None => Vec::new(),
@@ -50,7 +50,7 @@ impl Leader {
 
     /// Switches a radiator off, and names the services that can't leave it.
     pub async fn request_off(&self, radiator: &RadiatorName, off: Off) -> Result<Warned<Done>, CommandError> {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let node = member(&state, radiator)?;
         if off.until_ms.is_some() {
             ensure_clock_agrees(&self.node, "--until").await?;

@@ -51,7 +51,7 @@ impl Leader {
 
     /// Removes a member. Only the leader does, because that changes the voters too.
     pub async fn request_removal(&self, member: NodeId) -> Result<(), LeaderError> {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let is_witness = |node: NodeId| state.members.get(&node).is_some_and(|m| m.role == Role::Witness);
         if is_witness(self.node.id()) && member != self.node.id() {
             return Err(LeaderError::OnAWitness);

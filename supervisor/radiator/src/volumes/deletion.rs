@@ -71,7 +71,7 @@ fn kept_images(paths: &Paths, volume: &VolumeName, radiator: &str) -> anyhow::Re
 }
 
 async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> anyhow::Result<()> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let wanted_again =
         state.volumes.get(&removed.volume).is_some_and(|v| v.replicas.contains_key(&removed.node));
     let is_deleted = !state.volumes.contains_key(&removed.volume);

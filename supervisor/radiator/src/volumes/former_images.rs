@@ -4,13 +4,13 @@
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use thermidor_host::paths::Paths;
 use thermidor_machine::membership::former::Former;
 use thermidor_model::{NodeId, ReplicaId, State, VolumeName};
+use thermidor_raft::StateWatch;
 use thermidor_volume::image::reuse::FormerImage;
 use thermidor_volume::loop_device::VolumePaths;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 /// What a new replica does with a former image.
@@ -58,7 +58,7 @@ pub fn reusable_bytes(paths: &Paths, state: &State) -> io::Result<BTreeMap<Volum
 }
 
 /// Gives a new replica its image from a former one, if there is one. Otherwise its process creates an empty one.
-pub async fn reuse(paths: &Paths, node: NodeId, volume: &VolumeName, mut state: watch::Receiver<Arc<State>>) {
+pub async fn reuse(paths: &Paths, node: NodeId, volume: &VolumeName, mut state: StateWatch) {
     loop {
         let (paths, name, now) = (paths.clone(), volume.clone(), state.borrow_and_update().clone());
         let (answer, answered) = oneshot::channel();

@@ -26,9 +26,9 @@ use thermidor_model::reconcile::Device;
 use thermidor_model::state::State;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState};
 use thermidor_model::{NodeId, ServiceName, VolumeName};
+use thermidor_raft::StateWatch;
 use thermidor_volume::control::{Configuration, ControlError, Status, VolumeControl};
 use thermidor_volume::host_path::{Folder, FolderError};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -98,18 +98,13 @@ pub struct Volumes {
     node: NodeId,
     paths: Paths,
     shared: SharedObserved,
-    state: watch::Receiver<Arc<State>>,
+    state: StateWatch,
     /// When each process was last started here.
     started: Arc<Mutex<BTreeMap<VolumeName, Instant>>>,
 }
 
 impl Volumes {
-    pub fn new(
-        node: NodeId,
-        paths: Paths,
-        shared: SharedObserved,
-        state: watch::Receiver<Arc<State>>,
-    ) -> Self {
+    pub fn new(node: NodeId, paths: Paths, shared: SharedObserved, state: StateWatch) -> Self {
         Self { node, paths, shared, state, started: Arc::default() }
     }
 

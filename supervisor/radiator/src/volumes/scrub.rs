@@ -38,7 +38,7 @@ impl MemberCall for BeginCheck {
 
 /// Starts comparing a volume's replicas: [`StartedCheck::Pass`].
 pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedCheck, CommandError> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let record = find_volume(&state, volume)?;
     if record.driver.is_folder() {
         return Err(CommandError::new(format!(
@@ -64,7 +64,7 @@ async fn record_findings(
     shared: &SharedObserved,
     told: &mut BTreeSet<String>,
 ) -> anyhow::Result<()> {
-    let state = node.state().borrow().clone();
+    let state = node.state().borrow();
     let found: Vec<(VolumeName, ScrubRecord)> = {
         let found = shared.lock();
         let here = found.replicas.iter().filter(|(_, r)| r.state == ReplicaState::Active);

@@ -44,8 +44,8 @@ async fn a_process_that_does_not_answer_is_left_as_it_was_and_one_that_is_gone_i
     let paths = Paths { data: dir.path().into(), run: dir.path().into() };
     let path = socket(&paths.run, &box_volume());
     let deaf = tokio::net::UnixListener::bind(&path).unwrap();
-    let (_keep, state) = watch::channel(Arc::new(serving_home(3, 1)));
-    let volumes = Volumes::new(1, paths, SharedObserved::default(), state);
+    let (_keep, state) = tokio::sync::watch::channel(Arc::new(serving_home(3, 1)));
+    let volumes = Volumes::new(1, paths, SharedObserved::default(), state.into());
     let device = || volumes.shared.lock().devices.get(&box_volume()).copied();
     volumes.shared.lock().devices.insert(box_volume(), Device::Attached(4));
     assert!(matches!(volumes.check(&box_volume()).await, ProcessAnswer::Silent));
@@ -75,8 +75,8 @@ async fn the_end_of_a_backup_ends_the_wait_for_a_process_whose_record_stays() {
     let dir = tempfile::tempdir().unwrap();
     let paths = Paths { data: dir.path().into(), run: dir.path().into() };
     let listener = tokio::net::UnixListener::bind(socket(&paths.run, &box_volume())).unwrap();
-    let (_keep, state) = watch::channel(Arc::new(serving_home(3, 1)));
-    let (volumes, volume) = (Volumes::new(2, paths, SharedObserved::default(), state), box_volume());
+    let (_keep, state) = tokio::sync::watch::channel(Arc::new(serving_home(3, 1)));
+    let (volumes, volume) = (Volumes::new(2, paths, SharedObserved::default(), state.into()), box_volume());
     let snapshot = SnapshotView {
         name: "backup".parse().unwrap(),
         taken_ms: 0,

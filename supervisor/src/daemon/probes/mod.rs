@@ -73,7 +73,7 @@ pub async fn run(probes: Probes) {
                 probes.tell_ending(&service).await;
             }
         }
-        let state = probes.node.state().borrow().clone();
+        let state = probes.node.state().borrow();
         for (service, found) in probes.due_probes(&state) {
             if under_way.len() >= PROBES_MAX || !under_way.insert(service.clone()) {
                 continue;
@@ -229,7 +229,7 @@ impl Probes {
     /// Mail may take a new certificate while it is probed: then it is probed again.
     async fn probe_with_present_trust(&self, state: &State, service: &ServiceName) -> Probed {
         let probed = self.probe(state, service).await;
-        let now = self.node.state().borrow().clone();
+        let now = self.node.state().borrow();
         let trusted = |state: &State| state.mail_settings(service).map(|mail| mail_authority(state, mail));
         if probed.healthy == Some(false) && trusted(state) != trusted(&now) {
             return self.probe(&now, service).await;
@@ -288,7 +288,7 @@ impl Probes {
 
     /// Warns people once a day about a certificate that is about to expire.
     async fn tell_ending(&self, service: &ServiceName) {
-        let state = self.node.state().borrow().clone();
+        let state = self.node.state().borrow();
         let Some(text) = ending(&state, service, unix_ms()) else { return };
         let tell = Command::Tell { weight: Weight::Mail, key: ending_key(service), text };
         if let Err(e) = self.node.propose(tell, within(TELL_MAX)).await {

@@ -31,7 +31,7 @@ impl Updates {
             (radiator, call(node, radiator, &FetchImages(update.number), ASK_MAX).await.ok())
         };
         loop {
-            let state = node.state().borrow().clone();
+            let state = node.state().borrow();
             let mut is_done = true;
             for (radiator, progress) in join_all(state.members_with_data(service).into_iter().map(ask)).await
             {
@@ -63,7 +63,7 @@ impl Updates {
 
     /// Begins to get the images of an update, unless that has begun.
     pub fn fetch(&self, number: u64) -> ImageProgress {
-        let state = self.containers.node.state().borrow().clone();
+        let state = self.containers.node.state().borrow();
         // This radiator has yet to hear of it.
         let Some((service, update)) = state.updates.iter().find(|(_, update)| update.number == number) else {
             return ImageProgress::Busy;

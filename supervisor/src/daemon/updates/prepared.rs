@@ -73,7 +73,7 @@ impl Updates {
     }
 
     pub async fn why_unprepared(&self, question: &PreparedQuestion) -> Option<String> {
-        let (service, state) = (&question.service, self.containers.node.state().borrow().clone());
+        let (service, state) = (&question.service, self.containers.node.state().borrow());
         let is_known = question.versions.iter().all(|(part, wanted)| {
             state.part_version(service, part, &wanted.image) == Some(wanted.version.as_str())
         });
