@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
 
 /// The files that may name them, and why.
-const ALLOWED: [(&str, &str); 7] = [
+const ALLOWED: [(&str, &str); 8] = [
+    ("model/src/problem/mod.rs", "it lists the commands that a problem never names"),
     ("model/src/apply/volume_deletion.rs", "it answers that command"),
     ("supervisor/cli/src/volume_control.rs", "it answers that command"),
     ("supervisor/cli/src/friends/remove.rs", "it answers that command, or says that backups are kept"),
