@@ -28,7 +28,7 @@ pub(super) async fn run(parts: &MailParts) {
     let mut troubles = BTreeMap::new();
     loop {
         let has_work = |state: &State| !wanted(state, me).is_empty() || unused_secret(state, me).is_some();
-        let waited = applied.wait_for(|state| has_work(state)).await.map(|state| state.clone());
+        let waited = applied.wait_for(|state| has_work(state)).await;
         let Ok(state) = waited else { return };
         let mut pause = RENEWED_EVERY;
         for (service, host) in wanted(&state, me) {

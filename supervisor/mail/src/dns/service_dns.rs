@@ -131,7 +131,7 @@ impl<'a> ServiceDns<'a> {
         let mut applied = parts.node.state();
         let is_applied = applied.wait_for(|state| state.once.iter().any(|(known, _)| *known == number));
         let waited = tokio::time::timeout(COMMAND_TIMEOUT, is_applied).await;
-        let state = waited.ok().and_then(Result::ok).map(|state| state.clone());
+        let state = waited.ok().and_then(Result::ok);
         let state = state.ok_or_else(|| not_written("this radiator is behind the home".into()))?;
         let active = state.services.get(self.service).and_then(|service| service.active);
         let has_moved = scope == WriteScope::Automatic && active != Some(parts.node.id());
