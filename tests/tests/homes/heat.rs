@@ -69,6 +69,17 @@ impl<'a> Heater<'a> {
         self.load().is_some() && self.element_is_on()
     }
 
+    /// With a real sensor the whole machine counts, so it needs no filler while other tests keep all cores busy.
+    fn heats_beside_others(&self) -> bool {
+        let is_full = |member: &Member| {
+            member.heat.as_ref().is_some_and(|heat| heat.given.services > 0.98 * heat.limit_w)
+        };
+        let is_busy = || {
+            self.home.status().unwrap().is_some_and(|s| s.member(self.radiator.name()).is_some_and(is_full))
+        };
+        self.element_is_on() && (self.load().is_some() || is_busy())
+    }
+
     fn rests(&self) -> bool {
         self.load().is_none() && !self.element_is_on()
     }
@@ -114,7 +125,7 @@ fn filler_and_element_follow_a_sensor_and_a_radiator_that_is_off_only_keeps_fros
 
     salon.write("temperature", "17");
     salon.reports_at(17.0, Activity::Heating);
-    soon(PATIENCE_S, "filler and element to heat", || salon.heats());
+    soon(PATIENCE_S, "filler and element to heat", || salon.heats_beside_others());
     salon.reports("the element's heat", |_, heat| heat.given.element == 1000.0);
     soon(PATIENCE_S, "the element's energy and its cost", || {
         let energy: Value = serde_json::from_str(&home.run_here(&["energy", "-o", "json"]).unwrap()).unwrap();
@@ -141,7 +152,7 @@ fn filler_and_element_follow_a_sensor_and_a_radiator_that_is_off_only_keeps_fros
     soon(PATIENCE_S, "all heat to end", || salon.rests());
     salon.write("temperature", "6.5");
     salon.reports_at(6.5, Activity::FrostProtection);
-    soon(PATIENCE_S, "filler and element to keep frost away", || salon.heats());
+    soon(PATIENCE_S, "filler and element to keep frost away", || salon.heats_beside_others());
     salon.write("temperature", "9");
     salon.reports_at(9.0, Activity::Off);
     soon(PATIENCE_S, "the element to go off again", || !salon.element_is_on());
