@@ -257,11 +257,9 @@ mod tests {
         };
         state.backups.get_mut(&service("mail")).unwrap().get_mut(&home("alice")).unwrap().failure =
             Some(failure);
-        let ways = ways_to_room(&state);
-        assert!(
-            ways.len() == 1 && ways[0].command.as_deref() == Some("thermidor backup forget films --at alice"),
-            "{ways:?}"
-        );
+        let [way] = &ways_to_room(&state)[..] else { panic!("only films is left over") };
+        assert!(way.to_string().contains("`thermidor backup forget films --at alice`"), "{way}");
+        assert_eq!(way.command, None, "it deletes backups, so a person has to read the hint");
     }
 
     #[test]
