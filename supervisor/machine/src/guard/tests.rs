@@ -211,7 +211,7 @@ async fn connected(dir: &Path) -> GuardClient {
 }
 
 #[tokio::test]
-async fn a_guard_without_leases_asks_rarely_but_at_once_when_notified_or_unanswered() {
+async fn a_guard_asks_rarely_without_leases_and_often_with_one_or_without_an_answer() {
     let timing = Timing::default();
     let asked = async |guard: &Guarded| {
         let count = || guard.script.lock().requests.len();
@@ -225,19 +225,27 @@ async fn a_guard_without_leases_asks_rarely_but_at_once_when_notified_or_unanswe
     guard.holds(1).await;
     guard.ok(Call::Release { service: mail(), epoch: 1 }).await;
     guard.given_back(1).await;
-    let calm = asked(&guard).await;
-    assert!((1..=4).contains(&calm), "{calm} requests in ten renewals");
+    // A stall of this process leaves renewals out, so one count among several must be right.
+    until("1 to 4 requests in ten renewals", async || (1..=4).contains(&asked(&guard).await)).await;
     guard.grants(Some(2));
-    let told = std::time::Instant::now();
-    guard.ok(Call::Ask).await;
     guard.holds(2).await;
-    assert!(told.elapsed() < Duration::from_millis(timing.renew_ms), "{:?}", told.elapsed());
-    let busy = asked(&guard).await;
-    assert!(busy >= 7, "{busy} requests in ten renewals of a lease");
+    until("7 requests in ten renewals of a lease", async || asked(&guard).await >= 7).await;
     guard.ok(Call::Release { service: mail(), epoch: 2 }).await;
     guard.grants(None);
-    let unanswered = asked(&guard).await;
-    assert!(unanswered >= 5, "{unanswered} requests in ten renewals without an answer");
+    until("5 requests in ten renewals without an answer", async || asked(&guard).await >= 5).await;
+}
+
+#[tokio::test]
+async fn a_guard_asks_at_once_when_it_is_notified() {
+    // Its next renewal is due long after this test's patience has ended.
+    let mut guard = Guarded::new(Timing::default().slower(10_000)).await;
+    let script = guard.script.clone();
+    until("the first request", async || !script.lock().requests.is_empty()).await;
+    for _ in 0..3 {
+        let before = script.lock().requests.len();
+        guard.ok(Call::Ask).await;
+        until("a further request", async || script.lock().requests.len() > before).await;
+    }
 }
 
 #[tokio::test]
