@@ -182,7 +182,7 @@ pub(crate) async fn follow(node: Node) {
     // The number of the newest keys, and since when two radiators have them.
     let mut safe_since = None;
     loop {
-        let now = state.borrow_and_update().clone();
+        let now = state.borrow_and_update();
         node.pool().keep_only(|id| id >= now.next_node || now.members.contains_key(&id));
         let settled = match step(&node, &now, &mut safe_since).await {
             Ok(settled) => settled,

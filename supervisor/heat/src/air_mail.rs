@@ -40,7 +40,7 @@ pub async fn run(node: Node, mut reports: watch::Receiver<Option<Report>>) {
                 return;
             }
             let air = reports.borrow().as_ref().and_then(|report| Some(report.heat.as_ref()?.air));
-            let state = states.borrow().clone();
+            let state = states.borrow();
             let Some((room, spec)) = asked_for(&state, id) else { break };
             let clock = now();
             let moment = AirMoment {

@@ -1,6 +1,7 @@
 //! Counts this radiator's energy. The ledger is in memory; what the home's state lacks of it goes to a file once an hour,
 //! and into that state four times a day.
 
+use crate::shared::SharedHeat;
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,6 @@ use thermidor_model::energy::EnergySample;
 use thermidor_model::energy_ledger::{CalendarMonth, Ledger, RadiatorLedger};
 use thermidor_model::heat::ByClass;
 use thermidor_model::{Command, Feature, NodeId, Outcome, ServiceName, State};
-use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tracing::warn;
 
@@ -44,10 +44,10 @@ pub struct Metered<'a> {
     pub surplus_w: f64,
 }
 
-/// There is one in a daemon. Its ledger is in `Observed`, where other members ask for it. It is saved when this is dropped.
+/// There is one in a daemon. Its ledger is in [`SharedHeat`], where other members ask for it. It is saved when this is dropped.
 pub struct EnergyRecorder {
     node: Node,
-    shared: SharedObserved,
+    shared: SharedHeat,
     file: Arc<LedgerFile>,
     /// The copy in the home's state, as it was last merged.
     noted: Option<Arc<RadiatorLedger>>,
@@ -58,7 +58,7 @@ pub struct EnergyRecorder {
 
 impl EnergyRecorder {
     /// Goes on from the file in the folder `data`, and from the home's state.
-    pub fn new(node: Node, data: PathBuf, shared: SharedObserved) -> Self {
+    pub fn new(node: Node, data: PathBuf, shared: SharedHeat) -> Self {
         let path = data.join(FILE);
         let ledger = read(&path, node.id()).unwrap_or_else(|e| {
             warn!("can't read {}: {e:#}; the count of energy goes on from what the home has", path.display());
@@ -120,10 +120,8 @@ impl EnergyRecorder {
     }
 
     fn news(&self) -> Ledger {
-        let observed = self.shared.lock();
-        self.noted
-            .as_ref()
-            .map_or_else(|| observed.energy.clone(), |noted| observed.energy.beyond(&noted.ledger))
+        let facts = self.shared.lock();
+        self.noted.as_ref().map_or_else(|| facts.energy.clone(), |noted| facts.energy.beyond(&noted.ledger))
     }
 }
 
@@ -205,7 +203,7 @@ mod tests {
     use thermidor_testing::small_home::SmallHome;
 
     fn start(home: &SmallHome) -> EnergyRecorder {
-        EnergyRecorder::new(home.node.clone(), home.paths.data.clone(), SharedObserved::default())
+        EnergyRecorder::new(home.node.clone(), home.paths.data.clone(), SharedHeat::default())
     }
 
     /// Each hour is a kWh.

@@ -2,6 +2,7 @@
 //! household. [`HeaterWatch`] decides. Nothing here needs a leader.
 
 use crate::element::{ForeignPlug, Switch};
+use crate::shared::SharedHeat;
 use anyhow::Context as _;
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -15,7 +16,6 @@ use thermidor_radiator::empty_body;
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_radiator::notifier;
-use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::{CallError, Node};
 use thermidor_regulator::{HeaterMessage, HeaterNews, HeaterNotice, HeaterWatch};
 use tokio::task::JoinHandle;
@@ -51,18 +51,18 @@ fn now_ms() -> i64 {
 }
 
 /// Answers another radiator with what this one knows.
-pub fn answer(shared: &SharedObserved, _: ShowHeaters) -> HeaterNews {
+pub fn answer(shared: &SharedHeat, _: ShowHeaters) -> HeaterNews {
     shared.lock().heaters.news(now_ms())
 }
 
 /// Runs for as long as the daemon lives. While no other radiator heats, it only waits for a change of the state.
-pub async fn run(node: Node, shared: SharedObserved) {
+pub async fn run(node: Node, shared: SharedHeat) {
     let (mut states, me) = (node.state(), node.id());
     while states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await.is_ok() {
         let mut switching: BTreeMap<NodeId, Errand> = BTreeMap::new();
         let mut telling: BTreeMap<(NodeId, HeaterNotice), Errand> = BTreeMap::new();
         loop {
-            let state = states.borrow().clone();
+            let state = states.borrow();
             let (others, asked_ms) = (HeaterWatch::to_ask(&state, me), now_ms());
             if others.is_empty() {
                 break;
@@ -109,7 +109,7 @@ async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)>
 }
 
 /// Tries until this radiator or another one has succeeded.
-async fn switch_off(node: Node, shared: SharedObserved, radiator: NodeId) {
+async fn switch_off(node: Node, shared: SharedHeat, radiator: NodeId) {
     let mut has_failed = false;
     loop {
         let state = node.state().borrow();

@@ -12,5 +12,6 @@ pub mod home_assistant;
 pub mod mode;
 pub mod mqtt;
 pub mod sensor;
+pub mod shared;
 pub mod target;
 pub mod thermostat;

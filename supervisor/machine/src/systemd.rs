@@ -76,7 +76,7 @@ pub async fn run(node: Node) {
     let mut alive_at = tokio::time::Instant::now();
     notify("READY=1");
     loop {
-        let now = state.borrow_and_update().clone();
+        let now = state.borrow_and_update();
         let here = now.services.iter().filter(|(_, service)| service.active == Some(node.id()));
         let names: Vec<_> = here.map(|(name, _)| name.as_str()).collect();
         let does = what_it_does(&names, leadership.borrow_and_update().is_me);

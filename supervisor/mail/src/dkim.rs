@@ -61,7 +61,7 @@ pub(super) async fn run(parts: &MailParts) {
     let mut applied = parts.node.state();
     let mut taken: BTreeMap<ServiceName, TakenDkimStep> = BTreeMap::new();
     loop {
-        let state = applied.borrow_and_update().clone();
+        let state = applied.borrow_and_update();
         let mut wakes = Vec::new();
         for (service, settings, step) in steps_here(parts, &state) {
             let last = taken.remove(service).filter(|last| last.kind == discriminant(&step));

@@ -20,7 +20,7 @@ pub(super) async fn next_turn(
     tick(every).await;
     let mut applied = parts.node.state();
     loop {
-        let state = applied.borrow_and_update().clone();
+        let state = applied.borrow_and_update();
         let mut due = Vec::new();
         for (name, settings) in state.mail_services() {
             let is_here =

@@ -184,7 +184,7 @@ impl GuardConnection {
                 asked = rights;
                 known = leader.or(known);
                 let status = self.status().await?;
-                let home = state.borrow().clone();
+                let home = state.borrow();
                 self.release_address_if_due(&mut release, &home, node, &status).await?;
                 anyhow::Ok(status)
             };

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_ingress::LeavingAddress;
-use thermidor_model::energy_ledger::Ledger;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{
@@ -93,12 +92,6 @@ pub struct Observed {
     pub full_volumes: Vec<Problem>,
     /// That the firewall's rules can't be loaded, or what they have refused.
     pub network_troubles: Vec<String>,
-    /// Why Home Assistant's broker can't be reached.
-    pub assistant_trouble: Option<String>,
-    /// Whether Home Assistant has switched the heat here off or on, until the home has stored that.
-    pub unstored_heat_off: Option<bool>,
-    /// What is known of the other radiators, whose heaters must not stay on without them.
-    pub heaters: thermidor_regulator::HeaterWatch,
     /// That no ingress runs.
     pub ingress_trouble: Option<String>,
     /// What is wrong with the guard.
@@ -115,13 +108,11 @@ pub struct Observed {
     pub stopped_for_backup: BTreeSet<ServiceName>,
     /// Why the last step of each service failed.
     pub step_troubles: BTreeMap<ServiceName, String>,
-    /// Warnings about friends that have sent no backup for long to the vault that is active here.
-    pub quiet_friends: Vec<String>,
     /// Why this radiator does not get the build contexts of these services.
     pub missing_contexts: BTreeMap<ServiceName, String>,
-    /// The energy that this radiator has counted, up to its last sample.
-    pub energy: Ledger,
     pub apps: AppRuns,
+    /// What the features have found wrong here.
+    feature_troubles: BTreeMap<ProblemCode, Vec<String>>,
     ends: BTreeMap<ServiceName, CrashHistory>,
     /// Services whose container has ended by itself, and was not started or replaced since.
     ended_by_itself: BTreeSet<ServiceName>,
@@ -385,6 +376,11 @@ impl Observed {
         })
     }
 
+    /// Replaces what a feature reports of this radiator under one code.
+    pub fn set_troubles(&mut self, code: ProblemCode, texts: impl IntoIterator<Item = String>) {
+        self.feature_troubles.insert(code, texts.into_iter().collect());
+    }
+
     /// Everything that is wrong on this radiator, which is the subject of what has no other.
     pub fn problems(&self, radiator: &ProblemSubject) -> Vec<Problem> {
         let own = |code: ProblemCode, texts: &[String]| -> Vec<Problem> {
@@ -396,7 +392,6 @@ impl Observed {
         all.extend(self.space_trouble.clone().map(|problem| problem.about(radiator.clone())));
         all.extend(self.full_volumes.iter().cloned());
         all.extend(own(ProblemCode::Network, &self.network_troubles));
-        all.extend(own(ProblemCode::HomeAssistant, self.assistant_trouble.as_slice()));
         all.extend(self.short.iter().map(|(volume, why)| {
             Problem::new(ProblemCode::ReplicaShort, format!("volume {volume}: {why}")).about(volume)
         }));
@@ -405,7 +400,7 @@ impl Observed {
         all.extend(self.step_troubles.iter().chain(untold).map(|(service, why)| {
             Problem::new(ProblemCode::StepFailed, format!("{service}: {why}")).about(service)
         }));
-        all.extend(own(ProblemCode::FriendQuiet, &self.quiet_friends));
+        all.extend(self.feature_troubles.iter().flat_map(|(code, texts)| own(code.clone(), texts)));
         all
     }
 }

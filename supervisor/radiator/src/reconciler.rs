@@ -85,7 +85,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
         }
         let now = Instant::now();
         busy.retain(|_, rest| rest.is_none_or(|until| until > now));
-        home = state.borrow_and_update().clone();
+        home = state.borrow_and_update();
         let leases = held_leases(&containers.page, &home);
         if last_comparison.note(&leases, now) {
             shared.leases_changed.notify_one();

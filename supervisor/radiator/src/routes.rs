@@ -55,7 +55,7 @@ async fn write_tables(
     let mut parts = PartRoutes::default();
     let mut early = EarlyDrain::default();
     loop {
-        let home = state.borrow_and_update().clone();
+        let home = state.borrow_and_update();
         seen.borrow_and_update();
         let mut table = draw(&home, node.id(), |service| shared.lock().backend(service));
         parts.add_to(&mut table, &home, node.id(), |service, part| {

@@ -55,7 +55,7 @@ pub fn root_pem(node: &Node, state: &State) -> Result<Option<String>, CommandErr
 pub async fn keep_authority(node: Node) {
     let mut applied = node.state();
     loop {
-        let state = applied.borrow_and_update().clone();
+        let state = applied.borrow_and_update();
         if let Err(e) = renew(&node, &state).await {
             warn!("can't record the authority for the names of the LAN yet: {e:#}");
             tokio::time::sleep(RECORD_MAX).await;

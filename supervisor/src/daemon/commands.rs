@@ -84,7 +84,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             let (statuses, warnings) = backups::backup_statuses(&state);
             home.backups = statuses;
             home.add_problems(warnings);
-            let heaters = context.shared.lock().heaters.warnings(&state, node.id());
+            let heaters = context.heat.lock().heaters.warnings(&state, node.id());
             home.add_problems(
                 heaters.into_iter().map(|text| Problem::new(ProblemCode::HeaterUnwatched, text)),
             );

@@ -10,6 +10,7 @@ use thermidor_friends::backups::{Backups, Holds};
 use thermidor_friends::friends::vault_config;
 use thermidor_friends::restores;
 use thermidor_friends::restores::Restores;
+use thermidor_heat::shared::SharedHeat;
 use thermidor_host::paths::Paths;
 use thermidor_mail::{MailConfigs, MailParts};
 use thermidor_model::spec::RecipeSpec;
@@ -48,6 +49,7 @@ pub struct Context {
     pub engine: Engine,
     /// The observed state of this radiator.
     pub shared: SharedObserved,
+    pub heat: SharedHeat,
     pub containers: Containers,
     pub volumes: Volumes,
     pub backups: Backups,
@@ -127,6 +129,7 @@ impl Context {
             paths,
             engine,
             shared,
+            heat: SharedHeat::default(),
             containers,
             volumes,
             backups,

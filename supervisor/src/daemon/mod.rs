@@ -98,6 +98,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
         paths,
         engine,
         shared,
+        heat,
         containers,
         volumes,
         backups,
@@ -122,7 +123,8 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(routes::run(node.clone(), paths.clone(), shared.clone(), guard));
     tasks.spawn(reconciler::run(containers, volumes));
     tasks.spawn(disk_space::run(node.clone(), paths.clone(), shared.clone()));
-    let thermostat = Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), thermostat_stop);
+    let thermostat =
+        Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), heat.clone(), thermostat_stop);
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
     tasks.spawn(web_config::keep_authority(node.clone()));
@@ -136,10 +138,10 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::lateness::run(node.clone()));
     tasks.spawn(backups::run(backups));
-    tasks.spawn(heater_watch::run(node.clone(), shared.clone()));
+    tasks.spawn(heater_watch::run(node.clone(), heat.clone()));
     let (reports, last_report) = watch::channel(None);
     tasks.spawn(air_mail::run(node.clone(), last_report.clone()));
-    tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), last_report));
+    tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), heat, last_report));
     // The two loops share a task, so a tick wakes one thread.
     let reporter = reporter::run(node, leader, paths.run, shared, thermostat.dial(), reports);
     tasks.spawn(futures::future::join(thermostat.run(), reporter).map(drop));
@@ -166,8 +168,8 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { c.build_contexts.answer_read(ask).await })
         .with(|c, from, ask| async move { c.build_contexts.answer_hold(from, ask).await })
         .with(|c, _, ask| async move { app_files::answer(&c.node, &c.paths, &c.shared, ask).await })
-        .with(|c, _, ask| async move { unfailing(heater_watch::answer(&c.shared, ask)) })
-        .with(|c, _, _: ShowLedger| async move { unfailing(c.shared.lock().energy.clone()) })
+        .with(|c, _, ask| async move { unfailing(heater_watch::answer(&c.heat, ask)) })
+        .with(|c, _, _: ShowLedger| async move { unfailing(c.heat.lock().energy.clone()) })
         .with(|c, _, ask| async move { c.images.answer_has(ask).await })
         .with(|c, from, ask| async move { unfailing(c.images.begin_export(from, ask)) })
         .with(|c, from, ask| async move { c.images.piece(from, ask).await })

@@ -43,7 +43,7 @@ pub async fn connect_to_vault(node: &Node, friend: &HomeName) -> anyhow::Result<
 fn declared_throttle(node: &Node) -> Throttle {
     let applied = node.state();
     UPLINK.throttle(move || {
-        let state = applied.borrow().clone();
+        let state = applied.borrow();
         let limits = &state.spec()?.backup_up;
         if limits.is_empty() {
             return None;

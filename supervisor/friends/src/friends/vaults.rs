@@ -71,7 +71,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     let mut ask_at = next_tick(ASK_EVERY);
     let mut applied = node.state();
     loop {
-        let state = applied.borrow_and_update().clone();
+        let state = applied.borrow_and_update();
         listening.retain(|name, _| vaults(&state).any(|declared| declared == name));
         for name in vaults(&state) {
             if listening.get(name).is_none_or(|task| task.0.is_finished()) {
@@ -231,7 +231,7 @@ async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserve
             }
         }
     }
-    shared.lock().quiet_friends = quiet_friends;
+    shared.lock().set_troubles(thermidor_model::ProblemCode::FriendQuiet, quiet_friends);
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ pub async fn run(restores: Restores) {
     let mut state = restores.node.state();
     let mut tasks: BTreeMap<ServiceName, Task> = BTreeMap::new();
     loop {
-        let home = state.borrow_and_update().clone();
+        let home = state.borrow_and_update();
         let me = restores.node.id();
         let mine = |service: &ServiceName| home.services.get(service).is_some_and(|s| s.active == Some(me));
         // Fetching keeps files open, and a service that leaves must be able to detach its volumes.

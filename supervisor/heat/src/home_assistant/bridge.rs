@@ -6,12 +6,14 @@ use super::states::{self, ShownFigures};
 use super::topics::{DeviceTopics, OFFLINE, ONLINE, RetainedPayloads};
 use crate::mode::set_mode;
 use crate::mqtt::{Broker, Login, Message, PublishError, Will};
+use crate::shared::SharedHeat;
 use crate::target::set_target;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
+use thermidor_model::ProblemCode;
 use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::spec::MqttSpec;
 use thermidor_model::state::{Off, Role, Sealed, Weight};
@@ -70,6 +72,7 @@ pub struct AssistantBridge {
     node: Node,
     leader: Leader,
     shared: SharedObserved,
+    heat: SharedHeat,
     settings: AssistantSettings,
     broker: Broker,
     home: DeviceTopics,
@@ -91,6 +94,7 @@ impl AssistantBridge {
         node: Node,
         leader: Leader,
         shared: SharedObserved,
+        heat: SharedHeat,
         settings: AssistantSettings,
         login: Login,
     ) -> Self {
@@ -111,6 +115,7 @@ impl AssistantBridge {
             node,
             leader,
             shared,
+            heat,
             settings,
             home,
             own,
@@ -131,7 +136,7 @@ impl AssistantBridge {
                 changed = reports.changed() => changed?,
                 changed = states.changed() => {
                     changed?;
-                    let state = states.borrow().clone();
+                    let state = states.borrow();
                     if AssistantSettings::of(&state, self.node.id()).as_ref() != Some(&self.settings) {
                         if is_withdrawn(&state) && self.speaks_for_home() == Some(true) {
                             publish(&self.broker, &mut RetainedPayloads::new(), self.inventory.withdraw());
@@ -141,7 +146,7 @@ impl AssistantBridge {
                 }
                 Ok(()) = link.changed() => {
                     let trouble = link.borrow().trouble().map(|why| format!("Home Assistant: {why}"));
-                    self.shared.lock().assistant_trouble = trouble;
+                    self.shared.lock().set_troubles(ProblemCode::HomeAssistant, trouble);
                     self.forget_sent();
                 }
                 Some(birth) = births.recv() => if birth.payload == ONLINE {
@@ -245,7 +250,7 @@ impl AssistantBridge {
         let (id, mut states) = (self.node.id(), self.node.state());
         // What is unstored may still reach the home, so its opposite counts even if the state has that already.
         let overrules = matches!(order, KnobOrder::HeatOff | KnobOrder::HeatOn)
-            && self.shared.lock().unstored_heat_off.is_some();
+            && self.heat.lock().unstored_heat_off.is_some();
         if !overrules && order.is_in_force(&states.borrow(), id, unix_ms()) {
             return;
         }
@@ -277,7 +282,7 @@ impl AssistantBridge {
 
     /// The thermostat obeys at once, also without a majority.
     async fn switch_heat(&self, off: bool) -> Result<(), CommandError> {
-        self.shared.lock().unstored_heat_off = Some(off);
+        self.heat.lock().unstored_heat_off = Some(off);
         self.store_heat().await;
         let id = self.node.id();
         let is_in_service = KnobOrder::On.is_in_force(&self.node.state().borrow(), id, unix_ms());
@@ -289,7 +294,7 @@ impl AssistantBridge {
 
     /// Gives the home what the thermostat obeys already, as soon as the home can take it.
     async fn store_heat(&self) {
-        let Some(off) = self.shared.lock().unstored_heat_off else { return };
+        let Some(off) = self.heat.lock().unstored_heat_off else { return };
         let (mut states, radiator) = (self.node.state(), &self.settings.radiator);
         if !states.borrow().has(Feature::Safeguards) || self.speaks_for_home().is_none() {
             return;
@@ -308,7 +313,7 @@ impl AssistantBridge {
                 return;
             }
         }
-        self.shared.lock().unstored_heat_off = None;
+        self.heat.lock().unstored_heat_off = None;
     }
 
     /// MQTT has no answer to a command, so a refusal becomes an event; one, however often an automation repeats it.

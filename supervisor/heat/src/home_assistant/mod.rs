@@ -11,8 +11,10 @@ mod tests;
 mod topics;
 
 use crate::mqtt::Login;
+use crate::shared::SharedHeat;
 use bridge::{AssistantBridge, AssistantSettings};
 use std::time::Duration;
+use thermidor_model::ProblemCode;
 use thermidor_model::telemetry::Report;
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::Leader;
@@ -28,14 +30,15 @@ pub async fn run(
     node: Node,
     leader: Leader,
     shared: SharedObserved,
+    heat: SharedHeat,
     reports: watch::Receiver<Option<Report>>,
 ) {
     let mut states = node.state();
     loop {
         let settings = AssistantSettings::of(&states.borrow_and_update(), node.id());
         let Some(settings) = settings else {
-            shared.lock().assistant_trouble = None;
-            shared.lock().unstored_heat_off = None;
+            shared.lock().set_troubles(ProblemCode::HomeAssistant, None);
+            heat.lock().unstored_heat_off = None;
             if states.changed().await.is_err() {
                 return;
             }
@@ -44,15 +47,21 @@ pub async fn run(
         let login = Login::of(&settings.mqtt, |name| open_named(&node, &states.borrow(), name));
         match login {
             Ok(login) => {
-                let bridge =
-                    AssistantBridge::connect(node.clone(), leader.clone(), shared.clone(), settings, login);
+                let bridge = AssistantBridge::connect(
+                    node.clone(),
+                    leader.clone(),
+                    shared.clone(),
+                    heat.clone(),
+                    settings,
+                    login,
+                );
                 if bridge.serve(reports.clone()).await.is_err() {
                     return;
                 }
             }
             Err(e) => {
-                shared.lock().assistant_trouble =
-                    Some(format!("Home Assistant: no password for MQTT: {e:#}"));
+                let trouble = format!("Home Assistant: no password for MQTT: {e:#}");
+                shared.lock().set_troubles(ProblemCode::HomeAssistant, [trouble]);
                 tokio::time::sleep(AGAIN).await;
             }
         }

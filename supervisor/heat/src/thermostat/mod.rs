@@ -9,6 +9,7 @@ mod room;
 use super::energy::{EnergyRecorder, Metered};
 use crate::filler::Filler;
 use crate::sensor::{Readings, Sensors};
+use crate::shared::SharedHeat;
 use heat_sources::HeatSources;
 use lasting_troubles::{NamedTroubles, TroubleTeller};
 use memory_file::MemoryFile;
@@ -53,7 +54,7 @@ impl ThermostatStop {
 
 pub struct Thermostat {
     node: Node,
-    shared: SharedObserved,
+    heat: SharedHeat,
     data: PathBuf,
     sensors: Sensors,
     room: Option<HeatedRoom>,
@@ -74,21 +75,22 @@ impl Thermostat {
         engine: Engine,
         paths: &Paths,
         shared: SharedObserved,
+        heat: SharedHeat,
         stop: &ThermostatStop,
     ) -> Self {
         Self {
             data: paths.data.clone(),
             sensors: Sensors::of_this_machine(),
             room: None,
-            sources: HeatSources::new(node.clone(), shared.clone(), Filler::new(engine, paths.clone())),
+            sources: HeatSources::new(node.clone(), shared, Filler::new(engine, paths.clone())),
             memory: MemoryFile::open(&paths.data),
             memory_trouble: None,
-            energy: EnergyRecorder::new(node.clone(), paths.data.clone(), shared.clone()),
+            energy: EnergyRecorder::new(node.clone(), paths.data.clone(), heat.clone()),
             teller: TroubleTeller::default(),
             latest: watch::channel(None).0,
             step_now: Arc::default(),
             stop: stop.0.subscribe(),
-            shared,
+            heat,
             node,
         }
     }
@@ -166,7 +168,7 @@ impl Thermostat {
         let open = |name: &SecretName| open_named(node, state, name);
         let readings = self.sensors.read(&home.heating, &room.spec, makes_heat, open).await;
         // The home's state is read last: what is no longer unstored is in it, though maybe not in that of this step.
-        let unstored = self.shared.lock().unstored_heat_off;
+        let unstored = self.heat.lock().unstored_heat_off;
         room.heat_off =
             unstored.unwrap_or_else(|| node.state().borrow().overrides.heat_off.contains(&room.name));
         let mut decision = room.decide(state, now(), &readings, self.sources.heat());

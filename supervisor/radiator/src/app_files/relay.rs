@@ -39,7 +39,7 @@ async fn pass_on(
     request: &EncodedCopyRequest,
 ) -> Result<Bytes, CopyAnswer> {
     let mut states = node.state();
-    let state = states.borrow_and_update().clone();
+    let state = states.borrow_and_update();
     let place =
         |state: &State| state.services.get(app).and_then(|placed| Some((placed.active?, placed.epoch)));
     let Some((active, epoch)) = place(&state) else { return Err(why_not_placed(node, leader, app).await) };

@@ -274,7 +274,7 @@ impl Leader {
                 lives = placement_changed(&mut state, &seen) => if !lives { return },
                 changed = leadership.changed() => if changed.is_err() { return },
             }
-            seen = state.borrow().clone();
+            seen = state.borrow();
             if let Ok(leading) = self.leadership()
                 && let Err(why) = self.look(&leading).await
             {

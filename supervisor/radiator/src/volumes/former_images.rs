@@ -60,7 +60,7 @@ pub fn reusable_bytes(paths: &Paths, state: &State) -> io::Result<BTreeMap<Volum
 /// Gives a new replica its image from a former one, if there is one. Otherwise its process creates an empty one.
 pub async fn reuse(paths: &Paths, node: NodeId, volume: &VolumeName, mut state: StateWatch) {
     loop {
-        let (paths, name, now) = (paths.clone(), volume.clone(), state.borrow_and_update().clone());
+        let (paths, name, now) = (paths.clone(), volume.clone(), state.borrow_and_update());
         let (answer, answered) = oneshot::channel();
         // Not one of the runtime's threads: the daemon must be able to end during a copy.
         let thread = std::thread::Builder::new().name("former-image".into()).spawn(move || {

@@ -315,7 +315,7 @@ impl Volumes {
     /// Returns once the state of each volume that is active here is known, or its process counts as gone.
     pub async fn wait_until_asked(&self) {
         let is_one_unknown = || {
-            let (state, found) = (self.state.borrow().clone(), self.shared.lock());
+            let (state, found) = (self.state.borrow(), self.shared.lock());
             let mut active = state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node));
             active.any(|(name, _)| !found.devices.contains_key(name))
         };
@@ -451,7 +451,7 @@ impl Volumes {
     /// The services that have to stop for a moment before the processes of their volumes can restart. One that is being
     /// restored is left alone.
     pub async fn services_with_outdated_process(&self) -> BTreeSet<ServiceName> {
-        let state = self.state.borrow().clone();
+        let state = self.state.borrow();
         let mut services = BTreeSet::new();
         for (name, volume) in state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node)) {
             if !state.is_restoring(&volume.service)

@@ -37,7 +37,7 @@ pub async fn run(updates: Updates) {
     let mut tasks: BTreeMap<ServiceName, (StageKey, JoinHandle<()>)> = BTreeMap::new();
     let mut tidied = BTreeSet::new();
     loop {
-        let state = states.borrow_and_update().clone();
+        let state = states.borrow_and_update();
         let due = |service: &ServiceName| {
             let (update, placed) = (state.open_update(service)?, state.services.get(service)?);
             // A service that leaves must be able to detach its volumes.
