@@ -8,6 +8,7 @@ use thermidor_api::status::RemovedStolenRadiator;
 use thermidor_api::{CommandError, client, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ProblemCode;
+use thermidor_model::friends::{KIT_SECRET, OLD_KIT_SECRET};
 use thermidor_model::{NodeId, RadiatorName, State};
 use thermidor_raft::Refusal;
 
@@ -123,14 +124,22 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
         "Join tokens from before are invalid. Mail programs ask once whether to trust the new certificate."
     );
     eprintln!("The thief can read what is on {radiator}'s disk: its replicas of volumes,");
-    match done.secrets.is_empty() {
-        true => eprintln!("but no secrets, because none are set."),
+    let (kits, secrets): (Vec<_>, Vec<_>) =
+        done.secrets.iter().partition(|name| [KIT_SECRET, OLD_KIT_SECRET].contains(&name.as_str()));
+    match secrets.is_empty() {
+        true => eprintln!("but no passwords, because none are set as secrets."),
         false => {
             eprintln!(
                 "and these secrets. Change each where it is used, then here with `thermidor secret set NAME`:"
             );
-            done.secrets.iter().for_each(|name| println!("  {name}"));
+            secrets.iter().for_each(|name| println!("  {name}"));
         }
+    }
+    if !kits.is_empty() {
+        eprintln!(
+            "The thief has the recovery kit, which opens your backups. Run `thermidor kit replace` for:"
+        );
+        kits.iter().for_each(|name| println!("  {name}"));
     }
     if !done.variables_of.is_empty() {
         eprintln!(

@@ -18,6 +18,7 @@ fn state(home: &RecordHome, seat: &str) -> Result<State> {
 fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     let mut home = RecordHome::form("stolen").unwrap();
     home.home.set_secret("notes/token", "correct horse").unwrap();
+    home.home.run_here(&["kit", "print"]).unwrap();
     let stolen = home.active().unwrap();
     home.run_commands_away_from(&[&stolen]).unwrap();
     let rest: Vec<&str> = RADIATORS.into_iter().filter(|name| *name != stolen).collect();
@@ -47,6 +48,7 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     let (secrets, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
     assert!(done.status.success() && said.contains("sealed under the new home key"), "{said}");
     assert!(secrets.contains("notes/token"), "{secrets}");
+    assert!(said.contains("Run `thermidor kit replace`"), "{said}");
     std::thread::sleep(Duration::from_secs(2));
     let after = (processes(&home), state(&home, rest[0]).unwrap());
     assert_eq!(before.0, after.0, "no process ended");
