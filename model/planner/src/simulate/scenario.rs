@@ -24,7 +24,7 @@ const HOUSE_W: f64 = 300.0;
 pub struct Assumptions {
     /// The power of each steady service.
     pub service_w: f64,
-    /// How long a move interrupts a service such as mail; docs/reference/benchmarks.md has the measurement.
+    /// How long a move interrupts a service such as mail, about as the demo measures it.
     pub move_s: f64,
     /// The rent of a server that runs all services.
     pub server_eur_per_month: f64,
