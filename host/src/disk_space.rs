@@ -19,6 +19,8 @@ pub struct DiskSpace {
     pub free: u64,
     /// Bytes.
     pub size: u64,
+    /// Bytes that files take. With `free` it is less than `size`, by what is reserved.
+    pub used: u64,
     /// How many more files fit; `None`: only the bytes limit them.
     pub free_files: Option<u64>,
 }
@@ -34,10 +36,17 @@ impl DiskSpace {
         Ok(Self::from_statvfs(&fstatvfs(file)?))
     }
 
+    /// How full it is, as `df` prints that.
+    pub fn percent_used(&self) -> u64 {
+        let usable = u128::from(self.used) + u128::from(self.free);
+        (u128::from(self.used) * 100).div_ceil(usable.max(1)) as u64
+    }
+
     fn from_statvfs(found: &StatVfs) -> Self {
         Self {
             free: found.f_bavail.saturating_mul(found.f_frsize),
             size: found.f_blocks.saturating_mul(found.f_frsize),
+            used: found.f_blocks.saturating_sub(found.f_bfree).saturating_mul(found.f_frsize),
             free_files: free_files(found.f_files, found.f_favail),
         }
     }

@@ -141,6 +141,15 @@ pub enum Command {
         /// °C
         celsius: Option<f64>,
     },
+    /// `thermidor target --until`. From `Feature::Verdict` on.
+    TargetUntil {
+        radiator: RadiatorName,
+        /// °C
+        celsius: f64,
+        until_ms: UnixMs,
+    },
+    /// Clears the targets that have ended. From `Feature::Verdict` on.
+    EndTargets,
     Wish {
         service: ServiceName,
         to: NodeId,

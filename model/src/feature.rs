@@ -74,6 +74,8 @@ pub enum Feature {
     Memory,
     /// A refusal has a code and a hint, and a failed backup says whether the quota is used up.
     Problems,
+    /// The further channels of `notify:`, `silence:`, and targets that end.
+    Verdict,
 }
 
 impl Feature {
@@ -106,7 +108,7 @@ impl Feature {
             Self::LogFile => 7,
             Self::Heating => 8,
             Self::Apps | Self::MailFeatures => 9,
-            Self::Safeguards | Self::Memory | Self::Problems => 10,
+            Self::Safeguards | Self::Memory | Self::Problems | Self::Verdict => 10,
         }
     }
 }

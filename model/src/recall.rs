@@ -3,6 +3,7 @@
 use crate::Feature;
 use crate::event::Event;
 use crate::name::{NodeId, RadiatorName, UnixMs, VolumeName};
+use crate::problem::{BEGUN_TOPIC, ENDED_TOPIC};
 use crate::sentences::events;
 use crate::state::State;
 
@@ -36,6 +37,20 @@ impl State {
     /// The last event with that key.
     pub fn last_told(&self, key: &str) -> Option<&Event> {
         self.told_under(key).into_iter().rfind(|event| event.key == key)
+    }
+
+    /// The event with which a problem has begun, unless its end was told since.
+    pub fn open_problem(&self, id: &str) -> Option<&Event> {
+        let keys = [BEGUN_TOPIC, ENDED_TOPIC].map(|topic| format!("{topic}/{id}"));
+        self.last_told_of(&keys).filter(|event| event.key == keys[0])
+    }
+
+    /// All of these, by the ids of their problems.
+    pub fn open_problems(&self) -> impl Iterator<Item = (&str, &Event)> {
+        let begun = self.told_under(&format!("{BEGUN_TOPIC}/")).into_iter();
+        begun
+            .filter_map(|event| event.key.split_once('/'))
+            .filter_map(|(_, id)| Some((id, self.open_problem(id)?)))
     }
 
     /// The last event with any of these keys.

@@ -305,6 +305,9 @@ pub struct Declared {
 pub struct Overrides {
     /// `thermidor target`, °C, by radiator.
     pub targets_c: BTreeMap<RadiatorName, f64>,
+    /// When those of `thermidor target --until` end.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub target_ends_ms: BTreeMap<RadiatorName, UnixMs>,
     /// `thermidor service stop`
     #[serde(default)]
     pub stopped: BTreeSet<ServiceName>,
@@ -314,6 +317,14 @@ pub struct Overrides {
     /// Radiators that heat only against frost, and keep their services.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub heat_off: BTreeSet<RadiatorName>,
+}
+
+impl Overrides {
+    /// The target that a person has set, unless it has ended, °C. It ends without a majority too.
+    pub fn target_at(&self, radiator: &RadiatorName, now: UnixMs) -> Option<f64> {
+        let has_ended = self.target_ends_ms.get(radiator).is_some_and(|end| *end <= now);
+        self.targets_c.get(radiator).copied().filter(|_| !has_ended)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -126,6 +126,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         services: [(mail(), service_on(box_volume()))].into(),
         volumes: [(box_volume(), volume)].into(),
         notify: None,
+        silence: Default::default(),
         backup_up: Vec::new(),
         registries: Default::default(),
         heating: Default::default(),

@@ -2,13 +2,14 @@
 
 #![forbid(unsafe_code)]
 
-use clap::Parser;
 use std::process::ExitCode;
 use thermidor_cli::program;
 use thermidor_supervisor::processes;
 
 fn main() -> ExitCode {
-    let arguments = thermidor_cli::Cli::parse();
-    program::begin();
-    program::end(thermidor_cli::main(arguments, processes::run).map(|()| ExitCode::SUCCESS))
+    let done = thermidor_cli::help::read_arguments().and_then(|arguments| {
+        program::begin();
+        thermidor_cli::main(arguments, processes::run)
+    });
+    program::end(done.map(|()| ExitCode::SUCCESS))
 }

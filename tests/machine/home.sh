@@ -153,7 +153,7 @@ reaches_what_it_may() {
   ip netns delete outside
 }
 is_greeted_by() { docker exec "$(container)" /bin/busybox nc -w 20 "$1" 80 | grep hello; }
-is_told() { thermidor status | grep "$1"; }
+is_told() { thermidor status --wide | grep "$1"; }
 
 another_process() { # unit, its process before
   local is

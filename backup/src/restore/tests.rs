@@ -394,7 +394,7 @@ fn maildir_flags_with_the_same_meaning_are_kept() {
 #[test]
 fn free_space_is_checked_before_any_change() {
     let mail = ContentSize { files: 5000, bytes: 1 << 30 };
-    let free = |free| DiskSpace { free, size: 1 << 40, free_files: None };
+    let free = |free| DiskSpace { used: 0, free, size: 1 << 40, free_files: None };
     assert!(check_space(&mail, free(2 << 30)).is_ok());
     let short = check_space(&mail, free(1 << 30)).unwrap_err();
     assert!(short.to_string().starts_with("1099 MiB are needed and 1024 MiB are free"), "{short}");
@@ -412,7 +412,7 @@ fn free_space_is_checked_before_any_change() {
 #[test]
 fn the_number_of_free_files_is_checked_too() {
     let mail = ContentSize { files: 5000, bytes: 1 << 20 };
-    let free = |free_files| DiskSpace { free: 1 << 40, size: 1 << 40, free_files };
+    let free = |free_files| DiskSpace { used: 0, free: 1 << 40, size: 1 << 40, free_files };
     assert_eq!(check_space(&mail, free(Some(5250))), Ok(()));
     assert_eq!(check_space(&mail, free(None)), Ok(()));
     let short = check_space(&mail, free(Some(5249))).unwrap_err().to_string();

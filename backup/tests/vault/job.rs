@@ -147,7 +147,7 @@ async fn a_backup_job_creates_proves_and_signs_and_the_next_one_verifies_it() {
     assert!(second.head.as_ref().unwrap().number > first.head.as_ref().unwrap().number);
 
     let aside = bob.dir.path().join("aside");
-    let free = |free| DiskSpace { free, size: u64::MAX, free_files: None };
+    let free = |free| DiskSpace { used: 0, free, size: u64::MAX, free_files: None };
     let refused = bob.round().test_restore(&aside, free(1 << 20), u64::MAX, &second).await.unwrap_err();
     assert!(refused.to_string().contains("17 MiB are needed and 1 MiB are free"), "{refused}");
     assert_eq!(refused.passes(), FailureEnds::ByAPerson);
@@ -432,7 +432,7 @@ async fn a_test_restore_beyond_its_budget_restores_some_of_the_files() {
     let bob = Bob::new().await;
     let record = bob.back_up(&BackupRecord::default(), NOW).await;
     let (whole, space) =
-        (record.size.unwrap().bytes, DiskSpace { free: u64::MAX, size: u64::MAX, free_files: None });
+        (record.size.unwrap().bytes, DiskSpace { used: 0, free: u64::MAX, size: u64::MAX, free_files: None });
     // The three messages are of about the same size.
     for (budget, files) in [(whole - 1, 2), (10, 0)] {
         let aside = bob.dir.path().join(format!("aside-{budget}"));

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod cadence;
+mod cold_room;
 mod controller;
 mod disinfection;
 mod element;

@@ -6,7 +6,9 @@ use crate::base64_bytes::SharedBytes;
 use crate::command::Outcome;
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
-use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features};
+use crate::spec::{
+    HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features, unknown_notify_keys,
+};
 use crate::state::{
     Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
 };
@@ -36,7 +38,9 @@ impl State {
                 "the home was changed meanwhile (revision {revision}): run the command again"
             ));
         }
-        let unknown = || unknown_mail_features(spec, self).or_else(|| unknown_apps(spec, self));
+        let unknown = || {
+            [unknown_mail_features, unknown_apps, unknown_notify_keys].iter().find_map(|why| why(spec, self))
+        };
         if let Some(why) = self.name_refusal(spec).or_else(unknown) {
             return invalid(why);
         }
@@ -87,6 +91,7 @@ impl State {
         self.overrides.heat_off.retain(|radiator| spec.radiators.contains_key(radiator));
         if !keep_overrides {
             self.overrides.targets_c.retain(|name, _| !names_target(spec, name));
+            self.overrides.target_ends_ms.retain(|name, _| !names_target(spec, name));
         }
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
         self.forget_removed_mail_accounts();
@@ -318,6 +323,29 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    pub(super) fn target_until(
+        &mut self,
+        at: UnixMs,
+        radiator: &RadiatorName,
+        celsius: f64,
+        until_ms: UnixMs,
+    ) -> Applied {
+        let done = self.target(at, radiator, Some(celsius))?;
+        self.overrides.target_ends_ms.insert(radiator.clone(), until_ms);
+        Ok(done)
+    }
+
+    pub(super) fn end_targets(&mut self, at: UnixMs) -> Applied {
+        let ended = self.overrides.target_ends_ms.iter().filter(|(_, end)| **end <= at);
+        for radiator in ended.map(|(radiator, _)| radiator.clone()).collect::<Vec<_>>() {
+            self.overrides.target_ends_ms.remove(&radiator);
+            self.overrides.targets_c.remove(&radiator);
+            let text = format!("{radiator} follows the target in home.yaml again");
+            self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
+        }
+        Ok(Outcome::Done)
+    }
+
     pub(super) fn target(&mut self, at: UnixMs, radiator: &RadiatorName, celsius: Option<f64>) -> Applied {
         let declared = self.spec().is_some_and(|s| s.radiators.contains_key(radiator));
         if !declared && self.node(radiator).is_none() {
@@ -343,6 +371,7 @@ impl State {
             }
             Some(c) => return advise(format!("{c} °C is out of range"), ": ", "give 0 to 90"),
         }
+        self.overrides.target_ends_ms.remove(radiator);
         Ok(Outcome::Done)
     }
 

@@ -121,6 +121,10 @@ impl State {
             }
             Command::ContextPiece { hash, number, bytes } => self.keep_context_piece(hash, *number, bytes),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
+            Command::TargetUntil { radiator, celsius, until_ms } => {
+                self.target_until(at, radiator, *celsius, *until_ms)
+            }
+            Command::EndTargets => self.end_targets(at),
             Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),

@@ -156,6 +156,9 @@ pub struct HeatReport {
     /// A person has switched its heat off, and not the radiator.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub heat_off: bool,
+    /// The processor's energy counters measure its power. Otherwise that is estimated from its load.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_metered: bool,
     /// All heat since the radiator began to count, kWh.
     pub total_kwh: f64,
     /// The end of a tank's last disinfection.

@@ -65,6 +65,16 @@ crate::open_enum! {
         /// Files are kept outside of what is replicated or backed up, or in place of delivered ones.
         FilesKept = "files-kept",
         DataMissing = "data-missing",
+        RadiatorUnreachable = "radiator-unreachable",
+        /// It has not answered since its start, which was long ago.
+        ServiceSlow = "service-slow",
+        NotifyFails = "notify-fails",
+        NoBackup = "no-backup",
+        NoKit = "no-kit",
+        NobodyToNotify = "nobody-to-notify",
+        RadiatorUndeclared = "radiator-undeclared",
+        TargetUnfollowed = "target-unfollowed",
+        NoFailover = "no-failover",
     }
 }
 
@@ -96,6 +106,7 @@ impl ProblemCode {
             | ServiceDown
             | ServiceWaiting
             | ServiceSick
+            | ServiceSlow
             | ServiceEnded
             | PartUnwell
             | DeviceMissing
@@ -105,7 +116,8 @@ impl ProblemCode {
             | Ingress
             | PortBlocked
             | StepFailed => Severity::Error,
-            OlderMember | NotDeclared | OwnCertificate | NoFloatingAddress | ImageAwaited => Severity::Notice,
+            OlderMember | NotDeclared | OwnCertificate | NoFloatingAddress | ImageAwaited | NoBackup
+            | NoKit | NobodyToNotify | RadiatorUndeclared | TargetUnfollowed | NoFailover => Severity::Notice,
             _ => Severity::Warning,
         }
     }

@@ -4,9 +4,13 @@ mod code;
 
 pub use code::{ProblemCode, Severity};
 
-use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
+use crate::name::{HomeName, RadiatorName, ServiceName, UnixMs, VolumeName};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+/// The topics of the events that say that a problem has begun and ended. Its [`Problem::id`] follows.
+pub const BEGUN_TOPIC: &str = "problem";
+pub const ENDED_TOPIC: &str = "solved";
 
 /// It is displayed as the one sentence that `warnings`, `troubles` and older versions have of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +29,12 @@ pub struct Problem {
     /// What joins text and hint to one sentence; `None`: the sentence is only the text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separator: Option<String>,
+    /// What it means for the household, in whole sentences.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub meaning: Option<String>,
+    /// When it began, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_ms: Option<UnixMs>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +65,17 @@ impl Problem {
     /// A problem of the whole home, without a hint.
     pub fn new(code: ProblemCode, text: impl Into<String>) -> Self {
         let (subject, severity) = (ProblemSubject::Home, code.severity());
-        Self { code, subject, severity, text: text.into(), hint: None, command: None, separator: None }
+        Self {
+            code,
+            subject,
+            severity,
+            text: text.into(),
+            hint: None,
+            command: None,
+            separator: None,
+            meaning: None,
+            since_ms: None,
+        }
     }
 
     pub fn about(self, subject: impl Into<ProblemSubject>) -> Self {
@@ -65,7 +85,7 @@ impl Problem {
     /// Adds what to do, which is shown apart from the text. The hint marks its command with backticks.
     pub fn with_hint(self, hint: impl Into<String>) -> Self {
         let hint = hint.into();
-        let command = marked_command(&hint).filter(|command| !needs_a_person(command)).map(str::to_owned);
+        let command = marked_command(&hint).filter(|command| !is_drastic(command)).map(str::to_owned);
         Self { hint: Some(hint), command, separator: None, ..self }
     }
 
@@ -81,6 +101,31 @@ impl Problem {
         Self { command: None, ..self }
     }
 
+    /// What stays the same while it lasts: `disk-full/radiator/cave`.
+    pub fn id(&self) -> String {
+        let (kind, name) = match &self.subject {
+            ProblemSubject::Home | ProblemSubject::Other => return self.code.to_string(),
+            ProblemSubject::Radiator { name } => ("radiator", name),
+            ProblemSubject::Service { name } => ("service", name),
+            ProblemSubject::Volume { name } => ("volume", name),
+            ProblemSubject::Friend { name } => ("friend", name),
+            ProblemSubject::Secret { name } => ("secret", name),
+        };
+        format!("{}/{kind}/{name}", self.code)
+    }
+
+    pub fn needs_a_person(&self) -> bool {
+        self.severity != Severity::Notice
+    }
+
+    /// What is wrong, what that means and what to do, each with its full stop.
+    pub fn sentences(&self) -> Vec<String> {
+        let mut hint = self.hint.clone();
+        hint.iter_mut().filter_map(|hint| hint.get_mut(..1)).for_each(str::make_ascii_uppercase);
+        let all = [Some(self.text.clone()), self.meaning.clone(), hint].into_iter().flatten();
+        all.map(|text| if text.ends_with(['.', '?']) { text } else { text + "." }).collect()
+    }
+
     /// The name of the service that it is about.
     pub fn service(&self) -> Option<&str> {
         match &self.subject {
@@ -91,7 +136,7 @@ impl Problem {
 }
 
 /// Whether a command deletes data or overrides a safeguard, so that no script may run it because a problem names it.
-fn needs_a_person(command: &str) -> bool {
+fn is_drastic(command: &str) -> bool {
     const WORDS: [&str; 12] = [
         "accept-folders",
         "confirm",

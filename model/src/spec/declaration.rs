@@ -28,7 +28,10 @@ pub struct HomeSpec {
     /// `volumes:`
     pub volumes: BTreeMap<VolumeName, VolumeSpec>,
     /// `notify:`
-    pub notify: Option<NotifySpec>,
+    pub notify: Option<super::NotifySpec>,
+    /// `silence:`
+    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
+    pub silence: std::collections::BTreeSet<super::Reminder>,
     /// `backup.up:`; empty: no limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backup_up: Vec<UploadLimit>,
@@ -535,29 +538,6 @@ impl std::fmt::Display for VolumeDriver {
             Self::Shared { path } => write!(f, "shared in {path}"),
         }
     }
-}
-
-/// `notify:`
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NotifySpec {
-    pub to: Vec<String>,
-    /// The sender; by default the SMTP user if that is a mail address, else `thermidor@` and the SMTP host.
-    pub from: Option<String>,
-    /// The mail server that sends the notifications.
-    pub smtp: SmtpSpec,
-}
-
-/// An external SMTP server.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SmtpSpec {
-    /// Host name or address.
-    pub host: String,
-    /// 465 uses TLS from the start, any other port STARTTLS.
-    pub port: u16,
-    /// Whether TLS is required. Only tests on loopback turn it off.
-    pub tls: bool,
-    pub user: Option<String>,
-    pub password: Option<SecretName>,
 }
 
 /// Port of a vault, to which friends' homes connect.

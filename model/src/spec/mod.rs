@@ -12,6 +12,7 @@ pub mod mail_sites;
 mod mail_types;
 pub mod masks;
 mod mount_places;
+mod notify;
 pub mod older_members;
 mod sealed_values;
 mod secrets;
@@ -31,9 +32,9 @@ pub use bare_service::STOP_GRACE_DEFAULT_S;
 pub(crate) use declaration::is_default;
 pub use declaration::{
     AddressSpec, BuildSpec, CertificateSpec, ComfortSpan, ComfortSpec, EnvValue, HealthSpec, HeatClass,
-    Heats, HomeSpec, MailAccountSpec, MailSpec, MountSpec, NotifySpec, OnDegraded, PROBE_EVERY_DEFAULT_S,
-    PlaceSpec, PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, SecretName, SensorSpec,
-    ServiceSpec, SmtpSpec, VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
+    Heats, HomeSpec, MailAccountSpec, MailSpec, MountSpec, OnDegraded, PROBE_EVERY_DEFAULT_S, PlaceSpec,
+    PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, SecretName, SensorSpec, ServiceSpec,
+    VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
 };
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec, ROOM_MAX_C,
@@ -45,7 +46,8 @@ pub use mail_types::{
     is_account_name, mail_domain,
 };
 pub use masks::ValueMask;
-pub use older_members::{unknown_apps, unknown_mail_features};
+pub use notify::{NotifySpec, NotifyUrl, Reminder, SmtpSpec};
+pub use older_members::{unknown_apps, unknown_mail_features, unknown_notify_keys};
 pub use sealed_values::{
     SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_sealed_text,
 };

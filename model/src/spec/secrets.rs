@@ -16,8 +16,7 @@ impl HomeSpec {
             let secrets: BTreeSet<&SecretName> = service.app.iter().flat_map(|app| app.secrets()).collect();
             secrets.into_iter().map(move |secret| (format!("apps.{name}.environment"), secret))
         });
-        let of_notify = self.notify.iter().filter_map(|notify| notify.smtp.password.as_ref());
-        let of_notify = of_notify.map(|secret| ("notify.smtp.password".to_string(), secret));
+        let of_notify = self.notify.iter().flat_map(|notify| notify.secrets());
         let of_sensors = self.sensors().into_iter().flat_map(|(path, sensor)| {
             of_sensor(sensor).into_iter().map(move |(key, secret)| (format!("{path}.{key}"), secret))
         });

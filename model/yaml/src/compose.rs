@@ -140,6 +140,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "apps",
     "volumes",
     "notify",
+    "silence",
     "formerly",
     "backup",
     "mqtt",

@@ -522,15 +522,19 @@ fn set<T>(
 fn notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     let text = |spec: Option<&HomeSpec>| {
         spec.and_then(|s| s.notify.as_ref()).map_or_else(String::new, |n| {
-            format!("{} through {}:{}", n.to.join(", "), n.smtp.host, n.smtp.port)
+            let mail =
+                n.smtp.iter().map(|smtp| format!("{} through {}:{}", n.to.join(", "), smtp.host, smtp.port));
+            mail.chain(n.urls().map(|(key, _)| key.to_owned())).collect::<Vec<_>>().join("; ")
         })
     };
     let (from, to) = (text(old), text(Some(new)));
     if from == to && old.and_then(|o| o.notify.as_ref()) != new.notify.as_ref() {
-        out.push(Kind::Changed, "notify", "", "", "its login or sender");
+        out.push(Kind::Changed, "notify", "", "", "a login, a URL or the sender");
     } else {
         out.field("notify".into(), from, to, "");
     }
+    let silenced = |spec: &HomeSpec| spec.silence.iter().map(|it| it.word()).collect::<Vec<_>>().join(", ");
+    out.field("silence".into(), old.map(silenced).unwrap_or_default(), silenced(new), "");
 }
 
 fn overrides(new: &HomeSpec, state: &State, out: &mut Difference) {

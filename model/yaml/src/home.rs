@@ -1,22 +1,19 @@
-//! The file as a whole: `home:`, `address:`, `placement:`, `notify:`, then all other sections.
+//! The file as a whole: `home:`, `address:`, `placement:`, then all other sections.
 
 use super::diagnostics::{Findings, Notice, SpecErrors};
-use super::environment::password;
-use super::fields::{Fields, boolean, duration, items, name, non_empty_text, number, text, whole};
+use super::fields::{Fields, duration, name, number, text, whole};
 use super::files::ReadFile;
 use super::sensor::SensorUse;
 use super::service::{Draft, SpecInputs};
 use super::yaml_tree::{Key, Node, Value};
 use super::{
-    app, backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mail, mqtt, radiator,
-    sensor, service, volumes, web, yaml_tree,
+    app, backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mail, mqtt, notify,
+    radiator, sensor, service, volumes, web, yaml_tree,
 };
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::{
-    AddressSpec, HomeHeating, HomeSpec, NotifySpec, PlacementSpec, RadiatorSpec, SmtpSpec, VolumeSpec,
-};
+use thermidor_model::spec::{AddressSpec, HomeHeating, HomeSpec, PlacementSpec, RadiatorSpec, VolumeSpec};
 use thermidor_model::{RadiatorName, ServiceName, VolumeName};
 
 /// Reads a `home.yaml`. `env` contains the variables for `${NAME}`, from the `.env` file and the process; `files` reads
@@ -116,7 +113,8 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     for (key, node) in section(&mut fields, "apps", findings) {
         app::add(key, node, &home_facts, &mut services, &mut volumes, findings);
     }
-    let notify = fields.take_entry("notify").and_then(|(k, n)| notify(k, n, findings));
+    let notify = fields.take_entry("notify").and_then(|(k, n)| notify::read(k, n, findings));
+    let silence = fields.take("silence").map(|n| notify::silence(n, findings)).unwrap_or_default();
     let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));
     let heating = HomeHeating {
         mqtt: fields.take_entry("mqtt").and_then(|(k, n)| mqtt::read(k, n, findings)),
@@ -139,6 +137,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         services: services.iter().map(|(n, d)| (n.clone(), d.spec.clone())).collect(),
         volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),
         notify,
+        silence,
         backup_up,
         heating,
         registries,
@@ -218,59 +217,4 @@ fn placement(node: &Node, findings: &mut Findings) -> PlacementSpec {
         .unwrap_or(default.moves_per_day);
     fields.finish(&["move_gain_w", "minimum_stay", "moves_per_day"], findings);
     PlacementSpec { move_gain_w, minimum_stay_s, moves_per_day }
-}
-
-fn notify(key: &Key, node: &Node, findings: &mut Findings) -> Option<NotifySpec> {
-    let mut fields = Fields::of(node, key.place, "notify", findings)?;
-    let to = fields.need("to", "[marie@elsewhere.example]", findings);
-    let to: Vec<String> = to.map_or_else(Vec::new, |n| {
-        items(n, "notify.to", findings).iter().filter_map(|i| mailbox(i, "notify.to", findings)).collect()
-    });
-    let from = fields.take("from").and_then(|n| mailbox(n, "notify.from", findings));
-    let smtp = fields.need("smtp", "{ host: smtp.elsewhere.example }", findings);
-    let smtp = smtp.and_then(|n| smtp_server(n, findings));
-    fields.finish(&["to", "from", "smtp"], findings);
-    Some(NotifySpec { to, from, smtp: smtp? })
-}
-
-fn mailbox(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
-    let given = non_empty_text(node, path, findings)?.trim();
-    let sound = given.split_once('@').is_some_and(|(local, host)| {
-        !local.is_empty() && !host.is_empty() && !host.contains('@') && !given.contains(char::is_whitespace)
-    });
-    if !sound {
-        findings
-            .error(node.place, format!("`{path}`: `{given}` is not a mail address"))
-            .help("write it as in `marie@elsewhere.example`");
-        return None;
-    }
-    Some(given.to_string())
-}
-
-fn smtp_server(node: &Node, findings: &mut Findings) -> Option<SmtpSpec> {
-    let mut fields = Fields::of(node, node.place, "notify.smtp", findings)?;
-    let host = fields.need("host", "smtp.elsewhere.example", findings);
-    let host = host.and_then(|n| non_empty_text(n, "notify.smtp.host", findings)).map(str::to_string);
-    let port =
-        fields.take("port").map_or(Some(465), |n| whole(n, "notify.smtp.port", 1..=u16::MAX, findings));
-    let tls = fields.take("tls").map_or(Some(true), |n| boolean(n, "notify.smtp.tls", findings));
-    let user = fields.take_entry("user");
-    let secret = fields.take_entry("password");
-    match (user, secret) {
-        (Some((key, _)), None) => {
-            findings
-                .error(key.place, "`notify.smtp` has a user without a password")
-                .help("run `thermidor secret set notify` and write `password: secret:notify`");
-        }
-        (None, Some((key, _))) => {
-            findings
-                .error(key.place, "`notify.smtp` has a password without a user")
-                .help("write `user: NAME`");
-        }
-        _ => {}
-    }
-    let user = user.and_then(|(_, n)| non_empty_text(n, "notify.smtp.user", findings)).map(str::to_string);
-    let password = secret.and_then(|(_, n)| password(n, "notify.smtp.password", "notify", findings));
-    fields.finish(&["host", "port", "tls", "user", "password"], findings);
-    Some(SmtpSpec { host: host?, port: port?, tls: tls?, user, password })
 }

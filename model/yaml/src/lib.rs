@@ -29,6 +29,7 @@ mod mail;
 mod mail_site_checks;
 mod mqtt;
 mod new_keys;
+mod notify;
 mod ports;
 mod radiator;
 mod recipe;

@@ -70,6 +70,18 @@ fn read_replies(
     Ok(None)
 }
 
+/// Fails if this user may not look into the data folder. It would then seem to have no home.
+pub fn ensure_readable(paths: &Paths) -> Result<(), CommandError> {
+    match std::fs::read_dir(&paths.data) {
+        Err(e) if e.kind() == std::io::ErrorKind::PermissionDenied => Err(needs_root()),
+        _ => Ok(()),
+    }
+}
+
+fn needs_root() -> CommandError {
+    CommandError::new("only root can see or change the home").with_hint("run the command again with `sudo`")
+}
+
 /// Connects and sends a request.
 pub fn send(
     paths: &Paths,
@@ -78,6 +90,12 @@ pub fn send(
 ) -> Result<UnixStream, CommandError> {
     let socket = paths.api_socket();
     let mut stream = UnixStream::connect(&socket).map_err(|e| {
+        if let Err(refused) = ensure_readable(paths) {
+            return refused;
+        }
+        if e.kind() == std::io::ErrorKind::PermissionDenied {
+            return needs_root();
+        }
         if !thermidor_raft::Identity::exists(&paths.data) {
             return CommandError::new(format!("this machine belongs to no home: {} has none", paths.data.display()))
                 .with_hint(

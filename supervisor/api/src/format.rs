@@ -19,3 +19,11 @@ pub fn bytes(n: u64) -> String {
 pub fn timestamp(ms: UnixMs) -> Option<Timestamp> {
     Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()
 }
+
+/// "salon", "salon and cave", "salon, bureau and cave"
+pub fn listed(names: &[&str]) -> String {
+    match names.split_last() {
+        Some((last, first)) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => names.concat(),
+    }
+}

@@ -13,6 +13,7 @@ pub mod format;
 pub mod friends;
 pub mod leader_view;
 pub mod mail;
+pub mod notify;
 pub mod peers;
 pub mod recovery;
 pub mod refusal;
@@ -24,6 +25,8 @@ pub mod states;
 pub mod status;
 pub mod updates;
 pub mod upgrade;
+pub mod verdict;
+mod verdict_type;
 
 pub use command_error::CommandError;
 

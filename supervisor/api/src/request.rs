@@ -95,6 +95,10 @@ requests! {
             /// °C; `None` clears it.
             celsius: Option<f64>,
         } -> Done,
+        /// The same for a while.
+        TargetUntil { radiator: RadiatorName, celsius: f64, until_ms: u64 } -> Done,
+        /// Sends a test message by each channel of `notify:`.
+        NotifyTest -> Vec<crate::notify::ChannelTest>,
         /// Sets the mode of the whole home.
         SetMode { mode: thermidor_model::heat::ModeOverride } -> Done,
         Move { service: ServiceName, radiator: RadiatorName } -> Done,
@@ -248,6 +252,9 @@ requests! {
             follow: bool,
             /// Number of lines from the end of the log.
             tail: u32,
+            /// Only lines from this time on, Unix ms.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            since_ms: Option<u64>,
         } -> (),
         /// Events of the home, as lines of [`crate::status::EventLine`].
         Events { follow: bool } -> (),

@@ -4,6 +4,7 @@ pub use super::leader_view::LeaderView;
 pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
 use crate::states::{ReplicaCondition, ServiceState, VolumeState};
+use crate::verdict_type::Verdict;
 pub use apps::{AppLine, PartLine, app_obstacles};
 pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
@@ -14,7 +15,7 @@ use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, sentences_of};
 use thermidor_model::sentences::older;
-use thermidor_model::spec::VolumeDriver;
+use thermidor_model::spec::{OnDegraded, ServiceSpec, VolumeDriver};
 use thermidor_model::state::{Phase, Service, State, Volume};
 use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::{Instance, ProbeReport, Readiness, ReplicaState, ResyncProgress};
@@ -63,6 +64,15 @@ pub struct HomeStatus {
     /// What the user should know or do. An older daemon leaves this out, so ask [`Self::home_problems`].
     #[serde(default)]
     pub problems: Vec<Problem>,
+    /// An older daemon leaves this out, so ask [`Verdict::in_status`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<Verdict>,
+    /// Without a quorum: for how long this member has had no leader, ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaderless_ms: Option<u64>,
+    /// Without a quorum: the voters that this member can't reach are a majority, and may work without it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub others_may_lead: bool,
 }
 
 /// A newer generation of this home, elsewhere.
@@ -112,6 +122,12 @@ pub struct ServiceLine {
     /// Whether it was stopped by command, or has ended with `restart: no`; `None`: the daemon's version does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_on_purpose: Option<bool>,
+    /// Its container runs, and its probe has not succeeded yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_answer: bool,
+    /// Another radiator could take it over now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_fail_over: bool,
     /// `None` for a service that is no app.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<AppLine>,
@@ -130,6 +146,9 @@ pub struct VolumeLine {
     pub not_grown_bytes: Option<u64>,
     /// The volume is degraded with fewer in-sync replicas than this.
     pub durability: u32,
+    /// Its `replicas` in home.yaml; 0: the daemon's version does not say.
+    #[serde(default)]
+    pub replicas_wanted: u32,
     /// The radiator with the primary replica.
     pub active: Option<String>,
     pub replicas: Vec<ReplicaLine>,
@@ -240,6 +259,9 @@ impl HomeStatus {
             refused: None,
             warnings: Vec::new(),
             problems: Vec::new(),
+            verdict: None,
+            leaderless_ms: None,
+            others_may_lead: false,
         };
         home.add_problems(problems::of_home(state, leader, &home));
         let reported: Vec<_> = home.radiators.iter().map(|radiator| home.problems_on(radiator)).collect();
@@ -315,6 +337,8 @@ fn service_line(
     let blocked = leader.and_then(|leader| blocked_at_address(state, leader, name));
     let condition = match (service.active, service.phase, instance) {
         (None, ..) => ServiceState::Down,
+        // No lease is renewed.
+        _ if leader.is_none() => ServiceState::Down,
         (_, Phase::Stop { .. }, _) => ServiceState::Stops,
         (_, _, Some(Instance { running: true, epoch, healthy, .. })) if *epoch == service.epoch => {
             match healthy {
@@ -332,6 +356,14 @@ fn service_line(
     let ready = leader.into_iter().flat_map(|l| &l.reports);
     let ready = ready.filter(|(_, r)| r.images.get(name) == Some(&Readiness::Ready));
     let reason = leader.and_then(|l| l.reasons.get(name));
+    let has_probe = |spec: &ServiceSpec| {
+        spec.recipe.is_some() || spec.healthcheck.as_ref().is_some_and(|it| !it.is_off())
+    };
+    let ranks = reason.into_iter().flat_map(|reason| &reason.ranks);
+    let has_heir = ranks.filter(|it| it.rank.is_some()).any(|it| Some(it.node) != service.active);
+    let needs_all = |volume: &Volume| {
+        volume.on_degraded == OnDegraded::Stop && volume.in_sync.len() <= volume.durability as usize
+    };
     ServiceLine {
         name: name.to_string(),
         active: service.active.map(|n| state.name_of(n)),
@@ -347,6 +379,9 @@ fn service_line(
             .unwrap_or_default(),
         probe: service.active.and_then(|n| leader?.reports.get(&n)?.probes.get(name)).cloned(),
         down_on_purpose: Some(stays_ended || state.overrides.stopped.contains(name)),
+        awaits_answer: declared.is_some_and(has_probe)
+            && instance.is_some_and(|it| it.running && it.healthy.is_none()),
+        can_fail_over: has_heir && !state.volumes_of(name).any(|(_, volume)| needs_all(volume)),
         app: apps::line(state, name, instance),
     }
 }
@@ -391,6 +426,7 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
         size_bytes: volume.size_bytes,
         not_grown_bytes: leader.and_then(|leader| leader.undersized_bytes(name, volume)),
         durability: volume.durability,
+        replicas_wanted: volume.replicas_wanted,
         active: volume.active.map(|n| state.name_of(n)),
         replicas: replicas.collect(),
         check: scrub.map(|record| ScrubStatus::of(state, volume, record)),
@@ -429,4 +465,4 @@ mod problems;
 mod radiators;
 mod snapshots;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

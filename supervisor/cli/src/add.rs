@@ -1,6 +1,6 @@
 //! `thermidor add`: writes a service into home.yaml, applies that, and waits until the service answers.
 
-mod draft;
+pub(super) mod draft;
 pub(super) mod floating_address;
 pub(super) mod home_file;
 pub(super) mod new_service;

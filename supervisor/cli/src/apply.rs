@@ -2,12 +2,14 @@
 
 mod apps;
 mod changed_images;
+mod old_copy;
 mod reader;
 #[cfg(test)]
 mod sources_tests;
 
 use super::checks::is_witness;
 use super::{certificates, text_file};
+use crate::outcome::{self, Wait};
 use crate::output::confirmed;
 use apps::{AppFolders, PendingCopies};
 use changed_images::{ChangedImageArgs, ChangedImages};
@@ -34,16 +36,17 @@ use thermidor_yaml::{Difference, FormerDeclaration, Notice};
 
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
-    /// Path of the home.yaml.
-    #[arg(required_unless_present = "pull")]
+    /// Path of the file; home.yaml in this folder if omitted.
     file: Option<PathBuf>,
     #[command(flatten)]
     consent: Consent,
-    /// Change every service to the newest version of its image; FILE may be omitted.
+    /// Change every service to the newest version of its image; without FILE, nothing else changes.
     #[arg(long, conflicts_with = "dry_run")]
     pull: bool,
     #[command(flatten)]
     images: ChangedImageArgs,
+    #[command(flatten)]
+    wait: Wait,
 }
 
 /// What a person agrees to beforehand.
@@ -61,36 +64,70 @@ pub struct Consent {
 }
 
 pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
-    if let Some(file) = &args.file {
-        apply(paths, file, &args.consent, &args.images)?;
+    if let Some(file) = args.file.as_deref().or((!args.pull).then_some(Path::new("home.yaml"))) {
+        let text = read(file).map_err(|e| match e.hint.is_none() && !file.exists() {
+            true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
+            false => e,
+        })?;
+        let proposal = Proposal::of(paths, file, text, args.consent.keep_overrides)?;
+        if let Some(words) = old_copy::warning(paths, &proposal.state, file, &proposal.text) {
+            eprintln!("warning: {words}");
+        }
+        carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()))?;
     }
     if args.pull { renew_images(paths) } else { Ok(()) }
 }
 
-fn apply(
+/// `thermidor check`
+pub fn check(file: &Path) -> Result<(), CommandError> {
+    let text = read(file)?;
+    let (mut spec, notices) = validate(file, &text)?;
+    notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
+    pack_contexts(file, &mut spec)?;
+    certificates::read_keys(file, &text, &spec)?;
+    super::checks::print_step(&format!("{} has no errors", file.display()));
+    Ok(())
+}
+
+/// Shows the plan, asks, and applies it. `applied` runs as soon as the home has the text.
+pub fn carry_out(
     paths: &Paths,
-    file: &Path,
+    mut proposal: Proposal,
     consent: &Consent,
     images: &ChangedImageArgs,
+    wait: Wait,
+    applied: impl FnOnce() -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let mut proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
     proposal.show(&[]);
     let updates = proposal.changed_images(images)?;
     if consent.dry_run {
         return proposal.ensure_not_refused();
     }
     if proposal.difference.is_empty() && proposal.contexts.is_empty() {
-        proposal.keep_sources(paths);
-        return Ok(());
+        return if proposal.keep_sources(paths) { applied() } else { Ok(()) };
     }
     if proposal.difference.is_empty() {
         eprintln!("This machine lacks a build context, which applying the file brings back.");
     }
     proposal.confirm(consent)?;
     let copies = std::mem::take(&mut proposal.copies);
+    let before = proposal.state.spec();
+    let changed = proposal
+        .spec
+        .services
+        .iter()
+        .filter(|(name, new)| before.and_then(|old| old.services.get(*name)) != Some(new));
+    let changed: Vec<String> = changed.map(|(name, _)| name.to_string()).collect();
     proposal.execute(paths)?;
-    eprintln!("Applied. `thermidor status` shows how the home follows.");
-    updates.follow(paths, || copies.run(paths))
+    applied()?;
+    eprintln!("Applied.");
+    updates.follow(paths, || copies.run(paths))?;
+    match changed.is_empty() {
+        true => Ok(()),
+        false => wait.until(paths, "`thermidor status` shows when the services run.", |home| {
+            outcome::all_run(home, &changed)
+        }),
+    }
 }
 
 /// Changes the home to the newest images. That takes as long as downloading and building them here.
@@ -124,6 +161,7 @@ fn with_hint_of_sources(paths: &Paths, reader: &HomeReader<'_>, error: CommandEr
 
 /// The text of a home.yaml that was checked, and what it would change.
 pub struct Proposal {
+    file: PathBuf,
     text: String,
     spec: HomeSpec,
     /// The packed build contexts that this machine does not have.
@@ -188,6 +226,7 @@ impl Proposal {
         }
         let copies = folders.copies;
         Ok(Self {
+            file: file.to_owned(),
             text,
             spec,
             contexts,
@@ -257,6 +296,11 @@ impl Proposal {
         new.filter_map(words).collect()
     }
 
+    /// That of the declaration with which it was compared.
+    pub fn revision(&self) -> u64 {
+        self.state.declared.as_ref().map_or(0, |declared| declared.revision)
+    }
+
     pub fn ensure_not_refused(&self) -> Result<(), CommandError> {
         match self.difference.refusals.is_empty() {
             true => Ok(()),
@@ -276,8 +320,8 @@ impl Proposal {
     pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
         certificates::seal(paths, &self.keys)?;
         let apply = request::Apply {
-            revision_was: self.state.declared.as_ref().map_or(0, |d| d.revision),
-            text: self.text,
+            revision_was: self.revision(),
+            text: self.text.clone(),
             spec: Box::new(self.spec),
             keep_overrides: self.keep_overrides,
             contexts: self.contexts,
@@ -285,22 +329,24 @@ impl Proposal {
         };
         // Passing build contexts to the other radiators may take minutes.
         client::wait_for(paths, apply)?;
+        old_copy::note_applied(paths, &self.file, &self.text);
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
 
     /// Where nothing changes, the files may still be new to the home: a comment differs, or an earlier version has applied
     /// them. The declaration is sent again as it is, so nothing restarts. A failure is only a warning, because an `apply`
-    /// that changes nothing succeeds without a majority too.
-    fn keep_sources(self, paths: &Paths) {
-        let Self { text, mut sources, kept_sources, state, .. } = self;
+    /// that changes nothing succeeds without a majority too. Returns whether the home has the files.
+    fn keep_sources(self, paths: &Paths) -> bool {
+        let Self { file, text, mut sources, kept_sources, state, .. } = self;
+        old_copy::note_applied(paths, &file, &text);
         let is_possible = state.seals_declarations() && !is_witness(paths);
-        let Some(declared) = state.declared.filter(|_| is_possible) else { return };
+        let Some(declared) = state.declared.filter(|_| is_possible) else { return false };
         if let Some(kept) = &kept_sources {
             // The paths in the declaration are of that folder.
             sources.folder.clone_from(&kept.folder);
         }
         if declared.text == text && kept_sources.as_ref() == Some(&sources) {
-            return;
+            return true;
         }
         let again = request::Apply {
             revision_was: declared.revision,
@@ -310,10 +356,12 @@ impl Proposal {
             contexts: BTreeMap::new(),
             sources: Some(Box::new(sources)),
         };
-        match client::wait_for(paths, again) {
+        let sent = client::wait_for(paths, again);
+        match &sent {
             Ok(_) => eprintln!("The home keeps a sealed copy of these files now."),
             Err(e) => eprintln!("warning: the home has no copy of these files yet: {}", e.text),
         }
+        sent.is_ok()
     }
 }
 

@@ -100,15 +100,36 @@ pub(crate) fn date_and_time(text: &str) -> Result<jiff::Timestamp, jiff::Error> 
     text.parse().or_else(|_| text.parse().and_then(local_time))
 }
 
-/// A date, perhaps with a time of day, or a duration from now, as Unix ms.
+/// A time to come, as Unix ms: a duration from now, the next such time of day, `tomorrow`, or a date.
 pub(crate) fn moment_ms(text: &str) -> Result<u64, CommandError> {
-    let now = jiff::Timestamp::now();
-    if let Ok(seconds) = duration_s(text) {
-        return Ok(now.as_millisecond() as u64 + seconds * 1000);
-    }
-    date_and_time(text).map(|at| at.as_millisecond().max(0) as u64).map_err(|_| {
-        CommandError::new(format!("invalid date or duration `{text}`"))
-            .with_hint(format!("give a date such as 2027-09-15, or a duration such as 14d: {DURATION_UNITS}"))
+    moment_near(text, &jiff::Zoned::now(), 1)
+}
+
+/// The same backwards: `1h` is an hour ago, and `08:00` the last such time.
+pub(crate) fn past_moment_ms(text: &str) -> Result<u64, CommandError> {
+    moment_near(text, &jiff::Zoned::now(), -1)
+}
+
+fn moment_near(text: &str, now: &jiff::Zoned, direction: i64) -> Result<u64, CommandError> {
+    let on_day = |days: i64, time: jiff::civil::Time| {
+        let day = now.date().checked_add(jiff::Span::new().days(days)).ok()?;
+        Some(day.to_datetime(time).to_zoned(now.time_zone().clone()).ok()?.timestamp().as_millisecond())
+    };
+    let (now_ms, midnight) = (now.timestamp().as_millisecond(), jiff::civil::Time::midnight());
+    let at_ms = match (text, duration_s(text), jiff::civil::Time::strptime("%H:%M", text)) {
+        (_, Ok(seconds), _) => Some(now_ms + direction * seconds.cast_signed() * 1000),
+        (.., Ok(time)) => {
+            on_day(0, time).filter(|ms| (ms - now_ms) * direction > 0).or_else(|| on_day(direction, time))
+        }
+        ("tomorrow", ..) => on_day(1, midnight),
+        ("today", ..) => on_day(0, midnight),
+        ("yesterday", ..) => on_day(-1, midnight),
+        _ => date_and_time(text).ok().map(|at| at.as_millisecond()),
+    };
+    at_ms.map(|ms| ms.max(0).cast_unsigned()).ok_or_else(|| {
+        CommandError::new(format!("invalid date or duration `{text}`")).with_hint(format!(
+            "give a time such as 18:00, a date such as 2027-09-15, or a duration such as 14d: {DURATION_UNITS}"
+        ))
     })
 }
 
@@ -126,11 +147,22 @@ mod tests {
             assert_eq!(moment_ms(text), Ok(midnight + 8 * 3_600_000), "{text}");
         }
         assert_eq!(moment_ms("1970-01-01T02:00+01:00"), Ok(3_600_000));
-        let error = moment_ms("tomorrow").unwrap_err();
-        assert!(error.text.contains("tomorrow") && error.hint.unwrap().contains("2027-09-15"));
+        let error = moment_ms("soon").unwrap_err();
+        assert!(error.text.contains("soon") && error.hint.unwrap().contains("2027-09-15"));
         for weeks in [duration_s("2w"), moment_ms("2w")] {
             assert!(weeks.unwrap_err().hint.unwrap().ends_with("s, m, h and d"));
         }
+    }
+
+    #[test]
+    fn a_time_of_day_is_the_next_one_or_the_last_one() {
+        let now: jiff::Zoned = "2027-01-15T12:00+01:00[+01:00]".parse().unwrap();
+        let hours = |text, direction| {
+            (moment_near(text, &now, direction).unwrap().cast_signed() - now.timestamp().as_millisecond())
+                / 3_600_000
+        };
+        assert_eq!(["18:00", "7:00", "tomorrow", "2h"].map(|text| hours(text, 1)), [6, 19, 12, 2]);
+        assert_eq!(["18:00", "7:00", "yesterday", "2h"].map(|text| hours(text, -1)), [-18, -5, -36, -2]);
     }
 
     #[test]

@@ -3,9 +3,13 @@
 use super::checks::{self, Finding, app_ports, clock, firewall};
 use super::listen_address::saved_address;
 use crate::output::Format;
+use crate::status_screen;
+use crate::terminal::Terminal;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use thermidor_api::verdict::Verdict;
 use thermidor_api::{CommandError, client, request, status};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::{HOME_PORT, Paths};
 use thermidor_ingress::{IngressStatus, LastBeat, Routes, SILENT_INGRESS};
 use thermidor_machine::replaced_program::{NO_INGRESS, may_run_first_ingress, running_process};
@@ -14,13 +18,20 @@ use thermidor_machine::replaced_program::{NO_INGRESS, may_run_first_ingress, run
 struct Findings {
     version: u32,
     findings: Vec<Finding>,
+    /// Of the whole home, as in `status`. It does not count for the exit code.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verdict: Option<Verdict>,
 }
 
 pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
+    client::ensure_readable(paths)?;
     let is_witness = checks::is_witness(paths);
     let mut findings = checks::machine(paths, (!is_witness).then(checks::own_engine).as_deref());
     findings.extend(member(paths, is_witness));
-    let all = Findings { version: status::VERSION, findings };
+    // Why it can't be had is among the findings.
+    let home = client::ask(paths, request::Status).ok();
+    let verdict = home.as_ref().map(|home| Verdict::in_status(home, unix_ms()));
+    let all = Findings { version: status::VERSION, findings, verdict };
     let bad = all.findings.iter().filter(|f| f.wrong.is_some()).count();
     match format {
         Format::Table => all.findings.iter().for_each(|finding| match &finding.wrong {
@@ -28,6 +39,17 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
             Some(words) => println!("!!  {}: {words}", finding.what),
         }),
         format => crate::output::print(&all, format)?,
+    }
+    if let Some((home, verdict)) = home.as_ref().zip(all.verdict.as_ref()).filter(|_| format == Format::Table)
+    {
+        let terminal = Terminal::of_output();
+        let problems = verdict.problems.iter().map(|it| status_screen::problem_text(it, terminal, unix_ms()));
+        let head = status_screen::headline(home, verdict, terminal);
+        [head]
+            .into_iter()
+            .chain(problems)
+            .chain(status_screen::to_do(verdict, terminal))
+            .for_each(|part| println!("\n{part}"));
     }
     match bad {
         0 => Ok(()),

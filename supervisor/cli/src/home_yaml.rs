@@ -26,13 +26,9 @@ pub struct HomeYamlArgs {
 
 pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    let declared = state.declared.as_ref().ok_or_else(|| {
-        CommandError::new("no home.yaml was applied yet").with_hint(
-            "`thermidor add mail` writes and applies the first one, `thermidor apply home.yaml` one of yours",
-        )
-    })?;
+    let declared = declared(&state)?;
     match &args.to {
-        Some(folder) => write_out(paths, &state, declared, folder),
+        Some(folder) => write_out(paths, &state, folder),
         None => {
             if is_sealed_text(&declared.text) {
                 eprintln!(
@@ -45,7 +41,16 @@ pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
     }
 }
 
-fn write_out(paths: &Paths, state: &State, declared: &Declared, folder: &Path) -> Result<(), CommandError> {
+pub fn declared(state: &State) -> Result<&Declared, CommandError> {
+    state.declared.as_ref().ok_or_else(|| {
+        CommandError::new("no home.yaml was applied yet").with_hint(
+            "`thermidor add mail` writes and applies the first one, `thermidor apply home.yaml` one of yours",
+        )
+    })
+}
+
+/// Returns the path of home.yaml.
+pub fn write_tree(paths: &Paths, state: &State, folder: &Path) -> Result<PathBuf, CommandError> {
     let sources = apply::kept_sources(paths, state)?.unwrap_or_else(|| {
         eprintln!(
             "warning: an earlier version has applied home.yaml, and has kept no Compose files or env files. The next \
@@ -57,8 +62,12 @@ fn write_out(paths: &Paths, state: &State, declared: &Declared, folder: &Path) -
         Some(bytes) => Some(bytes.to_vec()),
         None => ContextFiles::of(paths).read(hash),
     };
-    let tree = SourceTree::of(declared, &sources, &packed).map_err(refused)?;
-    let file = tree.write(folder).map_err(refused)?;
+    let tree = SourceTree::of(declared(state)?, &sources, &packed).map_err(refused)?;
+    tree.write(folder).map_err(refused)
+}
+
+fn write_out(paths: &Paths, state: &State, folder: &Path) -> Result<(), CommandError> {
+    let file = write_tree(paths, state, folder)?;
     println!("{}", file.display());
 
     let unfit = |why: CommandError| {

@@ -17,11 +17,13 @@ mod data_copy;
 mod details;
 mod doctor;
 mod earlier_home;
+mod edit;
 mod energy;
 mod exec;
 mod failed_volume;
 mod friends;
 mod heat_text;
+pub mod help;
 mod home_yaml;
 mod import;
 mod init;
@@ -36,8 +38,9 @@ pub mod listen_address;
 mod mail;
 mod mode;
 mod month;
+mod notify;
+mod outcome;
 pub(crate) mod output;
-mod problems;
 pub mod process_commands;
 pub mod program;
 mod question;
@@ -51,23 +54,28 @@ mod service_control;
 mod show;
 mod simulate;
 mod snapshots;
+mod status_screen;
 mod system;
+mod terminal;
 mod text_file;
 mod top;
 mod update;
 mod upgrade;
 mod volume_check;
+mod volume_commands;
 mod volume_control;
 pub mod waiting_daemon;
 mod web;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
+use outcome::Wait;
 use output::Output;
 use process_commands::{ProcessCommand, RunProcess};
+use service_control::ServiceVerb;
 use std::path::PathBuf;
 use thermidor_api::CommandError;
 use thermidor_host::paths::{DATA_DEFAULT, Paths};
-use thermidor_model::{RadiatorName, ServiceName, SnapshotName, VolumeName};
+use thermidor_model::{RadiatorName, ServiceName};
 
 /// Heat a home with computers that run its services.
 #[derive(Debug, Parser)]
@@ -91,20 +99,24 @@ pub struct Cli {
 enum CliCommand {
     #[command(flatten)]
     Lab(lab::LabCommand),
-    /// Check whether this machine can run a radiator, and print how to fix what is wrong.
+    /// Check this machine and the home, and say how to fix each fault.
     Doctor(Output),
-    /// Install the program as a service of systemd, or remove it; for machines without the package.
+    /// Install or remove the systemd units, without the package.
     System {
         #[command(subcommand)]
         verb: system::SystemCommand,
     },
-    /// Upgrade every member of the home, one after another; put the previous version back where the new one fails.
+    /// Upgrade Thermidor on every machine of the home.
+    ///
+    /// It upgrades one after another, and puts the previous version back where the new one fails.
     Upgrade(upgrade::UpgradeArgs),
     /// Create a home with this machine as its first radiator.
     Init(init::InitArgs),
     /// Print a token with which another machine can join this home.
     Invite(invite::InviteArgs),
-    /// Add this machine to a home, also after it has left one or was removed.
+    /// Add this machine to a home.
+    ///
+    /// It may have left one before, or have been removed.
     Join(join::JoinArgs),
     /// Remove a radiator from the home for good.
     Leave {
@@ -117,43 +129,66 @@ enum CliCommand {
         #[arg(long, short)]
         yes: bool,
     },
-    /// Continue with this member alone after the majority of members is lost for good.
+    /// Continue alone after most radiators are lost for good.
     Rescue {
         /// Confirm that the other members are unplugged and will not return as they were.
         #[arg(long)]
         others_are_unplugged: bool,
     },
-    /// Recover a home whose radiators are all lost, from its recovery kit and a friend's backup.
+    /// Recover a home after all radiators are lost.
+    ///
+    /// It needs the recovery kit and a friend's backup.
     Recover(recover::RecoverArgs),
-    /// Manage friends: other homes that keep this home's backups, and whose backups it keeps.
+    /// Manage friends: homes that keep one another's backups.
     Friend {
         #[command(subcommand)]
         verb: friends::FriendCommand,
     },
     /// Restore a service's data from a friend's backup.
     Restore(restore::RestoreArgs),
-    /// Manage the recovery kit: words on paper with which a lost home can be recovered.
+    /// Manage the recovery kit: words on paper that recover the home.
     Kit {
         #[command(subcommand)]
         verb: kit::KitCommand,
     },
-    /// Add a service to home.yaml, apply that, and wait until the service answers.
+    /// Add mail or a search engine, and wait until it answers.
+    ///
+    /// It writes the service into home.yaml and applies that. Add other apps under `apps:` with `thermidor edit`.
     Add(add::AddArgs),
     /// Show what a home.yaml would change, and change it.
     Apply(apply::ApplyArgs),
-    /// Move the data of a Compose project from Docker on this machine into its app.
+    /// Change home.yaml in your editor, and apply it.
+    ///
+    /// It works on any radiator, and shows the plan first. The editor is the one in VISUAL or EDITOR. Where the file that
+    /// was applied last is on this machine, that file is changed too, and only there can the text name new files by
+    /// relative paths.
+    Edit(edit::EditArgs),
+    /// Check a home.yaml for errors, without a home.
+    Check {
+        /// Path of the home.yaml.
+        #[arg(default_value = "home.yaml")]
+        file: PathBuf,
+    },
+    /// Test the notifications.
+    Notify {
+        #[command(subcommand)]
+        verb: notify::NotifyCommand,
+    },
+    /// Move the data of a Compose project here into its app.
     Import(import::ImportArgs),
-    /// Change apps and services to their newest images; go back where the new version fails.
+    /// Update apps and services to their newest images.
+    ///
+    /// It goes back where the new version fails.
     Update(update::UpdateArgs),
-    /// Print the home.yaml that was applied last, or write out all its files.
+    /// Print the present home.yaml, or write out all its files.
     HomeYaml(home_yaml::HomeYamlArgs),
     /// Print the JSON schema of home.yaml, for editors.
     Schema,
-    /// Simulate a year of a home.yaml: its heat, comfort, moves and cost.
+    /// Simulate a year of a home.yaml: heat, comfort, moves and cost.
     Simulate(simulate::SimulateArgs),
-    /// Show the state of the whole home.
-    Status(Output),
-    /// Explain why a service runs on its radiator and not on another one.
+    /// Show whether all is well, and what is not.
+    Status(status_screen::StatusArgs),
+    /// Explain why a service runs where it does.
     Explain {
         /// Name of the service.
         service: ServiceName,
@@ -173,23 +208,24 @@ enum CliCommand {
     /// Manage volumes and their snapshots.
     Volume {
         #[command(subcommand)]
-        verb: VolumeCommand,
+        verb: volume_commands::VolumeCommand,
     },
     /// List, make and check backups at friends.
     Backup {
         #[command(subcommand)]
         verb: backup::BackupCommand,
     },
-    /// Manage secrets, such as the passwords that home.yaml refers to.
+    /// Manage the passwords and keys that home.yaml refers to.
     Secret {
         #[command(subcommand)]
         verb: SecretCommand,
     },
-    /// Set mail up, and manage its accounts, DNS records, queue and imports.
+    /// Set mail up, and manage its accounts, DNS, queue and imports.
     Mail(mail::MailArgs),
     /// List the sites, their certificates and the DNS entries to make.
     Web(Output),
-    /// List services and the radiators they run on (same as `service ls`).
+    /// List the services and where they run.
+    #[command(visible_alias = "ls", alias = "list")]
     Ps(Output),
     /// Show a service's logs.
     Logs {
@@ -199,8 +235,11 @@ enum CliCommand {
         #[arg(short, long)]
         follow: bool,
         /// Number of lines to show from the end of the log.
-        #[arg(long, default_value_t = 100)]
+        #[arg(long, short = 'n', default_value_t = 100)]
         tail: u32,
+        /// Show only lines from this time on: a duration like 1h, a time like 08:00, or a date.
+        #[arg(long, value_name = "TIME")]
+        since: Option<String>,
     },
     /// Run a command in a service, or in a part of an app.
     Exec(exec::ExecArgs),
@@ -209,10 +248,13 @@ enum CliCommand {
         /// Keep printing new events.
         #[arg(short, long)]
         follow: bool,
+        /// Number of events to show from the end.
+        #[arg(long, short = 'n', conflicts_with = "follow")]
+        tail: Option<usize>,
         #[command(flatten)]
         output: Output,
     },
-    /// Show power, temperatures and services, updated every two seconds.
+    /// Watch power, temperatures and services.
     Top {
         /// Print them once and exit.
         #[arg(long)]
@@ -220,9 +262,11 @@ enum CliCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Show how much heat was given, wanted and wasted, and what it cost.
+    /// Show the heat that was given and wasted, and what it cost.
     Energy(energy::EnergyArgs),
-    /// Restart services although a newer copy of this home exists. Only if its recovery kit was stolen.
+    /// Restart the services after a thief has used the recovery kit.
+    ///
+    /// They stop when a newer copy of this home exists elsewhere.
     Resume {
         /// Confirm that the newer copy was made by a thief, not by somebody of this home.
         #[arg(long)]
@@ -234,44 +278,42 @@ enum CliCommand {
         service: ServiceName,
         /// Name of the radiator to move it to.
         radiator: RadiatorName,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Move a radiator's services away, then stop heating with it.
     Off {
         /// Name of the radiator.
         radiator: RadiatorName,
-        /// When to switch it on again: a date like 2026-09-15, or a duration like 12h.
+        /// When to switch it on again: a duration like 12h, a time like 18:00, `tomorrow`, or a date like 2026-09-15.
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
         /// Also give up its vote, because its power will be cut.
         #[arg(long)]
         power_off: bool,
+        /// Do not ask if that leaves the home without failover.
+        #[arg(long, short)]
+        yes: bool,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Heat with a radiator again.
     On {
         /// Name of the radiator.
         radiator: RadiatorName,
     },
-    /// Override a radiator's target temperature; `yaml` removes the override.
-    Target {
-        /// Name of the radiator.
-        radiator: RadiatorName,
-        /// Temperature in °C, such as 20.5, or `yaml`.
-        celsius: String,
-    },
-    /// Show or set how the whole home is heated: home, away, holiday or summer.
+    /// Make a room or tank warmer or colder than home.yaml says.
+    Target(radiator_control::TargetArgs),
+    /// Show or set the mode: home, away, holiday or summer.
     Mode(mode::ModeArgs),
-    /// Point to `service stop`.
-    #[command(hide = true)]
-    Stop {
-        /// Name of the service.
-        name: Option<String>,
-    },
-    /// Point to `service start`.
-    #[command(hide = true)]
-    Start {
-        /// Name of the service.
-        name: Option<String>,
-    },
+    /// Stop a service until you start it again.
+    Stop(service_control::ServiceArgs),
+    /// Start a service that was stopped.
+    Start(service_control::ServiceArgs),
+    /// Stop a service and start it again.
+    Restart(service_control::ServiceArgs),
+    /// Print the program's version.
+    Version,
     #[command(flatten)]
     Process(ProcessCommand),
     /// Print the completion script of a shell.
@@ -320,89 +362,7 @@ enum ServiceCommand {
         output: Output,
     },
     #[command(flatten)]
-    Control(service_control::ServiceVerb),
-}
-
-#[derive(Debug, Subcommand)]
-enum VolumeCommand {
-    /// List all volumes.
-    Ls(Output),
-    /// Show a volume in detail.
-    Show {
-        /// Name of the volume.
-        name: VolumeName,
-        #[command(flatten)]
-        output: Output,
-    },
-    /// Free the disk space that the volume's file system does not use; this also happens once a day.
-    Trim {
-        /// Name of the volume.
-        name: VolumeName,
-    },
-    /// Take a snapshot of a volume.
-    Snapshot {
-        /// Name of the volume.
-        volume: VolumeName,
-        /// Name of the snapshot; the current time if omitted.
-        #[arg(long)]
-        name: Option<SnapshotName>,
-        /// Radiator that takes it. If omitted: this one if its replica is in sync, else the one that runs the service.
-        #[arg(long, value_name = "RADIATOR")]
-        on: Option<RadiatorName>,
-    },
-    /// List a volume's snapshots on every radiator.
-    Snapshots {
-        /// Name of the volume.
-        volume: VolumeName,
-        #[command(flatten)]
-        output: Output,
-    },
-    /// Mount a snapshot read-only, and print the path.
-    MountSnapshot(SnapshotArgs),
-    /// Unmount a snapshot.
-    UnmountSnapshot(SnapshotArgs),
-    /// Delete a snapshot that is not mounted.
-    RmSnapshot(SnapshotArgs),
-    /// Compare all replicas of a volume and repair damaged data; if the last one has failed, check it and use it again.
-    Check {
-        /// Name of the volume.
-        name: VolumeName,
-        /// Use the last replica again although parts of it are lost.
-        #[arg(long)]
-        accept_loss: bool,
-        /// Radiator whose failed replica is checked; needed if several have failed.
-        #[arg(long, value_name = "RADIATOR")]
-        on: Option<RadiatorName>,
-    },
-    /// Continue with an older replica of a volume after the newer ones are lost for good.
-    Promote {
-        /// Name of the volume.
-        name: VolumeName,
-        /// Radiator that holds the older replica.
-        radiator: RadiatorName,
-        /// Confirm that everything written later is lost.
-        #[arg(long)]
-        accept_loss: bool,
-    },
-    /// Delete a volume that no service uses, with its data on every radiator.
-    Rm {
-        /// Name of the volume.
-        name: VolumeName,
-        /// Do not ask for confirmation.
-        #[arg(long, short)]
-        yes: bool,
-    },
-}
-
-#[derive(Debug, Args)]
-struct SnapshotArgs {
-    /// Name of the volume.
-    volume: VolumeName,
-    /// Name of the snapshot.
-    name: SnapshotName,
-    /// Radiator that holds the snapshot; needed if several have one of that name.
-    #[arg(long, value_name = "RADIATOR")]
-    on: Option<RadiatorName>,
+    Control(ServiceVerb),
 }
 
 #[derive(Debug, Subcommand)]
@@ -448,12 +408,15 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Kit { verb } => kit::main(paths, &verb),
         CliCommand::Add(args) => add::main(paths, &args),
         CliCommand::Apply(args) => apply::main(paths, &args),
+        CliCommand::Edit(args) => edit::main(paths, &args),
+        CliCommand::Check { file } => apply::check(&file),
+        CliCommand::Notify { verb } => notify::main(paths, verb),
         CliCommand::Import(args) => import::main(paths, &args),
         CliCommand::Update(args) => update::main(paths, &args),
         CliCommand::HomeYaml(args) => home_yaml::main(paths, &args),
         CliCommand::Schema => output::print_json(&thermidor_yaml::schema()),
         CliCommand::Simulate(args) => simulate::main(&args),
-        CliCommand::Status(output) => show::status(paths, output.format),
+        CliCommand::Status(args) => status_screen::main(paths, &args),
         CliCommand::Explain { service, output } => show::explain(paths, service, output.format),
         CliCommand::Radiator { verb: RadiatorCommand::Ls(output) } => {
             show::radiators(paths, None, output.format)
@@ -471,74 +434,40 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
             show::services(paths, Some(name.as_str()), output.format)
         }
         CliCommand::Service { verb: ServiceCommand::Control(verb) } => service_control::main(paths, verb),
-        CliCommand::Stop { name } => Err(service_control::misplaced_verb("stop", name.as_deref())),
-        CliCommand::Start { name } => Err(service_control::misplaced_verb("start", name.as_deref())),
-        CliCommand::Volume { verb } => volume(paths, verb),
+        CliCommand::Stop(args) => service_control::main(paths, ServiceVerb::Stop(args)),
+        CliCommand::Start(args) => service_control::main(paths, ServiceVerb::Start(args)),
+        CliCommand::Restart(args) => service_control::main(paths, ServiceVerb::Restart(args)),
+        CliCommand::Volume { verb } => volume_commands::main(paths, verb),
         CliCommand::Backup { verb } => backup::main(paths, verb),
         CliCommand::Secret { verb } => secret(paths, verb),
         CliCommand::Mail(args) => mail::main(paths, args),
         CliCommand::Web(output) => web::main(paths, output.format),
-        CliCommand::Logs { service, follow, tail } => show::logs(paths, service, follow, tail),
+        CliCommand::Logs { service, follow, tail, since } => {
+            show::logs(paths, service, follow, tail, since.as_deref())
+        }
         CliCommand::Exec(args) => exec::main(paths, &args),
-        CliCommand::Events { follow, output } => show::events(paths, follow, output.format),
+        CliCommand::Events { follow, tail, output } => show::events(paths, follow, tail, output.format),
         CliCommand::Top { once, output } => top::main(paths, once, output.format),
         CliCommand::Energy(args) => energy::main(paths, &args),
-        CliCommand::Move { service, radiator } => service_control::move_service(paths, service, radiator),
-        CliCommand::Off { radiator, until, power_off } => {
-            radiator_control::off(paths, radiator, until.as_deref(), power_off)
+        CliCommand::Move { service, radiator, wait } => {
+            service_control::move_service(paths, service, radiator, wait)
+        }
+        CliCommand::Off { radiator, until, power_off, yes, wait } => {
+            radiator_control::off(paths, radiator, until.as_deref(), (power_off, yes), wait)
         }
         CliCommand::On { radiator } => radiator_control::on(paths, radiator),
-        CliCommand::Target { radiator, celsius } => radiator_control::target(paths, radiator, &celsius),
+        CliCommand::Target(args) => radiator_control::target(paths, args),
         CliCommand::Mode(args) => mode::main(paths, &args),
         CliCommand::Process(process) => run_process(paths, process),
         CliCommand::Completions { shell } => {
-            let mut text = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "thermidor", &mut text);
-            crate::standard_streams::write_output(&text);
+            help::completions(shell);
             Ok(())
         }
-        CliCommand::Man { verb } => manual(&verb),
-    }
-}
-
-fn manual(verb: &[String]) -> Result<(), CommandError> {
-    let mut program = Cli::command();
-    // Only a built command has the options that its subcommands inherit.
-    program.build();
-    let mut command = &program;
-    for name in verb {
-        command = command.find_subcommand(name).filter(|c| !c.is_hide_set()).ok_or_else(|| {
-            CommandError::new(format!("there is no command `{}`", verb.join(" ")))
-                .with_hint("`thermidor help` lists all commands")
-        })?;
-    }
-    let mut text = Vec::new();
-    clap_mangen::Man::new(command.clone()).render(&mut text).map_err(|e| CommandError::new(e.to_string()))?;
-    crate::standard_streams::write_output(&text);
-    Ok(())
-}
-
-fn volume(paths: &Paths, verb: VolumeCommand) -> Result<(), CommandError> {
-    match verb {
-        VolumeCommand::Ls(output) => show::volumes(paths, None, output.format),
-        VolumeCommand::Show { name, output } => show::volumes(paths, Some(name.as_str()), output.format),
-        VolumeCommand::Trim { name } => volume_control::trim(paths, name),
-        VolumeCommand::Snapshot { volume, name, on } => snapshots::take(paths, &volume, name, on),
-        VolumeCommand::Snapshots { volume, output } => snapshots::list(paths, &volume, output.format),
-        VolumeCommand::MountSnapshot(SnapshotArgs { volume, name, on }) => {
-            snapshots::mount(paths, &volume, name, on)
+        CliCommand::Man { verb } => help::manual(&verb),
+        CliCommand::Version => {
+            print!("{}", Cli::command().render_version());
+            Ok(())
         }
-        VolumeCommand::UnmountSnapshot(SnapshotArgs { volume, name, on }) => {
-            snapshots::unmount(paths, &volume, name, on)
-        }
-        VolumeCommand::RmSnapshot(SnapshotArgs { volume, name, on }) => {
-            snapshots::remove(paths, &volume, name, on)
-        }
-        VolumeCommand::Check { name, accept_loss, on } => volume_check::main(paths, &name, on, accept_loss),
-        VolumeCommand::Promote { name, radiator, accept_loss } => {
-            volume_control::promote(paths, name, radiator, accept_loss)
-        }
-        VolumeCommand::Rm { name, yes } => volume_control::remove_volume(paths, name, yes),
     }
 }
 

@@ -16,7 +16,7 @@ pub struct ModeArgs {
     /// `home`, `away`, `holiday` or `summer`; the present mode is shown if omitted.
     #[arg(value_parser = mode_named, conflicts_with = "format")]
     mode: Option<Mode>,
-    /// When to be warm again: a date like 2026-09-15, or a duration like 12h.
+    /// When to be warm again: a duration like 12h, a time like 18:00, `tomorrow`, or a date like 2026-09-15.
     #[arg(long, value_name = "TIME", requires = "mode")]
     until: Option<String>,
     #[command(flatten)]

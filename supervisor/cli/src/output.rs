@@ -1,7 +1,7 @@
 //! What commands print: tables, JSON or YAML, and lines; and the questions they ask.
 
 use clap::{Args, ValueEnum};
-use comfy_table::{ContentArrangement, Table, presets};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
 use serde::Serialize;
 use std::io::{BufRead, IsTerminal, Write};
 use thermidor_api::CommandError;
@@ -47,9 +47,15 @@ pub fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [
         .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_header(header);
+    let longest_word = |text: &str| text.split(' ').map(|word| word.chars().count()).max().unwrap_or(0);
+    let mut least = header.map(longest_word);
     for row in rows {
+        least.iter_mut().zip(&row).for_each(|(least, cell)| *least = longest_word(cell).max(*least));
         table.add_row(row);
     }
+    // With the padding. A narrow terminal breaks cells between words only.
+    let least = least.map(|letters| Width::Fixed(u16::try_from(letters + 2).unwrap_or(u16::MAX)));
+    table.set_constraints(least.map(ColumnConstraint::LowerBoundary));
     table.lines().map(|l| l.trim_end().to_string()).collect::<Vec<_>>().join("\n")
 }
 
@@ -65,6 +71,16 @@ pub fn local_time(at_ms: u64) -> String {
     match timestamp(at_ms) {
         Some(at) => at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
         None => at_ms.to_string(),
+    }
+}
+
+/// A time near `now` as a person would say it: `04:12` today, else with its date.
+pub fn time_of_day(at_ms: u64, now_ms: u64) -> String {
+    let zone = if cfg!(test) { jiff::tz::TimeZone::UTC } else { jiff::tz::TimeZone::system() };
+    match [at_ms, now_ms].map(|ms| timestamp(ms).map(|at| at.to_zoned(zone.clone()))) {
+        [Some(at), Some(now)] if at.date() == now.date() => at.strftime("%H:%M").to_string(),
+        [Some(at), _] => at.strftime("%Y-%m-%d %H:%M").to_string(),
+        _ => at_ms.to_string(),
     }
 }
 
@@ -104,8 +120,21 @@ pub enum Format {
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Output {
     /// Output format.
-    #[arg(short = 'o', long = "output", value_enum, default_value = "table")]
+    #[arg(
+        short = 'o',
+        long = "output",
+        value_enum,
+        default_value = "table",
+        default_value_if("json", "true", "json")
+    )]
     pub format: Format,
+    /// The same as `-o json`.
+    #[arg(long, conflicts_with = "format")]
+    json: bool,
+}
+
+impl Output {
+    pub const TABLE: Self = Self { format: Format::Table, json: false };
 }
 
 /// Asks on the terminal; without one the answer is no.

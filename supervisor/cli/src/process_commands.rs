@@ -11,10 +11,13 @@ pub type RunProcess = fn(&Paths, ProcessCommand) -> Result<(), CommandError>;
 #[derive(Debug, Subcommand)]
 pub enum ProcessCommand {
     /// Run this radiator's daemon.
+    #[command(hide = true)]
     Run(RunArgs),
     /// Run the guard, which stops this radiator's services when their lease ends.
+    #[command(hide = true)]
     Guard,
     /// Run the ingress, which forwards connections to the radiator on which a service runs.
+    #[command(hide = true)]
     Ingress {
         /// Take the listening sockets of the previous ingress from standard input.
         #[arg(long, hide = true)]

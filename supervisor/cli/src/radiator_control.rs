@@ -1,34 +1,90 @@
 //! `thermidor off`, `on`, `target` and `radiator readdress`.
 
 use crate::arguments::{MemberAddress, moment_ms};
-use crate::output::local_time;
+use crate::outcome::{self, Progress, Wait};
+use crate::output::{confirmed, local_time, time_of_day};
+use crate::show;
+use clap::Args;
+use std::io::IsTerminal;
 use std::net::SocketAddr;
+use thermidor_api::states::RadiatorState;
+use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::verdict::is_unreachable;
 use thermidor_api::{CommandError, client, request};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_model::RadiatorName;
+use thermidor_model::{RadiatorName, State};
+
+/// A number with a plus that is larger than this is a temperature, as it has always been, K.
+const CHANGE_MAX_K: f64 = 10.0;
+
+#[derive(Debug, Args)]
+pub struct TargetArgs {
+    /// Name of the radiator.
+    radiator: RadiatorName,
+    /// Temperature in °C, such as 20.5; a change, such as +2 or -1; or `auto` to follow home.yaml again.
+    #[arg(allow_hyphen_values = true)]
+    celsius: String,
+    /// When to follow home.yaml again: a duration like 2h, a time like 18:00, `tomorrow`, or a date.
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+}
 
 pub fn off(
     paths: &Paths,
     radiator: RadiatorName,
     until: Option<&str>,
-    power_off: bool,
+    (power_off, yes): (bool, bool),
+    wait: Wait,
 ) -> Result<(), CommandError> {
     let until_ms = until.map(moment_ms).transpose()?;
-    client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
-    match power_off {
-        true => {
-            eprintln!(
-                "{radiator} is going off; cut its power once `thermidor status` shows no service active on it."
-            )
-        }
-        false => {
-            eprintln!("{radiator} is going off: its services move away, and its computer keeps running.")
+    let home = show::home(paths)?;
+    if power_off && ends_failover(&home, radiator.as_str()) {
+        eprintln!(
+            "warning: there is no failover while {radiator} has no power. A witness that stays on keeps it: run \
+             `thermidor invite --witness` for a router or a Raspberry Pi"
+        );
+        if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("Switch {radiator} off anyway?"))? {
+            return Err(CommandError::new("nothing was changed"));
         }
     }
+    client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
+    let (going, gone) = match power_off {
+        true => {
+            ("; cut its power once `thermidor status` shows no service active on it", "you can unplug it")
+        }
+        false => (": its services move away, and its computer keeps running", "it heats only against frost"),
+    };
+    let is_here =
+        |line: &&thermidor_api::status::ServiceLine| line.active.as_deref() == Some(radiator.as_str());
+    let moving: Vec<String> = home.services.iter().filter(is_here).map(|line| line.name.clone()).collect();
+    wait.until(paths, &format!("{radiator} is going off{going}."), |home| {
+        let votes =
+            power_off && home.radiators.iter().any(|line| line.name == radiator.as_str() && line.votes);
+        match (home.services.iter().find(is_here), outcome::all_run(home, &moving)) {
+            (Some(line), _) => Progress::Waiting(format!("{} is leaving {radiator}", line.name)),
+            _ if !home.quorum => Progress::Waiting("the home has no leader".to_owned()),
+            _ if votes => Progress::Waiting(format!("{radiator} is giving up its vote")),
+            (_, Progress::Done(moved)) if moved.is_empty() => {
+                Progress::Done(format!("{radiator} is off: {gone}"))
+            }
+            (_, Progress::Done(moved)) => Progress::Done(format!("{moved}. {radiator} is off: {gone}")),
+            (_, other) => other,
+        }
+    })?;
     if let Some(until_ms) = until_ms {
         eprintln!("It counts as on again from {}.", local_time(until_ms));
     }
     Ok(())
+}
+
+/// Whether fewer than three members would be left to vote.
+fn ends_failover(home: &HomeStatus, radiator: &str) -> bool {
+    let has_power = |line: &&RadiatorLine| {
+        !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected) && !is_unreachable(line)
+    };
+    let on: Vec<_> = home.radiators.iter().filter(has_power).collect();
+    home.quorum && on.len() == 3 && on.iter().any(|line| line.name == radiator)
 }
 
 pub fn on(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
@@ -37,22 +93,71 @@ pub fn on(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
     Ok(())
 }
 
-pub fn target(paths: &Paths, radiator: RadiatorName, text: &str) -> Result<(), CommandError> {
-    let celsius = match text {
-        "yaml" => None,
-        text => Some(
-            text.trim_end_matches("°C").trim().parse::<f64>().ok().filter(|c| c.is_finite()).ok_or_else(
-                || {
-                    CommandError::new(format!("invalid temperature `{text}`"))
-                        .with_hint("give °C such as 20.5, or `yaml` to remove the override")
-                },
-            )?,
-        ),
+#[derive(Debug, PartialEq)]
+enum TargetWish {
+    Schedule,
+    Celsius(f64),
+    Change(f64),
+}
+
+fn target_wish(text: &str) -> Result<TargetWish, CommandError> {
+    let number = text.trim_end_matches(['C', 'c', '°', ' ']).trim().replace(',', ".").parse::<f64>();
+    match number.ok().filter(|c| c.is_finite()) {
+        _ if ["yaml", "auto"].contains(&text) => Ok(TargetWish::Schedule),
+        Some(k) if text.starts_with(['+', '-']) && k <= CHANGE_MAX_K => Ok(TargetWish::Change(k)),
+        Some(c) => Ok(TargetWish::Celsius(c)),
+        None => Err(CommandError::new(format!("invalid temperature `{text}`"))
+            .with_hint("give °C such as 20.5, a change such as +2, or `auto` to follow home.yaml again")),
+    }
+}
+
+pub fn target(
+    paths: &Paths,
+    TargetArgs { radiator, celsius, until }: TargetArgs,
+) -> Result<(), CommandError> {
+    let (wish, until_ms) = (target_wish(&celsius)?, until.as_deref().map(moment_ms).transpose()?);
+    let state: State = client::ask(paths, request::State)?;
+    let home = show::home(paths)?;
+    let line = home.radiators.iter().find(|line| line.name == radiator.as_str());
+    // The report may be older than the last such command.
+    let before_c = state.overrides.target_at(&radiator, unix_ms()).or(line.and_then(|line| line.target_c));
+    let celsius = match wish {
+        TargetWish::Schedule if until_ms.is_some() => {
+            return Err(CommandError::new("`--until` needs a temperature"));
+        }
+        TargetWish::Schedule => {
+            client::ask(paths, request::Target { radiator: radiator.clone(), celsius: None })?;
+            eprintln!("{radiator} follows home.yaml again.");
+            return Ok(());
+        }
+        TargetWish::Celsius(c) => c,
+        TargetWish::Change(_) if line.is_none() => return Err(state.unknown_radiator(&radiator).into()),
+        TargetWish::Change(k) => before_c.map(|c| ((c + k) * 100.0).round() / 100.0).ok_or_else(|| {
+            CommandError::new(format!("the present target of {radiator} is unknown"))
+                .with_hint(format!("give a temperature: `thermidor target {radiator} 20`"))
+        })?,
     };
-    client::ask(paths, request::Target { radiator: radiator.clone(), celsius })?;
-    match celsius {
-        Some(c) => eprintln!("Target temperature of {radiator} set to {c} °C (overrides home.yaml)."),
-        None => eprintln!("Target temperature of {radiator} is again the one in home.yaml."),
+    let end = match until_ms {
+        Some(until_ms) => {
+            client::ask(paths, request::TargetUntil { radiator: radiator.clone(), celsius, until_ms })?;
+            format!("{}, then it follows home.yaml again", time_of_day(until_ms, unix_ms()))
+        }
+        None => {
+            client::ask(paths, request::Target { radiator: radiator.clone(), celsius: Some(celsius) })?;
+            format!("`thermidor target {radiator} auto`")
+        }
+    };
+    let from = before_c.filter(|c| *c != celsius).map(|c| format!("{c} → ")).unwrap_or_default();
+    eprintln!("{radiator}: {from}{celsius} °C until {end}.");
+    let declared = state.spec().and_then(|spec| spec.radiators.get(&radiator));
+    if declared.is_some_and(|it| it.sensor.is_none()) {
+        eprintln!(
+            "warning: {radiator} has no sensor, so nothing follows this target: add `sensor:` with `thermidor edit`"
+        );
+    } else if line.is_some_and(|line| line.has_filler == Some(false)) {
+        eprintln!(
+            "warning: only services heat {radiator}, so it may not get there: add `filler: [load]` with `thermidor edit`"
+        );
     }
     Ok(())
 }
@@ -65,4 +170,30 @@ pub fn readdress(paths: &Paths, radiator: RadiatorName, address: MemberAddress) 
         "This machine now also looks for {radiator} at {there}. `thermidor status` shows when it answers."
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sign_means_a_change_and_a_temperature_is_read_as_people_type_it() {
+        use TargetWish::*;
+        let read = ["+2", "-0,5", "21,5", "21C", "21 °C", "+21", "auto", "yaml"]
+            .map(|text| target_wish(text).unwrap());
+        assert_eq!(
+            read,
+            [
+                Change(2.0),
+                Change(-0.5),
+                Celsius(21.5),
+                Celsius(21.0),
+                Celsius(21.0),
+                Celsius(21.0),
+                Schedule,
+                Schedule
+            ]
+        );
+        assert!(["warm", "NaN", "", "70F"].iter().all(|text| target_wish(text).is_err()));
+    }
 }

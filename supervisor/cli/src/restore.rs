@@ -68,7 +68,7 @@ pub struct RestoreArgs {
     #[arg(long, conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
     cancel: bool,
     /// Do not ask for confirmation.
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
     /// Start the restore and exit; it continues in the home.
     #[arg(long)]

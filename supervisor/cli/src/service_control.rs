@@ -2,7 +2,8 @@
 
 use super::arguments::refused;
 use super::output::confirmed;
-use clap::Subcommand;
+use crate::outcome::{self, Wait};
+use clap::{Args, Subcommand};
 use std::time::Duration;
 use thermidor_api::states::ServiceState;
 use thermidor_api::status::HomeStatus;
@@ -13,23 +14,22 @@ use tokio::signal::unix::{SignalKind, signal};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
+#[derive(Debug, Args)]
+pub struct ServiceArgs {
+    /// Name of the service.
+    name: ServiceName,
+    #[command(flatten)]
+    wait: Wait,
+}
+
 #[derive(Debug, Subcommand)]
 pub enum ServiceVerb {
     /// Stop a service until you start it again; its data stays.
-    Stop {
-        /// Name of the service.
-        name: ServiceName,
-    },
+    Stop(ServiceArgs),
     /// Start a service that was stopped.
-    Start {
-        /// Name of the service.
-        name: ServiceName,
-    },
+    Start(ServiceArgs),
     /// Stop a service and start it again; its jobs run again too.
-    Restart {
-        /// Name of the service.
-        name: ServiceName,
-    },
+    Restart(ServiceArgs),
     /// Let an app use its `host:` folders as they are on this radiator, even if empty or unmounted.
     AcceptFolders {
         /// Name of the app.
@@ -37,25 +37,32 @@ pub enum ServiceVerb {
     },
 }
 
-pub fn move_service(paths: &Paths, service: ServiceName, radiator: RadiatorName) -> Result<(), CommandError> {
+pub fn move_service(
+    paths: &Paths,
+    service: ServiceName,
+    radiator: RadiatorName,
+    wait: Wait,
+) -> Result<(), CommandError> {
     client::ask(paths, request::Move { service: service.clone(), radiator: radiator.clone() })?;
-    eprintln!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
-    Ok(())
+    let moving = format!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
+    wait.until(paths, &moving, |home| outcome::runs(home, service.as_str(), Some(radiator.as_str())))
 }
 
 pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
     match verb {
-        ServiceVerb::Stop { name } => {
+        ServiceVerb::Stop(ServiceArgs { name, wait }) => {
             set_stopped(paths, &name, true)?;
-            eprintln!("{name} stops. `thermidor service start {name}` starts it again.");
+            let stopping = format!("{name} is stopping. `thermidor start {name}` starts it again.");
+            wait.until(paths, &stopping, |home| outcome::is_stopped(home, name.as_str()))?;
         }
-        ServiceVerb::Start { name } => {
+        ServiceVerb::Start(ServiceArgs { name, wait }) => {
             let needless = needless_start(paths, &name);
             // Sent in any case: this radiator may not have heard of a stop yet.
             set_stopped(paths, &name, false)?;
-            eprintln!("{}", needless.unwrap_or_else(|| starts(&name)));
+            let said = needless.unwrap_or_else(|| starts(&name));
+            wait.until(paths, &said, |home| outcome::runs(home, name.as_str(), None))?;
         }
-        ServiceVerb::Restart { name } => {
+        ServiceVerb::Restart(ServiceArgs { name, wait }) => {
             let home = client::ask(paths, request::Status).ok();
             if let Some(why) = home.and_then(|home| would_wait(&home, &name)) {
                 eprintln!("warning: {why}");
@@ -68,7 +75,7 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             }
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(refused)?.block_on(restart(paths, &name))?;
-            eprintln!("{}", starts(&name));
+            wait.until(paths, &starts(&name), |home| outcome::runs(home, name.as_str(), None))?;
         }
         ServiceVerb::AcceptFolders { name } => {
             let changes: Vec<String> = client::ask(paths, request::AcceptFolders { app: name.clone() })?;
@@ -88,7 +95,7 @@ fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Result<()
 }
 
 fn starts(service: &ServiceName) -> String {
-    format!("{service} starts. `thermidor status` shows where.")
+    format!("{service} is starting. `thermidor status` shows where.")
 }
 
 /// Why a running service could not start again at once.
@@ -144,12 +151,6 @@ async fn wait_until_stopped(paths: &Paths, service: &ServiceName) -> Result<(), 
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
-}
-
-/// The answer to `thermidor stop` and `thermidor start`, which people know from Docker.
-pub fn misplaced_verb(verb: &str, name: Option<&str>) -> CommandError {
-    let hint = format!("to {verb} a service, run `thermidor service {verb} {}`", name.unwrap_or("NAME"));
-    CommandError { exit: 2, ..CommandError::new(format!("there is no command `{verb}`")).with_hint(hint) }
 }
 
 #[cfg(test)]

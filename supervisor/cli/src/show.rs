@@ -4,10 +4,10 @@ use super::{details, heat_text};
 use crate::output::{
     Format, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table, watts,
 };
-use crate::problems::problems;
 use serde::Serialize;
 use thermidor_api::format::bytes;
 use thermidor_api::status::{EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
+use thermidor_api::verdict::merged_problems;
 use thermidor_api::{CommandError, client, recovery, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
@@ -29,16 +29,7 @@ pub fn home(paths: &Paths) -> Result<HomeStatus, CommandError> {
     client::ask(paths, request::Status)
 }
 
-pub fn status(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let home = home(paths)?;
-    match format {
-        Format::Table => print_line(&status_text(&home)),
-        format => print(&home, format)?,
-    }
-    require_quorum(&home)
-}
-
-/// `thermidor status` as text.
+/// `thermidor status --wide`
 pub fn status_text(home: &HomeStatus) -> String {
     let mut head = format!("{} (generation {})", home.home, home.generation);
     if let Some(leader) = &home.leader {
@@ -46,12 +37,15 @@ pub fn status_text(home: &HomeStatus) -> String {
     }
     if let Some(address) = &home.address {
         let holder = address.holder.as_deref().unwrap_or("nobody");
-        let place =
-            if address.trouble.is_some() { "is not there".into() } else { format!("held by {holder}") };
+        let place = match address.trouble {
+            Some(_) => "is not there".into(),
+            None if home.quorum => format!("held by {holder}"),
+            None => format!("last held by {holder}"),
+        };
         head.push_str(&format!(", {} {place}", address.address));
     }
     head.push_str(&heat_text::mode(home));
-    let problems = problems(home);
+    let problems = thermidor_model::problem::sentences_of(&merged_problems(home));
     let mut parts = vec![head, radiator_table(&home.radiators)];
     if !home.services.is_empty() {
         parts.push(service_table(&without_repeated_reasons(&home.services, &problems)));
@@ -130,11 +124,10 @@ fn part_table(lines: &[ServiceLine]) -> Option<String> {
 fn volume_table(lines: &[VolumeLine]) -> String {
     let row = |v: &VolumeLine| {
         let replicas = v.replicas.iter().map(|r| {
-            let mark = if r.in_sync { "" } else { "(" };
             let behind =
                 if r.behind_bytes > 0 { format!(" {}", bytes(r.behind_bytes)) } else { String::new() };
-            let end = if r.in_sync { "" } else { ")" };
-            format!("{mark}{} {}{behind}{end}", r.radiator, replica_state(&r.state))
+            let end = if r.in_sync { "" } else { " (not in sync)" };
+            format!("{} {}{behind}{end}", r.radiator, replica_state(&r.state))
         });
         let replicas = replicas.collect::<Vec<_>>().join(", ");
         [
@@ -146,7 +139,7 @@ fn volume_table(lines: &[VolumeLine]) -> String {
             replicas,
         ]
     };
-    table(["VOLUME", "SERVICE", "STATE", "SIZE", "EPOCH", "REPLICAS (not in sync)"], lines.iter().map(row))
+    table(["VOLUME", "SERVICE", "STATE", "SIZE", "EPOCH", "REPLICAS"], lines.iter().map(row))
 }
 
 fn pick<T>(
@@ -255,18 +248,25 @@ impl std::str::FromStr for LogSource {
     }
 }
 
-pub fn logs(paths: &Paths, source: LogSource, follow: bool, tail: u32) -> Result<(), CommandError> {
+pub fn logs(
+    paths: &Paths,
+    source: LogSource,
+    follow: bool,
+    tail: u32,
+    since: Option<&str>,
+) -> Result<(), CommandError> {
+    let since_ms = since.map(crate::arguments::past_moment_ms).transpose()?;
     let LogSource { service, part } = source;
-    client::follow(paths, request::Logs { service, part, follow, tail }, None, |line| {
+    client::follow(paths, request::Logs { service, part, follow, tail, since_ms }, None, |line| {
         print_line(&line);
         true
     })
     .map(drop)
 }
 
-pub fn events(paths: &Paths, follow: bool, format: Format) -> Result<(), CommandError> {
+pub fn events(paths: &Paths, follow: bool, tail: Option<usize>, format: Format) -> Result<(), CommandError> {
     let mut printed = Ok(());
-    client::follow(paths, request::Events { follow }, None, |line| {
+    let mut show = |line: String| {
         match (format, serde_json::from_str::<EventLine>(&line)) {
             (Format::Table, Ok(event)) => print_line(&format!("{}  {}", local_time(event.at_ms), event.text)),
             (Format::Yaml, Ok(event)) => {
@@ -277,7 +277,16 @@ pub fn events(paths: &Paths, follow: bool, format: Format) -> Result<(), Command
             _ => print_line(&line),
         }
         printed.is_ok()
+    };
+    let mut all = Vec::new();
+    client::follow(paths, request::Events { follow }, None, |line| match tail {
+        None => show(line),
+        Some(_) => {
+            all.push(line);
+            true
+        }
     })?;
+    all.split_off(all.len().saturating_sub(tail.unwrap_or(0))).into_iter().all(show);
     printed
 }
 

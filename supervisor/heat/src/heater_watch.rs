@@ -152,9 +152,10 @@ async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
             }
         }
         let state = node.state().borrow();
-        let can_mail = *weight == Weight::Mail && state.spec().is_some_and(|spec| spec.notify.is_some());
+        let can_mail = *weight == Weight::Mail
+            && state.spec().is_some_and(|spec| spec.notify.as_ref().is_some_and(|it| it.reaches_somebody()));
         if can_mail && mail_at <= Instant::now() {
-            match notifier::mail_directly(node, &state, text).await {
+            match notifier::notify_directly(node, &state, text).await {
                 Ok(()) => return,
                 Err(e) => warn!("can't mail a notification, trying again later: {e:#}"),
             }

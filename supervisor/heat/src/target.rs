@@ -4,8 +4,8 @@ use thermidor_api::{CommandError, Done, Warned};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::Mode;
 use thermidor_model::spec::{Heats, RadiatorSpec};
-use thermidor_model::{Command, RadiatorName, State};
-use thermidor_radiator::command_support::propose_command;
+use thermidor_model::{Command, Feature, RadiatorName, State};
+use thermidor_radiator::command_support::{ensure_clock_agrees, older_member, propose_command};
 use thermidor_raft::Node;
 use thermidor_regulator::{FROST_C, target_in_mode};
 use thermidor_yaml::{tank_notice, target_refusal};
@@ -21,6 +21,27 @@ pub async fn set_target(
         None => Vec::new(),
     };
     let done = propose_command(node, Command::Target { radiator, celsius }).await?;
+    Ok(Warned { answer: done, warnings })
+}
+
+pub async fn set_target_until(
+    node: &Node,
+    radiator: RadiatorName,
+    celsius: f64,
+    until_ms: u64,
+) -> Result<Warned<Done>, CommandError> {
+    let state = node.state().borrow();
+    if !state.has(Feature::Verdict) {
+        return Err(older_member());
+    }
+    if until_ms <= unix_ms() {
+        return Err(
+            CommandError::new("that time has passed").with_hint("give a later one, such as `--until 2h`")
+        );
+    }
+    let warnings = check(&state, &radiator, celsius)?;
+    ensure_clock_agrees(node, "--until").await?;
+    let done = propose_command(node, Command::TargetUntil { radiator, celsius, until_ms }).await?;
     Ok(Warned { answer: done, warnings })
 }
 

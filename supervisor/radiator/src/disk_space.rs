@@ -4,12 +4,13 @@
 use super::observed::SharedObserved;
 use super::volume_space;
 use crate::app_files::{apps_here, kept_warnings};
+use crate::fill_rate::FillRate;
 use crate::volumes::former_images;
 use crate::volumes::write_back::served_by;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
@@ -17,10 +18,6 @@ use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_raft::{Node, Reserve};
 
 const EVERY: Duration = Duration::from_secs(2);
-
-/// The disk is nearly full if less than a twentieth of it and less than this many bytes are free.
-const LOW_SHARE: u64 = 20;
-const LOW_MAX_BYTES: u64 = 1 << 30;
 
 /// Less than this counts as full: the file system needs it for itself.
 const NOTHING_BYTES: u64 = 1 << 20;
@@ -30,7 +27,8 @@ const NOTHING_BYTES: u64 = 1 << 20;
 const BESIDE_BYTES: u64 = 16 << 20;
 
 /// The warning about this disk, if there is one.
-fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64) -> Option<Problem> {
+fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64, rate: &mut FillRate) -> Option<Problem> {
+    let filling = rate.warning(space, Instant::now());
     let mib = |bytes: u64| bytes >> 20;
     let (free, size, data) = (mib(space.free), mib(space.size), data.display());
     if space.free < NOTHING_BYTES || reserve_missing > 0 {
@@ -39,8 +37,10 @@ fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64) -> Option<P
              then continue automatically"
         );
         Some(full(format!("the disk is full: {free} of {size} MiB are free under {data}")).advise(". ", hint))
-    } else if space.free < (space.size / LOW_SHARE).min(LOW_MAX_BYTES) && !is_out_of_files(space) {
-        Some(full(format!("the disk is nearly full: {free} of {size} MiB are free under {data}")))
+    } else if let Some(filling) = filling.filter(|_| !is_out_of_files(space)) {
+        let problem =
+            full(format!("the disk is nearly full: {free} of {size} MiB are free under {data}{filling}"));
+        Some(problem.advise(". ", format!("free some space on it, but delete nothing in {data}")))
     } else {
         files_trouble(space, &data)
     }
@@ -71,6 +71,8 @@ fn full(text: String) -> Problem {
 
 /// Checks for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
+    let (mut disk_rate, volume_rates) =
+        (FillRate::default(), std::sync::Arc::<parking_lot::Mutex<BTreeMap<_, _>>>::default());
     loop {
         let state = node.state().borrow();
         let (on_disk, of, reserve) = (paths.clone(), state.clone(), node.reserve().clone());
@@ -81,17 +83,18 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         });
         let (looked, space, reusable) =
             looking.await.unwrap_or_else(|e| (Err(io::Error::other(e)), None, BTreeMap::new()));
-        tell(
-            &shared,
-            looked.unwrap_or_else(|e| Some(full(format!("can't read the free space of the disk: {e}")))),
-        );
+        let trouble = match looked {
+            Ok((space, missing)) => disk_trouble(space, &paths.data, missing, &mut disk_rate),
+            Err(e) => Some(full(format!("can't read the free space of the disk: {e}"))),
+        };
+        tell(&shared, trouble);
         shared.lock().disk = space;
         shared.lock().reusable_bytes = reusable;
-        let (me, paths) = (node.id(), paths.clone());
+        let (me, paths, rates) = (node.id(), paths.clone(), volume_rates.clone());
         let serves = served_by(&state, me).next().is_some() || apps_here(&state, me).next().is_some();
         let of_volumes = move || {
             [
-                volume_space::troubles(&state, me, &paths),
+                volume_space::troubles(&state, me, &paths, &mut rates.lock()),
                 kept_warnings(&state, me, &paths),
                 super::set_aside::warnings(&state, me, &paths),
             ]
@@ -114,14 +117,15 @@ fn space_for_volumes(data: &Path) -> Option<DiskSpace> {
     DiskSpace::of(&data.join("volumes")).or_else(|_| DiskSpace::of(data)).ok()
 }
 
-fn look(data: &Path, reserve: &Reserve) -> io::Result<Option<Problem>> {
+/// The disk's space, and the bytes that the log's reserve lacks.
+fn look(data: &Path, reserve: &Reserve) -> io::Result<(DiskSpace, u64)> {
     let space = DiskSpace::of(data)?;
     let mut missing = reserve.missing_bytes()?;
     if missing > 0 && space.free > missing + BESIDE_BYTES {
         reserve.refill()?;
         missing = 0;
     }
-    Ok(disk_trouble(space, data, missing))
+    Ok((space, missing))
 }
 
 fn tell(shared: &SharedObserved, trouble: Option<Problem>) {
@@ -146,11 +150,16 @@ mod tests {
     fn a_disk_is_called_nearly_full_and_full_with_figures() {
         let data = Path::new("/var/lib/thermidor");
         let words = |free, size, missing| {
-            disk_trouble(DiskSpace { free, size, free_files: None }, data, missing)
-                .map(|problem| problem.to_string())
+            disk_trouble(
+                DiskSpace { free, size, used: size - free, free_files: None },
+                data,
+                missing,
+                &mut FillRate::default(),
+            )
+            .map(|problem| problem.to_string())
         };
-        assert_eq!(words(2 * GIB, 500 * GIB, 0), None, "a large disk with two GiB goes on for long");
-        assert_eq!(words(30 << 20, 480 << 20, 0), None);
+        assert_eq!(words(56 * GIB, 500 * GIB, 0), None);
+        assert!(words(50 * GIB, 500 * GIB, 0).unwrap().contains("90 % is used"));
         let nearly = words(20 << 20, 480 << 20, 0).unwrap();
         assert!(nearly.contains("nearly full: 20 of 480 MiB are free under /var/lib/thermidor"), "{nearly}");
         let full = words(1 << 19, 480 << 20, 0).unwrap();
@@ -164,8 +173,9 @@ mod tests {
     #[test]
     fn a_disk_without_room_for_more_files_is_full_whatever_is_free() {
         let trouble = |free, free_files| {
-            let space = DiskSpace { free, size: 500 * GIB, free_files };
-            disk_trouble(space, Path::new("/var/lib/thermidor"), 0).map(|problem| problem.to_string())
+            let space = DiskSpace { free, size: 500 * GIB, used: 500 * GIB - free, free_files };
+            disk_trouble(space, Path::new("/var/lib/thermidor"), 0, &mut FillRate::default())
+                .map(|problem| problem.to_string())
         };
         let words = |free_files| trouble(300 * GIB, free_files);
         assert_eq!(words(None), None, "the file system has no limit");

@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_model::NodeId;
 use thermidor_model::name::UnixMs;
-use thermidor_model::spec::NotifySpec;
+use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC};
+use thermidor_model::spec::{NotifySpec, SmtpSpec};
 use thermidor_model::state::{State, Weight};
 
 /// Of several events with the same key within this time only one is mailed, ms.
@@ -55,7 +56,10 @@ pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
     }
     let told = |key: &str, at_ms: UnixMs| {
         let earlier = state.events.iter().filter(|e| e.weight == Weight::Mail && e.number <= state.notified);
-        earlier.into_iter().any(|e| e.key == key && within(e.at_ms, at_ms, SAME_KEY_MS))
+        // Who has heard that a problem is solved must hear that it is back. Those events are rare by themselves.
+        let is_rare =
+            key.split('/').next().is_some_and(|topic| [BEGUN_TOPIC, ENDED_TOPIC, "outage"].contains(&topic));
+        !is_rare && earlier.into_iter().any(|e| e.key == key && within(e.at_ms, at_ms, SAME_KEY_MS))
     };
     let mut keys = BTreeSet::new();
     // Only the last event of each key is mailed: of "below durability" and then "in sync again", the latter.
@@ -86,13 +90,19 @@ pub enum NotifyError {
 
 /// Builds the mail. Its Message-ID names the last event and the leader, so that mail programs show a mail sent twice as
 /// one.
-pub fn message(spec: &NotifySpec, digest: &Digest, home: &str, node: NodeId) -> Result<Message, NotifyError> {
+pub fn message(
+    spec: &NotifySpec,
+    smtp: &SmtpSpec,
+    digest: &Digest,
+    home: &str,
+    node: NodeId,
+) -> Result<Message, NotifyError> {
     let mailbox = |text: &str| {
         text.parse::<Mailbox>().map_err(|why| NotifyError::Address { address: text.to_owned(), why })
     };
     // Providers accept mail only from the address that has logged in.
-    let user = spec.smtp.user.clone().filter(|user| user.contains('@'));
-    let from = spec.from.clone().or(user).unwrap_or_else(|| format!("thermidor@{}", spec.smtp.host));
+    let user = smtp.user.clone().filter(|user| user.contains('@'));
+    let from = spec.from.clone().or(user).unwrap_or_else(|| format!("thermidor@{}", smtp.host));
     let mut builder = Message::builder()
         .from(mailbox(&from)?)
         .subject(digest.subject.clone())
@@ -104,8 +114,7 @@ pub fn message(spec: &NotifySpec, digest: &Digest, home: &str, node: NodeId) -> 
 }
 
 /// Sends a message to the SMTP server.
-pub async fn send(spec: &NotifySpec, password: Option<String>, message: Message) -> Result<(), NotifyError> {
-    let smtp = &spec.smtp;
+pub async fn send(smtp: &SmtpSpec, password: Option<String>, message: Message) -> Result<(), NotifyError> {
     let tls = match (smtp.tls, smtp.port) {
         (false, _) => Tls::None,
         (true, port) => {
@@ -128,7 +137,6 @@ pub async fn send(spec: &NotifySpec, password: Option<String>, message: Message)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::SmtpSpec;
     use thermidor_model::{Command, Proposal};
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
@@ -139,23 +147,22 @@ mod tests {
         });
     }
 
-    fn spec(port: u16) -> NotifySpec {
-        NotifySpec {
-            to: vec!["marie@elsewhere.example".into()],
-            from: None,
-            smtp: SmtpSpec { host: "127.0.0.1".into(), port, tls: false, user: None, password: None },
-        }
+    fn spec() -> NotifySpec {
+        NotifySpec { to: vec!["marie@elsewhere.example".into()], ..NotifySpec::default() }
+    }
+
+    fn server_at(port: u16) -> SmtpSpec {
+        SmtpSpec { host: "127.0.0.1".into(), port, tls: false, user: None, password: None }
     }
 
     #[test]
     fn the_sender_is_the_login_by_default_if_that_is_an_address() {
         let sender = |from: Option<&str>, user: Option<&str>| {
-            let mut spec = spec(465);
-            spec.from = from.map(String::from);
-            spec.smtp.host = "smtp.example".into();
-            spec.smtp.user = user.map(String::from);
+            let spec = NotifySpec { from: from.map(String::from), ..spec() };
+            let smtp =
+                SmtpSpec { host: "smtp.example".into(), user: user.map(String::from), ..server_at(465) };
             let digest = Digest { up_to: 1, subject: "gone".into(), body: "cave left\n".into() };
-            let mail = message(&spec, &digest, "maison", 1).unwrap();
+            let mail = message(&spec, &smtp, &digest, "maison", 1).unwrap();
             mail.envelope().from().unwrap().to_string()
         };
         assert_eq!(sender(None, Some("paul@example.org")), "paul@example.org");
@@ -224,13 +231,13 @@ mod tests {
             heard.join("\n")
         });
         let digest = Digest { up_to: 7, subject: "[maison] gone".into(), body: "mail failed over\n".into() };
-        let mail = message(&spec(port), &digest, "maison", 1).unwrap();
-        send(&spec(port), None, mail.clone()).await.unwrap();
+        let mail = message(&spec(), &server_at(port), &digest, "maison", 1).unwrap();
+        send(&server_at(port), None, mail.clone()).await.unwrap();
         let heard = server.await.unwrap();
         assert!(heard.contains("Message-ID: <7.1.maison@thermidor>"), "{heard}");
         assert!(heard.contains("mail failed over"), "{heard}");
         assert!(heard.contains("Content-Type: text/plain; charset=utf-8"), "{heard}");
-        let refused = send(&spec(1), None, mail).await.unwrap_err().to_string();
+        let refused = send(&server_at(1), None, mail).await.unwrap_err().to_string();
         assert!(refused.contains("127.0.0.1:1"), "{refused}");
     }
 }

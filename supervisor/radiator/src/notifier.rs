@@ -1,14 +1,23 @@
-//! Sends mail notifications: the home's events, by one member, and what a radiator has to say without a majority.
+//! Sends notifications: the home's events, by one member, and what a radiator has to say without a majority.
 
 use crate::home_keys::open_named;
+use crate::http_notifications::Endpoint;
 use crate::leader::Leader;
 use crate::mail_notifications::{self, Digest};
+use crate::observed::SharedObserved;
+use anyhow::{anyhow, bail};
+use futures::future::join_all;
+use std::collections::BTreeMap;
 use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::notify::{Channel, ChannelTest};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::{tick, within};
+use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl};
 use thermidor_model::state::Role;
-use thermidor_model::{Command, NodeId, State};
+use thermidor_model::{Command, NodeId, ProblemCode, State};
 use thermidor_raft::Node;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// How often the outbox is checked.
@@ -18,84 +27,245 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 pub const AGAIN_FIRST: Duration = Duration::from_secs(10);
 pub const AGAIN_MAX: Duration = Duration::from_secs(600);
 
-/// Runs for as long as the daemon lives.
-pub async fn run(node: Node, leader: Leader) {
-    let mut again = AGAIN_FIRST;
-    loop {
-        tick(LOOK_EVERY).await;
-        match deliver(&node, &leader).await {
-            Ok(()) => again = AGAIN_FIRST,
-            Err(e) => {
-                warn!("can't mail a notification, trying again later: {e:#}");
-                tokio::time::sleep(again).await;
-                again = (again * 2).min(AGAIN_MAX);
+/// Most messages that wait for one channel after another one has taken them.
+const OWED_MAX: usize = 20;
+
+/// What a channel has failed to send.
+struct Backlog {
+    /// Oldest first. The home counts them as sent, so they are lost if this daemon ends.
+    owed: Vec<Digest>,
+    why: String,
+    pause: Duration,
+    retry_at: Instant,
+}
+
+#[derive(Default)]
+struct Backlogs(BTreeMap<Channel, Backlog>);
+
+impl Backlogs {
+    fn note_failure(&mut self, channel: Channel, why: &anyhow::Error) -> &mut Backlog {
+        warn!("can't send a notification by {channel}, trying again later: {why:#}");
+        let first = || Backlog {
+            owed: Vec::new(),
+            why: String::new(),
+            pause: AGAIN_FIRST / 2,
+            retry_at: Instant::now(),
+        };
+        let backlog = self.0.entry(channel).or_insert_with(first);
+        backlog.pause = (backlog.pause * 2).min(AGAIN_MAX);
+        (backlog.why, backlog.retry_at) = (format!("{why:#}"), within(backlog.pause));
+        backlog
+    }
+
+    async fn retry(&mut self, node: &Node, state: &State) {
+        let declared = channels(state);
+        self.0.retain(|channel, _| declared.contains(channel));
+        for channel in declared {
+            let is_due = |backlog: &&mut Backlog| backlog.retry_at <= Instant::now();
+            let Some(backlog) = self.0.get_mut(&channel).filter(is_due) else { continue };
+            let Some(oldest) = backlog.owed.first() else { continue };
+            match send(node, state, channel, oldest).await {
+                Ok(()) if backlog.owed.len() == 1 => drop(self.0.remove(&channel)),
+                Ok(()) => drop(backlog.owed.remove(0)),
+                Err(why) => drop(self.note_failure(channel, &why)),
             }
         }
     }
+
+    /// Returns whether any channel has taken it. The others get it later.
+    async fn deliver(&mut self, node: &Node, state: &State, digest: &Digest) -> bool {
+        let declared = channels(state);
+        let is_free = |channel: &&Channel| {
+            self.0.get(*channel).is_none_or(|it| it.owed.is_empty() && it.retry_at <= Instant::now())
+        };
+        let tried = declared
+            .iter()
+            .filter(is_free)
+            .map(|channel| async { (*channel, send(node, state, *channel, digest).await) });
+        let mut has_arrived = Vec::new();
+        for (channel, sent) in join_all(tried.collect::<Vec<_>>()).await {
+            match sent {
+                Ok(()) => has_arrived.push(channel),
+                Err(why) => drop(self.note_failure(channel, &why)),
+            }
+        }
+        if !has_arrived.is_empty() {
+            self.0.retain(|channel, _| !has_arrived.contains(channel));
+            for backlog in self.0.values_mut() {
+                backlog.owed.push(digest.clone());
+                backlog.owed.drain(..backlog.owed.len().saturating_sub(OWED_MAX));
+            }
+        }
+        declared.is_empty() || !has_arrived.is_empty()
+    }
+
+    fn troubles(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(channel, backlog)| {
+            format!(
+                "notifications by {channel} fail: {}. Check `notify:`, then run `thermidor notify test`",
+                backlog.why
+            )
+        })
+    }
 }
 
-async fn deliver(node: &Node, leader: &Leader) -> anyhow::Result<()> {
-    let state = node.state().borrow();
-    let Some(leading) = node.leadership().borrow().leader else { return Ok(()) };
-    let stands_in = lacks_password(&state, leading);
-    if !stands_in && !node.leadership().borrow().is_me {
-        return Ok(());
-    }
-    let Some(digest) = mail_notifications::due_mail(&state, unix_ms()) else { return Ok(()) };
-    if stands_in {
-        let first_radiator = leader.ask_view().await.and_then(|view| view.reports.keys().next().copied());
-        if first_radiator != Some(node.id()) {
-            return Ok(());
+/// Runs for as long as the daemon lives.
+pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
+    let mut backlogs = Backlogs::default();
+    // A leader without a majority can send, but can't record that.
+    let mut sent_up_to = None;
+    loop {
+        tick(LOOK_EVERY).await;
+        let state = node.state().borrow();
+        backlogs.retry(&node, &state).await;
+        match mail_notifications::due_mail(&state, unix_ms()) {
+            Some(digest) if speaks_for_home(&node, &leader).await => {
+                let is_sent = digest.body.is_empty() || sent_up_to == Some(digest.up_to);
+                if is_sent || backlogs.deliver(&node, &state, &digest).await {
+                    sent_up_to = Some(digest.up_to);
+                    let told = Command::Notified { up_to: digest.up_to };
+                    if let Err(e) = node.propose(told, within(Duration::from_secs(5))).await {
+                        warn!("can't record that a notification was sent, so it may be sent again: {e}");
+                        tokio::time::sleep(AGAIN_FIRST).await;
+                    }
+                }
+            }
+            // Another member has sent it, or will.
+            _ => backlogs.0.retain(|_, backlog| !backlog.owed.is_empty()),
         }
+        shared.lock().set_troubles(ProblemCode::NotifyFails, backlogs.troubles());
     }
-    mail(node, &state, &digest).await?;
-    let told = Command::Notified { up_to: digest.up_to };
-    node.propose(told, within(Duration::from_secs(5))).await?;
+}
+
+/// Whether this member sends the home's notifications and its heartbeat.
+pub async fn speaks_for_home(node: &Node, leader: &Leader) -> bool {
+    let leadership = node.leadership().borrow().clone();
+    match leadership.leader {
+        Some(leading) if lacks_secrets(&node.state().borrow(), leading) => {
+            leader.ask_view().await.and_then(|view| view.reports.keys().next().copied()) == Some(node.id())
+        }
+        _ => leadership.is_me,
+    }
+}
+
+/// A witness can't open secrets. While it leads, as it may when a radiator has just died, a radiator speaks for it.
+fn lacks_secrets(state: &State, member: NodeId) -> bool {
+    state.members.get(&member).is_some_and(|member| member.role == Role::Witness)
+        && declared(state).is_some_and(|spec| !spec.secrets().is_empty())
+}
+
+/// Sends a sentence without the home's outbox, which needs a majority. It fails only if no channel has taken it.
+pub async fn notify_directly(node: &Node, state: &State, text: &str) -> anyhow::Result<()> {
+    let digest = Digest::unrecorded(&home_name(state), text, unix_ms());
+    let results =
+        join_all(channels(state).into_iter().map(|channel| send(node, state, channel, &digest))).await;
+    let count = results.len();
+    let mut failures: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+    if failures.len() == count
+        && let Some(why) = failures.pop()
+    {
+        return Err(why);
+    }
+    failures.iter().for_each(|why| warn!("a notification has not arrived everywhere: {why:#}"));
     Ok(())
 }
 
-/// A witness can't open secrets. While it leads, as it may when a radiator has just died, a radiator mails for it.
-fn lacks_password(state: &State, member: NodeId) -> bool {
-    state.members.get(&member).is_some_and(|member| member.role == Role::Witness)
-        && state.spec().and_then(|spec| spec.notify.as_ref()).is_some_and(|spec| spec.smtp.password.is_some())
+/// Does nothing without `notify.heartbeat`.
+pub async fn beat(node: &Node, state: &State) -> anyhow::Result<()> {
+    match declared(state).and_then(|spec| spec.heartbeat.as_ref()) {
+        Some(url) => endpoint(node, state, url)?.heartbeat().await,
+        None => Ok(()),
+    }
 }
 
-/// Mails a sentence without the home's outbox, which needs a majority.
-pub async fn mail_directly(node: &Node, state: &State, text: &str) -> anyhow::Result<()> {
-    mail(node, state, &Digest::unrecorded(&home_name(state), text, unix_ms())).await
+/// `thermidor notify test`
+pub async fn test(node: &Node, state: &State) -> Result<Vec<ChannelTest>, CommandError> {
+    let Some(spec) = declared(state) else {
+        return Err(CommandError::new("home.yaml has no `notify:`").with_hint("add it with `thermidor edit`"));
+    };
+    let text =
+        format!("this is a test from {}; problems of the home arrive in this way", state.name_of(node.id()));
+    let digest = &Digest::unrecorded(&home_name(state), &text, unix_ms());
+    let all = channels(state).into_iter().chain(spec.heartbeat.as_ref().map(|_| Channel::Heartbeat));
+    let tried = all.map(|channel| async move {
+        ChannelTest {
+            channel,
+            error: send(node, state, channel, digest).await.err().map(|why| format!("{why:#}")),
+        }
+    });
+    Ok(join_all(tried).await)
+}
+
+fn declared(state: &State) -> Option<&NotifySpec> {
+    state.spec()?.notify.as_ref()
+}
+
+/// Those that carry messages.
+fn channels(state: &State) -> Vec<Channel> {
+    let of = |spec: &NotifySpec| {
+        [
+            (Channel::Mail, spec.smtp.is_some()),
+            (Channel::Ntfy, spec.ntfy.is_some()),
+            (Channel::Webhook, spec.webhook.is_some()),
+        ]
+    };
+    declared(state)
+        .into_iter()
+        .flat_map(of)
+        .filter_map(|(channel, is_declared)| is_declared.then_some(channel))
+        .collect()
 }
 
 fn home_name(state: &State) -> String {
     state.home.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Does nothing without `notify:`.
-async fn mail(node: &Node, state: &State, digest: &Digest) -> anyhow::Result<()> {
-    let notify = state.spec().and_then(|spec| spec.notify.as_ref());
-    let Some(spec) = notify.filter(|_| !digest.body.is_empty()) else { return Ok(()) };
-    let password = spec.smtp.password.as_ref().map(|name| open_named(node, state, name)).transpose()?;
-    let message = mail_notifications::message(spec, digest, &home_name(state), node.id())?;
-    mail_notifications::send(spec, password, message).await?;
-    info!("mailed a notification: {}", digest.subject);
+fn endpoint(node: &Node, state: &State, declared: &NotifyUrl) -> anyhow::Result<Endpoint> {
+    let url = match &declared.url {
+        EnvValue::Plain(url) => url.clone(),
+        EnvValue::Secret(name) => open_named(node, state, name)?,
+    };
+    Endpoint::new(&url, declared.token.as_ref().map(|name| open_named(node, state, name)).transpose()?)
+}
+
+async fn send(node: &Node, state: &State, channel: Channel, digest: &Digest) -> anyhow::Result<()> {
+    let (spec, home) =
+        (declared(state).ok_or_else(|| anyhow!("home.yaml has no `notify:`"))?, home_name(state));
+    match (channel, spec) {
+        (Channel::Mail, NotifySpec { smtp: Some(smtp), .. }) => {
+            let password = smtp.password.as_ref().map(|name| open_named(node, state, name)).transpose()?;
+            let message = mail_notifications::message(spec, smtp, digest, &home, node.id())?;
+            mail_notifications::send(smtp, password, message).await?;
+        }
+        (Channel::Ntfy, NotifySpec { ntfy: Some(url), .. }) => {
+            endpoint(node, state, url)?.ntfy(&home, digest).await?
+        }
+        (Channel::Webhook, NotifySpec { webhook: Some(url), .. }) => {
+            endpoint(node, state, url)?.webhook(&home, digest).await?
+        }
+        (Channel::Heartbeat, _) => return beat(node, state).await,
+        _ => bail!("`notify:` has no {channel}"),
+    }
+    info!("sent a notification by {channel}: {}", digest.subject);
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::{NotifySpec, SecretName, SmtpSpec};
+    use thermidor_model::spec::{SecretName, SmtpSpec};
     use thermidor_model::testing::{home_of, join};
 
     #[test]
-    fn only_a_witness_needs_a_radiator_to_mail_for_it_and_only_with_a_password() {
+    fn only_a_witness_needs_a_radiator_to_speak_for_it_and_only_with_a_secret() {
         let mut state = home_of(2);
         let witness = join(&mut state, "router", Role::Witness);
         for password in [None, Some(SecretName("smtp".into()))] {
             let needs_help = password.is_some();
             let smtp = SmtpSpec { host: "smtp.example".into(), port: 465, tls: true, user: None, password };
             state.declared.as_mut().unwrap().spec.notify =
-                Some(NotifySpec { to: Vec::new(), from: None, smtp });
-            assert_eq!([1, witness].map(|member| lacks_password(&state, member)), [false, needs_help]);
+                Some(NotifySpec { smtp: Some(smtp), ..NotifySpec::default() });
+            assert_eq!([1, witness].map(|member| lacks_secrets(&state, member)), [false, needs_help]);
         }
     }
 }

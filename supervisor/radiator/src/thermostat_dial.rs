@@ -15,6 +15,8 @@ pub struct Measured {
     pub power_w: f64,
     /// False at the first measurement, and if it has failed.
     pub is_known: bool,
+    /// Whether energy counters have measured it.
+    pub is_metered: bool,
     /// How many cores were busy on average.
     pub busy_cores: f64,
     /// The share of each service, W.

@@ -1,37 +1,44 @@
 //! Warns before a volume that is mounted here runs out of bytes or of room for files.
 
+use crate::fill_rate::FillRate;
 use crate::volumes::write_back::served_by;
+use std::collections::BTreeMap;
+use std::time::Instant;
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW};
 use thermidor_host::paths::Paths;
 use thermidor_model::{NodeId, Problem, ProblemCode, State, VolumeName};
 use thermidor_volume::file_system::FileSystem;
 use thermidor_volume::loop_device::VolumePaths;
 
-/// A volume is nearly full if less than a twentieth of it and less than this many bytes are free.
+/// A volume is nearly full too if it has room for less than a twentieth of its files.
 const LOW_SHARE: u64 = 20;
-const LOW_MAX_BYTES: u64 = 1 << 30;
 
 /// Volumes of earlier versions have room for one file in this many bytes, others for more.
 const BYTES_PER_FILE_MAX: u64 = 64 << 10;
 
 /// The warnings about the volumes that this radiator serves. It blocks.
-pub fn troubles(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem> {
+pub fn troubles(
+    state: &State,
+    node: NodeId,
+    paths: &Paths,
+    rates: &mut BTreeMap<VolumeName, FillRate>,
+) -> Vec<Problem> {
+    rates.retain(|volume, _| state.volumes.contains_key(volume));
     let of_volume = |volume: &VolumeName| {
         let mounted = FileSystem::open(&VolumePaths { dir: paths.volume(volume.as_str()) });
         // A device that has failed is reported by its volume process.
-        trouble(volume, mounted.ok()??.space().ok()?)
+        let space = mounted.ok()??.space().ok()?;
+        trouble(volume, space, rates.entry(volume.clone()).or_default().warning(space, Instant::now()))
     };
     served_by(state, node).filter_map(of_volume).collect()
 }
 
-fn trouble(volume: &VolumeName, space: DiskSpace) -> Option<Problem> {
+fn trouble(volume: &VolumeName, space: DiskSpace, filling: Option<String>) -> Option<Problem> {
     let (free, size) = (space.free >> 20, space.size >> 20);
     let files_low = (space.size / BYTES_PER_FILE_MAX / LOW_SHARE).min(FILES_LOW);
-    let what = match space.free_files {
-        _ if space.free < (space.size / LOW_SHARE).min(LOW_MAX_BYTES) => {
-            format!("{free} of {size} MiB are free")
-        }
-        Some(files) if files < files_low => {
+    let what = match (filling, space.free_files) {
+        (Some(filling), _) => format!("{free} of {size} MiB are free{filling}"),
+        (_, Some(files)) if files < files_low => {
             format!("it has room for {files} more files, although {free} MiB are free")
         }
         _ => return None,
@@ -39,7 +46,7 @@ fn trouble(volume: &VolumeName, space: DiskSpace) -> Option<Problem> {
     let how = if free == 0 || space.free_files == Some(0) { "full" } else { "nearly full" };
     let problem =
         Problem::new(ProblemCode::VolumeFull, format!("volume {volume} is {how}: {what}")).about(volume);
-    Some(problem.advise(". ", "raise its `size:` in home.yaml and run `thermidor apply home.yaml`"))
+    Some(problem.advise(". ", "raise its `size:` with `thermidor edit`"))
 }
 
 #[cfg(test)]
@@ -50,8 +57,15 @@ mod tests {
     #[test]
     fn a_volume_that_runs_out_of_bytes_or_files_is_reported_with_the_remedy() {
         let words = |free_mib: u64, size_mib: u64, files| {
-            let space = DiskSpace { free: free_mib << 20, size: size_mib << 20, free_files: Some(files) };
-            trouble(&box_volume(), space).map(|problem| problem.to_string()).unwrap_or_default()
+            let space = DiskSpace {
+                free: free_mib << 20,
+                size: size_mib << 20,
+                used: (size_mib - free_mib) << 20,
+                free_files: Some(files),
+            };
+            trouble(&box_volume(), space, FillRate::default().warning(space, Instant::now()))
+                .map(|problem| problem.to_string())
+                .unwrap_or_default()
         };
         assert_eq!(words(5_000, 10_000, 100_000), "");
         assert_eq!(words(10, 11, 240), "", "a small volume never has room for many files");

@@ -82,8 +82,10 @@ async fn converse(context: Context, stream: UnixStream) -> anyhow::Result<()> {
         }
     };
     match request {
-        Request::Logs { service, part, follow, tail, .. } => {
-            let asked = LogRequest { service, part, tail, after: None };
+        Request::Logs { service, part, follow, tail, since_ms, .. } => {
+            // In the form of the engine's stamps, which are compared as text.
+            let after = since_ms.and_then(thermidor_api::format::timestamp).map(|at| format!("{at:.9}"));
+            let asked = LogRequest { service, part, tail, after };
             logs(&context.node, &context.engine, &mut line, asked, follow).await
         }
         Request::RestoreTo { service, wish, dir, reply } => {

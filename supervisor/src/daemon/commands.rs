@@ -8,15 +8,16 @@ use crate::daemon::context::Context;
 use std::time::Duration;
 use thermidor_api::leader_view::LeaderView;
 use thermidor_api::peers::PeerReport;
-use thermidor_api::status::{Explanation, HomeStatus, VERSION};
+use thermidor_api::status::{Explanation, VERSION};
 use thermidor_api::{CommandError, Done, EncodedAnswer, Request, RestoreRequest, refusal, status};
 use thermidor_friends::{backups, friends, recovery_kit, restores};
 use thermidor_heat::energy_report;
 use thermidor_heat::mode::{set_mode, turn_on};
-use thermidor_heat::target::set_target;
+use thermidor_heat::target::{set_target, set_target_until};
 use thermidor_model::apply::context_pieces;
-use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject};
-use thermidor_model::spec::{HomeSpec, unknown_apps, unknown_mail_features, unknown_name};
+use thermidor_model::spec::{
+    HomeSpec, unknown_apps, unknown_mail_features, unknown_name, unknown_notify_keys,
+};
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State, VolumeName};
@@ -74,24 +75,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
     let propose = |command| propose_command(node, command);
     match request {
         Request::Status(reply) => {
-            let view = leader.ask_view().await;
-            let mut home = HomeStatus::of(&state, view.as_ref());
-            home.refused = node.refusal().filter(|_| view.is_none()).map(|why| why.to_string());
-            if view.is_none() && home.refused.is_none() {
-                let voters = node.leadership().borrow().voters.len();
-                home.add_unreachable(&state, voters, &node.unreachable_voters());
-            }
-            let (statuses, warnings) = backups::backup_statuses(&state);
-            home.backups = statuses;
-            home.add_problems(warnings);
-            let heaters = context.heat.lock().heaters.warnings(&state, node.id());
-            home.add_problems(
-                heaters.into_iter().map(|text| Problem::new(ProblemCode::HeaterUnwatched, text)),
-            );
-            let here = || ProblemSubject::Radiator { name: state.name_of(node.id()) };
-            let own = |code, text: Option<String>| text.map(|text| Problem::new(code, text).about(here()));
-            home.add_problems(own(ProblemCode::AddressMissing, node.address_missing()));
-            home.add_problems(own(ProblemCode::DiskRolledBack, node.rolled_back_disk_warning()));
+            let mut home =
+                super::home_watch::status(&context.watch, &state, leader.ask_view().await.as_ref());
             context.restores.add_progress(&state, &mut home.restores).await;
             reply.with(home)
         }
@@ -207,6 +192,10 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Target { radiator, celsius, reply } => {
             reply.with_warnings(set_target(node, radiator, celsius).await?)
         }
+        Request::TargetUntil { radiator, celsius, until_ms, reply } => {
+            reply.with_warnings(set_target_until(node, radiator, celsius, until_ms).await?)
+        }
+        Request::NotifyTest(reply) => reply.with(thermidor_radiator::notifier::test(node, &state).await?),
         Request::SetMode { mode, reply } => reply.with(set_mode(node, mode).await?),
         Request::AcceptFolders { app, reply } => {
             reply.with(host_folders::accept(&context.containers, app).await?)
@@ -257,7 +246,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
 
 /// Makes a declaration mean the same to every member, or refuses it.
 fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), CommandError> {
-    let unknown = [unknown_to_a_member, unknown_mail_features, unknown_apps];
+    let unknown = [unknown_to_a_member, unknown_mail_features, unknown_apps, unknown_notify_keys];
     if let Some(why) = unknown.iter().find_map(|unknown| unknown(spec, state)) {
         return Err(CommandError::new(why));
     }

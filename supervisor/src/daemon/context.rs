@@ -1,6 +1,7 @@
 //! The parts of the daemon, put together. Only what starts tasks or passes requests on sees all of them; each part has
 //! what it uses.
 
+use super::home_watch::HomeWatch;
 use super::updates::Updates;
 use super::upgrade::Upgrades;
 use std::net::SocketAddr;
@@ -50,6 +51,7 @@ pub struct Context {
     /// The observed state of this radiator.
     pub shared: SharedObserved,
     pub heat: SharedHeat,
+    pub watch: HomeWatch,
     pub containers: Containers,
     pub volumes: Volumes,
     pub backups: Backups,
@@ -123,13 +125,22 @@ impl Context {
         let images = ImageHandover::new(containers.clone());
         let updates =
             Updates { containers: containers.clone(), restores: restores.clone(), fetches: Arc::default() };
+        let heat = SharedHeat::default();
+        let watch = HomeWatch {
+            node: node.clone(),
+            leader: leader.clone(),
+            heat: heat.clone(),
+            reports: Default::default(),
+            leaderless: Arc::default(),
+        };
         Ok(Self {
             node,
             leader,
             paths,
             engine,
             shared,
-            heat: SharedHeat::default(),
+            heat,
+            watch,
             containers,
             volumes,
             backups,

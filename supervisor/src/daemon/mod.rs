@@ -6,6 +6,7 @@ mod auto_update;
 mod build_context_tests;
 mod commands;
 mod context;
+mod home_watch;
 mod mail_accounts;
 #[cfg(test)]
 mod member_call_tests;
@@ -37,7 +38,6 @@ use thermidor_radiator::{
     reconciler, reporter, routes, volumes, web_config,
 };
 use thermidor_raft::{Handler, Node, StartOptions};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -67,7 +67,8 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(api_server::run(context.clone(), listener));
-    tasks.spawn(notifier::run(node.clone(), context.leader.clone()));
+    tasks.spawn(notifier::run(node.clone(), context.leader.clone(), context.shared.clone()));
+    tasks.spawn(home_watch::run(context.watch.clone()));
     tasks.spawn(systemd::run(node.clone()));
     tasks.spawn(context.upgrades().run());
     let thermostat_stop = ThermostatStop::default();
@@ -99,6 +100,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
         engine,
         shared,
         heat,
+        watch: home_watch::HomeWatch { reports, .. },
         containers,
         volumes,
         backups,
@@ -139,7 +141,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(backups::lateness::run(node.clone()));
     tasks.spawn(backups::run(backups));
     tasks.spawn(heater_watch::run(node.clone(), heat.clone()));
-    let (reports, last_report) = watch::channel(None);
+    let last_report = reports.subscribe();
     tasks.spawn(air_mail::run(node.clone(), last_report.clone()));
     tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), heat, last_report));
     // The two loops share a task, so a tick wakes one thread.

@@ -11,7 +11,7 @@ use thermidor_cli::Cli;
 /// What `thermidor PATH --help` prints.
 fn help(path: &[&str]) -> String {
     let line = ["thermidor"].iter().chain(path).chain(&["--help"]);
-    let printed = Cli::command().try_get_matches_from(line).unwrap_err();
+    let printed = thermidor_cli::help::command().term_width(80).try_get_matches_from(line).unwrap_err();
     format!("$ thermidor {}\n{printed}", [path, &["--help"]].concat().join(" "))
 }
 

@@ -153,7 +153,7 @@ fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_fros
     shows(&broker, shown, "off");
     home.lab.heal().unwrap();
     prints(&home, &["events"], "the heat of bureau is off");
-    prints(&home, &["status"], "bureau: thermostat is switched off");
+    prints(&home, &["status", "--wide"], "bureau: thermostat is switched off");
     home.wait(60, "bureau to stay in service", |s| {
         s.member("bureau").is_some_and(|m| m.state == RadiatorState::On)
     })

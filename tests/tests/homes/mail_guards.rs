@@ -28,14 +28,17 @@ fn floating_address(home: &ProviderHome) -> Result<()> {
     home.begin_file(&format!("home: maison\nradiators:\n{radiators}"), "")?;
     let said = home.set_up("example.org", &[&WITHOUT[..], &["--no-wait"]].concat())?;
     ensure!(said.contains(&format!("warning: {NO_ADDRESS}")), "a script is not warned");
-    ensure!(home.run(&["status"], "")?.contains(&format!("! {NO_ADDRESS}")), "`status` does not warn");
+    ensure!(
+        home.run(&["status", "--wide"], "")?.contains(&format!("! {NO_ADDRESS}")),
+        "`status` does not warn"
+    );
 
     let file = home.file("home.yaml")?.display().to_string();
     let setup = ["mail", "setup", "example.org", "--file", &file, "--no-relay"];
     let (question, forwarded) = (format!("(Enter for {free}/24): "), home.home.lab.floating().to_string());
     let dialogue = [&taken, "192.0.2.1", &forwarded].map(|typed| (question.as_str(), typed));
     home.run_at_terminal(&setup, &[&dialogue[..], &[("Apply? [y/N] ", "y")]].concat(), &[])?;
-    let status = home.run(&["status"], "")?;
+    let status = home.run(&["status", "--wide"], "")?;
     ensure!(status.contains(&forwarded) && !status.contains(NO_ADDRESS), "{status}");
     Ok(())
 }

@@ -42,7 +42,7 @@ fn the_only_radiator_serves_again_after_a_purge() -> Result<()> {
     }
     let is_down = || {
         Ok(home
-            .run_here(&["status"])
+            .run_here(&["status", "--wide"])
             .is_ok_and(|text| text.contains("record is down: salon: "))
             .then_some(()))
     };

@@ -219,7 +219,7 @@ fn goes_well(home: &Home, messages: u64) -> Result<()> {
     let told = events(home)?;
     let is_it = |text: &&String| text.starts_with("test restore of mail from alpes passed: ");
     ensure!(told.iter().find(is_it).is_some_and(|text| text.contains(&words)), "{told:?}");
-    let status = home.run_here(&["status"])?;
+    let status = home.run_here(&["status", "--wide"])?;
     ensure!(status.contains("a restore from alpes was last tried less than a minute ago"), "{status}");
     Ok(())
 }

@@ -20,4 +20,5 @@ mod superseded_home;
 mod taken_port;
 mod vault_failover;
 mod vault_faults;
+mod verdict;
 mod whole_demo;

@@ -4,6 +4,7 @@
 mod demand;
 mod supply;
 
+use super::cold_room::ColdRoom;
 use super::controller::{Controller, LOSS_PER_W};
 use super::element::ElementCycle;
 use super::estimator::{LearnedRoom, RoomEstimator};
@@ -27,6 +28,8 @@ const HOLD_S: f64 = 300.0;
 const TIME_CONSTANT_S: f64 = 2.4e6 / 18.0;
 /// The home is away once nobody was there for this long, s: telephones sleep, and people fetch bread.
 const ABSENT_S: f64 = 900.0;
+/// An element that is on for this share of the time has given so much that a room must not go on cooling.
+const FULL_SHARE: f64 = 0.7;
 /// A warmer room is more likely a cold one in °F, °C.
 const LIKELY_MAX_C: f64 = 40.0;
 
@@ -72,6 +75,7 @@ pub struct Regulator {
     prices: PriceComparison,
     outlook: Outlook,
     element: ElementCycle,
+    cold_room: ColdRoom,
 }
 
 /// The heat that is to be made, before any limit.
@@ -111,6 +115,7 @@ impl Regulator {
             prices: PriceComparison::default(),
             outlook: Outlook::default(),
             element: ElementCycle::default(),
+            cold_room: ColdRoom::default(),
         }
     }
 
@@ -150,7 +155,29 @@ impl Regulator {
         self.limit_w = allowance.computer_w;
         let order = self.order(inputs, &mut decision);
         self.supply(inputs, order, allowance, &mut decision);
+        if self.tank.is_none() {
+            self.judge_room(inputs, &mut decision);
+        }
         decision
+    }
+
+    /// What was reported stays so while the temperature is unknown.
+    fn judge_room(&mut self, inputs: &Inputs<'_>, decision: &mut Decision) {
+        let has_element = self.spec.heating.element.is_some();
+        if let Some(temperature_c) = decision.temperature_c {
+            let is_heating = matches!(
+                decision.activity,
+                Activity::Heating | Activity::Preheating | Activity::FrostProtection
+            );
+            let gives_all = match has_element {
+                true => inputs.element_w > 0.0 && self.element.share() >= FULL_SHARE,
+                false => {
+                    self.makes_heat && decision.demand_w >= Some(inputs.reachable_w.min(decision.limit_w))
+                }
+            };
+            self.cold_room.observe(temperature_c, decision.target_c, is_heating && gives_all, inputs.seconds);
+        }
+        decision.troubles.extend(self.cold_room.troubles(has_element));
     }
 
     /// What is no number counts as unknown. The weather says nothing about a tank.

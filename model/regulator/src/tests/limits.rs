@@ -66,7 +66,7 @@ fn a_hot_case_stops_the_computer_until_it_has_cooled_and_not_the_heater_of_a_roo
     for (limit_c, stop_c) in [(None, 35.0), (Some(70.0), 70.0)] {
         let mut spec = with_element(salon(), 1000.0);
         spec.heating.case_limit_c = limit_c;
-        let mut rig = Rig::new(spec, 5.0);
+        let mut rig = Rig::new(spec, 6.6);
         for (below_k, computes) in [(0.1, true), (0.0, false), (2.0, false), (3.1, true)] {
             let now = rig.minute(|told| told.case_c = Some(stop_c - below_k));
             assert_eq!((now.computer_w > 0.0, now.troubles.is_empty()), (computes, computes), "{below_k}");

@@ -1,5 +1,6 @@
 //! The regulator against simulated rooms and tanks, and the rig that joins them.
 
+mod cold_room;
 mod controller;
 mod failures;
 mod heater_watch;

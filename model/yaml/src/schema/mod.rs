@@ -50,8 +50,10 @@ struct Home {
     apps: Option<BTreeMap<String, AppOrFiles>>,
     /// The volumes, by name.
     volumes: Option<BTreeMap<String, Option<Volume>>>,
-    /// Notifications by mail.
+    /// How the household hears of problems.
     notify: Option<Notify>,
+    /// Items of the list "To do" that `status` leaves out.
+    silence: Option<Vec<Reminder>>,
     /// What applies to all backups of the home.
     backup: Option<HomeBackup>,
     /// The home's MQTT broker, or only its host.
@@ -420,12 +422,40 @@ enum Replication {
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 struct Notify {
-    /// Mail addresses that get the notifications.
-    to: Recipients,
+    /// Mail addresses that get the notifications; it needs `smtp`.
+    to: Option<Recipients>,
     /// The sender. Default: `smtp.user` if that is a mail address, else `thermidor@` and the server's host.
     from: Option<String>,
     /// The mail server that sends them.
-    smtp: Smtp,
+    smtp: Option<Smtp>,
+    /// The URL of a topic of ntfy, such as `https://ntfy.sh/TOPIC`, or `secret:NAME`.
+    ntfy: Option<TextOr<NotifyUrl>>,
+    /// A URL that gets each message as JSON, or `secret:NAME`.
+    webhook: Option<TextOr<NotifyUrl>>,
+    /// A URL that is fetched every minute while the services run, or `secret:NAME`.
+    heartbeat: Option<TextOr<NotifyUrl>>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct NotifyUrl {
+    /// The URL, or `secret:NAME`.
+    url: String,
+    /// `secret:NAME`: an access token, sent as `Authorization: Bearer`.
+    #[schemars(regex(pattern = "^secret:"))]
+    token: Option<String>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+enum Reminder {
+    Backup,
+    Kit,
+    Notify,
+    Address,
+    Undeclared,
+    Target,
+    Failover,
 }
 
 #[derive(JsonSchema)]

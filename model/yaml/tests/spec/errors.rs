@@ -295,6 +295,14 @@ fn recipes_and_notifications() {
         &["which needs a volume", "\"mail:/srv/mail\""],
     );
     one(&home("notify: { to: marie, smtp: { host: s } }\n"), "1:15", &["not a mail address"]);
+    for (url, words) in
+        [("ntfy.sh/sesame", "must be an http or https address"), ("https://sesame/", "names no topic")]
+    {
+        let shown = errors(&home(&format!("notify: {{ ntfy: \"{url}\" }}\n"))).render(false);
+        assert!(shown.contains(words) && !shown.contains("sesame"), "{shown}");
+    }
+    one(&home("notify: { ntfy: \"https://n/t\", to: a@b.c }\n"), "1:1", &["`notify` needs `smtp:`"]);
+    one(&home("silence: [ backups ]\n"), "1:12", &["no reminder `backups`"]);
     one(&home("notify: { to: a@b.c }\n"), "1:1", &["`notify` needs `smtp:`"]);
     one(&home("notify: { to: a@b.c, smtp: { host: s, user: u } }\n"), "1:39", &["a user without a password"]);
 }

@@ -106,9 +106,9 @@ fn the_example_home_yaml_is_read() {
     assert_eq!(spec.volumes["mail"], volume(50, 3, 2));
     assert_eq!(spec.volumes["index"], volume(100, 2, 2));
     assert_eq!(spec.volumes["notes"], volume(5, 3, 2));
-    let notify = spec.notify.unwrap();
-    assert_eq!((notify.smtp.port, notify.smtp.tls), (465, true));
-    assert_eq!(notify.smtp.password, Some(SecretName("notify".into())));
+    let smtp = spec.notify.unwrap().smtp.unwrap();
+    assert_eq!((smtp.port, smtp.tls), (465, true));
+    assert_eq!(smtp.password, Some(SecretName("notify".into())));
 
     let said: Vec<String> = notices.iter().map(ToString::to_string).collect();
     assert_eq!(said, [""; 0]);

@@ -5,6 +5,7 @@ use crate::CommandError;
 use crate::states::RadiatorState;
 use std::collections::BTreeSet;
 use thermidor_model::problem::sentences_of;
+use thermidor_model::telemetry::Report;
 use thermidor_model::{NodeId, Problem, ProblemCode, State};
 
 /// The voters that a member can't reach, if the others are no majority.
@@ -48,9 +49,19 @@ impl HomeStatus {
         {
             line.state = RadiatorState::Silent;
         }
+        self.others_may_lead = unreachable.len() > voters / 2;
         let at = self.problems.iter().position(|it| it.code == ProblemCode::NoQuorum).map_or(0, |at| at + 1);
         self.problems.splice(at..at, ways_out(MissingVoters::of(state, voters, unreachable)));
         self.warnings = sentences_of(&self.problems);
+    }
+
+    /// Adds what this radiator would report to a leader about its room.
+    pub fn add_own_report(&mut self, state: &State, report: &Report) {
+        let name = state.name_of(report.node);
+        let Some(line) = self.radiators.iter_mut().find(|line| line.name == name) else { return };
+        (line.temperature_c, line.target_c, line.demand_w) =
+            (report.temperature_c, report.target_c, report.demand_w);
+        (line.power_w, line.heat) = (Some(report.power_w), report.heat.clone());
     }
 }
 

@@ -40,6 +40,9 @@ pub struct RadiatorLine {
     pub heat: Option<HeatReport>,
     /// Time since its last report, ms.
     pub silent_ms: Option<u64>,
+    /// How long it has been silent at least, ms; `None`: there is no leader who would know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unheard_ms: Option<u64>,
     /// Size of the disk with its volumes, bytes.
     #[serde(default)]
     pub disk_size_bytes: Option<u64>,
@@ -89,6 +92,7 @@ pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<
                 has_filler: declared.map(|declared| has_filler(state, *node, declared)),
                 heat: report.and_then(|r| r.heat.clone()),
                 silent_ms: leader.and_then(|l| l.silent_ms.get(node).copied()),
+                unheard_ms: leader.map(|l| l.silence_ms(*node)),
                 disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
                 troubles: report.map(|r| r.troubles.clone()).unwrap_or_default(),
                 problems: report.map(|r| r.problems.clone()).unwrap_or_default(),
@@ -111,6 +115,7 @@ pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<
         has_filler: None,
         heat: None,
         silent_ms: None,
+        unheard_ms: None,
         disk_size_bytes: None,
         troubles: vec![],
         problems: vec![],

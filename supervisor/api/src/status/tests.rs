@@ -5,7 +5,7 @@ use thermidor_model::telemetry::{BlockedPort, Report};
 use thermidor_model::testing::{box_volume, mail, serving_home};
 
 /// A report with one replica, whose device can't grow beyond this size; 0: it can.
-pub(super) fn report(node: NodeId, not_grown_bytes: u64) -> Report {
+pub(crate) fn report(node: NodeId, not_grown_bytes: u64) -> Report {
     let replica = serde_json::json!({
         "epoch": 1, "state": "Following", "behind_bytes": 0, "used_bytes": 0,
         "not_grown_bytes": not_grown_bytes

@@ -43,7 +43,7 @@ impl Draft {
         let name = self.file.display().to_string();
         let Err(failed) = self.text.persist(&self.file) else { return Ok(()) };
         let refused = CommandError::new(format!(
-            "the home runs the new service, but {name} can't be written: {}",
+            "the home has the new text, but {name} can't be written: {}",
             failed.error
         ));
         match failed.file.keep() {

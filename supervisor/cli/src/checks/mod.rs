@@ -175,8 +175,9 @@ mod tests {
 
     #[test]
     fn too_little_room_is_reported_with_the_command_that_shows_why() {
-        let words =
-            |free, size, free_files| too_little_room(DiskSpace { free, size, free_files }, Path::new("/srv"));
+        let words = |free, size, free_files| {
+            too_little_room(DiskSpace { used: 0, free, size, free_files }, Path::new("/srv"))
+        };
         assert_eq!(words(2 << 30, 500 << 30, None), None);
         assert_eq!(words(400 << 20, 480 << 20, Some(FILES_LOW)), None, "a small disk that is empty");
         assert!(words(900 << 20, 500 << 30, None).unwrap().contains("only 900.0 MiB are free under /srv"));

@@ -39,7 +39,7 @@ enum QueueVerb {
         #[arg(required = true)]
         ids: Vec<String>,
         /// Do not ask.
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
 }
@@ -62,8 +62,8 @@ fn ask<A: Ask<Table = QueueRequest>>(
 }
 
 pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(), CommandError> {
-    match args.verb.unwrap_or(QueueVerb::Ls(Output { format: Format::Table })) {
-        QueueVerb::Ls(Output { format }) => {
+    match args.verb.unwrap_or(QueueVerb::Ls(Output::TABLE)) {
+        QueueVerb::Ls(Output { format, .. }) => {
             let queue: MailQueue = ask(paths, &service, List)?;
             if format != Format::Table {
                 return print(

@@ -62,7 +62,11 @@ impl KnobOrder {
     pub fn is_in_force(self, state: &State, node: NodeId, now_ms: UnixMs) -> bool {
         let Some(member) = state.members.get(&node) else { return false };
         match self {
-            Self::Target(celsius) => state.overrides.targets_c.get(&member.name).copied() == celsius,
+            Self::Target(celsius) => {
+                let overrides = &state.overrides;
+                overrides.targets_c.get(&member.name).copied() == celsius
+                    && !overrides.target_ends_ms.contains_key(&member.name)
+            }
             Self::HeatOff => state.overrides.heat_off.contains(&member.name),
             Self::HeatOn => member.off.is_none() && !state.overrides.heat_off.contains(&member.name),
             Self::Off => member.off.is_some(),

@@ -245,7 +245,7 @@ impl PowerMeter {
                 if self.rapl.is_some() && !self.shared && !power.measured {
                     measured.trouble = Some(COUNTERS_DOUBTED.to_owned());
                 }
-                measured.is_known = true;
+                (measured.is_known, measured.is_metered) = (true, power.measured);
                 measured.power_w = power.watts;
                 measured.busy_cores = power.busy.as_secs_f64() / elapsed.as_secs_f64().max(0.001);
                 measured.service_w = service_watts((power.watts - self.idle_w).max(0.0), power.busy, &took);

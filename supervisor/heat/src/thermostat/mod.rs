@@ -228,6 +228,7 @@ impl Thermostat {
             given: self.sources.given(),
             element_rests: decision.element_rests,
             heat_off: room.heat_off,
+            is_metered: self.sources.measured.is_metered,
             total_kwh: self.energy.total_kwh(),
             disinfected_ms: room.regulator.memory().disinfected_ms(),
             loss_w_per_k,

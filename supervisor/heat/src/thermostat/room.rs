@@ -76,7 +76,7 @@ impl HeatedRoom {
             window_open: readings.air.window_open,
             anybody_home: readings.anybody_home,
             mode: state.mode_at(now.unix_ms),
-            override_c: state.overrides.targets_c.get(&self.name).copied(),
+            override_c: state.overrides.target_at(&self.name, now.unix_ms),
             off: self.heat_off || member.is_some_and(|member| member.off.is_some()),
             computer_w,
             steady_w,

@@ -68,6 +68,7 @@ pub fn home_spec() -> HomeSpec {
         services: [(mail(), service_spec(Some("maildir")))].into(),
         volumes: [(maildir(), testing::volume_spec(1 << 30, 3))].into(),
         notify: None,
+        silence: Default::default(),
         backup_up: Vec::new(),
         registries: Default::default(),
         heating: Default::default(),

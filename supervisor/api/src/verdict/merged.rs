@@ -1,7 +1,7 @@
-//! The lines at the end of `status` that say what is wrong. A failure that concerns several radiators or services is
-//! one line that names them; `-o json` has it for each of them.
+//! The problems of the home and of its radiators as one list. A failure that concerns several radiators or services is
+//! one problem that names them.
 
-use thermidor_api::status::HomeStatus;
+use crate::status::HomeStatus;
 use thermidor_model::sentences::reasons::{
     after_service, is_only_reason, secret_command, without_last_output,
 };
@@ -13,6 +13,8 @@ struct Failure<'a> {
     /// Empty: it is about the radiators.
     services: Vec<String>,
     why: String,
+    /// As the first of them reports it.
+    first: Problem,
 }
 
 impl Failure<'_> {
@@ -34,43 +36,52 @@ impl Failure<'_> {
 }
 
 /// Everything that is wrong, each failure once.
-pub fn problems(home: &HomeStatus) -> Vec<String> {
-    let mut lines = warnings(home);
+pub fn merged_problems(home: &HomeStatus) -> Vec<Problem> {
+    let mut all = warnings(home);
     for failure in failures(home) {
-        if !lines.iter().any(|line| failure.is_in(line)) {
-            lines.push(failure.line());
+        if !all.iter().any(|problem| failure.is_in(&problem.to_string())) {
+            all.push(reworded(&failure.first, failure.line()));
         }
     }
-    lines
+    all
+}
+
+/// The problem with another sentence, which still ends with its advice.
+fn reworded(problem: &Problem, sentence: String) -> Problem {
+    let advice = problem.to_string().split_off(problem.text.len());
+    match sentence.strip_suffix(&advice) {
+        Some(text) => Problem { text: text.to_owned(), ..problem.clone() },
+        None => Problem { text: sentence, hint: None, separator: None, ..problem.clone() },
+    }
 }
 
 /// The home's warnings; services that are down for the same reason share one.
-fn warnings(home: &HomeStatus) -> Vec<String> {
-    let (problems, mut lines) = (home.home_problems(), Vec::<(Vec<&str>, &str)>::new());
+fn warnings(home: &HomeStatus) -> Vec<Problem> {
+    let (problems, mut lines) = (home.home_problems(), Vec::<(Vec<&str>, &str, &Problem)>::new());
     for (problem, warning) in problems.iter().zip(&home.warnings) {
         let is_down = matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceWaiting);
         let Some((service, why)) = service_and_cause(problem, warning).filter(|_| is_down) else {
-            lines.push((vec![], warning.as_str()));
+            lines.push((vec![], warning.as_str(), problem));
             continue;
         };
         // A warning about the secret names its place in home.yaml.
         let secret = secret_command(why).filter(|command| is_only_reason(why, command));
         let is_told =
-            |command: &str| lines.iter().any(|(down, text)| down.is_empty() && text.contains(command));
+            |command: &str| lines.iter().any(|(down, text, _)| down.is_empty() && text.contains(command));
         if secret.is_some_and(is_told) {
             continue;
         }
-        match lines.iter_mut().find(|(down, text)| !down.is_empty() && *text == why) {
-            Some((down, _)) => down.push(service),
-            None => lines.push((vec![service], why)),
+        match lines.iter_mut().find(|(down, text, _)| !down.is_empty() && *text == why) {
+            Some((down, ..)) => down.push(service),
+            None => lines.push((vec![service], why, problem)),
         }
     }
-    let line = |(down, text): &(Vec<&str>, &str)| match down.as_slice() {
-        [] => (*text).to_string(),
+    let line = |down: &Vec<&str>, text: &str| match down.as_slice() {
+        [] => text.to_owned(),
         [service] => format!("{service} is down: {text}"),
         services => format!("{} are down: {text}", services.join(", ")),
     };
-    lines.iter().map(line).collect()
+    lines.iter().map(|(down, text, problem)| reworded(problem, line(down, text))).collect()
 }
 
 /// The service that a problem is about, and what its sentence says after the name.
@@ -91,7 +102,12 @@ fn failures(home: &HomeStatus) -> Vec<Failure<'_>> {
                 all.iter().position(|f| is_alike(&f.why) && f.services.is_empty() == service.is_none());
             let at = known.unwrap_or(all.len());
             if known.is_none() {
-                all.push(Failure { radiators: vec![], services: vec![], why: why.to_owned() });
+                all.push(Failure {
+                    radiators: vec![],
+                    services: vec![],
+                    why: why.to_owned(),
+                    first: problem.clone(),
+                });
             }
             add(&mut all[at].radiators, radiator.name.as_str());
             if let Some(service) = service {
@@ -112,6 +128,10 @@ fn add<T: PartialEq>(names: &mut Vec<T>, name: T) {
 mod tests {
     use super::*;
     use thermidor_model::testing::serving_home;
+
+    fn problems(home: &HomeStatus) -> Vec<String> {
+        thermidor_model::problem::sentences_of(&merged_problems(home))
+    }
 
     /// A home of salon, bureau and cave with the services mail and notes, as an older daemon describes it.
     fn home(warnings: &[&str], troubles: [&[&str]; 3]) -> HomeStatus {

@@ -1,0 +1,57 @@
+//! Judges the heat by the room. A plug may accept every command while its heater is unplugged.
+
+use crate::targets::FROST_C;
+
+/// A room that gets full heat is reported if it loses this much within the window, K.
+const FALL_K: f64 = 0.4;
+const WINDOW_S: f64 = 2.0 * 3600.0;
+/// It must also be this far below its target, K.
+const COLD_K: f64 = 0.7;
+/// The report ends when the room has gained this much, K.
+const RISE_K: f64 = 0.3;
+/// A room counts as below frost protection from this far below it until it is back there, K.
+const FROST_MARGIN_K: f64 = 0.5;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct ColdRoom {
+    /// The highest temperature since full heat or the present window began, °C, and how long ago that was, s.
+    began: Option<(f64, f64)>,
+    /// While the room is reported as cooling: its lowest temperature, °C.
+    lowest_c: Option<f64>,
+    is_freezing: bool,
+}
+
+impl ColdRoom {
+    pub fn observe(&mut self, temperature_c: f64, target_c: Option<f64>, has_full_heat: bool, seconds: f64) {
+        self.is_freezing = temperature_c < FROST_C - if self.is_freezing { 0.0 } else { FROST_MARGIN_K };
+        let is_cold = target_c.is_some_and(|target_c| temperature_c < target_c - COLD_K);
+        self.began = has_full_heat.then(|| match self.began {
+            Some((from_c, age_s)) if temperature_c <= from_c && age_s < WINDOW_S => (from_c, age_s + seconds),
+            _ => (temperature_c, 0.0),
+        });
+        // Airing cools a room faster, and it recovers within the hour.
+        let has_fallen = self
+            .began
+            .is_some_and(|(from_c, age_s)| age_s >= WINDOW_S / 2.0 && from_c - temperature_c >= FALL_K);
+        self.lowest_c = match self.lowest_c {
+            _ if !is_cold => None,
+            Some(lowest_c) if temperature_c >= lowest_c + RISE_K => {
+                self.began = None;
+                None
+            }
+            Some(lowest_c) => Some(lowest_c.min(temperature_c)),
+            None => has_fallen.then_some(temperature_c),
+        };
+    }
+
+    /// In words that stay the same while they hold.
+    pub fn troubles(&self, has_element: bool) -> impl Iterator<Item = String> {
+        let cooling = self.lowest_c.map(|_| match has_element {
+            true => "the room gets full heat but keeps cooling: check the heater, its plug and the windows",
+            false => "the room gets full heat but keeps cooling: check the windows, or add a heater with `element:`",
+        });
+        let freezing =
+            format!("the room is colder than {FROST_C} °C, so its pipes may freeze: heat it another way");
+        cooling.map(str::to_owned).into_iter().chain(self.is_freezing.then_some(freezing))
+    }
+}

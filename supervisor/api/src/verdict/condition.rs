@@ -1,0 +1,93 @@
+//! Services, radiators and copies as a client finds them. The words of `-o json` are older, and say what the home does.
+
+use crate::states::{RadiatorState, ServiceState, VolumeState};
+use crate::status::{HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
+use thermidor_model::ProblemCode;
+
+/// A member that is silent for less is only slow, ms.
+const SILENT_MIN_MS: u64 = 3_000;
+
+/// The most serious first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    Down,
+    Crashing,
+    Unhealthy,
+    /// For its data, or for more copies of them.
+    Waiting,
+    Unknown,
+    /// It has not answered yet.
+    Starting,
+    Stopping,
+    Running,
+    /// A person has stopped it, or it has ended as it should.
+    Stopped,
+}
+
+impl Condition {
+    pub fn of(home: &HomeStatus, line: &ServiceLine) -> Self {
+        let has_ended = || {
+            let problems = home.home_problems();
+            problems.iter().any(|it| it.code == ProblemCode::ServiceEnded && it.service() == Some(&line.name))
+        };
+        let active = home.radiators.iter().find(|radiator| line.active.as_ref() == Some(&radiator.name));
+        match line.state {
+            ServiceState::Down if line.down_on_purpose == Some(true) => Self::Stopped,
+            _ if !home.quorum && home.others_may_lead => Self::Unknown,
+            _ if !home.quorum => Self::Down,
+            // Its guard may keep it running while its daemon is away.
+            _ if active.is_some_and(|radiator| radiator.state == RadiatorState::Silent) => Self::Unknown,
+            ServiceState::Runs if line.awaits_answer => Self::Starting,
+            ServiceState::Runs => Self::Running,
+            ServiceState::Starts if has_ended() => Self::Crashing,
+            ServiceState::Starts => Self::Starting,
+            ServiceState::Stops => Self::Stopping,
+            ServiceState::Sick => Self::Unhealthy,
+            ServiceState::Waits => Self::Waiting,
+            ServiceState::Down => Self::Down,
+            ServiceState::Other(_) => Self::Unknown,
+        }
+    }
+
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Down => "down",
+            Self::Crashing => "crashing",
+            Self::Unhealthy => "unhealthy",
+            Self::Waiting => "waiting",
+            Self::Unknown => "in an unknown state",
+            Self::Starting => "starting",
+            Self::Stopping => "stopping",
+            Self::Running => "running",
+            Self::Stopped => "stopped",
+        }
+    }
+
+    pub fn is_failure(self) -> bool {
+        self <= Self::Waiting
+    }
+
+    /// Whether it turns into another one by itself.
+    pub fn is_passing(self) -> bool {
+        matches!(self, Self::Unknown | Self::Starting | Self::Stopping)
+    }
+}
+
+/// Whether a member that should be on, or that still votes, does not answer.
+pub fn is_unreachable(line: &RadiatorLine) -> bool {
+    match (&line.state, line.unheard_ms) {
+        (RadiatorState::On | RadiatorState::Silent, Some(ms)) => ms >= SILENT_MIN_MS,
+        (RadiatorState::Off, Some(ms)) => line.votes && ms >= SILENT_MIN_MS,
+        (state, _) => *state == RadiatorState::Silent,
+    }
+}
+
+/// "2 of 3": the copies that are current and within reach. `None`: it is not replicated, or that is unknown.
+pub fn copies(home: &HomeStatus, volume: &VolumeLine) -> Option<String> {
+    let is_away =
+        |name: &String| home.radiators.iter().any(|line| line.name == *name && is_unreachable(line));
+    let current = volume.replicas.iter().filter(|it| it.in_sync && !is_away(&it.radiator)).count();
+    let wanted = volume.replicas.len().max(volume.replicas_wanted as usize);
+    let is_replicated = !matches!(volume.state, VolumeState::Shared | VolumeState::OnOneRadiatorOnly);
+    (home.quorum && is_replicated).then(|| format!("{current} of {wanted}"))
+}

@@ -1,0 +1,90 @@
+//! Whole screens are in the command line's tests. These are about what programs read.
+
+use super::*;
+use crate::leader_view::LeaderView;
+use crate::status::tests::report;
+use thermidor_model::spec::Reminder;
+use thermidor_model::state::Weight;
+use thermidor_model::telemetry::Instance;
+use thermidor_model::testing::{done, mail, serving_home};
+
+const NOW: UnixMs = 1_800_000_000_000;
+
+/// Mail runs on the first of three radiators.
+fn healthy() -> (State, LeaderView) {
+    let mut state = serving_home(3, 1);
+    let service = state.services.get_mut(&mail()).unwrap();
+    service.since_ms = NOW;
+    let instance = Instance {
+        epoch: service.epoch,
+        running: true,
+        healthy: Some(true),
+        ended_count: 0,
+        ended_by_itself: false,
+        detail: String::new(),
+        parts: Default::default(),
+    };
+    let mut view = LeaderView { leader: 1, voters: [1, 2, 3].into(), ..LeaderView::default() };
+    view.reports = (1..=3).map(|node| (node, report(node, 0))).collect();
+    view.silent_ms = (1..=3).map(|node| (node, 0)).collect();
+    view.reports.get_mut(&1).unwrap().instances.insert(mail(), instance);
+    (state, view)
+}
+
+fn verdict(state: &State, view: &LeaderView, now: UnixMs) -> Verdict {
+    Verdict::of(&HomeStatus::of(state, Some(view)), Some(state), now)
+}
+
+fn codes(problems: &[Problem]) -> Vec<String> {
+    problems.iter().map(|problem| problem.code.to_string()).collect()
+}
+
+#[test]
+fn a_healthy_home_has_no_problem_and_each_reminder_can_be_silenced() {
+    let (mut state, view) = healthy();
+    let found = verdict(&state, &view, NOW);
+    assert_eq!((&found.level, found.needs_a_person(), found.problems.len()), (&Level::Good, false, 0));
+    assert!(codes(&found.to_do).starts_with(&["no-backup".into(), "nobody-to-notify".into()]), "{found:?}");
+    state.declared.as_mut().unwrap().spec.silence = Reminder::ALL.into();
+    assert_eq!(verdict(&state, &view, NOW).to_do, []);
+}
+
+#[test]
+fn a_radiator_that_is_slow_is_no_problem_and_one_that_is_away_is_dated_by_the_first_word_of_it() {
+    let (mut state, mut view) = healthy();
+    view.reports.remove(&3);
+    view.silent_ms.insert(3, 2_500);
+    assert_eq!(verdict(&state, &view, NOW).problems, []);
+    view.silent_ms.insert(3, 60_000);
+    let found = verdict(&state, &view, NOW);
+    let [away] = &found.problems[..] else { panic!("{found:?}") };
+    assert_eq!((&found.level, away.since_ms), (&Level::Attention, Some(NOW - 60_000)));
+    assert_eq!(away.meaning.as_deref(), Some("box has 2 of 3 copies."));
+    let key = format!("problem/{}", away.id());
+    done(&mut state, thermidor_model::Command::Tell { weight: Weight::Mail, key, text: "told".into() });
+    let told_ms = state.events.back().unwrap().at_ms;
+    assert_eq!(verdict(&state, &view, NOW).problems[0].since_ms, Some(told_ms), "a new leader knows less");
+}
+
+#[test]
+fn a_service_that_does_not_come_up_becomes_a_problem() {
+    let (state, mut view) = healthy();
+    view.reports.get_mut(&1).unwrap().instances.clear();
+    let early = verdict(&state, &view, NOW + 1_000);
+    assert_eq!((early.level, early.text.as_str()), (Level::Changing, "mail is starting."));
+    assert_eq!(codes(&verdict(&state, &view, NOW + 2 * START_MAX_MS).problems), ["service-slow"]);
+}
+
+#[test]
+fn without_a_majority_nothing_is_said_to_start() {
+    let state = serving_home(3, 1);
+    let alone = |voters, unreachable: &[u64]| {
+        let mut home = HomeStatus::of(&state, None);
+        home.add_unreachable(&state, voters, &unreachable.iter().copied().collect());
+        assert_eq!(home.services[0].state, crate::states::ServiceState::Down);
+        Verdict::of(&home, Some(&state), NOW)
+    };
+    assert_eq!(alone(3, &[2, 3]).text, "mail is stopped, unless bureau and cave still reach each other.");
+    assert_eq!(alone(2, &[2]).text, "mail is stopped, because the home has no majority.");
+    assert!(alone(3, &[]).needs_a_person());
+}

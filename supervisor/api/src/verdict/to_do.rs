@@ -1,0 +1,126 @@
+//! What a home lacks although nothing has failed.
+
+use super::{has_code, is_unreachable};
+use crate::format::listed;
+use crate::states::{RadiatorState, RadiatorUse};
+use crate::status::HomeStatus;
+use thermidor_model::spec::{HomeSpec, RecipeSpec, Reminder};
+use thermidor_model::{Problem, ProblemCode, State};
+
+pub(super) fn of(home: &HomeStatus, state: Option<&State>) -> Vec<Problem> {
+    let Some((state, spec)) = state.and_then(|state| Some((state, state.spec()?))) else { return Vec::new() };
+    let wanted = Reminder::ALL.into_iter().filter(|reminder| !spec.silence.contains(reminder));
+    let item = |reminder| match reminder {
+        Reminder::Backup => no_backup(state, spec),
+        Reminder::Kit => no_kit(home),
+        Reminder::Notify => nobody_to_notify(spec),
+        Reminder::Address => no_address(home, spec),
+        Reminder::Undeclared => undeclared(home),
+        Reminder::Target => unfollowed_target(home, state, spec),
+        Reminder::Failover => no_failover(home),
+    };
+    wanted.filter_map(item).collect()
+}
+
+fn have(names: &[&str]) -> Option<String> {
+    (!names.is_empty())
+        .then(|| format!("{} {}", listed(names), if names.len() == 1 { "has" } else { "have" }))
+}
+
+/// A vault holds only backups, and the web server gets its certificates again.
+fn no_backup(state: &State, spec: &HomeSpec) -> Option<Problem> {
+    let unsaved = spec.services.iter().filter(|(name, service)| {
+        let is_replaceable = matches!(service.recipe, Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_)));
+        service.backup.is_none() && !is_replaceable && state.volumes_of(name).next().is_some()
+    });
+    let subject = have(&unsaved.map(|(name, _)| name.as_str()).collect::<Vec<_>>())?;
+    let hint = match state.friends.is_empty() {
+        true => "pair with another home: `thermidor friend invite`",
+        false => "add `backup:` with `thermidor edit`",
+    };
+    Some(Problem::new(ProblemCode::NoBackup, format!("{subject} no backup")).with_hint(hint))
+}
+
+/// Without backups there is nothing that a kit could recover.
+fn no_kit(home: &HomeStatus) -> Option<Problem> {
+    let is_printed = home.kit.as_ref().is_some_and(|kit| kit.printed_ms.is_some() || kit.split.is_some());
+    let text = "no recovery kit is printed, so the backups can't be read if all radiators are lost";
+    (!home.backups.is_empty() && !is_printed)
+        .then(|| Problem::new(ProblemCode::NoKit, text).with_hint("run `thermidor kit print`"))
+}
+
+fn nobody_to_notify(spec: &HomeSpec) -> Option<Problem> {
+    spec.notify.as_ref().is_none_or(|notify| !notify.reaches_somebody()).then(|| {
+        Problem::new(ProblemCode::NobodyToNotify, "nobody is told of problems")
+            .with_hint("add `notify:` with `thermidor edit`")
+    })
+}
+
+fn no_address(home: &HomeStatus, spec: &HomeSpec) -> Option<Problem> {
+    (spec.address.is_none() && spec.radiators.len() > 1 && !home.services.is_empty()).then(|| {
+        Problem::new(
+            ProblemCode::NoFloatingAddress,
+            "the home has no floating address, so clients depend on one radiator",
+        )
+        .with_hint("add a free `address:` of your network with `thermidor edit`")
+    })
+}
+
+fn undeclared(home: &HomeStatus) -> Option<Problem> {
+    let undeclared = home.radiators.iter().filter(|line| line.heats == RadiatorUse::NotDeclared);
+    let subject = have(&undeclared.map(|line| line.name.as_str()).collect::<Vec<_>>())?;
+    let text = format!("{subject} joined, but only radiators in home.yaml run services and keep copies");
+    Some(
+        Problem::new(ProblemCode::RadiatorUndeclared, text)
+            .with_hint("add to `radiators:` with `thermidor edit`"),
+    )
+}
+
+/// With a sensor, services still move to where heat is wanted.
+fn unfollowed_target(home: &HomeStatus, state: &State, spec: &HomeSpec) -> Option<Problem> {
+    let has_target =
+        |name| spec.radiators[name].comfort.is_some() || state.overrides.targets_c.contains_key(name);
+    let blind =
+        spec.radiators.iter().filter(|(name, radiator)| radiator.sensor.is_none() && has_target(*name));
+    let (lack, key, names) = match blind.map(|(name, _)| name.as_str()).collect::<Vec<_>>() {
+        names if !names.is_empty() => ("no sensor", "sensor:", names),
+        _ => {
+            let idle = home
+                .radiators
+                .iter()
+                .filter(|line| line.target_c.is_some() && line.has_filler == Some(false));
+            (
+                "nothing that makes heat on demand",
+                "filler: [load]",
+                idle.map(|line| line.name.as_str()).collect(),
+            )
+        }
+    };
+    let problem =
+        Problem::new(ProblemCode::TargetUnfollowed, format!("{} a target but {lack}", have(&names)?));
+    Some(problem.with_hint(format!("add `{key}` with `thermidor edit`")))
+}
+
+fn no_failover(home: &HomeStatus) -> Option<Problem> {
+    if !has_code(home, &ProblemCode::Voters) || home.radiators.iter().any(is_unreachable) {
+        return None;
+    }
+    let off = home.radiators.iter().filter(|line| line.state == RadiatorState::PoweredOff);
+    let off: Vec<&str> = off.map(|line| line.name.as_str()).collect();
+    let is_on = |line: &&crate::status::RadiatorLine| line.state == RadiatorState::On;
+    let heating =
+        home.radiators.iter().filter(is_on).filter(|line| line.heats != RadiatorUse::Witness).count();
+    let text = match off.len() {
+        0 => "there is no failover, so one failure stops the home".to_owned(),
+        count => format!(
+            "there is no failover while {} {} off",
+            listed(&off),
+            if count == 1 { "is" } else { "are" }
+        ),
+    };
+    let hint = match heating {
+        ..2 => "add a radiator: `thermidor invite`",
+        _ => "add a witness, such as a router or a Raspberry Pi: `thermidor invite --witness`",
+    };
+    Some(Problem::new(ProblemCode::NoFailover, text).with_hint(hint))
+}

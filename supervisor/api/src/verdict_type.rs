@@ -1,0 +1,27 @@
+//! The verdict as a part of the status. [`crate::verdict`] finds it.
+
+use serde::{Deserialize, Serialize};
+use thermidor_model::{Problem, open_enum};
+
+open_enum! {
+    Level {
+        Good = "good",
+        /// A service starts, stops or moves.
+        Changing = "changing",
+        /// The services run, but a person is needed.
+        Attention = "attention",
+        /// A service that should run does not work, or that is not known.
+        Down = "down",
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    pub level: Level,
+    /// One or two sentences.
+    pub text: String,
+    /// The most serious first.
+    pub problems: Vec<Problem>,
+    /// What the home lacks, without what `silence:` names.
+    pub to_do: Vec<Problem>,
+}

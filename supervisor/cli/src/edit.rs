@@ -1,0 +1,109 @@
+//! `thermidor edit`: changes the home's own home.yaml in an editor, on any radiator.
+
+use crate::add::draft::Draft;
+use crate::apply::{self, Consent};
+use crate::arguments::refused;
+use crate::checks::is_witness;
+use crate::home_yaml;
+use crate::outcome::Wait;
+use crate::output::confirmed;
+use clap::Args;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::Command;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+
+#[derive(Debug, Args)]
+pub struct EditArgs {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+    /// Keep what was set on the command line, such as target temperatures, where home.yaml differs.
+    #[arg(long)]
+    keep_overrides: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let declared = home_yaml::declared(&state)?;
+    if is_witness(paths) {
+        return Err(
+            CommandError::new("a witness can't open the home's files").with_hint("run this on a radiator")
+        );
+    }
+    // The run folder is in memory, and these files have passwords in clear.
+    let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
+    let kept =
+        apply::kept_sources(paths, &state)?.map(|sources| Path::new(&sources.folder).join(sources.name));
+    let own = kept.filter(|file| apply::read(file).is_ok_and(|text| text == declared.text));
+    let file = match &own {
+        Some(file) => file.clone(),
+        None => home_yaml::write_tree(paths, &state, &scratch.path().join("home"))?,
+    };
+    let mut draft =
+        tempfile::Builder::new().prefix("home-").suffix(".yaml").tempfile_in(&paths.run).map_err(refused)?;
+    draft.write_all(declared.text.as_bytes()).map_err(refused)?;
+    let consent = Consent { dry_run: false, yes: args.yes, keep_overrides: args.keep_overrides };
+    let error = loop {
+        let text = match edited(draft.path()) {
+            Ok(text) if text == declared.text => {
+                eprintln!("No changes.");
+                return Ok(());
+            }
+            Ok(text) => text,
+            Err(error) => break error,
+        };
+        let copy = match own.as_deref().map(|file| Draft::of(file, &text)).transpose() {
+            Ok(copy) => copy,
+            Err(error) => break error,
+        };
+        match apply::Proposal::of(paths, &file, text, args.keep_overrides) {
+            Ok(proposal) if proposal.revision() != declared.revision => {
+                break CommandError::new(
+                    "home.yaml was changed from elsewhere meanwhile; nothing was changed",
+                );
+            }
+            Ok(proposal) => {
+                let mut is_applied = false;
+                let save = || {
+                    is_applied = true;
+                    copy.map_or(Ok(()), Draft::save)
+                };
+                match apply::carry_out(paths, proposal, &consent, &Default::default(), args.wait, save) {
+                    Err(error) if !is_applied => eprintln!("error: {}", error.text),
+                    Ok(()) if !is_applied => break CommandError::new("the home does not have your text"),
+                    done => return done,
+                }
+            }
+            Err(error) => eprintln!("error: {}", error.text),
+        }
+        if !confirmed("Edit it again?")? {
+            break CommandError::new("your changes are not applied");
+        }
+    };
+    let (_, path) = draft.keep().map_err(refused)?;
+    Err(error.with_hint(format!("your text is in {} until this machine restarts", path.display())))
+}
+
+/// As with git, the variable may have arguments.
+fn edited(file: &Path) -> Result<String, CommandError> {
+    let chosen =
+        ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
+    let editor = chosen
+        .unwrap_or_else(|| if Path::new("/usr/bin/editor").exists() { "editor" } else { "vi" }.to_owned());
+    let status = Command::new("sh")
+        .args(["-c", &format!("{editor} \"$1\""), "sh"])
+        .arg(file)
+        .status()
+        .map_err(refused)?;
+    if !status.success() {
+        return Err(CommandError::new(format!(
+            "the editor `{editor}` has failed ({status}); EDITOR names another one"
+        )));
+    }
+    apply::read(file)
+}

@@ -1,0 +1,169 @@
+//! The help: commands in groups, examples, what to say about a wrong word, completions and manual pages.
+
+use crate::Cli;
+use crate::standard_streams::write_output;
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Command, CommandFactory, FromArgMatches};
+use thermidor_api::CommandError;
+use thermidor_model::spec::nearest;
+
+/// One command on each line. It is an example of the deepest command that it names, and of those above.
+const EXAMPLES: &str = include_str!("examples.txt");
+
+/// A group shows so many examples of its commands.
+const GROUP_EXAMPLES: usize = 3;
+
+const GROUPS: [(&str, &[&str]); 8] = [
+    ("Every day", &["status", "events", "logs", "top", "doctor"]),
+    ("Change the home", &["edit", "add", "apply", "check", "home-yaml", "secret", "notify"]),
+    ("Heat", &["target", "mode", "off", "on", "energy", "simulate"]),
+    (
+        "Mail and apps",
+        &[
+            "mail", "ps", "start", "stop", "restart", "move", "explain", "exec", "update", "import", "web",
+            "service", "volume",
+        ],
+    ),
+    ("Backups", &["friend", "backup", "restore", "kit"]),
+    ("Machines", &["init", "invite", "join", "leave", "radiator", "upgrade", "system"]),
+    ("Emergencies", &["rescue", "recover", "resume"]),
+    ("More", &["demo", "schema", "completions", "man", "version"]),
+];
+
+/// Words that people know from other programs.
+const NEAR_MISSES: [(&[&str], &str); 6] = [
+    (&["up", "deploy"], "`thermidor apply` applies home.yaml"),
+    (&["down"], "`thermidor stop SERVICE` stops a service"),
+    (
+        &["rm", "remove", "delete", "uninstall"],
+        "to remove a service, delete it from home.yaml with `thermidor edit`",
+    ),
+    (&["config", "configure", "settings"], "`thermidor edit` opens home.yaml"),
+    (&["nodes", "radiators", "machines"], "`thermidor radiator ls` lists the radiators"),
+    (&["apps", "services"], "`thermidor ps` lists the services"),
+];
+
+/// The program with its whole help.
+pub fn command() -> Command {
+    let plain = with_examples(Cli::command(), "thermidor");
+    let list = |(title, names): (&str, &[&str])| {
+        let commands = names.iter().filter_map(|name| plain.find_subcommand(name));
+        let lines = commands.map(|command| format!("  {:<12} {}\n", command.get_name(), summary(command)));
+        format!("{title}:\n{}\n", lines.collect::<String>())
+    };
+    let groups: String = GROUPS.into_iter().map(list).collect();
+    plain.before_help(groups.trim_end().to_owned()).help_template(
+        "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}Options:\n{options}{after-help}",
+    )
+}
+
+/// Its description, which is one short line; the details are in the paragraphs after it.
+fn summary(command: &Command) -> String {
+    command.get_about().map(ToString::to_string).unwrap_or_default()
+}
+
+fn with_examples(command: Command, path: &str) -> Command {
+    let is_meant = |line: &&str| format!("{line} ").starts_with(&format!("{path} "));
+    let shown = if command.has_subcommands() { GROUP_EXAMPLES } else { usize::MAX };
+    let examples: String =
+        EXAMPLES.lines().filter(is_meant).take(shown).map(|line| format!("\n  {line}")).collect();
+    let command = command.mut_subcommands(|below| {
+        let path = format!("{path} {}", below.get_name());
+        with_examples(below, &path)
+    });
+    if examples.is_empty() { command } else { command.after_help(format!("Examples:{examples}")) }
+}
+
+/// Reads the program's arguments. It ends the program for the help and for wrong usage, as clap does.
+pub fn read_arguments() -> Result<Cli, CommandError> {
+    let parsed = command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
+    parsed.map_err(|error| {
+        let first = std::env::args_os().skip(1).find(|word| command().find_subcommand(word).is_some());
+        match error.get(ContextKind::InvalidSubcommand) {
+            Some(word) if error.kind() == ErrorKind::InvalidSubcommand && first.is_none() => {
+                unknown_command(&word.to_string())
+            }
+            _ => error.exit(),
+        }
+    })
+}
+
+/// clap would suggest hidden commands, and any that begins alike.
+fn unknown_command(word: &str) -> CommandError {
+    let known =
+        NEAR_MISSES.iter().find(|(words, _)| words.contains(&word)).map(|(_, hint)| (*hint).to_owned());
+    let near = || nearest(word, GROUPS.iter().flat_map(|(_, names)| *names).copied());
+    let hint = known.or_else(|| near().map(|name| format!("did you mean `thermidor {name}`?")));
+    let unknown = CommandError { exit: 2, ..CommandError::new(format!("there is no command `{word}`")) };
+    unknown.with_hint(hint.unwrap_or_else(|| "`thermidor help` lists all commands".to_owned()))
+}
+
+/// clap would complete hidden commands too.
+pub fn completions(shell: clap_complete::Shell) {
+    let all = Cli::command();
+    let shown = all.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
+    let program =
+        Command::new("thermidor").version(env!("CARGO_PKG_VERSION")).args(all.get_arguments().cloned());
+    let mut text = Vec::new();
+    clap_complete::generate(shell, &mut program.subcommands(shown), "thermidor", &mut text);
+    write_output(&text);
+}
+
+pub fn manual(verb: &[String]) -> Result<(), CommandError> {
+    let mut program = with_examples(Cli::command(), "thermidor");
+    // Only a built command has the options that its subcommands inherit.
+    program.build();
+    let mut command = &program;
+    for name in verb {
+        command = command.find_subcommand(name).filter(|c| !c.is_hide_set()).ok_or_else(|| {
+            CommandError::new(format!("there is no command `{}`", verb.join(" ")))
+                .with_hint("`thermidor help` lists all commands")
+        })?;
+    }
+    let mut text = Vec::new();
+    clap_mangen::Man::new(command.clone()).render(&mut text).map_err(|e| CommandError::new(e.to_string()))?;
+    write_output(&text);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(command: &Command) -> impl Iterator<Item = &Command> {
+        command.get_subcommands().filter(|below| !below.is_hide_set())
+    }
+
+    #[test]
+    fn each_command_is_in_one_group_with_a_line_that_fits_80_columns() {
+        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        let program = Cli::command();
+        let mut all: Vec<&str> = shown(&program).map(Command::get_name).collect();
+        grouped.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(grouped, all);
+        let long: Vec<String> = shown(&program).map(summary).filter(|line| line.len() > 65).collect();
+        assert_eq!(long, [""; 0]);
+    }
+
+    #[test]
+    fn each_command_has_an_example_and_each_example_is_understood() {
+        fn bare(command: &Command) -> Vec<String> {
+            let own = command.get_after_help().is_none().then(|| command.get_name().to_owned());
+            own.into_iter().chain(shown(command).flat_map(bare)).collect()
+        }
+        assert_eq!(bare(&command()), [""; 0]);
+        for line in EXAMPLES.lines() {
+            let words = line.split(' ').take_while(|word| !["<", ">", "|"].contains(word));
+            Cli::command().try_get_matches_from(words).unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+    }
+
+    #[test]
+    fn a_wrong_word_leads_to_what_was_meant_and_never_to_a_hidden_command() {
+        let hint = |word| unknown_command(word).hint.unwrap();
+        assert_eq!(hint("stauts"), "did you mean `thermidor status`?");
+        assert!(hint("up").contains("`thermidor apply`"));
+        assert_eq!(hint("lab-swep"), "`thermidor help` lists all commands");
+    }
+}

@@ -1,0 +1,171 @@
+//! On a terminal a command waits until its change has happened, and ends with what is then true.
+
+use crate::checks::print_step;
+use crate::show;
+use clap::Args;
+use std::io::{IsTerminal, stderr, stdin};
+use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
+use thermidor_api::format::listed;
+use thermidor_api::status::{HomeStatus, ServiceLine};
+use thermidor_api::verdict::{Condition, merged_problems};
+use thermidor_host::paths::Paths;
+use thermidor_model::ProblemCode;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// A result must hold for so long: reports come twice a second, and a program may end just after its start.
+const STEADY: Duration = Duration::from_millis(2500);
+
+/// A failure must last for so long: the home may still move the service, or this radiator has not heard of the change.
+const FAILING: Duration = Duration::from_secs(8);
+
+/// Building an image takes minutes on a small machine.
+const WAIT_MAX: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Debug, Clone, Copy, Args)]
+pub struct Wait {
+    /// Return at once. Without a terminal the command never waits.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Progress {
+    Waiting(String),
+    Done(String),
+    Failed(CommandError),
+}
+
+impl Wait {
+    /// Otherwise prints `unwaited`.
+    pub fn until(
+        self,
+        paths: &Paths,
+        unwaited: &str,
+        progress: impl Fn(&HomeStatus) -> Progress,
+    ) -> Result<(), CommandError> {
+        if self.no_wait || !stdin().is_terminal() || !stderr().is_terminal() {
+            eprintln!("{unwaited}");
+            return Ok(());
+        }
+        let began = Instant::now();
+        let (mut last, mut since) = (Progress::Waiting(String::new()), began);
+        loop {
+            let now = progress(&show::home(paths)?);
+            if let Progress::Waiting(words) = &now
+                && now != last
+            {
+                eprintln!("  {words} …");
+            }
+            if std::mem::discriminant(&now) != std::mem::discriminant(&last) {
+                since = Instant::now();
+            }
+            last = match now {
+                Progress::Done(words) if since.elapsed() >= STEADY => {
+                    print_step(&format!("{words} ({:.0} s)", (since - began).as_secs_f64()));
+                    return Ok(());
+                }
+                Progress::Failed(error) if since.elapsed() >= FAILING => return Err(error),
+                Progress::Waiting(words) if began.elapsed() > WAIT_MAX => {
+                    let late = CommandError::new(format!("the change has not finished: {words}"));
+                    return Err(
+                        late.with_hint("the home keeps trying; `thermidor status` shows how far it is")
+                    );
+                }
+                now => now,
+            };
+            std::thread::sleep(LOOK_EVERY);
+        }
+    }
+}
+
+fn line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {
+    home.services.iter().find(|line| line.name == name)
+}
+
+/// Until a service answers, on the radiator `on` if one is given.
+pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
+    let Some(line) = line(home, name) else {
+        return Progress::Waiting(format!("{name} is not declared yet"));
+    };
+    let (condition, active) = (Condition::of(home, line), line.active.as_deref());
+    let problems = merged_problems(home);
+    let about = |codes: &[ProblemCode]| {
+        problems.iter().find(|it| it.service() == Some(name) && codes.contains(&it.code))
+    };
+    use ProblemCode::*;
+    if let Some(problem) =
+        about(&[ServiceDown, ServiceEnded, ServiceSick, PartUnwell, StepFailed, DataAwaited])
+            .filter(|_| condition != Condition::Running)
+    {
+        return Progress::Failed(CommandError {
+            hint: problem.hint.clone(),
+            ..CommandError::new(&problem.text)
+        });
+    }
+    let place = active.map(|radiator| format!(" on {radiator}")).unwrap_or_default();
+    match condition {
+        Condition::Running if about(&[ImageAwaited]).is_some() => {
+            Progress::Waiting(format!("{name} waits for its new image"))
+        }
+        Condition::Running if on.is_none_or(|on| active == Some(on)) => {
+            Progress::Done(format!("{name} is running{place}"))
+        }
+        Condition::Running => Progress::Waiting(format!("{name} is still running{place}")),
+        Condition::Down | Condition::Stopped => {
+            Progress::Waiting(format!("{name} waits for a radiator that is ready"))
+        }
+        other => Progress::Waiting(format!("{name} is {}{place}", other.word())),
+    }
+}
+
+pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
+    match line(home, name).and_then(|line| line.active.as_ref()) {
+        Some(radiator) => Progress::Waiting(format!("{name} is stopping on {radiator}")),
+        None => Progress::Done(format!("{name} is stopped. `thermidor start {name}` starts it again")),
+    }
+}
+
+/// Until all of these answer that no person has stopped.
+pub fn all_run(home: &HomeStatus, names: &[String]) -> Progress {
+    let is_wanted = |name: &&String| line(home, name).is_none_or(|line| line.down_on_purpose != Some(true));
+    let mut done = Vec::new();
+    for name in names.iter().filter(is_wanted) {
+        match runs(home, name, None) {
+            Progress::Done(words) => done.push(words),
+            other => return other,
+        }
+    }
+    Progress::Done(listed(&done.iter().map(String::as_str).collect::<Vec<_>>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_api::states::{RadiatorState, ServiceState};
+    use thermidor_model::Problem;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn a_service_counts_once_it_answers_where_it_should_and_a_crash_is_an_error() {
+        let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(3, 1), None) };
+        home.radiators.iter_mut().for_each(|line| line.state = RadiatorState::On);
+        (home.services[0].state, home.services[0].awaits_answer) = (ServiceState::Runs, true);
+        assert_eq!(runs(&home, "mail", None), Progress::Waiting("mail is starting on salon".into()));
+        home.services[0].awaits_answer = false;
+        assert_eq!(all_run(&home, &["mail".into()]), Progress::Done("mail is running on salon".into()));
+        assert_eq!(
+            runs(&home, "mail", Some("cave")),
+            Progress::Waiting("mail is still running on salon".into())
+        );
+        home.services[0].state = ServiceState::Starts;
+        home.add_problems([Problem::new(ProblemCode::ServiceEnded, "mail has ended")
+            .about(&mail())
+            .advise(". ", "look")]);
+        assert_eq!(
+            runs(&home, "mail", None),
+            Progress::Failed(CommandError::new("mail has ended").with_hint("look"))
+        );
+    }
+}

@@ -1,0 +1,114 @@
+//! Notifications by ntfy and by a webhook, and the heartbeat. No error repeats a URL: it often contains a key.
+
+use crate::mail_notifications::Digest;
+use anyhow::Context as _;
+use reqwest::redirect::Policy;
+use reqwest::{Client, RequestBuilder, Url};
+use serde_json::json;
+use std::time::Duration;
+
+const ANSWER_MAX: Duration = Duration::from_secs(20);
+
+/// ntfy turns a message of more than 4,096 bytes into an attachment.
+const NTFY_MAX_BYTES: usize = 4000;
+
+/// A URL and its token, in plain text.
+pub struct Endpoint {
+    url: Url,
+    token: Option<String>,
+}
+
+impl Endpoint {
+    pub fn new(url: &str, token: Option<String>) -> anyhow::Result<Self> {
+        let url = Url::parse(url.trim()).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
+        Ok(Self { url: url.context("its URL is no http or https address")?, token })
+    }
+
+    pub async fn ntfy(&self, home: &str, digest: &Digest) -> anyhow::Result<()> {
+        let mut url = self.url.clone();
+        url.query_pairs_mut().append_pair("title", home);
+        let text = digest.body.trim_end();
+        let text = &text[..text.floor_char_boundary(NTFY_MAX_BYTES)];
+        self.send(client(Policy::none())?.post(url).body(text.to_owned())).await
+    }
+
+    /// `text` is the key that the webhooks of Slack, Mattermost and Matrix's bridges read.
+    pub async fn webhook(&self, home: &str, digest: &Digest) -> anyhow::Result<()> {
+        let body = json!({
+            "version": 1, "home": home, "id": digest.up_to, "title": digest.subject, "text": digest.body.trim_end(),
+        });
+        self.send(client(Policy::none())?.post(self.url.clone()).json(&body)).await
+    }
+
+    pub async fn heartbeat(&self) -> anyhow::Result<()> {
+        self.send(client(Policy::default())?.get(self.url.clone())).await
+    }
+
+    async fn send(&self, request: RequestBuilder) -> anyhow::Result<()> {
+        let request = self.token.iter().fold(request, |request, token| request.bearer_auth(token.trim()));
+        let host = self.url.host_str().unwrap_or_default();
+        let answer =
+            request.send().await.map_err(reqwest::Error::without_url).with_context(|| host.to_owned())?;
+        anyhow::ensure!(answer.status().is_success(), "{host} answers {}", answer.status());
+        Ok(())
+    }
+}
+
+/// A POST that is redirected would arrive as a GET, without its message.
+fn client(redirects: Policy) -> anyhow::Result<Client> {
+    Ok(Client::builder().tls_backend_rustls().http1_only().redirect(redirects).timeout(ANSWER_MAX).build()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    /// What a server hears that answers with this status.
+    async fn heard(
+        status: &str,
+        send: impl AsyncFnOnce(Endpoint) -> anyhow::Result<()>,
+    ) -> (String, anyhow::Result<()>) {
+        let _installed_before = rustls::crypto::ring::default_provider().install_default();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/sesame", listener.local_addr().unwrap());
+        let serve = async {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            let is_whole = |text: &str| {
+                let length =
+                    text.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+                text.split_once("\r\n\r\n").is_some_and(|(_, body)| body.len() >= length.unwrap_or(0))
+            };
+            while !is_whole(&String::from_utf8_lossy(&request)) {
+                assert!(stream.read_buf(&mut request).await.unwrap() > 0);
+            }
+            let answer = format!("HTTP/1.1 {status}\r\nlocation: /elsewhere\r\ncontent-length: 0\r\n\r\n");
+            stream.write_all(answer.as_bytes()).await.unwrap();
+            String::from_utf8(request).unwrap()
+        };
+        tokio::join!(serve, send(Endpoint::new(&url, Some("tk_1\n".into())).unwrap()))
+    }
+
+    #[tokio::test]
+    async fn each_channel_gets_the_text_as_it_is_and_a_refusal_is_an_error_without_the_url() {
+        let digest = Digest::unrecorded("maison", "salon: \"colder\" than 7 °C", 5);
+        let (request, sent) = heard("200 OK", async |to| to.ntfy("maison", &digest).await).await;
+        assert!(sent.is_ok() && request.starts_with("POST /sesame?title=maison "), "{request}");
+        assert!(
+            request.contains("authorization: Bearer tk_1\r\n") && request.ends_with("\"colder\" than 7 °C")
+        );
+
+        let (request, _) = heard("204 No Content", async |to| to.webhook("maison", &digest).await).await;
+        let body: serde_json::Value =
+            serde_json::from_str(request.split_once("\r\n\r\n").unwrap().1).unwrap();
+        assert_eq!(body["text"], "salon: \"colder\" than 7 °C");
+
+        for status in ["403 Forbidden", "301 Moved Permanently"] {
+            let (_, sent) = heard(status, async |to| to.webhook("maison", &digest).await).await;
+            assert_eq!(format!("{:#}", sent.unwrap_err()), format!("127.0.0.1 answers {status}"));
+        }
+        let closed = Endpoint::new("http://127.0.0.1:1/sesame", None).unwrap().heartbeat().await.unwrap_err();
+        assert!(!format!("{closed:#}").contains("sesame"), "{closed:#}");
+    }
+}

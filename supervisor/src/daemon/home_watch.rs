@@ -1,0 +1,210 @@
+//! Puts the home's status together, and sees to it that somebody hears what it says: the events of problems, the
+//! heartbeat, the message of a radiator that has no leader, and the record of an outage.
+
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_api::format::listed;
+use thermidor_api::status::{HomeStatus, LeaderView};
+use thermidor_api::verdict::{Level, Verdict};
+use thermidor_friends::backups;
+use thermidor_heat::shared::SharedHeat;
+use thermidor_host::clock::{boottime_ns, unix_ms};
+use thermidor_host::ticks::{tick, within};
+use thermidor_model::spec::units::rounded_duration;
+use thermidor_model::state::{Event, Weight};
+use thermidor_model::telemetry::Report;
+use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::notifier;
+use thermidor_radiator::problem_events::ProblemEvents;
+use thermidor_raft::Node;
+use tokio::sync::watch;
+use tracing::warn;
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+const BEAT_EVERY: Duration = Duration::from_secs(60);
+
+/// A radiator that has had no leader for so long says so by itself.
+const ALONE_MAX: Duration = Duration::from_secs(120);
+
+/// A shorter time without a leader is no outage: members start one after another.
+const OUTAGE_MIN: Duration = Duration::from_secs(20);
+/// Services have their radiators again by then.
+const SETTLED: Duration = Duration::from_secs(15);
+const OUTAGE_KEY: &str = "outage";
+
+/// Time limit for recording an event.
+const TELL_MAX: Duration = Duration::from_secs(5);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct HomeWatch {
+    pub node: Node,
+    pub leader: Leader,
+    pub heat: SharedHeat,
+    /// This radiator's last report, whether or not a leader got it.
+    pub reports: watch::Sender<Option<Report>>,
+    /// Since when this member has known no leader.
+    pub leaderless: Arc<Mutex<Option<Instant>>>,
+}
+
+/// The whole status as this member knows it.
+pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> HomeStatus {
+    let node = &parts.node;
+    let mut home = HomeStatus::of(state, view);
+    home.refused = node.refusal().filter(|_| view.is_none()).map(|why| why.to_string());
+    if view.is_none() && home.refused.is_none() {
+        let voters = node.leadership().borrow().voters.len();
+        home.add_unreachable(state, voters, &node.unreachable_voters());
+        home.leaderless_ms = parts.leaderless.lock().map(|since| since.elapsed().as_millis() as u64);
+        if let Some(report) = &*parts.reports.borrow() {
+            home.add_own_report(state, report);
+        }
+    }
+    let (statuses, warnings) = backups::backup_statuses(state);
+    home.backups = statuses;
+    home.add_problems(warnings);
+    let heaters = parts.heat.lock().heaters.warnings(state, node.id());
+    home.add_problems(heaters.into_iter().map(|text| Problem::new(ProblemCode::HeaterUnwatched, text)));
+    let here = || ProblemSubject::Radiator { name: state.name_of(node.id()) };
+    let own = |code, text: Option<String>| text.map(|text| Problem::new(code, text).about(here()));
+    home.add_problems(own(ProblemCode::AddressMissing, node.address_missing()));
+    home.add_problems(own(ProblemCode::DiskRolledBack, node.rolled_back_disk_warning()));
+    home.verdict = Some(Verdict::of(&home, Some(state), unix_ms()));
+    home
+}
+
+/// A time in which this member had no leader.
+struct Solitude {
+    since: Instant,
+    /// The voters that it could not reach.
+    missing: BTreeSet<String>,
+    is_told: bool,
+    tell_at: Instant,
+}
+
+/// Runs for as long as the daemon lives.
+pub async fn run(parts: HomeWatch) {
+    let (mut events, mut solitude, mut beat_at) =
+        (ProblemEvents::default(), None::<Solitude>, Instant::now());
+    let mut past: Option<(Solitude, Instant)> = None;
+    let HomeWatch { node, leader, .. } = &parts;
+    loop {
+        tick(LOOK_EVERY).await;
+        let (state, leadership) = (node.state().borrow(), node.leadership().borrow().clone());
+        // A follower that hears its leader has nothing to look at. A leader may have lost its majority.
+        let speaks = notifier::speaks_for_home(node, leader).await;
+        if leadership.leader.is_some()
+            && !leadership.is_me
+            && !speaks
+            && solitude.is_none()
+            && past.is_none()
+            && node.unreachable_voters().is_empty()
+        {
+            events = ProblemEvents::default();
+            continue;
+        }
+        let Some(view) = leader.ask_view().await else {
+            let since = Instant::now();
+            let alone = solitude.get_or_insert(Solitude {
+                since,
+                missing: BTreeSet::new(),
+                is_told: false,
+                tell_at: since + ALONE_MAX,
+            });
+            *parts.leaderless.lock() = Some(alone.since);
+            be_alone(&parts, &state, alone).await;
+            events = ProblemEvents::default();
+            continue;
+        };
+        *parts.leaderless.lock() = None;
+        if let Some(alone) = solitude.take() {
+            past = Some((alone, Instant::now()));
+        }
+        let settled = past.take_if(|(_, ended)| ended.elapsed() >= SETTLED);
+        let mut due = Vec::from_iter(
+            settled.and_then(|(alone, ended)| after_solitude(&state, node.id(), &alone, ended)),
+        );
+        if speaks {
+            let home = status(&parts, &state, Some(&view));
+            let verdict = Verdict::in_status(&home, unix_ms());
+            due.extend(events.look(&state, &home, &verdict, (boottime_ns() / 1_000_000, unix_ms())));
+            due.extend(
+                state
+                    .overrides
+                    .target_ends_ms
+                    .values()
+                    .any(|end| *end <= unix_ms())
+                    .then_some(Command::EndTargets),
+            );
+            if verdict.level != Level::Down && beat_at <= Instant::now() {
+                // A little early, so that it is not a tick late.
+                beat_at = Instant::now() + BEAT_EVERY - LOOK_EVERY / 2;
+                if let Err(why) = notifier::beat(node, &state).await {
+                    warn!("can't send the heartbeat: {why:#}");
+                }
+            }
+        } else {
+            events = ProblemEvents::default();
+        }
+        for command in due {
+            if let Err(e) = node.propose(command, within(TELL_MAX)).await {
+                warn!("can't record an event: {e}");
+            }
+        }
+    }
+}
+
+async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
+    let node = &parts.node;
+    alone.missing.extend(node.unreachable_voters().into_iter().map(|voter| state.name_of(voter)));
+    let is_off =
+        state.members.get(&node.id()).is_some_and(|member| member.off.is_some_and(|off| off.power_off));
+    if alone.is_told || is_off || node.refusal().is_some() || Instant::now() < alone.tell_at {
+        return;
+    }
+    let verdict = Verdict::in_status(&status(parts, state, None), unix_ms());
+    let details: Vec<String> = verdict.problems.iter().flat_map(Problem::sentences).collect();
+    let text = format!("{} reports: {} {}", state.name_of(node.id()), verdict.text, details.join(" "));
+    match notifier::notify_directly(node, state, &text).await {
+        Ok(()) => alone.is_told = true,
+        Err(why) => warn!("can't send the message that the home has no majority: {why:#}"),
+    }
+    alone.tell_at = Instant::now() + BEAT_EVERY;
+}
+
+/// The event about a time without a leader that has ended `SETTLED` ago. Services lose their leases without a majority, so
+/// it was an outage if all of them were started anew at its end. Otherwise only this member was away.
+fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -> Option<Command> {
+    let away = ended - alone.since;
+    let ended_ms = unix_ms().saturating_sub((ended.elapsed() + SETTLED).as_millis() as u64);
+    let mut started =
+        state.services.values().filter(|it| it.active.is_some()).map(|it| it.since_ms).peekable();
+    let was_outage = away >= OUTAGE_MIN && started.peek().is_some() && started.all(|at| at >= ended_ms);
+    let lasted = rounded_duration(away.as_millis() as u64);
+    if !was_outage {
+        let name = state.name_of(me);
+        let text = format!("{name} reaches the home again, after {lasted}");
+        return alone.is_told.then(|| Command::Tell {
+            weight: Weight::Mail,
+            key: format!("{OUTAGE_KEY}/{name}"),
+            text,
+        });
+    }
+    let missing: Vec<&str> = alone.missing.iter().map(String::as_str).collect();
+    let cause = if missing.is_empty() {
+        "no leader was elected".into()
+    } else {
+        format!("{} did not answer", listed(&missing))
+    };
+    let text = format!("the home has a majority again; all services were down for {lasted}: {cause}");
+    let weight = if away >= ALONE_MAX { Weight::Mail } else { Weight::Note };
+    let is_told = |told: &Event| told.at_ms >= ended_ms && told.weight >= weight;
+    (!state.last_told(OUTAGE_KEY).is_some_and(is_told)).then(|| Command::Tell {
+        weight,
+        key: OUTAGE_KEY.into(),
+        text,
+    })
+}

@@ -1,0 +1,166 @@
+//! The verdict agrees with what a client finds, and reaches a server on the client's machine.
+
+use parking_lot::Mutex;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::verdict::{Level, Verdict};
+use thermidor_lab::command::until;
+use thermidor_lab::home::Home;
+use thermidor_lab::{CLIENT, switch};
+use thermidor_tests::homes::three_radiators::RecordHome;
+
+const PATIENCE: Duration = Duration::from_secs(240);
+
+/// The path and the body of each request.
+type Requests = Arc<Mutex<Vec<(String, String)>>>;
+
+fn server(home: &Home) -> (SocketAddr, Requests) {
+    let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0))).unwrap().unwrap();
+    let (address, requests) = (listener.local_addr().unwrap(), Requests::default());
+    let heard = requests.clone();
+    let answer = move |mut stream: &TcpStream| -> io::Result<()> {
+        let mut reader = BufReader::new(stream);
+        let head: Vec<String> =
+            (&mut reader).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
+        let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let mut body = String::new();
+        reader.take(length.unwrap_or(0)).read_to_string(&mut body)?;
+        let path = head.first().and_then(|line| line.split([' ', '?']).nth(1)).unwrap_or_default().to_owned();
+        heard.lock().push((path, body));
+        write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
+    };
+    std::thread::spawn(move || {
+        for failed in listener.incoming().filter_map(|stream| stream.and_then(|it| answer(&it)).err()) {
+            eprintln!("a client of {address} has gone: {failed}");
+        }
+    });
+    (address, requests)
+}
+
+fn soon(what: &str, is_so: impl Fn() -> bool) {
+    let looked = || {
+        std::thread::sleep(Duration::from_millis(500));
+        Ok(is_so().then_some(()))
+    };
+    until(PATIENCE, what, looked).unwrap();
+}
+
+fn status(home: &Home) -> Option<HomeStatus> {
+    let said = home.lab.radiator("salon").unwrap().thermidor(&["status", "--json"], 60).unwrap();
+    serde_json::from_slice(&said.stdout).ok()
+}
+
+/// Waits until the verdict on salon is so, and a client finds the same.
+fn agrees(record: &RecordHome, level: Level, exit_code: i32) -> Verdict {
+    let home = &record.home;
+    let address: SocketAddr = record.service_address().parse().unwrap();
+    let is_served = || {
+        let greeted = || {
+            let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
+            stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+            stream.read_exact(&mut [0])
+        };
+        home.lab.as_client(greeted).unwrap().is_ok()
+    };
+    let check = || home.lab.radiator("salon").unwrap().thermidor(&["status", "--check"], 60).unwrap();
+    let looked = || {
+        let verdict = status(home).and_then(|status| status.verdict).filter(|verdict| verdict.level == level);
+        Ok(verdict
+            .filter(|_| is_served() == (level != Level::Down) && check().status.code() == Some(exit_code)))
+    };
+    let verdict = until(PATIENCE, &format!("the verdict `{level}`"), looked).unwrap();
+    println!("{}", String::from_utf8_lossy(&check().stdout));
+    verdict
+}
+
+/// Runs `thermidor edit` on a radiator that has no home.yaml, with an editor that appends this.
+fn append_by_edit(home: &Home, lines: &str) {
+    let bureau = home.lab.radiator("bureau").unwrap();
+    let more = bureau.dir().join("more.yaml");
+    std::fs::write(&more, lines).unwrap();
+    let mut edit = bureau.thermidor_command(&["edit", "--yes"], 60).unwrap();
+    let said = edit.env("VISUAL", format!("cat {} >>", more.display())).output().unwrap();
+    assert!(said.status.success(), "{said:?}");
+}
+
+#[test]
+fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_ends() {
+    let mut record = RecordHome::form("verdict").unwrap();
+    record.home.switch_to("salon");
+    let home = &record.home;
+    let (address, requests) = server(home);
+    let count = |path: &str, words: &str| {
+        requests.lock().iter().filter(|(to, body)| to == path && body.contains(words)).count()
+    };
+    let healthy = agrees(&record, Level::Good, 0);
+    assert_eq!(
+        (healthy.text.as_str(), healthy.problems.len()),
+        ("record is running. Any one radiator may fail.", 0)
+    );
+    assert_eq!(healthy.to_do.len(), 2, "{healthy:?}");
+
+    let old = home.lab.radiator("salon").unwrap().dir().join("old.yaml");
+    std::fs::write(&old, home.run_here(&["home-yaml"]).unwrap()).unwrap();
+    home.set_secret("topic", &format!("http://{address}/topic")).unwrap();
+    let url = |path| format!("\"http://{address}/{path}\"");
+    append_by_edit(
+        home,
+        &format!(
+            "silence: [ backup ]\nnotify: {{ ntfy: secret:topic, webhook: {}, heartbeat: {} }}\n",
+            url("hook"),
+            url("beat"),
+        ),
+    );
+    soon("nothing to be left to do", || agrees(&record, Level::Good, 0).to_do.is_empty());
+    let said = home
+        .lab
+        .radiator("salon")
+        .unwrap()
+        .thermidor(&["apply", "--dry-run", old.to_str().unwrap()], 60)
+        .unwrap();
+    assert!(String::from_utf8_lossy(&said.stderr).contains("lacks 2 of its lines"), "{said:?}");
+    soon("a heartbeat", || count("/beat", "") > 0);
+    home.run_here(&["notify", "test"]).unwrap();
+    assert_eq!([count("/topic", "this is a test"), count("/hook", "this is a test")], [1, 1]);
+
+    home.run_here(&["target", "salon", "19"]).unwrap();
+    home.run_here(&["target", "salon", "+2", "--until", "5s"]).unwrap();
+    soon("the target to end", || {
+        let events = home.run_here(&["events", "-n", "3"]).unwrap();
+        events.contains("set to 21 °C") && events.contains("salon follows the target in home.yaml again")
+    });
+
+    home.lab.radiator("ballon").unwrap().power_off().unwrap();
+    assert!(agrees(&record, Level::Attention, 1).problems[0].text.starts_with("ballon does not answer"));
+    soon("a message about ballon", || {
+        count("/topic", "ballon does not answer. record has 2 of 3 copies") > 0
+    });
+
+    home.lab.radiator("bureau").unwrap().power_off().unwrap();
+    agrees(&record, Level::Down, 3);
+    let beats = count("/beat", "");
+    soon("salon to speak by itself", || count("/topic", "salon reports: record is stopped") > 0);
+    assert_eq!(count("/beat", ""), beats, "the monitor must notice that the service is down");
+
+    for name in ["bureau", "ballon"] {
+        home.lab.radiator(name).unwrap().power_on().unwrap();
+    }
+    agrees(&record, Level::Good, 0);
+    soon("the end of both", || count("/hook", "solved after") > 0 && count("/topic", "solved after") > 0);
+    for words in
+        ["ballon does not answer. record has", "salon reports", "all services were down for", "solved after"]
+    {
+        let begun = |(to, body): &&(String, String)| {
+            to == "/topic"
+                && body.lines().any(|line| {
+                    line.contains(words) && (words == "solved after" || !line.starts_with("solved"))
+                })
+        };
+        let all = requests.lock().clone();
+        assert_eq!(all.iter().filter(begun).count(), 1, "{words}: {all:#?}");
+    }
+    home.lab.ensure_no_panic().unwrap();
+}
