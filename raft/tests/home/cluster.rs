@@ -438,8 +438,7 @@ async fn of_two_possible_leaders_the_one_with_the_older_disk_stops() {
     node.set_voters([1, 2].into(), deadline()).await.unwrap_err();
     let third = add(&node, "cave", true, often).await;
     node.set_voters([1, 2, 3].into(), deadline()).await.unwrap();
-    node.transfer_leader(2, deadline()).await.unwrap();
-    eventually("it leads", || second.node.leadership().borrow().is_me).await;
+    make_leader(&second.node, &[&node, &second.node, &third.node]).await;
     second.node.set_voters([2].into(), deadline()).await.unwrap();
     done(&second.node, event("since then")).await;
     for node in [&node, &third.node, &second.node] {

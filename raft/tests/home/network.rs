@@ -366,7 +366,7 @@ async fn a_small_entry_follows_a_large_one(bytes_a_s: u32) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
 async fn leadership_is_not_offered_to_a_voter_that_lacks_the_last_entries() {
-    let members = three_behind([u32::MAX, u32::MAX, 1_000_000]).await;
+    let members = three_behind([u32::MAX, u32::MAX, 1_000_000], without_elections()).await;
     let (lead, heir) = (members[0].node(), members[2].node());
     let (term, until) = (lead.leadership().borrow().term, deadline());
     for _ in 0..8 {

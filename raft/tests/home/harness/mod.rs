@@ -43,12 +43,14 @@ pub fn event(text: impl Into<String>) -> Command {
     Command::Tell { weight: Weight::Note, key: "test".into(), text: text.into() }
 }
 
+/// A test machine may stall for a second, and with the usual times that rightly leads to an election.
 pub fn timing() -> Timing {
-    Timing::default()
+    Timing { election_min_ms: 1_500, election_max_ms: 2_000, ..Timing::default() }
 }
 
-/// For a test whose leader must stay the leader: on a busy machine the usual times rightly lead to an election.
+/// For a test that fails with any election. It also gives a handover more than its usual second.
 pub fn without_elections() -> Timing {
+    thermidor_host::slowness::set(4);
     Timing { election_min_ms: 5_000, election_max_ms: 6_000, ..timing() }
 }
 

@@ -1,9 +1,10 @@
 //! Members behind a slow line, like powerline or weak Wi-Fi.
 
-use super::{Machine, any, handlers, init_logging, name, timing};
+use super::{Machine, any, handlers, init_logging, name};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_model::timing::Timing;
 use thermidor_raft::{InitOptions, JoinOptions, Node, StartOptions, init, join};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -75,7 +76,7 @@ async fn start(data: std::path::PathBuf, listen: SocketAddr, advertise: SocketAd
 
 impl SlowMember {
     /// The first member of a home, or one that joins.
-    async fn new(home: Option<&Node>, who: &str, bytes_a_s: u32) -> Self {
+    async fn new(home: Option<&Node>, who: &str, bytes_a_s: u32, timing: Timing) -> Self {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let data = dir.path().join("data");
         // The port must be known before the member starts.
@@ -88,7 +89,7 @@ impl SlowMember {
                 radiator: name(who),
                 listen,
                 advertise: Some(advertise),
-                timing: timing(),
+                timing,
             })
             .expect("a home"),
             Some(home) => {
@@ -118,17 +119,18 @@ impl SlowMember {
     }
 }
 
-/// A home of three radiators that all vote, each behind a line of its own.
+/// A home of three radiators that all vote, each behind a line of its own. It has the usual times: heartbeats must
+/// pass large entries.
 pub async fn three_slow(bytes_a_s: u32) -> Vec<SlowMember> {
-    three_behind([bytes_a_s; 3]).await
+    three_behind([bytes_a_s; 3], Timing::default()).await
 }
 
 /// The same with lines of different speeds. The first one leads.
-pub async fn three_behind(bytes_a_s: [u32; 3]) -> Vec<SlowMember> {
+pub async fn three_behind(bytes_a_s: [u32; 3], timing: Timing) -> Vec<SlowMember> {
     init_logging();
-    let first = SlowMember::new(None, "salon", bytes_a_s[0]).await;
-    let second = SlowMember::new(Some(first.node()), "bureau", bytes_a_s[1]).await;
-    let third = SlowMember::new(Some(first.node()), "chambre", bytes_a_s[2]).await;
+    let first = SlowMember::new(None, "salon", bytes_a_s[0], timing).await;
+    let second = SlowMember::new(Some(first.node()), "bureau", bytes_a_s[1], timing).await;
+    let third = SlowMember::new(Some(first.node()), "chambre", bytes_a_s[2], timing).await;
     super::make_three_vote([first.node(), second.node(), third.node()]).await;
     vec![first, second, third]
 }
