@@ -74,9 +74,13 @@ impl CpuGroup {
         self.limit(Some(cores))
     }
 
+    pub fn is_throttled(&self) -> bool {
+        THROTTLED.iter().chain(&IDLE).any(|(file, value)| self.has(file, value))
+    }
+
     /// Undoes [`Self::throttle`], leaving this limit. Does nothing to a group that is not throttled.
     pub fn release(&self, cores: Option<f64>) -> io::Result<()> {
-        if !THROTTLED.iter().chain(&IDLE).any(|(file, value)| self.has(file, value)) {
+        if !self.is_throttled() {
             return Ok(());
         }
         self.limit(cores)?;
@@ -89,6 +93,12 @@ impl CpuGroup {
     /// Lets it run only while its siblings don't; before Linux 5.15, gives it the lowest weight.
     pub fn make_idle(&self) -> io::Result<()> {
         self.set(if self.can_be_idle() { IDLE } else { LOWEST })
+    }
+
+    /// In how many periods it has used up its quota; `None` if the kernel does not say.
+    pub fn throttled_periods(&self) -> Option<u64> {
+        let counters = fs::read_to_string(self.0.join("cpu.stat")).ok()?;
+        counters.lines().find_map(|line| line.strip_prefix("nr_throttled ")?.parse().ok())
     }
 
     fn can_be_idle(&self) -> bool {

@@ -16,6 +16,7 @@ pub mod memory_cgroup;
 pub mod mountinfo;
 pub mod owned_descriptor;
 pub mod paths;
+pub mod port_queues;
 pub mod priority;
 pub mod slowness;
 pub mod tcp_sockets;

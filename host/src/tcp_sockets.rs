@@ -10,6 +10,8 @@ pub struct TcpSocket {
     pub local: SocketAddr,
     pub remote: SocketAddr,
     pub is_listening: bool,
+    /// Bytes; of a listening socket, connections that were not accepted yet.
+    pub unread: u64,
     pub user: u32,
     /// 0: it has been closed, and is listed as root's.
     pub inode: u64,
@@ -19,11 +21,12 @@ impl TcpSocket {
     /// `None` for the heading.
     pub fn parse(line: &str) -> Option<Self> {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let [_, local, remote, state, _, _, _, user, _, inode, ..] = fields[..] else { return None };
+        let [_, local, remote, state, queues, _, _, user, _, inode, ..] = fields[..] else { return None };
         Some(Self {
             local: address(local)?,
             remote: address(remote)?,
             is_listening: state == LISTENING,
+            unread: u64::from_str_radix(queues.split_once(':')?.1, 16).ok()?,
             user: user.parse().ok()?,
             inode: inode.parse().ok()?,
         })
@@ -50,10 +53,13 @@ mod tests {
 
     #[test]
     fn sockets_of_both_tables_are_read_and_headings_are_not() {
-        let rest = "00000000:00000000 00:00000000 00000000 1000 0 4711 1 0";
+        let rest = "00000000:00000010 00:00000000 00000000 1000 0 4711 1 0";
         let connected = TcpSocket::parse(&format!("1: 0100007F:D688 0100007F:0050 01 {rest}")).unwrap();
         let (local, remote) = ("127.0.0.1:54920".parse().unwrap(), "127.0.0.1:80".parse().unwrap());
-        assert_eq!(connected, TcpSocket { local, remote, is_listening: false, user: 1000, inode: 4711 });
+        assert_eq!(
+            connected,
+            TcpSocket { local, remote, is_listening: false, unread: 16, user: 1000, inode: 4711 }
+        );
         let zeros = "0".repeat(24);
         let listening =
             TcpSocket::parse(&format!("0: {zeros}01000000:0019 {zeros}00000000:0000 0A {rest}")).unwrap();

@@ -27,6 +27,8 @@ pub struct Actual {
     pub awaiting_image: BTreeSet<ServiceName>,
     /// Services that must not run while a backup captures their volumes.
     pub stopped_for_backup: BTreeSet<ServiceName>,
+    /// Services that have fallen silent: they are stopped, and then start as usual.
+    pub to_restart: BTreeSet<ServiceName>,
     /// What the parts of each app that is active here need.
     pub apps: BTreeMap<ServiceName, PartsDue>,
 }
@@ -249,7 +251,9 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     }
     let for_backup = actual.stopped_for_backup.contains(name).then_some("is stopped for its backup");
     let for_data = state.awaits_data(name).then_some("waits for its data");
-    let held = state.blocked_by_restore(name).or(state.blocked_by_update(name)).or(for_backup).or(for_data);
+    let for_restart = runs.filter(|_| actual.to_restart.contains(name)).map(|_| "is being restarted");
+    let held = state.blocked_by_restore(name).or(state.blocked_by_update(name));
+    let held = held.or(for_backup).or(for_data).or(for_restart);
     // While its new volumes are not ready on any radiator, the service runs as it was declared before.
     let changes = state.is_to_change_volumes(name);
     let lacks = state.volumes_of(name).any(|(_, v)| v.service != *name || v.active.is_none());

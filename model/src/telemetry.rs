@@ -159,11 +159,27 @@ pub struct Instance {
     /// It ran and ended in its epoch, and neither the radiator nor the engine's end stopped it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ended_by_itself: bool,
+    #[serde(default)]
+    pub serving: Serving,
     /// The last reason: exit code, out of memory, the probe's error.
     pub detail: String,
     /// Of an app, on its active.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts: BTreeMap<PartName, PartReport>,
+}
+
+/// What the clients of an instance find, beyond its health. An older version says nothing of it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Serving {
+    /// It has not answered since its start.
+    pub awaits_answer: bool,
+    /// It is paused or stopped while a backup captures its volumes.
+    pub held_for_backup: bool,
+    /// Its container has ended with code 0.
+    pub has_succeeded: bool,
+    /// Since its radiator last saw it start or stop, ms.
+    pub unchanged_ms: u64,
 }
 
 impl Instance {

@@ -1,4 +1,4 @@
-//! The caller's side of a connection. It tries a friend's addresses one after the other and reports for each why it
+//! The caller's side of a connection. It tries a friend's addresses in turn and reports for each why it
 //! failed.
 
 use super::certificate::{OwnCertificate, generation_of};
@@ -7,8 +7,11 @@ use super::key::{NAME, TransportKey};
 use super::pins::Pin;
 use super::protocol::{PORT, set_socket_options};
 use super::{greeting, tls};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -20,6 +23,9 @@ use tokio_rustls::client::TlsStream;
 /// How often an address is tried that closes the connection without an answer, and the pause between two attempts.
 const ATTEMPTS_MAX: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// How long an address has to itself. A dead one, as of a radiator that is off, then costs no more than this.
+const HEAD_START: Duration = Duration::from_secs(2);
 
 /// Why an address failed.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +76,11 @@ impl fmt::Display for DialError {
 }
 
 impl DialError {
+    /// Whether no address has led to the friend's vault.
+    pub fn is_unanswered(&self) -> bool {
+        !self.0.iter().any(|(_, failed)| matches!(failed, ConnectError::NotKnown | ConnectError::Refused(_)))
+    }
+
     /// The friend's refusal, if one was reached and refused.
     pub fn refusal(&self) -> Option<&Refused> {
         self.0.iter().find_map(|(_, failed)| match failed {
@@ -120,14 +131,11 @@ pub async fn dial_vault(
         Pin::Key(key) => key.name(),
         Pin::Anybody => NAME.to_owned(),
     };
-    let mut failed = Vec::new();
-    for address in addresses {
-        match within(patience, || vault_at(address, &name, config.clone())).await {
-            Ok(to) => return Ok(to),
-            Err(why) => failed.push((address.clone(), why)),
-        }
-    }
-    Err(DialError(failed))
+    first_of(addresses, |at| {
+        let (name, config) = (&name, &config);
+        within(patience, move || vault_at(&addresses[at], name, config.clone()))
+    })
+    .await
 }
 
 /// Connects to a home to pair with. Neither side is authenticated here: the pairing code does that.
@@ -136,14 +144,43 @@ pub async fn dial_pairing(
     patience: Duration,
 ) -> Result<TlsStream<TcpStream>, DialError> {
     let config = config(addresses, tls::client(None, Pin::Anybody))?;
-    let mut failed = Vec::new();
-    for address in addresses {
-        match within(patience, || shake_hands(address, NAME, config.clone())).await {
-            Ok(stream) => return Ok(stream),
-            Err(why) => failed.push((address.clone(), why)),
+    first_of(addresses, |at| {
+        let config = &config;
+        within(patience, move || shake_hands(&addresses[at], NAME, config.clone()))
+    })
+    .await
+}
+
+/// The first connection that succeeds. The next address is tried when one has failed, or after its [`HEAD_START`].
+async fn first_of<T, F>(addresses: &[String], connect: impl Fn(usize) -> F) -> Result<T, DialError>
+where
+    F: Future<Output = Result<T, ConnectError>>,
+{
+    let (mut untried, mut trying, mut failed) = (0..addresses.len(), FuturesUnordered::new(), Vec::new());
+    loop {
+        if let Some(at) = untried.next() {
+            let connecting = connect(at);
+            trying.push(async move { (at, connecting.await) });
+        }
+        match timeout(HEAD_START, trying.next()).await {
+            Ok(Some((_, Ok(connection)))) => return Ok(connection),
+            Ok(Some((at, Err(why)))) => failed.push((at, why)),
+            Ok(None) => break,
+            Err(_slow) => {}
         }
     }
-    Err(DialError(failed))
+    failed.sort_by_key(|(at, _)| *at);
+    Err(DialError(failed.into_iter().map(|(at, why)| (addresses[at].clone(), why)).collect()))
+}
+
+/// Whether all these are addresses of a local network, which the internet does not reach.
+pub fn are_private(addresses: &[String]) -> bool {
+    let is_private = |address: &String| match WithPort(address).to_string().parse() {
+        Ok(SocketAddr::V4(at)) => at.ip().is_private() || at.ip().is_link_local(),
+        Ok(SocketAddr::V6(at)) => at.ip().is_unique_local() || at.ip().is_unicast_link_local(),
+        Err(_name) => false,
+    };
+    !addresses.is_empty() && addresses.iter().all(is_private)
 }
 
 fn config(

@@ -15,7 +15,7 @@ mod tls;
 mod uplink;
 
 pub use certificate::{OwnCertificate, OwnCertificateError};
-pub use client::{ConnectError, DialError, VaultStream, WithPort, dial_pairing, dial_vault};
+pub use client::{ConnectError, DialError, VaultStream, WithPort, are_private, dial_pairing, dial_vault};
 pub use greeting::{GREETING_MAX, Refused, Welcome, refuse, welcome};
 pub use key::{TransportKey, TransportKeyPair};
 pub use local_forwarder::Forwarder;

@@ -25,7 +25,7 @@ impl ColdRoom {
     pub fn observe(&mut self, temperature_c: f64, target_c: Option<f64>, has_full_heat: bool, seconds: f64) {
         self.is_freezing = temperature_c < FROST_C - if self.is_freezing { 0.0 } else { FROST_MARGIN_K };
         let is_cold = target_c.is_some_and(|target_c| temperature_c < target_c - COLD_K);
-        self.began = has_full_heat.then(|| match self.began {
+        self.began = has_full_heat.then_some(match self.began {
             Some((from_c, age_s)) if temperature_c <= from_c && age_s < WINDOW_S => (from_c, age_s + seconds),
             _ => (temperature_c, 0.0),
         });

@@ -7,7 +7,7 @@ use crate::command::Outcome;
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
 use crate::spec::{
-    HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features, unknown_notify_keys,
+    HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features, unknown_verdict_keys,
 };
 use crate::state::{
     Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
@@ -39,7 +39,7 @@ impl State {
             ));
         }
         let unknown = || {
-            [unknown_mail_features, unknown_apps, unknown_notify_keys].iter().find_map(|why| why(spec, self))
+            [unknown_mail_features, unknown_apps, unknown_verdict_keys].iter().find_map(|why| why(spec, self))
         };
         if let Some(why) = self.name_refusal(spec).or_else(unknown) {
             return invalid(why);

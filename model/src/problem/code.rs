@@ -55,7 +55,10 @@ crate::open_enum! {
         DiskFull = "disk-full",
         Engine = "engine",
         Guard = "guard",
+        /// No ingress runs, or it hangs.
         Ingress = "ingress",
+        /// It runs, but can't do all that home.yaml asks for.
+        IngressLimited = "ingress-limited",
         Network = "network",
         Heat = "heat",
         HomeAssistant = "home-assistant",
@@ -68,6 +71,11 @@ crate::open_enum! {
         RadiatorUnreachable = "radiator-unreachable",
         /// It has not answered since its start, which was long ago.
         ServiceSlow = "service-slow",
+        /// Its container runs, but clients are not accepted.
+        ServiceSilent = "service-silent",
+        /// A published port leads nowhere, while the rest of its service answers.
+        PortClosed = "port-closed",
+        FriendUnreachable = "friend-unreachable",
         NotifyFails = "notify-fails",
         NoBackup = "no-backup",
         NoKit = "no-kit",
@@ -107,6 +115,7 @@ impl ProblemCode {
             | ServiceWaiting
             | ServiceSick
             | ServiceSlow
+            | ServiceSilent
             | ServiceEnded
             | PartUnwell
             | DeviceMissing

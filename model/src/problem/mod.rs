@@ -12,6 +12,9 @@ use std::fmt;
 pub const BEGUN_TOPIC: &str = "problem";
 pub const ENDED_TOPIC: &str = "solved";
 
+/// How long a problem must last before it is told, ms: a machine that restarts is back by then.
+pub const BEGUN_AFTER_MS: u64 = 120_000;
+
 /// It is displayed as the one sentence that `warnings`, `troubles` and older versions have of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {

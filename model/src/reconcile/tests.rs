@@ -228,6 +228,15 @@ fn a_service_stops_for_its_backup_and_starts_again_in_the_same_epoch() {
 }
 
 #[test]
+fn a_silent_service_is_stopped_and_starts_again_in_the_same_epoch() {
+    let state = serving_home(3, ME);
+    let mut actual = Actual { to_restart: [mail()].into(), ..serving() };
+    assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
+    actual.containers = container(false, 1);
+    assert_eq!(next(&state, &actual), Step::Start { epoch: 1 });
+}
+
+#[test]
 fn below_durability_with_on_degraded_stop_only_the_container_stops() {
     let mut state = serving_home(3, ME);
     for v in state.volumes.values_mut() {

@@ -114,6 +114,9 @@ pub struct RadiatorHeating {
 pub struct ElementSpec {
     pub power_w: f64,
     pub switch: SwitchSpec,
+    /// Where its plug reports its watts, or whether it is on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reports: Option<SensorSpec>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -47,7 +47,7 @@ pub use mail_types::{
 };
 pub use masks::ValueMask;
 pub use notify::{NotifySpec, NotifyUrl, Reminder, SmtpSpec};
-pub use older_members::{unknown_apps, unknown_mail_features, unknown_notify_keys};
+pub use older_members::{unknown_apps, unknown_mail_features, unknown_verdict_keys};
 pub use sealed_values::{
     SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_sealed_text,
 };

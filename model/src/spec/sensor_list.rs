@@ -1,6 +1,6 @@
 //! All sensors of a home, wherever its file has them.
 
-use super::{HomeSpec, PriceSpec, SensorSpec};
+use super::{HomeSpec, PriceSpec, RadiatorHeating, SensorSpec};
 
 impl HomeSpec {
     /// Each sensor with its path, such as `radiators.salon.air.co2`.
@@ -27,8 +27,15 @@ impl HomeSpec {
                 ("air.presence", &air.presence),
             ];
             all.extend(own.map(|(key, sensor)| (format!("radiators.{name}.{key}"), sensor.as_ref())));
+            all.push((format!("radiators.{name}.element.reports"), radiator.heating.plug_reports()));
         }
         all.into_iter().filter_map(|(path, sensor)| Some((path, sensor?))).collect()
+    }
+}
+
+impl RadiatorHeating {
+    pub fn plug_reports(&self) -> Option<&SensorSpec> {
+        self.element.as_ref()?.reports.as_ref()
     }
 }
 

@@ -4,7 +4,7 @@ use super::diagnostics::{Findings, Place};
 use super::environment::password;
 use super::fields::{Fields, boolean, non_empty_text, number};
 use super::mqtt::topic;
-use super::sensor::{http_url, program};
+use super::sensor::{self, SensorUse, http_url, program};
 use super::yaml_tree::{Key, Node, Value};
 use thermidor_model::spec::{ElementSpec, SwitchSpec};
 
@@ -24,8 +24,9 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     let mut given: Vec<_> = ["mqtt", "http", "command"].iter().filter_map(|k| fields.take_entry(k)).collect();
     given.sort_by_key(|(key, _)| key.place);
     let has_own_timer = fields.take("timer").and_then(|n| boolean(n, &fields.at("timer"), findings));
+    let reports = sensor::take(&mut fields, "reports", SensorUse::Plug, findings);
     let before = findings.problems.len();
-    fields.finish(&["power", "mqtt", "http", "command", "timer"], findings);
+    fields.finish(&["power", "mqtt", "http", "command", "timer", "reports"], findings);
     let switch = match given.as_slice() {
         [(key, node)] => switch(key, node, &format!("{path}.{}", key.text), findings),
         [] if findings.problems.len() > before => None,
@@ -50,7 +51,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         );
         findings.notice(key.place, message);
     }
-    Some(ElementSpec { power_w: power_w?, switch: switch? })
+    Some(ElementSpec { power_w: power_w?, switch: switch?, reports })
 }
 
 /// Whether `on` names one of [`TIMERS`], followed by a time. A time of 0 is no timer.

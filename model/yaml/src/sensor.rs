@@ -28,6 +28,8 @@ pub(super) enum SensorUse {
     /// Any other temperature.
     Temperature,
     Power,
+    /// The watts of a plug, or whether it is on.
+    Plug,
     Price,
     /// CO2 or humidity.
     Air,
@@ -39,7 +41,7 @@ impl SensorUse {
     fn value(self) -> &'static str {
         match self {
             Self::Own | Self::Temperature => "temperature",
-            Self::Power => "power",
+            Self::Power | Self::Plug => "power",
             Self::Price => "price",
             Self::Air | Self::YesOrNo => "reading",
         }
@@ -58,7 +60,7 @@ impl SensorUse {
     fn units(self) -> &'static [(&'static str, f64, f64)] {
         match self {
             Self::Own | Self::Temperature => TEMPERATURE_UNITS,
-            Self::Power => &[("W", 1.0, 0.0), ("kW", 1000.0, 0.0)],
+            Self::Power | Self::Plug => &[("W", 1.0, 0.0), ("kW", 1000.0, 0.0)],
             Self::Price | Self::Air | Self::YesOrNo => &[],
         }
     }
@@ -69,6 +71,8 @@ impl SensorUse {
             Self::Own | Self::Temperature | Self::Air => 2 * HOUR_S,
             // A surplus that has ended must not be spent for hours.
             Self::Power => ASKED_STALE_S,
+            // Tasmota reports its watts every five minutes.
+            Self::Plug => HOUR_S / 4,
             Self::Price | Self::YesOrNo => self.stale_max_s(),
         }
     }
@@ -105,7 +109,7 @@ pub(super) fn read(
     let one_of = format!("give one of {}", sources.join(", "));
     let before = findings.problems.len();
     let conversions: &[&str] = match of {
-        SensorUse::Own | SensorUse::Temperature | SensorUse::Power => &["unit", "factor"],
+        SensorUse::Own | SensorUse::Temperature | SensorUse::Power | SensorUse::Plug => &["unit", "factor"],
         SensorUse::Price | SensorUse::Air => &["factor"],
         SensorUse::YesOrNo => &[],
     };

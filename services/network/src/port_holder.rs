@@ -22,6 +22,7 @@ impl fmt::Display for PortHolder {
             "docker-proxy" | "rootlessport" | "conmon" => {
                 return write!(f, "a container publishes it: `docker ps` or `podman ps` shows which");
             }
+            "dockerd" => return write!(f, "a container publishes it: `docker ps` shows which"),
             "systemd" => {
                 return write!(
                     f,

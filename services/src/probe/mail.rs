@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 /// How often IMAP is asked whether the message has arrived.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const GREETING_MAX: u64 = 1024;
+pub(super) const GREETING_LEG: &str = "SMTP";
 /// The header that contains the token.
 const TOKEN: &str = "X-Thermidor-Probe";
 
@@ -67,7 +68,8 @@ impl MailProbe {
         rand::rng().fill_bytes(&mut random);
         let token: String = random.iter().map(|b| format!("{b:02x}")).collect();
         if let Some(smtp) = self.smtp {
-            self.leg("SMTP", greet(smtp)).await?;
+            let stream = self.leg("connection", connect(smtp)).await?;
+            self.leg(GREETING_LEG, greet_over(stream, smtp)).await?;
             legs.pass("greet");
         }
         self.leg("submission", self.submit(&token)).await?;
@@ -165,8 +167,12 @@ pub async fn greet_imap(
 
 /// Reads the greeting of an SMTP server and says goodbye.
 pub async fn greet(smtp: SocketAddr) -> Result<(), ProbeError> {
+    greet_over(connect(smtp).await?, smtp).await
+}
+
+async fn greet_over(stream: TcpStream, smtp: SocketAddr) -> Result<(), ProbeError> {
     let describe = |e: std::io::Error| ProbeError::connection(smtp, e);
-    let mut stream = BufStream::new(connect(smtp).await?);
+    let mut stream = BufStream::new(stream);
     let mut line = String::new();
     (&mut stream).take(GREETING_MAX).read_line(&mut line).await.map_err(describe)?;
     if !line.starts_with("220") {

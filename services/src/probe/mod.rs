@@ -62,6 +62,20 @@ pub struct Probed {
     pub legs: Vec<Leg>,
     /// Why it does not work or why that is unknown; empty when healthy.
     pub trouble: String,
+    /// The service has said nothing at all. A refusal is an answer.
+    pub is_silent: bool,
+}
+
+impl Probed {
+    /// A probe that could not be made.
+    pub fn unknown(why: impl Into<String>) -> Self {
+        Self { healthy: None, legs: Vec::new(), trouble: why.into(), is_silent: false }
+    }
+
+    /// A probe that has failed if it has a trouble.
+    pub fn of(legs: Vec<Leg>, trouble: Option<String>) -> Self {
+        Self { healthy: Some(trouble.is_none()), legs, ..Self::unknown(trouble.unwrap_or_default()) }
+    }
 }
 
 impl fmt::Display for Probed {
@@ -100,8 +114,13 @@ impl Legs {
     }
 
     fn end(self, result: Result<(), ProbeError>) -> Probed {
-        let trouble = result.err().map(|e| e.to_string());
-        Probed { healthy: Some(trouble.is_none()), legs: self.passed, trouble: trouble.unwrap_or_default() }
+        // Without a connection the fault is on the way: the ingress accepts one also for a service that hangs.
+        let is_silent = match &result {
+            Err(ProbeError::Silent(_)) => !self.passed.is_empty(),
+            Err(ProbeError::InLeg { leg: mail::GREETING_LEG, why }) => matches!(**why, ProbeError::Silent(_)),
+            _ => false,
+        };
+        Probed { is_silent, ..Probed::of(self.passed, result.err().map(|e| e.to_string())) }
     }
 }
 
@@ -171,7 +190,7 @@ async fn health(service: &ServiceName, engine: &Engine) -> Probed {
         Ok(None) => (Some(false), "it has no container on this radiator".to_owned()),
         Err(e) => (None, e.to_string()),
     };
-    Probed { healthy, legs: Vec::new(), trouble }
+    Probed { healthy, ..Probed::unknown(trouble) }
 }
 
 #[cfg(test)]

@@ -92,8 +92,8 @@ pub(super) fn resolve(
     Ok(plan)
 }
 
-/// Checks whether YaCy answers at a published port. After a crash it may rebuild its index for hours, so silence is
-/// reported, but only a container that ends counts as dead: callers must not restart YaCy because of this probe.
+/// Checks whether YaCy answers at a published port. After a crash it may rebuild its index for hours, so callers must
+/// not restart a YaCy that has not answered since its start.
 pub fn probe(port: u16) -> Probe {
     Probe::Http { port, path: ALIVE.into(), limit: Duration::from_secs(10) }
 }

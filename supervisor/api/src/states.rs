@@ -46,6 +46,20 @@ open_enum! {
     }
 }
 
+impl RadiatorState {
+    /// For people; programs get the older word.
+    pub fn word(&self) -> String {
+        if *self == Self::Silent { "unreachable".to_owned() } else { self.to_string() }
+    }
+}
+
+impl VolumeState {
+    /// For people; programs get the older word.
+    pub fn word(&self) -> String {
+        if *self == Self::Whole { "healthy".to_owned() } else { self.to_string() }
+    }
+}
+
 open_enum! {
     BackupState {
         Proved = "proved",

@@ -21,6 +21,7 @@ use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::{Instance, ProbeReport, Readiness, ReplicaState, ResyncProgress};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_planner::placement::Reason;
+use thermidor_services::recipe::publications::publications;
 
 /// Version of every view.
 pub const VERSION: u32 = 1;
@@ -122,9 +123,18 @@ pub struct ServiceLine {
     /// Whether it was stopped by command, or has ended with `restart: no`; `None`: the daemon's version does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_on_purpose: Option<bool>,
-    /// Its container runs, and its probe has not succeeded yet.
+    /// Its container runs, and its probe has not succeeded yet, or its port is not open yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_answer: bool,
+    /// It is paused or stopped while a backup captures its volumes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held_for_backup: bool,
+    /// Since its container last started or stopped, ms; only for the daemon's verdict.
+    #[serde(skip)]
+    pub unchanged_ms: u64,
+    /// It has clients outside the home.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_ports: bool,
     /// Another radiator could take it over now.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub can_fail_over: bool,
@@ -356,6 +366,7 @@ fn service_line(
     let ready = leader.into_iter().flat_map(|l| &l.reports);
     let ready = ready.filter(|(_, r)| r.images.get(name) == Some(&Readiness::Ready));
     let reason = leader.and_then(|l| l.reasons.get(name));
+    let probe = service.active.and_then(|n| leader?.reports.get(&n)?.probes.get(name));
     let has_probe = |spec: &ServiceSpec| {
         spec.recipe.is_some() || spec.healthcheck.as_ref().is_some_and(|it| !it.is_off())
     };
@@ -377,10 +388,15 @@ fn service_line(
             .filter(|_| instance.is_some_and(|i| i.running && i.healthy != Some(false)))
             .or_else(|| instance.map(|i| i.detail.clone()))
             .unwrap_or_default(),
-        probe: service.active.and_then(|n| leader?.reports.get(&n)?.probes.get(name)).cloned(),
+        probe: probe.cloned(),
         down_on_purpose: Some(stays_ended || state.overrides.stopped.contains(name)),
-        awaits_answer: declared.is_some_and(has_probe)
-            && instance.is_some_and(|it| it.running && it.healthy.is_none()),
+        awaits_answer: instance.filter(|it| it.running).is_some_and(|it| {
+            it.serving.awaits_answer
+                || (it.healthy.is_none() && probe.is_none() && declared.is_some_and(has_probe))
+        }),
+        held_for_backup: instance.is_some_and(|it| it.serving.held_for_backup),
+        unchanged_ms: instance.map_or(0, |it| it.serving.unchanged_ms),
+        has_ports: declared.is_some_and(|spec| !publications(spec).is_empty()),
         can_fail_over: has_heir && !state.volumes_of(name).any(|(_, volume)| needs_all(volume)),
         app: apps::line(state, name, instance),
     }

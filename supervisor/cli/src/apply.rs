@@ -36,7 +36,7 @@ use thermidor_yaml::{Difference, FormerDeclaration, Notice};
 
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
-    /// Path of the file; home.yaml in this folder if omitted.
+    /// Path of the file; on a terminal, home.yaml in this folder if omitted.
     file: Option<PathBuf>,
     #[command(flatten)]
     consent: Consent,
@@ -64,6 +64,11 @@ pub struct Consent {
 }
 
 pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
+    // A script whose variable is empty must not apply whatever lies in its folder.
+    if args.file.is_none() && !args.pull && !std::io::stdin().is_terminal() {
+        let error = CommandError::new("without a terminal, `apply` needs the path of home.yaml");
+        return Err(CommandError { exit: 2, ..error.with_hint("run `thermidor apply home.yaml`") });
+    }
     if let Some(file) = args.file.as_deref().or((!args.pull).then_some(Path::new("home.yaml"))) {
         let text = read(file).map_err(|e| match e.hint.is_none() && !file.exists() {
             true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
@@ -317,6 +322,13 @@ impl Proposal {
         Ok(())
     }
 
+    /// For files that were written out from the home: their place is still where they were first applied from.
+    pub fn keep_folder(&mut self) {
+        if let Some(kept) = &self.kept_sources {
+            self.sources.folder.clone_from(&kept.folder);
+        }
+    }
+
     pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
         certificates::seal(paths, &self.keys)?;
         let apply = request::Apply {
@@ -336,15 +348,13 @@ impl Proposal {
     /// Where nothing changes, the files may still be new to the home: a comment differs, or an earlier version has applied
     /// them. The declaration is sent again as it is, so nothing restarts. A failure is only a warning, because an `apply`
     /// that changes nothing succeeds without a majority too. Returns whether the home has the files.
-    fn keep_sources(self, paths: &Paths) -> bool {
-        let Self { file, text, mut sources, kept_sources, state, .. } = self;
+    fn keep_sources(mut self, paths: &Paths) -> bool {
+        // The paths in the declaration are of that folder.
+        self.keep_folder();
+        let Self { file, text, sources, kept_sources, state, .. } = self;
         old_copy::note_applied(paths, &file, &text);
         let is_possible = state.seals_declarations() && !is_witness(paths);
         let Some(declared) = state.declared.filter(|_| is_possible) else { return false };
-        if let Some(kept) = &kept_sources {
-            // The paths in the declaration are of that folder.
-            sources.folder.clone_from(&kept.folder);
-        }
         if declared.text == text && kept_sources.as_ref() == Some(&sources) {
             return true;
         }

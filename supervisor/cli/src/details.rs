@@ -4,7 +4,8 @@ use super::heat_text;
 use crate::output::{celsius, local_time, probe_text, replica_state, watts};
 use thermidor_api::format::bytes;
 use thermidor_api::scrub::ScrubStatus;
-use thermidor_api::status::{RadiatorLine, ServiceLine, VolumeLine};
+use thermidor_api::status::{HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
+use thermidor_api::verdict::Condition;
 use thermidor_model::replica::ResyncMode;
 use thermidor_model::telemetry::ResyncProgress;
 
@@ -25,8 +26,8 @@ fn or_dash(text: Option<&str>) -> String {
 /// Whether a radiator is on, and until when it is off.
 pub fn radiator_state(r: &RadiatorLine) -> String {
     match r.off_until_ms {
-        Some(until_ms) => format!("{} until {}", r.state, local_time(until_ms)),
-        None => r.state.to_string(),
+        Some(until_ms) => format!("{} until {}", r.state.word(), local_time(until_ms)),
+        None => r.state.word(),
     }
 }
 
@@ -53,13 +54,13 @@ pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
     sheet(&lines)
 }
 
-pub fn service(s: &ServiceLine) -> String {
+pub fn service(home: &HomeStatus, s: &ServiceLine) -> String {
     let legs = s.probe.iter().flat_map(|p| &p.legs);
     let legs: Vec<String> = legs.map(|l| format!("{} {} ms", l.name, l.took_ms)).collect();
     let mut lines = vec![
         ("service", s.name.clone()),
         ("active", or_dash(s.active.as_deref())),
-        ("state", s.state.to_string()),
+        ("state", Condition::of(home, s).word().to_owned()),
         ("epoch", s.epoch.to_string()),
         ("since", local_time(s.since_ms)),
         ("power", watts(s.power_w)),
@@ -128,7 +129,7 @@ pub fn volume(v: &VolumeLine) -> String {
     sheet(&[
         ("volume", v.name.clone()),
         ("service", v.service.clone()),
-        ("state", v.state.to_string()),
+        ("state", v.state.word()),
         ("size", size),
         ("durability", v.durability.to_string()),
         ("epoch", v.epoch.to_string()),
@@ -168,7 +169,7 @@ mod tests {
         assert!(text.contains("volume      box"), "{text}");
         assert!(text.contains("replicas    salon: in sync, no answer"), "{text}");
         assert!(text.contains("\n            bureau: in sync"), "one line each: {text}");
-        assert!(service(&home.services[0]).contains("active        salon"));
+        assert!(service(&home, &home.services[0]).contains("active        salon"));
         assert!(radiator(&home.radiators[0], &["mail".into()]).contains("services     mail"));
     }
 }

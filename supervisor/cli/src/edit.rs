@@ -67,7 +67,8 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
                     "home.yaml was changed from elsewhere meanwhile; nothing was changed",
                 );
             }
-            Ok(proposal) => {
+            Ok(mut proposal) => {
+                proposal.keep_folder();
                 let mut is_applied = false;
                 let save = || {
                     is_applied = true;

@@ -155,8 +155,28 @@ mod tests {
         assert_eq!(bare(&command()), [""; 0]);
         for line in EXAMPLES.lines() {
             let words = line.split(' ').take_while(|word| !["<", ">", "|"].contains(word));
-            Cli::command().try_get_matches_from(words).unwrap_or_else(|error| panic!("{line}: {error}"));
+            <Cli as clap::Parser>::try_parse_from(words).unwrap_or_else(|error| panic!("{line}: {error}"));
         }
+    }
+
+    /// clap checks that only if it is built with debug assertions, which it is not here.
+    #[test]
+    fn no_command_has_two_arguments_of_one_name() {
+        fn check(command: &Command) {
+            let names = command.get_arguments().flat_map(|it| {
+                let flags = [
+                    it.get_long().map(|long| format!("--{long}")),
+                    it.get_short().map(|short| format!("-{short}")),
+                ];
+                flags.into_iter().flatten().chain([it.get_id().to_string()])
+            });
+            let mut seen = std::collections::BTreeSet::new();
+            names.for_each(|name| assert!(seen.insert(name.clone()), "{}: {name}", command.get_name()));
+            command.get_subcommands().for_each(check);
+        }
+        let mut program = Cli::command();
+        program.build();
+        check(&program);
     }
 
     #[test]

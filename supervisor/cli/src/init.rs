@@ -6,6 +6,7 @@ use crate::earlier_home::{EarlierHome, choose_name, confirm_start_over, take_ide
 use crate::listen_address::{choose_address, print_ports, try_address};
 use crate::{checks, join_code};
 use clap::Args;
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -121,10 +122,17 @@ fn invite_the_next(paths: &Paths) {
     eprintln!(
         "\n`thermidor add mail` gives it a mail server, `thermidor mail setup DOMAIN` one for the internet."
     );
-    eprintln!("To add a second machine, install Thermidor there and run this within an hour:\n");
-    println!("thermidor join {token}");
-    if let Some(words) = join_code::join_hint(paths) {
-        eprintln!("\n{words}");
+    match join_code::join_hint(paths) {
+        // The long token would bury the code.
+        Some(words) if std::io::stdout().is_terminal() => {
+            eprintln!("To add a second machine, install Thermidor on it.\n\n{words}");
+            eprintln!("It works once, for an hour. For another network, `thermidor invite` prints a token.");
+        }
+        words => {
+            eprintln!("To add a second machine, install Thermidor there and run this within an hour:\n");
+            println!("thermidor join {token}");
+            words.iter().for_each(|words| eprintln!("\n{words}"));
+        }
     }
     eprintln!();
     match tried_address(paths, &token) {

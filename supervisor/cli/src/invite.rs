@@ -25,7 +25,7 @@ pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
         false => (client::ask(paths, request::Invite { ttl_s })?, "machine"),
     };
     println!("{token}");
-    eprintln!("Valid for {ttl}, for one {machine}. Run this on the other machine: thermidor join TOKEN");
+    eprintln!("Valid for {ttl}, for one {machine}. On that machine, run: thermidor join TOKEN");
     if let Some(words) = join_code::join_hint(paths) {
         eprintln!("{words}");
     }

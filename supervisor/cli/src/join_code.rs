@@ -18,7 +18,7 @@ const ATTEMPTS: u32 = 3;
 pub fn join_hint(paths: &Paths) -> Option<String> {
     // A daemon of an older version has no codes.
     let code: Option<String> = client::ask(paths, request::JoinCode).ok()?;
-    Some(format!("In this network `thermidor join` is enough there; it asks for this code: {}", code?))
+    Some(format!("In this network, run `thermidor join` there and enter this code: {}", code?))
 }
 
 /// The token of a home in the local network.
@@ -29,7 +29,7 @@ pub fn token() -> Result<String, CommandError> {
     let home = chosen(homes)?;
     let mut attempts = if std::io::stdin().is_terminal() { ATTEMPTS } else { 1 };
     let asked = loop {
-        let code = answer(&format!("Code that `thermidor invite` printed on a radiator of {}: ", home.name))?;
+        let code = answer(&format!("Code from `thermidor init` or `invite` in {}: ", home.name))?;
         attempts -= 1;
         match runtime.block_on(token_of(&code, &home.addresses)) {
             Err(e @ (CodeError::Form | CodeError::Wrong)) if attempts > 0 && !code.is_empty() => {

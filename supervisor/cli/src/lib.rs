@@ -427,7 +427,8 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Radiator { verb: RadiatorCommand::Readdress { name, address } } => {
             radiator_control::readdress(paths, name, address)
         }
-        CliCommand::Service { verb: ServiceCommand::Ls(output) } | CliCommand::Ps(output) => {
+        CliCommand::Ps(output) => status_screen::list(paths, output.format),
+        CliCommand::Service { verb: ServiceCommand::Ls(output) } => {
             show::services(paths, None, output.format)
         }
         CliCommand::Service { verb: ServiceCommand::Show { name, output } } => {

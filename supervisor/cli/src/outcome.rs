@@ -112,11 +112,14 @@ pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
         Condition::Running if on.is_none_or(|on| active == Some(on)) => {
             Progress::Done(format!("{name} is running{place}"))
         }
+        Condition::Starting | Condition::Unhealthy if !line.detail.is_empty() => {
+            Progress::Waiting(format!("{name} is {}{place}: {}", condition.word(), line.detail))
+        }
         Condition::Running => Progress::Waiting(format!("{name} is still running{place}")),
         Condition::Down | Condition::Stopped => {
             Progress::Waiting(format!("{name} waits for a radiator that is ready"))
         }
-        other => Progress::Waiting(format!("{name} is {}{place}", other.word())),
+        other => Progress::Waiting(format!("{name} is {}{place}", other.predicate())),
     }
 }
 

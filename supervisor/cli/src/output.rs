@@ -129,7 +129,7 @@ pub(crate) struct Output {
     )]
     pub format: Format,
     /// The same as `-o json`.
-    #[arg(long, conflicts_with = "format")]
+    #[arg(long)]
     json: bool,
 }
 

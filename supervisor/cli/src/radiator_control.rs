@@ -7,7 +7,7 @@ use crate::show;
 use clap::Args;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
-use thermidor_api::states::RadiatorState;
+use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::{HomeStatus, RadiatorLine};
 use thermidor_api::verdict::is_unreachable;
 use thermidor_api::{CommandError, client, request};
@@ -84,12 +84,18 @@ fn ends_failover(home: &HomeStatus, radiator: &str) -> bool {
         !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected) && !is_unreachable(line)
     };
     let on: Vec<_> = home.radiators.iter().filter(has_power).collect();
-    home.quorum && on.len() == 3 && on.iter().any(|line| line.name == radiator)
+    home.quorum && on.len() <= 3 && on.iter().any(|line| line.name == radiator)
 }
 
 pub fn on(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
     client::ask(paths, request::On { radiator: radiator.clone() })?;
-    eprintln!("{radiator} is on.");
+    let is_away = |line: &RadiatorLine| {
+        line.name == radiator.as_str() && line.power_w.is_none() && line.heats != RadiatorUse::Witness
+    };
+    match show::home(paths).is_ok_and(|home| home.radiators.iter().any(is_away)) {
+        true => eprintln!("{radiator} counts as on, but does not answer yet: plug it in."),
+        false => eprintln!("{radiator} is on."),
+    }
     Ok(())
 }
 
@@ -129,6 +135,11 @@ pub fn target(
             client::ask(paths, request::Target { radiator: radiator.clone(), celsius: None })?;
             eprintln!("{radiator} follows home.yaml again.");
             return Ok(());
+        }
+        TargetWish::Celsius(c) if celsius.starts_with('+') && std::io::stdin().is_terminal() => {
+            let error =
+                CommandError::new(format!("a target changes by at most {CHANGE_MAX_K} degrees at a time"));
+            return Err(error.with_hint(format!("for {c} °C, leave the plus out")));
         }
         TargetWish::Celsius(c) => c,
         TargetWish::Change(_) if line.is_none() => return Err(state.unknown_radiator(&radiator).into()),

@@ -115,7 +115,7 @@ fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
     let home: HomeStatus = client::ask(paths, request::Status).ok()?;
     let line = home.services.into_iter().find(|line| line.name == service.as_str());
     Some(match line.filter(|line| line.state == ServiceState::Runs).and_then(|line| line.active) {
-        Some(radiator) => format!("{service} runs already, on {radiator}."),
+        Some(radiator) => format!("{service} is already running on {radiator}."),
         None => format!(
             "{service} is not stopped. `thermidor service restart {service}` stops it and starts it again."
         ),

@@ -7,7 +7,7 @@ use crate::output::{
 use serde::Serialize;
 use thermidor_api::format::bytes;
 use thermidor_api::status::{EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
-use thermidor_api::verdict::merged_problems;
+use thermidor_api::verdict::{Condition, merged_problems};
 use thermidor_api::{CommandError, client, recovery, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
@@ -48,7 +48,7 @@ pub fn status_text(home: &HomeStatus) -> String {
     let problems = thermidor_model::problem::sentences_of(&merged_problems(home));
     let mut parts = vec![head, radiator_table(&home.radiators)];
     if !home.services.is_empty() {
-        parts.push(service_table(&without_repeated_reasons(&home.services, &problems)));
+        parts.push(service_table(home, &without_repeated_reasons(&home.services, &problems)));
     }
     parts.extend(part_table(&home.services));
     if !home.volumes.is_empty() {
@@ -101,12 +101,13 @@ fn radiator_table(lines: &[RadiatorLine]) -> String {
     format!("{}{}", table(header, lines.iter().map(row)), heat_text::below_table(lines))
 }
 
-fn service_table(lines: &[ServiceLine]) -> String {
+fn service_table(home: &HomeStatus, lines: &[ServiceLine]) -> String {
     let row = |s: &ServiceLine| {
         let active = s.active.clone().unwrap_or("-".into());
         let ready = if s.ready.is_empty() { "-".into() } else { s.ready.join(" ") };
         let probe = probe_text(s.probe.as_ref());
-        [s.name.clone(), active, s.state.to_string(), s.epoch.to_string(), ready, probe, s.reason.clone()]
+        let state = Condition::of(home, s).word().to_owned();
+        [s.name.clone(), active, state, s.epoch.to_string(), ready, probe, s.reason.clone()]
     };
     table(["SERVICE", "ACTIVE", "STATE", "EPOCH", "READY ON", "PROBE", "WHY"], lines.iter().map(row))
 }
@@ -133,7 +134,7 @@ fn volume_table(lines: &[VolumeLine]) -> String {
         [
             v.name.clone(),
             v.service.clone(),
-            v.state.to_string(),
+            v.state.word(),
             bytes(v.size_bytes),
             v.epoch.to_string(),
             replicas,
@@ -191,7 +192,7 @@ fn show<T: Serialize>(
 pub fn services(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
     let home = home(paths)?;
     let lines = pick(home.services.clone(), name, |s| &s.name, "service")?;
-    show(lines, name, format, details::service, service_table)?;
+    show(lines, name, format, |s| details::service(&home, s), |all| service_table(&home, all))?;
     require_quorum(&home)
 }
 

@@ -46,9 +46,22 @@ pub fn main(paths: &Paths, args: &StatusArgs) -> Result<(), CommandError> {
     }
     show::require_quorum(&home)?;
     match args.check && verdict.needs_a_person() {
-        true => Err(CommandError::new(format!("{} needs a person", home.home))),
+        true => Err(CommandError::new(format!("{} needs attention", home.home))),
         false => Ok(()),
     }
+}
+
+/// `thermidor ps`
+pub fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
+    if format != Format::Table {
+        return show::services(paths, None, format);
+    }
+    let home = show::home(paths)?;
+    match home.services.is_empty() {
+        true => eprintln!("No service is declared yet."),
+        false => print_line(&services(&home, Terminal::of_output())),
+    }
+    show::require_quorum(&home)
 }
 
 pub fn screen(home: &HomeStatus, verdict: &Verdict, terminal: Terminal, now: UnixMs) -> String {
@@ -152,7 +165,6 @@ fn services(home: &HomeStatus, terminal: Terminal) -> String {
         cells: home.services.iter().map(cell).collect(),
     };
     let state = |line: &ServiceLine| match Condition::of(home, line) {
-        Condition::Unknown => ("unknown".to_owned(), Colour::Yellow),
         it if it.is_failure() => (it.word().to_owned(), Colour::Red),
         it if it.is_passing() => (it.word().to_owned(), Colour::Yellow),
         it => (it.word().to_owned(), if it == Condition::Running { Colour::Green } else { Colour::Dim }),
@@ -194,6 +206,12 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
             is_heat_off.then(|| format!("{0} heats only against frost until `thermidor on {0}`.", line.name)),
         );
     }
+    let starting = home.services.iter().filter(|line| Condition::of(home, line) == Condition::Starting);
+    notes.extend(
+        starting
+            .filter(|line| !line.detail.is_empty())
+            .map(|line| format!("{} is starting: {}.", line.name, line.detail)),
+    );
     notes.extend(home.restores.iter().map(recovery::restore_text));
     notes.extend(home.updates.iter().map(|update| format!("update: {}", update.text)));
     notes.extend(

@@ -3,10 +3,12 @@
 use super::heat_text;
 use super::show::home;
 use crate::output::{Format, celsius, print, print_line, probe_text, table, watts};
+use crate::status_screen::is_estimated;
 use std::io::IsTerminal;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::verdict::Condition;
 use thermidor_host::paths::Paths;
 
 /// How often the screen is drawn.
@@ -41,14 +43,20 @@ fn text(home: &HomeStatus) -> String {
     let wanted: f64 =
         home.radiators.iter().filter_map(missing).filter(|w| *w > 0.0).fold(0.0, |sum, w| sum + w);
     let leader = home.leader.as_deref().unwrap_or("none");
-    let head =
-        format!("{}: heating with {heat:.0} W, {wanted:.0} W more needed; leader: {leader}", home.home);
+    let about = if home.radiators.iter().any(is_estimated) { "about " } else { "" };
+    let head = match home.quorum {
+        true => format!(
+            "{}: heating with {about}{heat:.0} W, {wanted:.0} W more needed; leader: {leader}",
+            home.home
+        ),
+        false => format!("{}: without a majority, the heat of the other radiators is unknown", home.home),
+    };
     let radiators = home.radiators.iter().map(|r| {
         let hosts = home.services.iter().filter(|s| s.active.as_deref() == Some(&r.name));
         let hosts: Vec<&str> = hosts.map(|s| s.name.as_str()).collect();
         [
             r.name.clone(),
-            r.state.to_string(),
+            r.state.word(),
             celsius(r.temperature_c),
             celsius(r.target_c),
             watts(r.demand_w),
@@ -60,7 +68,7 @@ fn text(home: &HomeStatus) -> String {
     let services = home.services.iter().map(|s| {
         let active = s.active.clone().unwrap_or("-".into());
         let health = probe_text(s.probe.as_ref());
-        [s.name.clone(), active, s.state.to_string(), watts(s.power_w), health]
+        [s.name.clone(), active, Condition::of(home, s).word().to_owned(), watts(s.power_w), health]
     });
     let services = table(["SERVICE", "ACTIVE", "STATE", "POWER", "PROBE"], services);
     let (mode, details) = (heat_text::mode(home), heat_text::below_table(&home.radiators));
@@ -74,7 +82,9 @@ mod tests {
     #[test]
     fn power_is_summed_and_each_service_is_shown_with_its_radiator() {
         let state = thermidor_model::testing::serving_home(3, 1);
-        let text = text(&HomeStatus::of(&state, None));
+        let home = HomeStatus::of(&state, None);
+        assert!(text(&home).contains("the heat of the other radiators is unknown"));
+        let text = text(&HomeStatus { quorum: true, ..home });
         assert!(text.starts_with("maison: heating with 0 W"), "{text}");
         let salon = text.lines().find(|l| l.trim_start().starts_with("salon")).unwrap();
         assert!(salon.ends_with("mail"), "{text}");

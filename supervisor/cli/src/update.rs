@@ -36,9 +36,6 @@ pub struct UpdateArgs {
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
-    /// Same as `-o json`.
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
     output: Output,
 }
@@ -78,7 +75,7 @@ impl UpdateLimits {
 }
 
 pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
-    let format = if args.json { Format::Json } else { args.output.format };
+    let format = args.output.format;
     let (mut offers, mut ends) = (Vec::new(), Vec::new());
     let done = match args.app.clone().filter(|_| args.cancel || args.undo) {
         Some(service) if args.undo => undo(paths, &service, args.yes, &mut ends),

@@ -57,7 +57,7 @@ fn check(state: &State, radiator: &RadiatorName, target_c: f64) -> Result<Vec<St
     let is_tank = matches!(spec.heats, Heats::Water { .. });
     let too_hot = tank_notice(&format!("the target of {radiator}"), target_c).filter(|_| is_tank);
     let instead = held_instead(spec, target_c, state.mode_at(unix_ms()).mode)
-        .map(|(held_c, why)| format!("{held_c} °C holds for {radiator}, not {target_c} °C: {why}"));
+        .map(|(held_c, why)| format!("{radiator} is kept at {held_c} °C instead of {target_c} °C: {why}"));
     Ok(too_hot.into_iter().chain(instead).collect())
 }
 
@@ -121,10 +121,15 @@ mod tests {
     fn a_target_that_does_not_hold_names_the_one_that_does() {
         let mut state = home(&[]);
         for (mode, radiator, target_c, said) in [
-            (Mode::Home, "bureau", 21.0, "45 °C holds for bureau, not 21 °C: that is its `comfort.minimum`"),
-            (Mode::Home, "salon", 3.0, "7 °C holds for salon, not 3 °C: that is frost protection"),
-            (Mode::Home, "salon", 68.0, "30 °C holds for salon, not 68 °C: no room is heated further"),
-            (Mode::Away, "salon", 21.0, "16 °C holds for salon, not 21 °C: the mode is away"),
+            (
+                Mode::Home,
+                "bureau",
+                21.0,
+                "bureau is kept at 45 °C instead of 21 °C: that is its `comfort.minimum`",
+            ),
+            (Mode::Home, "salon", 3.0, "salon is kept at 7 °C instead of 3 °C: that is frost protection"),
+            (Mode::Home, "salon", 68.0, "salon is kept at 30 °C instead of 68 °C: no room is heated further"),
+            (Mode::Away, "salon", 21.0, "salon is kept at 16 °C instead of 21 °C: the mode is away"),
         ] {
             state.overrides.mode.mode = mode;
             assert_eq!(checked(&state, radiator, target_c).unwrap(), [said]);

@@ -48,6 +48,8 @@ pub mod service_hooks;
 pub mod service_logs;
 mod set_aside;
 mod shared_listing;
+pub mod silence;
+pub mod silent_services;
 pub mod thermostat_dial;
 mod volume_space;
 pub mod volumes;

@@ -9,11 +9,11 @@ use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use thermidor_model::NodeId;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC};
 use thermidor_model::spec::{NotifySpec, SmtpSpec};
-use thermidor_model::state::{State, Weight};
+use thermidor_model::state::{Event, State, Weight};
+use thermidor_model::{Command, NodeId};
 
 /// Of several events with the same key within this time only one is mailed, ms.
 const SAME_KEY_MS: u64 = 3_600_000;
@@ -41,30 +41,58 @@ impl Digest {
     }
 }
 
+/// Under these topics a note ends the trouble that was sent with the same key.
+const ENDED_BY_NOTE: [&str; 2] = ["heat", "late"];
+
+/// Whether a person gets a message about it.
+pub fn is_sent(event: &Event) -> bool {
+    event.weight == Weight::Mail || event.key.split('/').next().is_some_and(|it| ENDED_BY_NOTE.contains(&it))
+}
+
+/// Each event has the time of the radiator that reported it, whose clock may be years off: a time in the future counts as
+/// long ago.
+fn within(since: UnixMs, until: UnixMs, span_ms: u64) -> bool {
+    until.checked_sub(since).is_some_and(|passed| passed < span_ms)
+}
+
+/// Whether an event is held back because of an earlier one.
+fn repeats(event: &Event, earlier: &Event) -> bool {
+    let is_alike = match event.key.split('/').next() {
+        // Who has heard that a problem is solved must hear that it is back. Those events are rare by themselves.
+        Some(BEGUN_TOPIC | ENDED_TOPIC | "outage") => false,
+        // That a volume has too few copies, and that it has enough again, share a key.
+        Some("volume") => event.text == earlier.text,
+        _ => event.weight == earlier.weight,
+    };
+    is_alike
+        && event.key == earlier.key
+        && earlier.number < event.number
+        && within(earlier.at_ms, event.at_ms, SAME_KEY_MS)
+}
+
+/// The events that were sent, without those that were held back.
+fn arrived(state: &State) -> Vec<&Event> {
+    let mut arrived: Vec<&Event> = Vec::new();
+    for event in state.events.iter().filter(|event| event.number <= state.notified && is_sent(event)) {
+        if !arrived.iter().any(|earlier| repeats(event, earlier)) {
+            arrived.push(event);
+        }
+    }
+    arrived
+}
+
 /// The mail to send now, if any.
 pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
-    let fresh: Vec<_> =
-        state.events.iter().filter(|e| e.number > state.notified && e.weight == Weight::Mail).collect();
+    let fresh: Vec<_> = state.events.iter().filter(|e| e.number > state.notified && is_sent(e)).collect();
     let first = fresh.first()?;
-    // Each event has the time of the radiator that reported it, whose clock may be years off: a time in the future counts
-    // as long ago.
-    let within = |since: UnixMs, until: UnixMs, span_ms| {
-        until.checked_sub(since).is_some_and(|passed| passed < span_ms)
-    };
     if within(first.at_ms, now_ms, GATHER_MS) {
         return None;
     }
-    let told = |key: &str, at_ms: UnixMs| {
-        let earlier = state.events.iter().filter(|e| e.weight == Weight::Mail && e.number <= state.notified);
-        // Who has heard that a problem is solved must hear that it is back. Those events are rare by themselves.
-        let is_rare =
-            key.split('/').next().is_some_and(|topic| [BEGUN_TOPIC, ENDED_TOPIC, "outage"].contains(&topic));
-        !is_rare && earlier.into_iter().any(|e| e.key == key && within(e.at_ms, at_ms, SAME_KEY_MS))
-    };
+    let arrived = arrived(state);
+    let told = |event: &Event| arrived.iter().any(|earlier| repeats(event, earlier));
     let mut keys = BTreeSet::new();
     // Only the last event of each key is mailed: of "below durability" and then "in sync again", the latter.
-    let lines: Vec<_> =
-        fresh.iter().rev().filter(|e| !told(&e.key, e.at_ms) && keys.insert(e.key.clone())).collect();
+    let lines: Vec<_> = fresh.iter().rev().filter(|e| !told(e) && keys.insert(e.key.clone())).collect();
     let home = state.home.as_ref().map(|h| h.to_string()).unwrap_or_default();
     let subject = match lines.as_slice() {
         [one] => format!("[{home}] {}", one.text),
@@ -72,6 +100,37 @@ pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
     };
     let body = lines.iter().rev().map(|e| format!("{}\n", e.text)).collect();
     Some(Digest { up_to: fresh.last().map_or(first.number, |e| e.number), subject, body })
+}
+
+/// Topics whose events say how something is now.
+const STATES: [&str; 4] = ["sick", "well", "volume", "late"];
+
+/// An event that was not sent because it repeated its key, and that is still the last word on its subject an hour later.
+/// It is told again, or a person would go on believing the message before it.
+pub fn last_word(state: &State, now_ms: UnixMs) -> Option<Command> {
+    let subject = |event: &Event| event.key.replacen("well/", "sick/", 1);
+    let is_due = |event: &&Event| {
+        let has_state = event.key.split('/').next().is_some_and(|topic| STATES.contains(&topic));
+        let age_ms = now_ms.saturating_sub(event.at_ms);
+        has_state && is_sent(event) && (SAME_KEY_MS..2 * SAME_KEY_MS).contains(&age_ms)
+    };
+    let is_moot = |event: &Event| {
+        let is_wanted = |name: &str| {
+            state.services.keys().any(|it| it.as_str() == name && !state.overrides.stopped.contains(it))
+        };
+        subject(event).strip_prefix("sick/").is_some_and(|name| !is_wanted(name))
+    };
+    let last = state.events.iter().filter(is_due).find(|event| {
+        let mut later = state.events.iter().filter(|other| other.number > event.number && is_sent(other));
+        later.all(|other| subject(other) != subject(event))
+            && !is_moot(event)
+            && arrived(state).iter().any(|earlier| repeats(event, earlier))
+    })?;
+    Some(Command::Tell {
+        weight: last.weight,
+        key: last.key.clone(),
+        text: format!("an hour ago: {}", last.text),
+    })
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -137,7 +196,7 @@ pub async fn send(smtp: &SmtpSpec, password: Option<String>, message: Message) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::{Command, Proposal};
+    use thermidor_model::Proposal;
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
     fn tell(state: &mut State, at_ms: u64, weight: Weight, key: &str, text: &str) {
@@ -178,6 +237,50 @@ mod tests {
         state.notified = due_mail(&state, 99_000).unwrap().up_to;
         tell(&mut state, 1_000, Weight::Mail, "kit", "from 1970");
         assert!(due_mail(&state, 99_000).unwrap().body.contains("from 1970"));
+    }
+
+    #[test]
+    fn the_note_that_ends_a_trouble_of_heating_or_a_late_backup_is_sent_too() {
+        let mut state = State::default();
+        for key in ["heat/salon/sensor", "late/mail/alpes"] {
+            for (weight, text) in [(Weight::Mail, "begun\n"), (Weight::Note, "ended\n")] {
+                tell(&mut state, 1_000, weight, key, text.trim());
+                let digest = due_mail(&state, 99_000).unwrap();
+                state.notified = digest.up_to;
+                assert_eq!(digest.body, text);
+            }
+        }
+    }
+
+    #[test]
+    fn a_service_that_fails_again_within_the_hour_is_told_when_the_hour_is_over() {
+        let (mut state, minute) = (thermidor_model::testing::serving_home(3, 1), 60_000);
+        state.notified = state.events.back().unwrap().number;
+        let mut sent = Vec::new();
+        for at in 0..300 {
+            match at {
+                0 | 20 => tell(&mut state, at * minute, Weight::Mail, "sick/mail", "fails"),
+                5 => tell(&mut state, at * minute, Weight::Mail, "well/mail", "works"),
+                _ => {}
+            }
+            if let Some(command) = last_word(&state, at * minute) {
+                state.apply(&Proposal { at_ms: at * minute, command });
+            }
+            if let Some(digest) = due_mail(&state, at * minute) {
+                state.notified = digest.up_to;
+                sent.push(digest.body);
+            }
+        }
+        assert_eq!(sent.concat(), "fails\nworks\nan hour ago: fails\n");
+
+        // What was held back holds nothing back.
+        let bodies = [400, 450, 500].map(|at| {
+            tell(&mut state, at * minute, Weight::Mail, "sick/mail", "fails");
+            let digest = due_mail(&state, (at + 1) * minute).unwrap();
+            state.notified = digest.up_to;
+            digest.body
+        });
+        assert_eq!(bodies, ["fails\n", "", "fails\n"]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod started;
 pub use apps::{AppRuns, seen_parts, uptime_ms};
 
 use super::probe_health::Health;
+use super::silence::NoAnswer;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use thermidor_ingress::LeavingAddress;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{
-    ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport,
+    ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport, Serving,
 };
 use thermidor_model::{NodeId, Problem, ProblemCode, ProblemSubject, ServiceName, State, VolumeName};
 use thermidor_services::docker;
@@ -106,14 +107,22 @@ pub struct Observed {
     pub stopping: BTreeSet<ServiceName>,
     /// Services that must not run while a backup captures their volumes.
     pub stopped_for_backup: BTreeSet<ServiceName>,
+    /// Services that are frozen meanwhile.
+    pub paused_for_backup: BTreeSet<ServiceName>,
+    /// Services whose clients get no answer.
+    pub silences: BTreeMap<ServiceName, NoAnswer>,
+    /// Those that are to be stopped for that reason, until they are.
+    pub to_restart: BTreeSet<ServiceName>,
     /// Why the last step of each service failed.
     pub step_troubles: BTreeMap<ServiceName, String>,
     /// Why this radiator does not get the build contexts of these services.
     pub missing_contexts: BTreeMap<ServiceName, String>,
     pub apps: AppRuns,
     /// What the features have found wrong here.
-    feature_troubles: BTreeMap<ProblemCode, Vec<String>>,
+    feature_problems: BTreeMap<ProblemCode, Vec<Problem>>,
     ends: BTreeMap<ServiceName, CrashHistory>,
+    /// When each container was first seen, or seen to start or stop.
+    changed_at: BTreeMap<ServiceName, Instant>,
     /// Services whose container has ended by itself, and was not started or replaced since.
     ended_by_itself: BTreeSet<ServiceName>,
     /// The image with which each service could not be prepared last, and why.
@@ -184,6 +193,18 @@ impl Observed {
                 note_end(&mut self.ends, service, epoch, detail, now);
             }
         }
+        let runs_on = |service: &ServiceName| match (self.containers.get(service), seen.get(service)) {
+            (Some(before), Some(after)) => after.found.running && before.found.epoch == after.found.epoch,
+            _ => false,
+        };
+        self.to_restart.retain(runs_on);
+        self.silences.retain(|service, _| runs_on(service));
+        let changed_at = |(service, after): (&ServiceName, &ObservedContainer)| {
+            let run = |it: &ObservedContainer| (it.found.running, it.found.started_at.clone());
+            let is_same = self.containers.get(service).is_some_and(|before| run(before) == run(after));
+            (service.clone(), self.changed_at.get(service).copied().filter(|_| is_same).unwrap_or(now))
+        };
+        self.changed_at = seen.iter().map(changed_at).collect();
         self.containers = seen;
         self.engine_trouble = None;
         self.engine_away_since = None;
@@ -327,6 +348,7 @@ impl Observed {
             ended_by_itself: self.ended_by_itself.clone(),
             awaiting_image: awaiting.map(|(name, _)| name.clone()).collect(),
             stopped_for_backup: self.stopped_for_backup.clone(),
+            to_restart: self.to_restart.clone(),
             apps: self.apps.due(),
         }
     }
@@ -352,6 +374,32 @@ impl Observed {
 
     /// A service's instance for the report.
     pub fn instance(&self, service: &ServiceName, now: Instant) -> Option<Instance> {
+        let mut instance = self.instance_by_engine_and_probe(service, now)?;
+        let unchanged = self.changed_at.get(service).map(|at| now.duration_since(*at)).unwrap_or_default();
+        instance.serving = Serving {
+            awaits_answer: self.probes.get(service).is_some_and(Health::is_awaited),
+            held_for_backup: self.paused_for_backup.contains(service)
+                || self.stopped_for_backup.contains(service),
+            has_succeeded: self
+                .containers
+                .get(service)
+                .is_some_and(|seen| !seen.found.running && seen.found.exit_code == Some(0)),
+            unchanged_ms: unchanged.as_millis() as u64,
+        };
+        match self.silences.get(service).filter(|_| instance.running && instance.healthy != Some(false)) {
+            None => {}
+            Some(NoAnswer::SinceStart(_)) if !instance.detail.is_empty() => {
+                instance.serving.awaits_answer = true
+            }
+            Some(NoAnswer::SinceStart(why)) => {
+                (instance.serving.awaits_answer, instance.detail) = (true, why.clone())
+            }
+            Some(NoAnswer::Fallen(why)) => (instance.healthy, instance.detail) = (Some(false), why.clone()),
+        }
+        Some(instance)
+    }
+
+    fn instance_by_engine_and_probe(&self, service: &ServiceName, now: Instant) -> Option<Instance> {
         if self.engine_away_since.is_some() && self.starting.contains(service) {
             return None;
         }
@@ -371,6 +419,7 @@ impl Observed {
             healthy: health.and_then(Health::healthy),
             ended_count: ends.filter(|_| !steady).map_or(0, |e| e.count),
             ended_by_itself: self.ended_by_itself.contains(service),
+            serving: Default::default(),
             detail: detail.unwrap_or_default(),
             parts: BTreeMap::new(),
         })
@@ -378,7 +427,13 @@ impl Observed {
 
     /// Replaces what a feature reports of this radiator under one code.
     pub fn set_troubles(&mut self, code: ProblemCode, texts: impl IntoIterator<Item = String>) {
-        self.feature_troubles.insert(code, texts.into_iter().collect());
+        let problems = texts.into_iter().map(|text| Problem::new(code.clone(), text)).collect();
+        self.set_problems(code, problems);
+    }
+
+    /// The same for problems that may have a subject of their own.
+    pub fn set_problems(&mut self, code: ProblemCode, problems: Vec<Problem>) {
+        self.feature_problems.insert(code, problems);
     }
 
     /// Everything that is wrong on this radiator, which is the subject of what has no other.
@@ -400,7 +455,10 @@ impl Observed {
         all.extend(self.step_troubles.iter().chain(untold).map(|(service, why)| {
             Problem::new(ProblemCode::StepFailed, format!("{service}: {why}")).about(service)
         }));
-        all.extend(self.feature_troubles.iter().flat_map(|(code, texts)| own(code.clone(), texts)));
+        all.extend(self.feature_problems.values().flatten().cloned().map(|problem| match problem.subject {
+            ProblemSubject::Home => problem.about(radiator.clone()),
+            _ => problem,
+        }));
         all
     }
 }

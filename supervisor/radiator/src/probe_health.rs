@@ -35,6 +35,8 @@ pub struct Health {
     next: Instant,
     failed: u32,
     healthy: Option<bool>,
+    has_answered: bool,
+    silent_since: Option<Instant>,
     last: Option<(Instant, Probed)>,
 }
 
@@ -42,7 +44,17 @@ impl Health {
     /// For an instance that was never probed: the first probe is due now.
     pub fn new(found: &docker::ContainerStatus, rhythm: ProbeSchedule, now: Instant) -> Self {
         let instance = (found.epoch, found.started_at.clone());
-        Self { instance, rhythm, started: now, next: now, failed: 0, healthy: None, last: None }
+        Self {
+            instance,
+            rhythm,
+            started: now,
+            next: now,
+            failed: 0,
+            healthy: None,
+            has_answered: false,
+            silent_since: None,
+            last: None,
+        }
     }
 
     /// Whether it is about this instance.
@@ -85,6 +97,8 @@ impl Health {
                 if self.failed >= 2 { self.rhythm.every.min(SICK_LOOK_MAX) } else { SECOND_LOOK }
             }
         };
+        self.has_answered |= probed.healthy == Some(true);
+        self.silent_since = probed.is_silent.then(|| self.silent_since.unwrap_or(now));
         self.next = now + wait;
         self.last = Some((now, probed));
     }
@@ -92,6 +106,23 @@ impl Health {
     /// `None` until the first result counts.
     pub fn healthy(&self) -> Option<bool> {
         self.healthy
+    }
+
+    /// Whether it may still be starting. A probe that can't be made, and says why, waits for nothing.
+    pub fn is_awaited(&self) -> bool {
+        let is_impossible =
+            |(_, last): &(Instant, Probed)| last.healthy.is_none() && !last.trouble.is_empty();
+        self.healthy.is_none() && !self.last.as_ref().is_some_and(is_impossible)
+    }
+
+    /// Whether a probe has ever succeeded.
+    pub fn has_answered(&self) -> bool {
+        self.has_answered
+    }
+
+    /// Since when no probe has got any answer, if one did before.
+    pub fn fell_silent(&self) -> Option<Instant> {
+        self.silent_since.filter(|_| self.has_answered)
     }
 
     /// What went wrong in the last probe.
@@ -141,7 +172,7 @@ mod tests {
 
     fn said(healthy: Option<bool>) -> Probed {
         let trouble = if healthy == Some(false) { "delivery: no answer in 30 s" } else { "" };
-        Probed { healthy, legs: vec![], trouble: trouble.into() }
+        Probed { healthy, ..Probed::unknown(trouble) }
     }
 
     const RHYTHM: ProbeSchedule =
@@ -166,6 +197,23 @@ mod tests {
         assert_eq!((health.healthy(), health.last_error()), (Some(true), None));
         health.record(said(Some(false)), now);
         assert_eq!(health.healthy(), Some(true), "counted again");
+    }
+
+    #[test]
+    fn only_a_service_that_has_answered_falls_silent_and_a_refusal_is_an_answer() {
+        let (now, silence) = (Instant::now(), Probed { is_silent: true, ..said(Some(false)) });
+        let mut health = Health::new(&found(3), RHYTHM, now);
+        health.record(silence.clone(), now);
+        assert_eq!((health.fell_silent(), health.is_awaited()), (None, true));
+        health.record(Probed::unknown("it waits for the home's first friend"), now);
+        assert!(!health.is_awaited());
+        for probed in [said(Some(true)), silence.clone()] {
+            health.record(probed, now + SECOND_LOOK);
+        }
+        health.record(silence, now + SICK_LOOK_MAX);
+        assert_eq!(health.fell_silent(), Some(now + SECOND_LOOK));
+        health.record(said(Some(false)), now + SICK_LOOK_MAX);
+        assert_eq!(health.fell_silent(), None);
     }
 
     #[test]

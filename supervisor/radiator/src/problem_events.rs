@@ -5,16 +5,13 @@ use std::collections::BTreeMap;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::verdict::{Condition, Verdict};
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC};
+use thermidor_model::problem::{BEGUN_AFTER_MS, BEGUN_TOPIC, ENDED_TOPIC};
 use thermidor_model::sentences::reasons::without_last_output;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Problem, ProblemCode, State};
 
-/// How long a problem must last, ms: a machine that restarts is back by then.
-const BEGUN_AFTER_MS: u64 = 120_000;
-
-/// How long it must stay away, ms; the longer time if it has come back within an hour.
+/// How long a problem must stay away, ms; the longer time if it has come back within an hour.
 const ENDED_AFTER_MS: u64 = 60_000;
 const ENDED_AGAIN_AFTER_MS: u64 = 30 * 60_000;
 const HOUR_MS: u64 = 3_600_000;
@@ -56,7 +53,8 @@ fn is_unknown(id: &str, home: &HomeStatus) -> bool {
         }
         [_, "volume", name] => home.volumes.iter().filter(|volume| volume.name == name).any(|volume| {
             let mut services = home.services.iter().filter(|line| line.name == volume.service);
-            services.any(|line| Condition::of(home, line) != Condition::Running)
+            services
+                .any(|line| ![Condition::Running, Condition::Unhealthy].contains(&Condition::of(home, line)))
         }),
         [_, "service", name] => {
             let mut services = home.services.iter().filter(|line| line.name == name);

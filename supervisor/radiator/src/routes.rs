@@ -76,7 +76,10 @@ async fn write_tables(
         let is_missed = lacks_ingress && table.has_ports();
         let trouble = missing.trouble(&paths, is_missed, Instant::now());
         let silent = is_silent.borrow_and_update().then(|| SILENT_INGRESS.to_owned());
-        shared.lock().ingress_trouble = trouble.or(silent).or(outdated).or(parts.trouble());
+        let trouble = trouble.or(silent);
+        let limit = outdated.or(parts.trouble()).filter(|_| trouble.is_none());
+        shared.lock().set_troubles(thermidor_model::ProblemCode::IngressLimited, limit);
+        shared.lock().ingress_trouble = trouble;
         let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();
         if written.as_ref() != Some(&table) {
             match table.save(&paths.run) {

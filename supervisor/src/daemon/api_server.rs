@@ -14,7 +14,6 @@ use thermidor_friends::restores::{Restores, to_folder, validate_request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::restore::RestoreOptions;
-use thermidor_model::state::Weight;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use thermidor_radiator::service_logs::{LINES_MAX, LogRequest, lines};
 use thermidor_radiator::{app_files, image_versions};
@@ -159,7 +158,7 @@ async fn events(node: &Node, line: &mut ApiConnection, follow: bool) -> anyhow::
         };
         for event in fresh {
             seen = event.number;
-            let mailed = event.weight == Weight::Mail;
+            let mailed = thermidor_radiator::mail_notifications::is_sent(&event);
             let event = EventLine {
                 version: VERSION,
                 number: event.number,

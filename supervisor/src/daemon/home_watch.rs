@@ -1,6 +1,7 @@
 //! Puts the home's status together, and sees to it that somebody hears what it says: the events of problems, the
 //! heartbeat, the message of a radiator that has no leader, and the record of an outage.
 
+use super::last_lead::LastLead;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,14 +12,16 @@ use thermidor_api::verdict::{Level, Verdict};
 use thermidor_friends::backups;
 use thermidor_heat::shared::SharedHeat;
 use thermidor_host::clock::{boottime_ns, unix_ms};
+use thermidor_host::paths::Paths;
 use thermidor_host::ticks::{tick, within};
+use thermidor_model::name::UnixMs;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Event, Weight};
 use thermidor_model::telemetry::Report;
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
 use thermidor_radiator::leader::Leader;
-use thermidor_radiator::notifier;
 use thermidor_radiator::problem_events::ProblemEvents;
+use thermidor_radiator::{mail_notifications, notifier};
 use thermidor_raft::Node;
 use tokio::sync::watch;
 use tracing::warn;
@@ -31,6 +34,8 @@ const ALONE_MAX: Duration = Duration::from_secs(120);
 
 /// A shorter time without a leader is no outage: members start one after another.
 const OUTAGE_MIN: Duration = Duration::from_secs(20);
+/// A shorter power cut can't be told from a failover, because the leader notes the time only once a minute.
+const POWER_CUT_MIN: Duration = Duration::from_secs(90);
 /// Services have their radiators again by then.
 const SETTLED: Duration = Duration::from_secs(15);
 const OUTAGE_KEY: &str = "outage";
@@ -79,21 +84,34 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
 /// A time in which this member had no leader.
 struct Solitude {
     since: Instant,
+    /// When it had last led the home, if its machine has been off since.
+    off_since_ms: Option<UnixMs>,
     /// The voters that it could not reach.
     missing: BTreeSet<String>,
     is_told: bool,
     tell_at: Instant,
 }
 
+impl Solitude {
+    fn begin(off_since_ms: Option<UnixMs>) -> Self {
+        let since = Instant::now();
+        Self { since, off_since_ms, missing: BTreeSet::new(), is_told: false, tell_at: since + ALONE_MAX }
+    }
+}
+
 /// Runs for as long as the daemon lives.
-pub async fn run(parts: HomeWatch) {
-    let (mut events, mut solitude, mut beat_at) =
-        (ProblemEvents::default(), None::<Solitude>, Instant::now());
+pub async fn run(parts: HomeWatch, paths: Paths) {
+    let (mut last_lead, off_since_ms) = LastLead::open(&paths);
+    let mut solitude = off_since_ms.map(|at| Solitude::begin(Some(at)));
+    let (mut events, mut beat_at) = (ProblemEvents::default(), Instant::now());
     let mut past: Option<(Solitude, Instant)> = None;
     let HomeWatch { node, leader, .. } = &parts;
     loop {
         tick(LOOK_EVERY).await;
         let (state, leadership) = (node.state().borrow(), node.leadership().borrow().clone());
+        if leadership.leader.is_some() {
+            last_lead.note(leadership.is_me);
+        }
         // A follower that hears its leader has nothing to look at. A leader may have lost its majority.
         let speaks = notifier::speaks_for_home(node, leader).await;
         if leadership.leader.is_some()
@@ -107,13 +125,7 @@ pub async fn run(parts: HomeWatch) {
             continue;
         }
         let Some(view) = leader.ask_view().await else {
-            let since = Instant::now();
-            let alone = solitude.get_or_insert(Solitude {
-                since,
-                missing: BTreeSet::new(),
-                is_told: false,
-                tell_at: since + ALONE_MAX,
-            });
+            let alone = solitude.get_or_insert_with(|| Solitude::begin(None));
             *parts.leaderless.lock() = Some(alone.since);
             be_alone(&parts, &state, alone).await;
             events = ProblemEvents::default();
@@ -131,6 +143,7 @@ pub async fn run(parts: HomeWatch) {
             let home = status(&parts, &state, Some(&view));
             let verdict = Verdict::in_status(&home, unix_ms());
             due.extend(events.look(&state, &home, &verdict, (boottime_ns() / 1_000_000, unix_ms())));
+            due.extend(mail_notifications::last_word(&state, unix_ms()));
             due.extend(
                 state
                     .overrides
@@ -178,11 +191,11 @@ async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
 /// The event about a time without a leader that has ended `SETTLED` ago. Services lose their leases without a majority, so
 /// it was an outage if all of them were started anew at its end. Otherwise only this member was away.
 fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -> Option<Command> {
-    let away = ended - alone.since;
     let ended_ms = unix_ms().saturating_sub((ended.elapsed() + SETTLED).as_millis() as u64);
-    let mut started =
-        state.services.values().filter(|it| it.active.is_some()).map(|it| it.since_ms).peekable();
-    let was_outage = away >= OUTAGE_MIN && started.peek().is_some() && started.all(|at| at >= ended_ms);
+    let restarted_ms = state.services.values().filter(|it| it.active.is_some()).map(|it| it.since_ms).min();
+    let off = alone.off_since_ms.zip(restarted_ms).and_then(|times| power_cut(state, me, times));
+    let away = off.unwrap_or(ended - alone.since);
+    let was_outage = off.is_some() || (away >= OUTAGE_MIN && restarted_ms.is_some_and(|at| at >= ended_ms));
     let lasted = rounded_duration(away.as_millis() as u64);
     if !was_outage {
         let name = state.name_of(me);
@@ -194,7 +207,9 @@ fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -
         });
     }
     let missing: Vec<&str> = alone.missing.iter().map(String::as_str).collect();
-    let cause = if missing.is_empty() {
+    let cause = if off.is_some() {
+        "its radiators were off".to_owned()
+    } else if missing.is_empty() {
         "no leader was elected".into()
     } else {
         format!("{} did not answer", listed(&missing))
@@ -207,4 +222,13 @@ fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -
         key: OUTAGE_KEY.into(),
         text,
     })
+}
+
+/// For how long the whole home was off, from when this member last led it and when the first service was started anew.
+/// `None` if the others went on: they then take services over at once, and soon miss this member.
+fn power_cut(state: &State, me: NodeId, (led_ms, restarted_ms): (UnixMs, UnixMs)) -> Option<Duration> {
+    let here = ProblemSubject::Radiator { name: state.name_of(me) };
+    let missed = state.open_problem(&Problem::new(ProblemCode::RadiatorUnreachable, "").about(here).id());
+    let off = Duration::from_millis(restarted_ms.saturating_sub(led_ms));
+    (off >= POWER_CUT_MIN && missed.is_none_or(|told| told.at_ms > restarted_ms)).then_some(off)
 }

@@ -7,6 +7,7 @@ mod build_context_tests;
 mod commands;
 mod context;
 mod home_watch;
+mod last_lead;
 mod mail_accounts;
 #[cfg(test)]
 mod member_call_tests;
@@ -68,7 +69,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(api_server::run(context.clone(), listener));
     tasks.spawn(notifier::run(node.clone(), context.leader.clone(), context.shared.clone()));
-    tasks.spawn(home_watch::run(context.watch.clone()));
+    tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone()));
     tasks.spawn(systemd::run(node.clone()));
     tasks.spawn(context.upgrades().run());
     let thermostat_stop = ThermostatStop::default();
@@ -129,6 +130,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
         Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), heat.clone(), thermostat_stop);
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
+    tasks.spawn(thermidor_radiator::silent_services::run(node.clone(), shared.clone()));
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
@@ -136,7 +138,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(restores::run(restores));
     tasks.spawn(updates::run(updates));
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
-    tasks.spawn(friends::generations::run(node.clone(), backups.refused.clone()));
+    tasks.spawn(friends::generations::run(node.clone(), shared.clone(), backups.refused.clone()));
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::lateness::run(node.clone()));
     tasks.spawn(backups::run(backups));

@@ -1,5 +1,6 @@
 //! Homes that several tests begin with.
 
+pub mod agreement;
 pub mod apps;
 pub mod friends;
 pub mod mail_clients;

@@ -1,10 +1,12 @@
 //! A home of three that runs the record service. After all faults, every line that the service acknowledged must be
 //! there.
 
+use super::agreement::Sight;
 use crate::{options, replicas};
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 use thermidor_api::states::RadiatorState;
+use thermidor_api::verdict::Condition;
 use thermidor_lab::client::audit::audit;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::client::record;
@@ -57,13 +59,14 @@ impl RecordHome {
         Self::form_on(test, &|_| {}, &[])
     }
 
-    /// Runs a test in a new home, which must heal afterwards and report no trouble.
+    /// Runs a test in a new home, which must heal afterwards and report no problem.
     pub fn test(test: impl FnOnce(&mut Self)) {
         let mut home = Self::form("record").expect("a home of three");
         test(&mut home);
         home.home
             .wait(HEAL_S, "all troubles to end", |s| s.radiators.iter().all(|m| m.troubles.is_empty()))
             .and_then(|_| home.wait_until_healed())
+            .and_then(|_| home.agrees("the healed home", Sight::is_healthy))
             .expect("the home heals");
         home.home.lab.ensure_no_panic().expect("no panic");
     }
@@ -140,6 +143,7 @@ impl RecordHome {
         fault(self)?;
         self.wait_for_fresh_status()?;
         self.wait_until_healed()?;
+        self.agrees("the end of the fault", |sight| sight.condition == Condition::Running)?;
         self.wait_for_lines(&to, &prefix, 50)?;
         let delivered: DeliveryReport = writer.stop()?;
         ensure!(delivered.acknowledged.len() > 50, "hardly anything was acknowledged: {delivered:?}");

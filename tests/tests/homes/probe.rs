@@ -107,7 +107,7 @@ fn mail_is_probed_like_by_a_client_and_a_change_of_its_health_is_reported() {
     assert_eq!(legs, ["greet", "submit", "login", "deliver", "delete"]);
     assert_eq!((&well["state"], &well["probe"]["trouble"]), (&"runs".into(), &"".into()));
     let active = well["active"].as_str().unwrap().to_owned();
-    assert!(mail.events().unwrap().iter().all(|e| !e["text"].as_str().unwrap().contains("sick")));
+    assert!(mail.events().unwrap().iter().all(|e| !e["text"].as_str().unwrap().contains("unhealthy")));
 
     // Only the mailbox's owner would notice: connections and greetings still work.
     let radiator = mail.home.lab.radiator(&active).unwrap();
@@ -118,7 +118,7 @@ fn mail_is_probed_like_by_a_client_and_a_change_of_its_health_is_reported() {
     let sick = mail.until("the probe to fail", |s| s["state"] == "sick").unwrap();
     assert_eq!(sick["probe"]["healthy"], false);
     assert!(!sick["probe"]["trouble"].as_str().unwrap().is_empty(), "{sick}");
-    mail.told("mail runs on").unwrap();
+    mail.told("mail is unhealthy on").unwrap();
     assert_eq!(sick["active"], active.as_str(), "sick is no reason to move");
 
     radiator.run("rm", &[&boxes]).unwrap();
@@ -139,7 +139,7 @@ fn mail_is_probed_like_by_a_client_and_a_change_of_its_health_is_reported() {
 /// There is exactly one event for the failure and one for the recovery.
 fn ensure_quiet(mail: &Mail) -> Result<()> {
     let events = mail.events()?;
-    for words in ["but is sick", "works again"] {
+    for words in ["is unhealthy on", "works again"] {
         let times = events.iter().filter(|e| e["text"].as_str().is_some_and(|t| t.contains(words))).count();
         ensure!(times == 1, "there are {times} events with `{words}`: {events:?}");
     }

@@ -21,4 +21,6 @@ mod taken_port;
 mod vault_failover;
 mod vault_faults;
 mod verdict;
+mod verdict_of_apps;
+mod verdict_of_faults;
 mod whole_demo;

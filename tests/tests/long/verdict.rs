@@ -5,11 +5,12 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_api::status::HomeStatus;
 use thermidor_api::verdict::{Level, Verdict};
+use thermidor_api::{client, request};
 use thermidor_lab::command::until;
-use thermidor_lab::home::Home;
+use thermidor_lab::home::{Home, Member};
 use thermidor_lab::{CLIENT, switch};
+use thermidor_tests::homes::agreement::Sight;
 use thermidor_tests::homes::three_radiators::RecordHome;
 
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -48,32 +49,13 @@ fn soon(what: &str, is_so: impl Fn() -> bool) {
     until(PATIENCE, what, looked).unwrap();
 }
 
-fn status(home: &Home) -> Option<HomeStatus> {
-    let said = home.lab.radiator("salon").unwrap().thermidor(&["status", "--json"], 60).unwrap();
-    serde_json::from_slice(&said.stdout).ok()
-}
-
 /// Waits until the verdict on salon is so, and a client finds the same.
 fn agrees(record: &RecordHome, level: Level, exit_code: i32) -> Verdict {
-    let home = &record.home;
-    let address: SocketAddr = record.service_address().parse().unwrap();
-    let is_served = || {
-        let greeted = || {
-            let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
-            stream.set_read_timeout(Some(Duration::from_secs(2)))?;
-            stream.read_exact(&mut [0])
-        };
-        home.lab.as_client(greeted).unwrap().is_ok()
-    };
-    let check = || home.lab.radiator("salon").unwrap().thermidor(&["status", "--check"], 60).unwrap();
-    let looked = || {
-        let verdict = status(home).and_then(|status| status.verdict).filter(|verdict| verdict.level == level);
-        Ok(verdict
-            .filter(|_| is_served() == (level != Level::Down) && check().status.code() == Some(exit_code)))
-    };
-    let verdict = until(PATIENCE, &format!("the verdict `{level}`"), looked).unwrap();
-    println!("{}", String::from_utf8_lossy(&check().stdout));
-    verdict
+    let salon = record.radiator("salon").unwrap();
+    let check = || salon.thermidor(&["status", "--check"], 60).unwrap().status.code();
+    let sight =
+        record.agrees(&level.to_string(), |sight| sight.verdict.level == level && check() == Some(exit_code));
+    sight.unwrap().verdict
 }
 
 /// Runs `thermidor edit` on a radiator that has no home.yaml, with an editor that appends this.
@@ -87,6 +69,30 @@ fn append_by_edit(home: &Home, lines: &str) {
 }
 
 #[test]
+fn a_heater_counts_as_far_as_its_plug_reports_heat() {
+    let home = Home::new(thermidor_tests::lab("plug-reports", &["salon"], &[]).unwrap(), "salon");
+    home.form().unwrap();
+    let (plug, requests) = server(&home);
+    let reported = home.lab.radiator("salon").unwrap().dir().join("plug");
+    home.apply(&format!(
+        "home: maison\nradiators:\n  salon:\n    heats: room\n    power: 50\n    sensor: {{ command: [echo, \"12\"] }}\n    \
+         comfort: {{ target: 20 }}\n    element:\n      power: 1000\n      reports: {{ file: {} }}\n      \
+         http: {{ on: \"http://{plug}/on?timer=120\", off: \"http://{plug}/off\" }}\n",
+        reported.display()
+    ))
+    .unwrap();
+    let shows = |what: &str, wanted: &dyn Fn(&Member) -> bool| {
+        home.wait(PATIENCE.as_secs(), what, |status| wanted(&status.radiators[0])).unwrap();
+    };
+    shows("the missing report", &|salon| salon.troubles.iter().any(|it| it.contains("`element.reports`")));
+    soon("the plug to be switched on", || requests.lock().iter().any(|(path, _)| path == "/on"));
+    for (report, watts) in [("940", 940.0), ("0", 0.0), ("on", 1000.0), ("off", 0.0)] {
+        std::fs::write(&reported, report).unwrap();
+        shows(report, &|salon| salon.heat.as_ref().is_some_and(|heat| heat.given.element == watts));
+    }
+}
+
+#[test]
 fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_ends() {
     let mut record = RecordHome::form("verdict").unwrap();
     record.home.switch_to("salon");
@@ -95,11 +101,10 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     let count = |path: &str, words: &str| {
         requests.lock().iter().filter(|(to, body)| to == path && body.contains(words)).count()
     };
-    let healthy = agrees(&record, Level::Good, 0);
-    assert_eq!(
-        (healthy.text.as_str(), healthy.problems.len()),
-        ("record is running. Any one radiator may fail.", 0)
-    );
+    let is_safe = |sight: &Sight| {
+        sight.is_healthy() && sight.verdict.text == "record is running. Any one radiator may fail."
+    };
+    let healthy = record.agrees("a new home", is_safe).unwrap().verdict;
     assert_eq!(healthy.to_do.len(), 2, "{healthy:?}");
 
     let old = home.lab.radiator("salon").unwrap().dir().join("old.yaml");
@@ -139,6 +144,14 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
         count("/topic", "ballon does not answer. record has 2 of 3 copies") > 0
     });
 
+    // What was sent and not recorded as sent is sent again.
+    soon("the home to record that", || {
+        let state =
+            client::ask(&home.lab.radiator("salon").unwrap().paths().unwrap(), request::State).unwrap();
+        state
+            .open_problem("radiator-unreachable/radiator/ballon")
+            .is_some_and(|told| told.number <= state.notified)
+    });
     home.lab.radiator("bureau").unwrap().power_off().unwrap();
     agrees(&record, Level::Down, 3);
     let beats = count("/beat", "");

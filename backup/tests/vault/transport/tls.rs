@@ -4,7 +4,9 @@ use super::fixture::{Alice, PATIENCE, home, key, own};
 use rustls::pki_types::ServerName;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_backup::transport::{ConnectError, Forwarder, Pin, VAULT, dial_pairing, dial_vault};
+use thermidor_backup::transport::{
+    ConnectError, Forwarder, Pin, VAULT, are_private, dial_pairing, dial_vault,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -175,13 +177,23 @@ async fn addresses_are_tried_in_turn_and_every_error_is_reported() {
     let all = vec![gone.clone(), dumb_at.clone(), alice.at.to_string()];
     let patience = Duration::from_millis(500);
     let pin = Pin::Key(key(1).public());
-    let to = dial_vault(&all, &own(2, 1), pin, patience).await.unwrap();
+    let to = dial_vault(&[gone.clone(), alice.at.to_string()], &own(2, 1), pin, PATIENCE).await.unwrap();
     assert_eq!(to.address, alice.at.to_string());
+    // A silent address does not hold up the next one.
+    let unending = dial_vault(&all, &own(2, 1), pin, Duration::from_secs(86_400)).await.unwrap();
+    assert_eq!(unending.address, to.address);
     let error = dial_vault(&all[..2], &own(2, 1), pin, patience).await.unwrap_err().to_string();
     assert!(error.contains(&format!("{gone} can't be reached")), "{error}");
     assert!(error.contains(&format!("{dumb_at} has not answered in 0 s")), "{error}");
     let nobody = dial_vault(&[], &own(2, 1), pin, patience).await.unwrap_err();
     assert_eq!(nobody.to_string(), "no address of this friend is known");
+}
+
+#[test]
+fn addresses_are_private_only_if_the_internet_reaches_none_of_them() {
+    let are = |all: &[&str]| are_private(&all.iter().map(|it| it.to_string()).collect::<Vec<_>>());
+    assert!(are(&["192.168.178.50:7746", "10.0.0.1", "fd00::1", "[fe80::1]:7746"]));
+    assert!(!are(&["10.0.0.1", "alpes.example"]) && !are(&["203.0.113.7"]) && !are(&[]));
 }
 
 #[tokio::test]

@@ -84,7 +84,13 @@ pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String
     }
     let text: Vec<String> =
         reasons.iter().map(|(words, names)| format!("{}: {words}", names.join(", "))).collect();
-    if text.is_empty() { "there is no other radiator".into() } else { text.join("; ") }
+    match text.is_empty() {
+        true if ranks.iter().any(|ranked| Some(ranked.node) != but) => {
+            "no other radiator is known to be better".into()
+        }
+        true => "there is no other radiator".into(),
+        false => text.join("; "),
+    }
 }
 
 /// Why a service runs nowhere. If no radiator with the latest data is reachable, it names them.

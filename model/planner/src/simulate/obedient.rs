@@ -16,6 +16,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         healthy: Some(true),
         ended_count: 0,
         ended_by_itself: false,
+        serving: Default::default(),
         detail: String::new(),
         parts: BTreeMap::new(),
     };

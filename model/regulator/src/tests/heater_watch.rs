@@ -52,7 +52,7 @@ impl Watchers {
         let (on, off) = (format!("http://{host}/on"), format!("http://{host}/off"));
         let switch = SwitchSpec::Http { on, off, body: None, token: None };
         let mut spec = salon();
-        spec.heating.element = Some(ElementSpec { power_w: 1000.0, switch });
+        spec.heating.element = Some(ElementSpec { power_w: 1000.0, switch, reports: None });
         Self::of(spec)
     }
 

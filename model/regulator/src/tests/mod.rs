@@ -47,7 +47,7 @@ fn salon_with_setback() -> RadiatorSpec {
 
 fn with_element(mut spec: RadiatorSpec, power_w: f64) -> RadiatorSpec {
     let switch = SwitchSpec::Command { on: Vec::new(), off: Vec::new() };
-    spec.heating.element = Some(ElementSpec { power_w, switch });
+    spec.heating.element = Some(ElementSpec { power_w, switch, reports: None });
     spec
 }
 

@@ -181,7 +181,8 @@ fn element(element: &ElementSpec) -> String {
         }
         SwitchSpec::Command { on, off } => format!("command, on {}, off {}", line(on), line(off)),
     };
-    format!("{} W, {switch}", element.power_w)
+    let reports = words_of(&element.reports, |from| format!(", reports {}", sensor(from)));
+    format!("{} W, {switch}{reports}", element.power_w)
 }
 
 fn mailed(mail: &AirMailSpec) -> String {

@@ -191,6 +191,8 @@ struct Element {
     command: Option<CommandSwitch>,
     /// Whether a timer that is set in the plug switches it off when `on` is no longer repeated. Default: false.
     timer: Option<bool>,
+    /// Where the plug reports its watts, or whether it is on. Heat then counts only as far as the plug reports it.
+    reports: Option<Sensor>,
 }
 
 #[derive(JsonSchema)]

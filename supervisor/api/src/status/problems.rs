@@ -162,13 +162,17 @@ fn ended(state: &State, leader: &LeaderView, name: &ServiceName, service: &Servi
     if instance.running || instance.ended_count == 0 || !instance.parts.is_empty() {
         return None;
     }
-    let then = match instance.stays_ended(state.spec()?.services.get(name)?, service.epoch) {
+    let stays_ended = instance.stays_ended(state.spec()?.services.get(name)?, service.epoch);
+    let then = match stays_ended {
         true => {
             format!("it stays ended (`restart: no`) until `thermidor service stop {name}` and then `start`")
         }
         false => "it is started again".into(),
     };
     let text = format!("{name} has ended on {} ({}); {then}", state.name_of(active), instance.detail);
-    let problem = Problem::new(ProblemCode::ServiceEnded, text).about(name);
+    let mut problem = Problem::new(ProblemCode::ServiceEnded, text).about(name);
+    if stays_ended && instance.serving.has_succeeded {
+        problem.severity = thermidor_model::problem::Severity::Notice;
+    }
     Some(problem.advise(". ", format!("`thermidor logs {name}` may show why")))
 }

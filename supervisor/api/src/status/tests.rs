@@ -56,6 +56,7 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
         healthy: None,
         ended_count: 2,
         ended_by_itself: true,
+        serving: Default::default(),
         detail: "ended with code 3".into(),
         parts: Default::default(),
     };

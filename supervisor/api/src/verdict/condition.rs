@@ -3,6 +3,7 @@
 use crate::states::{RadiatorState, ServiceState, VolumeState};
 use crate::status::{HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
 use thermidor_model::ProblemCode;
+use thermidor_model::app_start::PartState;
 
 /// A member that is silent for less is only slow, ms.
 const SILENT_MIN_MS: u64 = 3_000;
@@ -13,12 +14,16 @@ pub enum Condition {
     Down,
     Crashing,
     Unhealthy,
+    /// It runs, but an ingress or the floating address on the way to it is missing.
+    Unreachable,
     /// For its data, or for more copies of them.
     Waiting,
     Unknown,
     /// It has not answered yet.
     Starting,
     Stopping,
+    /// For its backup.
+    Paused,
     Running,
     /// A person has stopped it, or it has ended as it should.
     Stopped,
@@ -31,12 +36,19 @@ impl Condition {
             problems.iter().any(|it| it.code == ProblemCode::ServiceEnded && it.service() == Some(&line.name))
         };
         let active = home.radiators.iter().find(|radiator| line.active.as_ref() == Some(&radiator.name));
+        let parts = line.app.iter().flat_map(|app| &app.parts).map(|part| &part.report);
+        let has_crashing_part =
+            parts.clone().any(|part| part.is_unsteady() || part.state == PartState::Crashing);
         match line.state {
+            ServiceState::Down if parts.clone().any(|part| part.state == PartState::Failed) => Self::Down,
             ServiceState::Down if line.down_on_purpose == Some(true) => Self::Stopped,
             _ if !home.quorum && home.others_may_lead => Self::Unknown,
             _ if !home.quorum => Self::Down,
             // Its guard may keep it running while its daemon is away.
             _ if active.is_some_and(|radiator| radiator.state == RadiatorState::Silent) => Self::Unknown,
+            ServiceState::Runs | ServiceState::Starts if line.held_for_backup => Self::Paused,
+            ServiceState::Starts | ServiceState::Sick if has_crashing_part => Self::Crashing,
+            ServiceState::Runs if is_cut_off(home, line) => Self::Unreachable,
             ServiceState::Runs if line.awaits_answer => Self::Starting,
             ServiceState::Runs => Self::Running,
             ServiceState::Starts if has_ended() => Self::Crashing,
@@ -54,12 +66,23 @@ impl Condition {
             Self::Down => "down",
             Self::Crashing => "crashing",
             Self::Unhealthy => "unhealthy",
+            Self::Unreachable => "unreachable",
             Self::Waiting => "waiting",
-            Self::Unknown => "in an unknown state",
+            Self::Unknown => "unknown",
             Self::Starting => "starting",
             Self::Stopping => "stopping",
+            Self::Paused => "paused",
             Self::Running => "running",
             Self::Stopped => "stopped",
+        }
+    }
+
+    /// What follows "is" in a sentence.
+    pub fn predicate(self) -> &'static str {
+        match self {
+            Self::Unknown => "in an unknown state",
+            Self::Paused => "paused for a backup",
+            _ => self.word(),
         }
     }
 
@@ -69,8 +92,18 @@ impl Condition {
 
     /// Whether it turns into another one by itself.
     pub fn is_passing(self) -> bool {
-        matches!(self, Self::Unknown | Self::Starting | Self::Stopping)
+        matches!(self, Self::Unknown | Self::Starting | Self::Stopping | Self::Paused)
     }
+}
+
+fn is_cut_off(home: &HomeStatus, line: &ServiceLine) -> bool {
+    let holder = home.address.as_ref().and_then(|address| address.holder.as_ref());
+    let on_the_way =
+        home.radiators.iter().filter(|it| [holder, line.active.as_ref()].contains(&Some(&it.name)));
+    let lacks_ingress =
+        on_the_way.flat_map(|it| &it.problems).any(|problem| problem.code == ProblemCode::Ingress);
+    line.has_ports
+        && (lacks_ingress || home.address.as_ref().is_some_and(|address| address.trouble.is_some()))
 }
 
 /// Whether a member that should be on, or that still votes, does not answer.

@@ -11,9 +11,11 @@ pub use condition::{Condition, copies, is_unreachable};
 pub use merged::merged_problems;
 
 use crate::format::listed;
-use crate::states::RadiatorState;
-use crate::status::{HomeStatus, RadiatorLine};
+use crate::states::{RadiatorState, ServiceState};
+use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
+use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
+use thermidor_model::problem::{BEGUN_AFTER_MS, Severity};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 
 /// How long a service may take until it answers before that is a problem, ms.
@@ -25,9 +27,11 @@ const NAMED_MAX: usize = 3;
 impl Verdict {
     /// Without the `state` it knows less of what is to do, and of when problems began.
     pub fn of(home: &HomeStatus, state: Option<&State>, now: UnixMs) -> Self {
-        let mut problems = if home.quorum { with_majority(home, now) } else { vec![no_majority(home, now)] };
+        let mut problems = if home.quorum { with_majority(home, now) } else { known_here(home, now) };
         for problem in &mut problems {
-            let told = state.and_then(|state| state.open_problem(&problem.id())).map(|event| event.at_ms);
+            let told = state
+                .and_then(|state| state.open_problem(&problem.id()))
+                .map(|event| event.at_ms.saturating_sub(BEGUN_AFTER_MS));
             problem.since_ms = problem.since_ms.into_iter().chain(told).min();
             problem.meaning = problem.meaning.take().or_else(|| meaning(&problem.code).map(str::to_owned));
         }
@@ -35,8 +39,11 @@ impl Verdict {
         let conditions: Vec<_> =
             home.services.iter().map(|line| (&line.name, Condition::of(home, line))).collect();
         let needed = problems.iter().filter(|problem| problem.needs_a_person()).count();
+        let is_overdue = problems.iter().any(|problem| problem.code == ProblemCode::ServiceSlow);
         let level = match () {
-            () if !home.quorum || conditions.iter().any(|(_, it)| it.is_failure()) => Level::Down,
+            () if !home.quorum || is_overdue || home.services.iter().any(|line| is_down(home, line)) => {
+                Level::Down
+            }
             () if needed > 0 => Level::Attention,
             () if conditions.iter().any(|(_, it)| it.is_passing()) => Level::Changing,
             () => Level::Good,
@@ -63,35 +70,76 @@ impl Verdict {
     }
 }
 
+/// A refusal is an answer: mail with a full volume greets, and the web server lacks only one certificate.
+fn is_down(home: &HomeStatus, line: &ServiceLine) -> bool {
+    let failed = line.probe.iter().filter(|probe| probe.healthy == Some(false));
+    let answers = failed.flat_map(|probe| &probe.legs).any(|leg| leg.name != "connect");
+    let condition = Condition::of(home, line);
+    condition.is_failure() && !(condition == Condition::Unhealthy && answers)
+}
+
 fn with_majority(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
     let away = home.radiators.iter().filter(|line| is_unreachable(line));
     let mut all: Vec<Problem> = away.map(|line| unreachable(home, line, now)).collect();
     // These two are to do, or follow from a radiator that is away.
     let is_apart = |it: &Problem| matches!(it.code, ProblemCode::Voters | ProblemCode::NoFloatingAddress);
     all.extend(merged_problems(home).into_iter().filter(|problem| !is_apart(problem)));
+    // The verdict has its own words for that.
+    all.retain(|problem| problem.code != ProblemCode::ServiceSick);
     for line in &home.services {
-        let is_late = Condition::of(home, line) == Condition::Starting && line.since_ms + START_MAX_MS < now;
-        // A daemon that has just started has not asked a running service yet.
-        let is_unasked =
-            line.awaits_answer && line.probe.as_ref().is_none_or(|probe| probe.trouble.is_empty());
-        if is_late && !is_unasked && all.iter().all(|problem| problem.service() != Some(&line.name)) {
-            let name = &line.name;
-            let slow =
-                Problem::new(ProblemCode::ServiceSlow, format!("{name} has not answered since its start"));
-            let slow = slow.about(ProblemSubject::Service { name: name.clone() });
-            all.push(slow.with_hint(format!("`thermidor logs {name}` may show what it is doing")));
-        }
+        let is_told = all.iter().any(|it| it.service() == Some(&line.name) && it.severity == Severity::Error);
+        all.extend(unanswered(home, line, now).filter(|it| !is_told || it.code == ProblemCode::ServiceSick));
     }
     all
+}
+
+/// A service runs or starts, and its clients get no good answer.
+fn unanswered(home: &HomeStatus, line: &ServiceLine, now: UnixMs) -> Option<Problem> {
+    let (name, detail) = (&line.name, &line.detail);
+    let place = line.active.as_ref().map(|radiator| format!(" on {radiator}")).unwrap_or_default();
+    let failed = line.probe.as_ref().filter(|probe| probe.healthy == Some(false));
+    // A restore or an update may keep it stopped, and tells its own troubles.
+    let is_held = line.state == ServiceState::Starts
+        && (home.restores.iter().any(|it| it.service == *name)
+            || home.updates.iter().any(|it| it.service == *name));
+    let is_late = line.since_ms + START_MAX_MS < now && line.unchanged_ms > START_MAX_MS && !is_held;
+    let (code, text) = match (Condition::of(home, line), failed) {
+        (_, Some(probe)) => {
+            (ProblemCode::ServiceSick, format!("{name} is unhealthy{place}: {}", probe.trouble))
+        }
+        (Condition::Unhealthy, _) => {
+            (ProblemCode::ServiceSilent, format!("{name} does not answer{place}: {detail}"))
+        }
+        (Condition::Starting, _) if is_late => {
+            let why = if detail.is_empty() { String::new() } else { format!(": {detail}") };
+            (ProblemCode::ServiceSlow, format!("{name} has not answered since its start{why}"))
+        }
+        _ => return None,
+    };
+    let problem = Problem::new(code, text).about(ProblemSubject::Service { name: name.clone() });
+    let restart = match problem.code {
+        ProblemCode::ServiceSilent => format!(", and `thermidor restart {name}` may help"),
+        _ => String::new(),
+    };
+    Some(problem.with_hint(format!("`thermidor logs {name}` may show why{restart}")))
 }
 
 fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
     let name = &line.name;
     let has_copy =
         |volume: &&crate::status::VolumeLine| volume.replicas.iter().any(|it| it.radiator == *name);
-    let mut meaning: Vec<String> = (home.volumes.iter().filter(has_copy))
-        .filter_map(|volume| Some(format!("{} has {} copies.", volume.name, copies(home, volume)?)))
-        .collect();
+    let mut by_copies = BTreeMap::<String, Vec<&str>>::new();
+    for volume in home.volumes.iter().filter(has_copy) {
+        copies(home, volume)
+            .into_iter()
+            .for_each(|left| by_copies.entry(left).or_default().push(&volume.name));
+    }
+    let sentence = |(left, names): (String, Vec<&str>)| match names.len() {
+        1 => format!("{} has {left} copies.", names[0]),
+        ..=NAMED_MAX => format!("{} have {left} copies.", listed(&names)),
+        many => format!("{many} volumes have {left} copies."),
+    };
+    let mut meaning: Vec<String> = by_copies.into_iter().map(sentence).collect();
     if has_code(home, &ProblemCode::Voters) {
         meaning.push("One more failure stops the home.".to_owned());
     }
@@ -116,6 +164,15 @@ fn silent_names(home: &HomeStatus) -> Vec<&str> {
         .filter(|line| line.state == RadiatorState::Silent)
         .map(|line| line.name.as_str())
         .collect()
+}
+
+/// Without a majority the state may be out of date, so only what this radiator sees by itself counts.
+fn known_here(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
+    use ProblemCode::*;
+    let is_own = |it: &Problem| {
+        matches!(it.code, AddressMissing | DiskRolledBack | DiskFull | Heat | HeaterUnwatched | Superseded)
+    };
+    [no_majority(home, now)].into_iter().chain(merged_problems(home).into_iter().filter(is_own)).collect()
 }
 
 fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
@@ -169,9 +226,10 @@ fn are(names: &[&str], word: &str) -> String {
 }
 
 fn of_services(conditions: &[(&String, Condition)]) -> String {
-    let mut groups = std::collections::BTreeMap::<Condition, Vec<&str>>::new();
+    let mut groups = BTreeMap::<Condition, Vec<&str>>::new();
     conditions.iter().for_each(|(name, condition)| groups.entry(*condition).or_default().push(name));
-    let clauses: Vec<String> = groups.iter().map(|(condition, names)| are(names, condition.word())).collect();
+    let clauses: Vec<String> =
+        groups.iter().map(|(condition, names)| are(names, condition.predicate())).collect();
     if clauses.is_empty() { "no service is declared yet".to_owned() } else { clauses.join("; ") }
 }
 
@@ -187,15 +245,14 @@ fn survives_a_failure(home: &HomeStatus) -> bool {
 /// For the problems whose text leaves that open.
 fn meaning(code: &ProblemCode) -> Option<&'static str> {
     Some(match code {
-        ProblemCode::VolumeFull => {
-            "A service with a full volume can store nothing more; mail then refuses new messages."
-        }
+        ProblemCode::VolumeFull => "A service with a full volume can store nothing more.",
         ProblemCode::DiskFull => "A radiator with a full disk can't keep its copies up to date.",
         ProblemCode::Engine | ProblemCode::Guard => "No service can start on this radiator.",
         ProblemCode::Ingress | ProblemCode::PortBlocked => {
             "Clients that connect to this radiator may get no answer."
         }
         ProblemCode::FloatingAddressMissing => "Clients that use this address get no answer.",
+        ProblemCode::FriendUnreachable => "No new backup gets there.",
         ProblemCode::BackupAtRisk => "If the home were lost now, a restore might lack data.",
         _ => return None,
     })

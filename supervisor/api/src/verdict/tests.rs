@@ -5,7 +5,7 @@ use crate::leader_view::LeaderView;
 use crate::status::tests::report;
 use thermidor_model::spec::Reminder;
 use thermidor_model::state::Weight;
-use thermidor_model::telemetry::Instance;
+use thermidor_model::telemetry::{Instance, ProbeLeg, ProbeReport, Serving};
 use thermidor_model::testing::{done, mail, serving_home};
 
 const NOW: UnixMs = 1_800_000_000_000;
@@ -21,6 +21,7 @@ fn healthy() -> (State, LeaderView) {
         healthy: Some(true),
         ended_count: 0,
         ended_by_itself: false,
+        serving: Default::default(),
         detail: String::new(),
         parts: Default::default(),
     };
@@ -62,17 +63,65 @@ fn a_radiator_that_is_slow_is_no_problem_and_one_that_is_away_is_dated_by_the_fi
     assert_eq!(away.meaning.as_deref(), Some("box has 2 of 3 copies."));
     let key = format!("problem/{}", away.id());
     done(&mut state, thermidor_model::Command::Tell { weight: Weight::Mail, key, text: "told".into() });
-    let told_ms = state.events.back().unwrap().at_ms;
+    let told_ms = state.events.back().unwrap().at_ms.saturating_sub(BEGUN_AFTER_MS);
     assert_eq!(verdict(&state, &view, NOW).problems[0].since_ms, Some(told_ms), "a new leader knows less");
 }
 
 #[test]
 fn a_service_that_does_not_come_up_becomes_a_problem() {
     let (state, mut view) = healthy();
-    view.reports.get_mut(&1).unwrap().instances.clear();
-    let early = verdict(&state, &view, NOW + 1_000);
-    assert_eq!((early.level, early.text.as_str()), (Level::Changing, "mail is starting."));
-    assert_eq!(codes(&verdict(&state, &view, NOW + 2 * START_MAX_MS).problems), ["service-slow"]);
+    let mut after = |serving| {
+        view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap().serving = serving;
+        let found = verdict(&state, &view, NOW + 100 * START_MAX_MS);
+        (found.text, codes(&found.problems))
+    };
+    let restarted = Serving { awaits_answer: true, unchanged_ms: 1_000, ..Serving::default() };
+    assert_eq!(after(restarted), ("mail is starting.".into(), vec![]));
+    let late = Serving { unchanged_ms: 2 * START_MAX_MS, ..restarted };
+    assert_eq!(after(late).1, ["service-slow"]);
+    assert_eq!(
+        after(Serving { held_for_backup: true, ..late }),
+        ("mail is paused for a backup.".into(), vec![])
+    );
+}
+
+#[test]
+fn a_service_that_runs_once_needs_a_person_only_if_it_has_failed() {
+    let (mut state, mut view) = healthy();
+    state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().restart = false;
+    for has_succeeded in [true, false] {
+        let instance = view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap();
+        (instance.running, instance.ended_by_itself, instance.ended_count) = (false, true, 1);
+        instance.serving.has_succeeded = has_succeeded;
+        assert_eq!(verdict(&state, &view, NOW).needs_a_person(), !has_succeeded);
+    }
+}
+
+#[test]
+fn without_a_majority_a_radiator_still_says_what_it_sees_by_itself() {
+    let mut home = HomeStatus::of(&healthy().0, None);
+    home.add_problems(
+        [ProblemCode::DiskRolledBack, ProblemCode::VolumeBehind].map(|code| Problem::new(code, "it is so")),
+    );
+    assert_eq!(codes(&Verdict::of(&home, None, NOW).problems), ["no-quorum", "disk-rolled-back"]);
+}
+
+#[test]
+fn a_service_that_refuses_needs_a_person_and_one_that_says_nothing_is_down() {
+    let (state, mut view) = healthy();
+    for (leg, level) in [("greet", Level::Attention), ("connect", Level::Down)] {
+        let (legs, report) =
+            (vec![ProbeLeg { name: leg.into(), took_ms: 1 }], view.reports.get_mut(&1).unwrap());
+        report.instances.get_mut(&mail()).unwrap().healthy = Some(false);
+        report
+            .probes
+            .insert(mail(), ProbeReport { healthy: Some(false), age_ms: 0, trouble: "452".into(), legs });
+        let found = verdict(&state, &view, NOW);
+        assert_eq!(
+            (found.level, found.problems[0].text.as_str()),
+            (level, "mail is unhealthy on salon: 452")
+        );
+    }
 }
 
 #[test]

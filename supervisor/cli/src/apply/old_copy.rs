@@ -50,7 +50,7 @@ pub fn warning(paths: &Paths, state: &State, file: &Path, text: &str) -> Option<
     let name = file.display();
     (is_older && lacking > 0).then(|| {
         format!(
-            "home.yaml was changed from elsewhere after {name}, which lacks {lacking} of its lines. If the plan undoes that, \
+            "{name} is older than the home's own home.yaml, and lacks {lacking} of its lines. If the plan undoes a change, \
              use `thermidor edit`, or get the present text with `thermidor home-yaml > {name}`"
         )
     })

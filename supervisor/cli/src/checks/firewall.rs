@@ -27,7 +27,10 @@ pub fn tried(peers: &[PeerLine]) -> Option<Finding> {
     peers.first()?;
     let wrong = peers.iter().any(|peer| !peer.blocked.is_empty());
     let words = wrong.then(|| blocked_words(peers, active().map(|(firewall, _)| firewall)));
-    Some(Finding::new("firewall", words).with_step("no firewall is in the way: the other members have tried"))
+    Some(
+        Finding::new("firewall", words)
+            .with_step("no firewall blocks the other radiators from reaching this one"),
+    )
 }
 
 /// For a machine that nobody can try: the ports that the rules of an active firewall do not name.

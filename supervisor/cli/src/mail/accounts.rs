@@ -71,7 +71,7 @@ pub enum AliasArgs {
 pub enum AppPasswordArgs {
     /// List all app passwords by their labels.
     Ls(Output),
-    /// Draw a further password for an account, and show it once.
+    /// Create an app password for an account, and show it once.
     Add {
         /// Part of the address before the @.
         account: String,

@@ -205,6 +205,7 @@ impl Holds {
                     &self.markers().join(service.as_str()),
                     cgroup.folder().as_os_str().as_bytes(),
                 )?;
+                self.shared.lock().paused_for_backup.insert(service.clone());
                 *pause = Some(PausedCgroup::begin(cgroup.folder(), limit + WRITE_OUT_MAX).await?);
             }
             // One that does not run must not start meanwhile.
@@ -237,6 +238,7 @@ impl Holds {
             None => Ok(!self.runs(service)),
         };
         self.shared.lock().stopped_for_backup.remove(service);
+        self.shared.lock().paused_for_backup.remove(service);
         self.shared.wake.notify_one();
         let lasted =
             lasted.and_then(|lasted| remove_if_there(&self.markers().join(service.as_str())).map(|_| lasted));

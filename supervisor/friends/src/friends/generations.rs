@@ -3,12 +3,13 @@
 //! and stands down. It connects every few minutes, because its backups may be a week apart.
 
 use super::super::backups::{home_backup_radiator, retry_ms};
+use super::absences::Absences;
 use super::transport_identity;
 use super::vault_connection::pinned_key;
 use crate::recovery_kit::kit_for;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_backup::generation_claim::{HomeAndVault, LaterGeneration, sign, verify};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::transport::{OwnCertificate, VaultStream, dial_vault};
@@ -17,7 +18,8 @@ use thermidor_host::ticks::within;
 use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
-use thermidor_model::{Command, Outcome};
+use thermidor_model::{Command, Outcome, ProblemCode};
+use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
@@ -38,7 +40,8 @@ const PROPOSE_MAX: Duration = Duration::from_secs(10);
 type DeliveredStatements = BTreeSet<(HomeName, u64)>;
 
 /// Runs as long as the daemon.
-pub async fn run(node: Node, refused: Arc<Notify>) {
+pub async fn run(node: Node, shared: SharedObserved, refused: Arc<Notify>) {
+    let mut absences = Absences::default();
     let mut left = DeliveredStatements::new();
     let mut wait = SOON;
     loop {
@@ -51,11 +54,12 @@ pub async fn run(node: Node, refused: Arc<Notify>) {
         // One radiator speaks for the home: the one that backs it up, because it has the keys. A radiator that was
         // refused asks why.
         if !was_refused && home_backup_radiator(&state, leader) != Some(node.id()) {
-            wait = SOON;
+            (wait, absences) = (SOON, Absences::default());
+            shared.lock().set_problems(ProblemCode::FriendUnreachable, Vec::new());
             continue;
         }
         let retry = Duration::from_millis(retry_ms(&state));
-        wait = match look_at_generations(&node, &state, &mut left).await {
+        wait = match look_at_generations(&node, &state, &mut left, &mut absences).await {
             Ok(true) => LOOK,
             Ok(false) => next(wait, retry),
             Err(e) => {
@@ -63,6 +67,7 @@ pub async fn run(node: Node, refused: Arc<Notify>) {
                 next(wait, retry)
             }
         };
+        shared.lock().set_problems(ProblemCode::FriendUnreachable, absences.problems(&state, Instant::now()));
     }
 }
 
@@ -80,6 +85,7 @@ async fn look_at_generations(
     node: &Node,
     state: &State,
     left: &mut DeliveredStatements,
+    absences: &mut Absences,
 ) -> anyhow::Result<bool> {
     let mut all_said = true;
     for (friend, known) in lenders(state) {
@@ -87,10 +93,13 @@ async fn look_at_generations(
         let Some(home) = state.name_at(friend) else { return Ok(true) };
         let own = transport_identity(&kit, state)?;
         let between = HomeAndVault { home: home.clone(), vault: friend.clone() };
-        all_said &= match come_to(&own, known).await {
+        let answer = come_to(&own, known).await;
+        let failure = if let FriendAnswer::Unreachable(why) = &answer { Some(why.clone()) } else { None };
+        absences.note(friend, failure, Instant::now());
+        all_said &= match answer {
             FriendAnswer::Heard(word) => heard(node, state, &kit, &between, &word).await?,
             FriendAnswer::Welcome(to) => leave_word(state, &kit, &between, *to, left).await?,
-            FriendAnswer::Nothing => false,
+            FriendAnswer::Nothing | FriendAnswer::Unreachable(_) => false,
         };
     }
     Ok(all_said)
@@ -103,8 +112,9 @@ async fn come_to(own: &OwnCertificate, known: &Friend) -> FriendAnswer {
         Ok(to) => FriendAnswer::Welcome(Box::new(to)),
         Err(error) => match error.refusal().and_then(|refused| refused.word.clone()) {
             Some(word) => FriendAnswer::Heard(word),
+            None if error.is_unanswered() => FriendAnswer::Unreachable(error.to_string()),
             None => {
-                debug!("can't reach a friend: {error}");
+                debug!("a friend refuses this home: {error}");
                 FriendAnswer::Nothing
             }
         },
@@ -154,11 +164,13 @@ async fn heard(
 
 /// Result of connecting to a friend.
 enum FriendAnswer {
+    /// Why, for each address.
+    Unreachable(String),
     /// It lets this home in.
     Welcome(Box<VaultStream>),
     /// It refuses this home and passes a statement on.
     Heard(SignedStatement),
-    /// It was not reached, or has nothing to report.
+    /// It has nothing to report.
     Nothing,
 }
 

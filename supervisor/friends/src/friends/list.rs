@@ -100,6 +100,10 @@ async fn reach(friend: &Friend, there: Option<&HomeName>, own: Option<&OwnCertif
             Some(true),
             "reachable, but read-only until somebody there confirms this home's new generation".into(),
         ),
+        // A later address is tried only when the first has failed, or is slow.
+        Ok(to) if to.address != friend.identity.addresses[0] => {
+            (Some(true), format!("reachable at {}, but not at {}", to.address, friend.identity.addresses[0]))
+        }
         Ok(_) => (Some(true), "reachable".into()),
         Err(why) => {
             let hint = there.map(|there| confirmation_hint(&why, there)).unwrap_or_default();

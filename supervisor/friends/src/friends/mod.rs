@@ -1,5 +1,6 @@
 //! Friends: pairing, what is known of each friend, and the status of the vaults.
 
+mod absences;
 pub mod generations;
 mod list;
 mod pairing;

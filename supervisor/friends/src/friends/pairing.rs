@@ -12,7 +12,7 @@ use thermidor_api::friends::{FriendInvitation, PairedHome};
 use thermidor_backup::pairing::{
     self, Code, Introduction, IntroductionError, Invitation, Objection, Paired, PairingError,
 };
-use thermidor_backup::transport::dial_pairing;
+use thermidor_backup::transport::{are_private, dial_pairing};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation, PublicKey};
@@ -182,7 +182,12 @@ pub async fn accept_friend(
     let state = node.state().borrow();
     check_given_name(&state, name.as_ref())?;
     let own = introduction(&kit, &state, name).map_err(refused)?;
-    let stream = dial_pairing(addresses, DIAL_MAX).await.map_err(refused)?;
+    let stream = dial_pairing(addresses, DIAL_MAX).await.map_err(|why| match are_private(addresses) {
+        true => refused(why).with_hint(
+            "that address works only inside the other home's network: give its public address or name instead",
+        ),
+        false => refused(why),
+    })?;
     let paired = pairing::guest(stream, &code, own.clone(), objection(&state, &own), FRAME_MAX).await;
     let mut paired = paired.map_err(|e| match &e {
         PairingError::NotTaken(IntroductionError::SameName(name)) => refused(&e).with_hint(format!(

@@ -1,8 +1,10 @@
 //! A heater behind a smart plug. It is on only for as long as that is asked for again and again.
 
 mod foreign;
+mod report;
 
 pub use foreign::ForeignPlug;
+pub use report::{PlugCheck, PlugReport};
 
 use crate::mqtt::{Broker, Link, Login, PublishError, Will};
 use crate::sensor::{SensorError, bearer_header, external};

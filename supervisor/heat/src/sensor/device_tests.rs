@@ -4,7 +4,7 @@ use super::error::{Flaw, SensorError};
 use super::latest::LatestReading;
 use super::machine::{is_chip_hot, is_on_battery};
 use super::payload::{PayloadReader, SaidValue};
-use super::quantity::Quantity::{Co2, Humidity, Open, Power, Presence, Price, Temperature};
+use super::quantity::Quantity::{Co2, Humidity, Open, Plug, Power, Presence, Price, Temperature};
 use super::quantity::{Conversion, Quantity, SensorValue};
 use super::sysfs;
 use std::fs;
@@ -34,6 +34,26 @@ fn entity(id: &str, state: &str, unit: &str) -> String {
         r#"{{"entity_id":"{id}","state":"{state}","attributes":{{"temperature":5,"unit_of_measurement":"{unit}"}},
         "last_updated":"2025-01-01T02:00:00.123456+00:00","last_reported":"2025-01-01T11:58:00+00:00"}}"#
     )
+}
+
+#[test]
+fn a_plug_reports_its_watts_or_else_whether_it_is_on() {
+    use SensorValue::{Number, Truth};
+    for (text, expected) in [
+        ("ON", Truth(true)),
+        ("0.4", Number(0.4)),
+        (r#"{"Time":"2025-01-01T13:00:00","POWER":"OFF"}"#, Truth(false)),
+        (r#"{"Time":"2025-01-01T13:00:00","ENERGY":{"Total":3.2,"Power":987,"Voltage":230}}"#, Number(987.0)),
+        (r#"{"state":"ON","power":0,"linkquality":80}"#, Number(0.0)),
+        (r#"{"state":"ON","linkquality":80}"#, Truth(true)),
+        (r#"{"ison":false,"has_timer":false}"#, Truth(false)),
+        (r#"{"id":0,"output":true,"apower":1012.5}"#, Number(1012.5)),
+        (&entity("switch.heater", "off", ""), Truth(false)),
+        (&entity("sensor.heater_power", "1.5", "kW"), Number(1500.0)),
+    ] {
+        assert_eq!(said(&reader(Plug, ""), text).unwrap().value, expected, "{text}");
+    }
+    assert!(said(&reader(Plug, ""), &entity("switch.heater", "unavailable", "")).is_err());
 }
 
 #[test]
@@ -336,6 +356,7 @@ fn every_line_of_the_manual_is_valid_in_a_home_yaml() {
             Some("mqtt" | "http" | "command") => {
                 (String::new(), format!("element: {{ power: 900, {line} }}"))
             }
+            Some("reports") => (String::new(), format!("element: {{ power: 900, mqtt: plug, {line} }}")),
             _ => (String::new(), line.to_owned()),
         };
         let sensor = if line.starts_with("sensor") { "" } else { "sensor: { file: /run/salon }" };

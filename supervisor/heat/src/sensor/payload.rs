@@ -66,7 +66,9 @@ impl PayloadReader {
         let text = match chain[steps.len()] {
             Value::String(text) => text.clone(),
             Value::Number(number) => number.to_string(),
-            Value::Bool(truth) if self.quantity.is_truth() => truth.to_string(),
+            Value::Bool(truth) if self.quantity.is_truth() || self.quantity == Quantity::Plug => {
+                truth.to_string()
+            }
             _ if steps.is_empty() => {
                 return Err(Flaw::Absent("its JSON has no value: name one with `path`".into()));
             }
@@ -142,6 +144,11 @@ impl PayloadReader {
             return Ok(SensorValue::Truth(truth));
         }
         let pointed = with_decimal_point(word);
+        if self.quantity == Quantity::Plug
+            && let Some(is_on) = truth(word, key).filter(|_| pointed.parse::<f64>().is_err())
+        {
+            return Ok(SensorValue::Truth(is_on));
+        }
         let (number, written) = match pointed.parse::<f64>() {
             Ok(number) => (number, words.next().filter(|name| unit(name).is_some())),
             Err(_) => with_unit(&pointed).ok_or_else(|| is_not("not a number"))?,

@@ -9,6 +9,8 @@ pub(super) enum Quantity {
     Co2,
     Humidity,
     Power,
+    /// Its watts, or true while it is on.
+    Plug,
     Price,
     /// True while a window is open.
     Open,
@@ -76,10 +78,16 @@ impl Quantity {
             Self::Co2 => "a CO2 level",
             Self::Humidity => "a humidity",
             Self::Power => "a power",
+            Self::Plug => "a power, or on or off",
             Self::Price => "a price",
             Self::Open => "open or closed",
             Self::Presence => "present or absent",
         }
+    }
+
+    /// What its numbers measure.
+    fn as_number(self) -> Self {
+        if self == Self::Plug { Self::Power } else { self }
     }
 
     pub(super) fn is_truth(self) -> bool {
@@ -93,6 +101,7 @@ impl Quantity {
             Self::Co2 => &["co2", "CarbonDioxide", "eCO2"],
             Self::Humidity => &["humidity", "rh"],
             Self::Power => &["surplus", "power", "total_act_power", "act_power"],
+            Self::Plug => &["apower", "power", "ison", "output"],
             Self::Price => &["price", "total"],
             Self::Open => &["contact", "window_open"],
             Self::Presence => &["occupancy", "presence", "motion"],
@@ -111,7 +120,7 @@ impl Quantity {
         let is_currency = |name: &&str| self == Self::Price && unit(name) == Some((Some(Self::Price), SAME));
         let number = match said.filter(|name| !is_currency(name)).and_then(|name| Some((name, unit(name)?))) {
             None => declared.iter().copied().fold(number, apply),
-            Some((_, (measures, conversion))) if measures == Some(self) => {
+            Some((_, (measures, conversion))) if measures == Some(self.as_number()) => {
                 declared.iter().map(|step| self.without_unit(*step)).fold(apply(number, conversion), apply)
             }
             Some((name, _)) => return Err(Flaw::Garbage(format!("its unit is {name}"))),
@@ -120,7 +129,7 @@ impl Quantity {
             Self::Temperature => (-60.0..=150.0, "°C"),
             Self::Co2 => (100.0..=50_000.0, "ppm"),
             Self::Humidity => (0.0..=100.0, "%"),
-            Self::Power | Self::Open | Self::Presence => (-1e6..=1e6, "W"),
+            Self::Power | Self::Plug | Self::Open | Self::Presence => (-1e6..=1e6, "W"),
             Self::Price => (-10.0..=10.0, "euros for a kWh"),
         };
         match plausible.contains(&number) {
@@ -133,7 +142,7 @@ impl Quantity {
     fn without_unit(self, (factor, offset): Conversion) -> Conversion {
         let units: &[Conversion] = match self {
             Self::Temperature => &[FAHRENHEIT, KELVIN, MILLI],
-            Self::Power => &[KILO],
+            Self::Power | Self::Plug => &[KILO],
             Self::Price => &[MILLI, CENTI],
             _ => &[],
         };

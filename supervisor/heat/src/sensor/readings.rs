@@ -4,6 +4,7 @@ use super::headers::request_headers;
 use super::machine::{MachineState, MachineWatch};
 use super::quantity::{Quantity, SensorValue};
 use super::running::{RunningSensor, SensorSetup};
+use crate::element::PlugReport;
 use crate::mqtt::{Broker, Login};
 use anyhow::Context as _;
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ pub struct Readings {
     pub anybody_home: Option<bool>,
     /// What the whole house sends to the grid, W; negative while it buys.
     pub surplus_w: Option<f64>,
+    pub plug: Option<PlugReport>,
     /// Declared or read.
     pub prices: Prices,
     pub chip_hot: bool,
@@ -55,6 +57,7 @@ enum SensorRole {
     InRoom,
     AtHome,
     Surplus,
+    Plug,
     Price,
 }
 
@@ -67,6 +70,7 @@ impl SensorRole {
             Self::Window => Quantity::Open,
             Self::InRoom | Self::AtHome => Quantity::Presence,
             Self::Surplus => Quantity::Power,
+            Self::Plug => Quantity::Plug,
             Self::Price => Quantity::Price,
         }
     }
@@ -75,7 +79,7 @@ impl SensorRole {
     fn pause(self) -> Duration {
         Duration::from_secs(match self {
             Self::Temperature | Self::Case | Self::Surplus => 5,
-            Self::Window | Self::InRoom | Self::AtHome => 10,
+            Self::Window | Self::InRoom | Self::AtHome | Self::Plug => 10,
             Self::Co2 | Self::Humidity => 30,
             Self::Outdoor | Self::Price => 150,
         })
@@ -93,6 +97,7 @@ impl SensorRole {
             Self::InRoom => "`air.presence`",
             Self::AtHome => "`presence`",
             Self::Surplus => "`energy.surplus`",
+            Self::Plug => "`element.reports`",
             Self::Price => "`energy.price`",
         };
         SensorTrouble { sensor, words: format!("{sensor}: {why}") }
@@ -215,6 +220,8 @@ impl Sensors {
         };
         readings.anybody_home = truth(SensorRole::AtHome);
         readings.surplus_w = number(SensorRole::Surplus);
+        let switched = truth(SensorRole::Plug).map(PlugReport::Switched);
+        readings.plug = number(SensorRole::Plug).map(PlugReport::Watts).or(switched);
         readings.prices = match (&home.energy.price, values.remove(&SensorRole::Price)) {
             (Some(PriceSpec::Fixed { usual, hours }), _) => {
                 Prices::Daily { usual: *usual, hours: hours.clone() }
@@ -254,6 +261,7 @@ fn declared<'a>(
         (SensorRole::InRoom, air.presence.as_ref()),
         (SensorRole::AtHome, home.presence.as_ref()),
         (SensorRole::Surplus, home.energy.surplus.as_ref()),
+        (SensorRole::Plug, radiator.heating.plug_reports()),
         (SensorRole::Price, price),
     ];
     let all = all.into_iter().filter_map(|(role, spec)| Some((role, spec?)));

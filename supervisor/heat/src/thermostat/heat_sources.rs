@@ -1,7 +1,7 @@
 //! The computer and the element: their power is measured, and they are made to follow the regulator's decision.
 
 use super::room::{GivenHeat, HeatedRoom};
-use crate::element::{Element, ElementState};
+use crate::element::{Element, ElementState, PlugCheck, PlugReport};
 use crate::filler::{Filler, Filling, RunningService, Wanted};
 use crate::sensor::PowerMeter;
 use std::collections::BTreeMap;
@@ -35,6 +35,9 @@ pub struct HeatSources {
     element: Element,
     /// As declared, W.
     element_w: f64,
+    /// `None`: the plug reports nothing, and is taken to do what it is told.
+    plug: Option<PlugReport>,
+    plug_check: PlugCheck,
     /// When the element was last asked to be on.
     wished_at: Option<Instant>,
     round_at: Option<Instant>,
@@ -53,6 +56,8 @@ impl HeatSources {
             filler,
             element: Element::default(),
             element_w: 0.0,
+            plug: None,
+            plug_check: PlugCheck::default(),
             wished_at: None,
             round_at: None,
             measured: Measured::default(),
@@ -73,16 +78,31 @@ impl HeatSources {
 
     /// W
     pub fn given(&self) -> ByClass {
-        ByClass { element: if self.element.state().on { self.element_w } else { 0.0 }, ..self.filling.given }
+        let report = self.plug.unwrap_or(PlugReport::Switched(self.element.state().on));
+        ByClass { element: report.given_w(self.element_w), ..self.filling.given }
+    }
+
+    /// Takes what the plug reports now, after so much time. While that is unknown, so is whether it obeys.
+    pub fn note_plug(&mut self, room: Option<&HeatedRoom>, report: Option<PlugReport>, passed: Duration) {
+        self.plug = report;
+        match report {
+            Some(report) => self.plug_check.observe(self.element.state().on, report, self.element_w, passed),
+            None if room.is_some_and(|room| room.spec.heating.plug_reports().is_some()) => {}
+            None => self.plug_check = PlugCheck::default(),
+        }
+    }
+
+    pub fn plug_trouble(&self) -> Option<String> {
+        self.plug_check.trouble().map(str::to_owned)
     }
 
     pub fn element_state(&self) -> ElementState {
         self.element.state()
     }
 
-    /// Of meter and filler.
+    /// Of meter, filler and plug.
     pub fn troubles(&self) -> impl Iterator<Item = String> {
-        self.measured.trouble.iter().chain(&self.filling.troubles).cloned()
+        self.measured.trouble.iter().chain(&self.filling.troubles).cloned().chain(self.plug_trouble())
     }
 
     /// If a round was due, returns the time over which it has measured.

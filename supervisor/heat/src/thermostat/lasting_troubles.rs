@@ -1,4 +1,4 @@
-//! Troubles of heating become events, and so mails: each once. The home remembers what was told, so a restart tells
+//! Troubles of heating become events, and so messages: each once, and once more when it is over. The home remembers what was told, so a restart tells
 //! nothing again.
 
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ impl TroubleEpisodes {
         }
         let over = || {
             let (name, _) = self.told.iter().find(|(_, last_there)| now - **last_there >= OVER_AFTER)?;
-            Some((name, Weight::Note, format!("{radiator}: over for an hour: {name}")))
+            Some((name, Weight::Note, format!("{radiator}: solved an hour ago: {name}")))
         };
         let (name, weight, text) = due.or_else(over)?;
         Some(Command::Tell { weight, key: format!("{prefix}{name}"), text })

@@ -119,6 +119,7 @@ impl Thermostat {
         self.follow(state);
         let (readings, decision) = self.decide(state).await;
         if let Some(passed) = self.sources.follow(state, self.room.as_ref(), &decision).await {
+            self.sources.note_plug(self.room.as_ref(), readings.plug, passed);
             self.record(state, passed, &readings, &decision).await;
         }
         let of_sensors = readings.troubles.iter().chain(&readings.awaited).map(|trouble| &trouble.words);
@@ -215,6 +216,7 @@ impl Thermostat {
         let element = self.sources.element_state();
         let what = if element.maybe_on { "an element that may be on" } else { "the element" };
         troubles.extend(element.trouble.iter().map(|words| named(what, words)));
+        troubles.extend(self.sources.plug_trouble().map(|words| (words.clone(), words)));
         troubles.extend(self.memory_trouble.iter().map(|words| named("the file of what was learned", words)));
         troubles
     }

@@ -124,6 +124,7 @@ impl AppRuns {
             healthy: decided.healthy().filter(|_| !run.is_stopping()),
             ended_count: decided.crashes,
             ended_by_itself: is_up && decided.has_ended(),
+            serving: Default::default(),
             detail: trouble.filter(|_| !is_up).cloned().unwrap_or_else(|| decided.detail()),
             parts: if run.is_stopping() { BTreeMap::new() } else { decided.parts.clone() },
         })

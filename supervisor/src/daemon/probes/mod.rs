@@ -1,5 +1,5 @@
 //! Probes the services that are active here as a client would: through their published ports, at the home's address. A
-//! change of health becomes an event and is shown in `status`; nothing moves because of it.
+//! change of health becomes an event and is shown in `status`. Nothing moves because of it.
 
 pub(in crate::daemon) mod vault;
 mod web;
@@ -43,6 +43,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// YaCy may rebuild its index after a crash: half a day for a large one.
 const PATIENCE_YACY: Duration = Duration::from_secs(24 * 3600);
 
+/// How often YaCy is probed: it may accept clients and then hang, which only a probe shows.
+const YACY_EVERY: Duration = Duration::from_secs(30);
+
 /// How often a vault is probed: its friends connect every few minutes.
 const VAULT_EVERY: Duration = Duration::from_secs(30);
 
@@ -55,6 +58,9 @@ const TELL_MAX: Duration = Duration::from_secs(5);
 /// A day, and how long before its end people are warned about a given certificate, ms.
 const DAY_MS: u64 = 86_400_000;
 const ENDING_MS: u64 = 14 * DAY_MS;
+
+/// How long an app must run before it is said to work again, ms.
+const STEADY_MS: u64 = 60_000;
 
 /// Probes in progress: one for each service.
 const PROBES_MAX: usize = 64;
@@ -88,7 +94,8 @@ pub async fn run(probes: Probes) {
                 {
                     Ok(probed) => probed,
                     Err(_) => {
-                        unhealthy(format!("no answer in {} s", slowness::stretched_less(PROBE_MAX).as_secs()))
+                        let limit_s = slowness::stretched_less(PROBE_MAX).as_secs();
+                        Probed::of(vec![], Some(format!("no answer in {limit_s} s")))
                     }
                 };
                 // The loop outlives every probe; if it is gone, the daemon is ending.
@@ -101,10 +108,6 @@ pub async fn run(probes: Probes) {
     }
 }
 
-fn unhealthy(trouble: String) -> Probed {
-    Probed { healthy: Some(false), legs: vec![], trouble }
-}
-
 /// How often a service is probed; `None`: there is nothing to probe.
 fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
     let every = Duration::from_secs(PROBE_EVERY_DEFAULT_S);
@@ -113,7 +116,7 @@ fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
             every: Duration::from_secs(mail.probe_every_s),
             patience: slowness::stretched_less(PATIENCE),
         }),
-        Some(RecipeSpec::Yacy(_)) => Some(ProbeSchedule { every, patience: PATIENCE_YACY }),
+        Some(RecipeSpec::Yacy(_)) => Some(ProbeSchedule { every: YACY_EVERY, patience: PATIENCE_YACY }),
         Some(RecipeSpec::Web(_)) => {
             Some(ProbeSchedule { every, patience: slowness::stretched_less(PATIENCE) })
         }
@@ -201,10 +204,11 @@ impl Probes {
         found.probes.retain(|name, health| running.iter().any(|(n, f, _)| n == name && health.is_about(f)));
         let mut due = Vec::new();
         for (name, instance, rhythm) in running {
+            let is_paused = found.paused_for_backup.contains(&name);
             let health = found.probes.entry(name.clone());
             let health = health.or_insert_with(|| Health::new(&instance, rhythm, now));
             health.set_schedule(rhythm, now);
-            if health.is_due(now) {
+            if health.is_due(now) && !is_paused {
                 due.push((name, instance));
             }
         }
@@ -213,6 +217,9 @@ impl Probes {
 
     fn note_probe(&self, service: &ServiceName, of: &docker::ContainerStatus, probed: Probed) {
         let mut found = self.shared.lock();
+        if found.paused_for_backup.contains(service) {
+            return;
+        }
         // A different instance runs by now: the result says nothing about it.
         let Some(health) = found.probes.get_mut(service).filter(|h| h.is_about(of)) else { return };
         let before = health.healthy();
@@ -239,22 +246,22 @@ impl Probes {
 
     async fn probe(&self, state: &State, service: &ServiceName) -> Probed {
         let Some(spec) = state.spec().and_then(|s| s.services.get(service)) else {
-            return Probed { healthy: None, legs: vec![], trouble: "it is not declared".into() };
+            return Probed::unknown("it is not declared");
         };
         let own = self.node.address().ip();
         match &spec.recipe {
             Some(RecipeSpec::Mail(settings)) => match self.mail_probe(state, service, spec, settings) {
                 Ok(probe) => Probe::Mail(Box::new(probe)).run(service, own, &self.engine).await,
-                Err(e) => Probed { healthy: None, legs: vec![], trouble: format!("{e:#}") },
+                Err(e) => Probed::unknown(format!("{e:#}")),
             },
             Some(RecipeSpec::Yacy(_)) => match client_address(state, own, spec, &[yacy::HTTP]) {
                 Some(address) => yacy::probe(address.port()).run(service, address.ip(), &self.engine).await,
-                None => Probed { healthy: None, legs: vec![], trouble: "its port is not published".into() },
+                None => Probed::unknown("its port is not published"),
             },
             Some(RecipeSpec::Vault(settings)) => self.probe_vault(state, service, spec, settings).await,
             Some(RecipeSpec::Web(settings)) => match client_address(state, own, spec, &[WEB_HTTPS]) {
                 Some(address) => web::probe(&self.engine, state, service, settings, address).await,
-                None => Probed { healthy: None, legs: vec![], trouble: "its port is not published".into() },
+                None => Probed::unknown("its port is not published"),
             },
             None => Probe::Health.run(service, own, &self.engine).await,
         }
@@ -306,6 +313,15 @@ impl Probes {
             };
             // An app has no probe: its parts' states are its health.
             let apps = found.apps.decisions().iter().filter(|(name, _)| !found.stopping.contains(*name));
+            // One that keeps crashing runs for a moment after each start.
+            let is_steady = |name: &ServiceName| {
+                found.instance(name, Instant::now()).is_some_and(|it| {
+                    let has_lasted =
+                        it.serving.unchanged_ms >= STEADY_MS && it.parts.values().all(|part| part.ends == 0);
+                    has_lasted && it.healthy == Some(true) && !it.serving.awaits_answer
+                })
+            };
+            let apps = apps.filter(|(name, app)| app.healthy() != Some(true) || is_steady(name));
             let apps = apps.filter_map(|(name, app)| Some((name.clone(), app.healthy()?, app.detail())));
             found.probes.iter().filter_map(known).chain(apps).collect()
         };
@@ -329,7 +345,7 @@ impl Probes {
                     (well, format!("{service} works again on {here}: each part runs or has completed"))
                 }
                 true => (well, format!("{service} works again on {here}: every step of its probe succeeded")),
-                false => (sick, format!("{service} runs on {here} but is sick: {trouble}")),
+                false => (sick, format!("{service} is unhealthy on {here}: {trouble}")),
             };
             warn!(%service, "{text}");
             let tell = Command::Tell { weight: Weight::Mail, key, text };

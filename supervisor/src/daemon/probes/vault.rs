@@ -29,18 +29,17 @@ impl Probes {
         spec: &ServiceSpec,
         settings: &VaultSpec,
     ) -> Probed {
-        let unknown = |trouble: String| Probed { healthy: None, legs: vec![], trouble };
         let key = match kit(&self.node) {
             Ok(Some(kit)) => kit.transport().map_err(anyhow::Error::from),
-            Ok(None) => return unknown("it waits for the home's first friend".into()),
+            Ok(None) => return Probed::unknown("it waits for the home's first friend"),
             Err(e) => Err(e),
         };
         let key = match key {
             Ok(key) => key,
-            Err(e) => return unknown(format!("{e:#}")),
+            Err(e) => return Probed::unknown(format!("{e:#}")),
         };
         let Some(address) = client_address(state, self.node.address().ip(), spec, &[VAULT_PORT]) else {
-            return unknown(format!("its port {VAULT_PORT} is not published"));
+            return Probed::unknown(format!("its port {VAULT_PORT} is not published"));
         };
         let begun = Instant::now();
         let mut legs = Vec::new();
@@ -51,7 +50,7 @@ impl Probes {
             all_open(state, service, settings, &status)
         };
         let trouble = looked.await.err();
-        Probed { healthy: Some(trouble.is_none()), legs, trouble: trouble.unwrap_or_default() }
+        Probed::of(legs, trouble)
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) async fn probe(
             // Mail works without these names, and they may never get their records.
             Ok(None) if role(&name).is_some_and(|role| role != MailSiteRole::Host) => {}
             Ok(shown) => faults.extend(web::fault(shown.as_ref(), unix_ms()).map(|fault| (name, fault))),
-            Err(e) => return Probed { healthy: Some(false), legs: vec![], trouble: format!("{name}: {e}") },
+            Err(e) => return Probed::of(vec![], Some(format!("{name}: {e}"))),
         }
     }
     let legs = vec![Leg { name: "certificates", took: began.elapsed() }];
@@ -54,7 +54,7 @@ pub(super) async fn probe(
         format!("{name} {fault}: {}", web::last_failure(&log, name).unwrap_or(advice))
     };
     let troubles: Vec<String> = faults.iter().map(told).collect();
-    Probed { healthy: Some(troubles.is_empty()), legs, trouble: troubles.join("; ") }
+    Probed::of(legs, (!troubles.is_empty()).then(|| troubles.join("; ")))
 }
 
 /// As much of the log as can be read: the fault is told without its reason too.

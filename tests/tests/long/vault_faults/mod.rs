@@ -118,7 +118,7 @@ fn frozen(homes: &FriendHomes) -> Result<()> {
     let events = ferme.thermidor(&["events"], 60)?.stdout;
     let events = String::from_utf8_lossy(&events);
     ensure!(
-        events.contains("vault runs on ferme but is sick") && events.contains("vault works again"),
+        events.contains("vault is unhealthy on ferme") && events.contains("vault works again"),
         "{events}"
     );
     taken_by_plaine(homes)

@@ -1,0 +1,90 @@
+//! What the kernel knows of a container's TCP ports: which are open, and whether clients get accepted. Reading that opens
+//! no connection, so it needs no protocol and leaves no line in the service's log.
+
+use crate::tcp_sockets::TcpSocket;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PortQueues {
+    /// The ports that can be reached from outside, each with the connections that its program has not accepted yet.
+    pub waiting: BTreeMap<u16, u64>,
+    /// The ports that only the container itself can reach.
+    pub on_loopback: BTreeSet<u16>,
+    /// How many connections were accepted at all ports together.
+    pub accepted: u64,
+    /// How many had arrived, and how many were refused or reset.
+    pub clients: (u64, u64),
+}
+
+impl PortQueues {
+    /// Those of the network that a process is in.
+    pub fn of(pid: u32) -> io::Result<Self> {
+        // First, so that a connection that arrives meanwhile does not count as accepted.
+        let clients = clients(pid)?;
+        let mut queues = Self { accepted: clients.0, clients, ..Self::default() };
+        queues.add(File::open(format!("/proc/{pid}/net/tcp"))?)?;
+        match File::open(format!("/proc/{pid}/net/tcp6")) {
+            // The kernel has no IPv6.
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+            table => queues.add(table?)?,
+        }
+        Ok(queues)
+    }
+
+    /// Whether no client waited then, and none has come since. That costs a hundredth of [`Self::of`], for which the
+    /// kernel goes through the table of all networks.
+    pub fn is_still_idle(&self, pid: u32) -> bool {
+        self.waiting.values().all(|waiting| *waiting == 0)
+            && clients(pid).is_ok_and(|now| now == self.clients)
+    }
+
+    /// The listening sockets come first in the table.
+    fn add(&mut self, table: File) -> io::Result<()> {
+        for line in BufReader::new(table).lines().skip(1) {
+            let Some(socket) = TcpSocket::parse(&line?).filter(|socket| socket.is_listening) else { break };
+            self.accepted = self.accepted.saturating_sub(socket.unread);
+            if socket.local.ip().to_canonical().is_loopback() {
+                self.on_loopback.insert(socket.local.port());
+            } else {
+                *self.waiting.entry(socket.local.port()).or_default() += socket.unread;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn clients(pid: u32) -> io::Result<(u64, u64)> {
+    let counters = fs::read_to_string(format!("/proc/{pid}/net/snmp"))?;
+    let both = counter(&counters, "PassiveOpens").zip(counter(&counters, "OutRsts"));
+    both.ok_or_else(|| io::Error::other("the kernel does not count connections"))
+}
+
+fn counter(counters: &str, wanted: &str) -> Option<u64> {
+    let mut lines = counters.lines().filter_map(|line| line.strip_prefix("Tcp: "));
+    let mut pairs = lines.next()?.split(' ').zip(lines.next()?.split(' '));
+    pairs.find(|(name, _)| *name == wanted)?.1.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::{TcpListener, TcpStream};
+
+    #[test]
+    fn a_client_waits_until_it_is_accepted_and_a_port_on_loopback_is_closed() {
+        let [open, own] = ["0.0.0.0:0", "127.0.0.1:0"].map(|at| TcpListener::bind(at).unwrap());
+        let [port, own_port] = [&open, &own].map(|listener| listener.local_addr().unwrap().port());
+        let look = || PortQueues::of(std::process::id()).unwrap();
+        assert_eq!((look().waiting.get(&port), look().waiting.get(&own_port)), (Some(&0), None));
+        assert!(look().on_loopback.contains(&own_port));
+        let idle = look();
+        // A client that has given up still counts.
+        drop(TcpStream::connect(("127.0.0.1", port)).unwrap());
+        let waited = std::iter::repeat_with(look).take(10_000).find(|it| it.waiting[&port] == 1).unwrap();
+        assert!(!idle.is_still_idle(std::process::id()) && !waited.is_still_idle(std::process::id()));
+        open.accept().unwrap();
+        assert!(look().waiting[&port] == 0 && look().accepted > waited.accepted);
+    }
+}

@@ -1,0 +1,91 @@
+//! Compares what a plug reports with what it was told. Pure: time comes in as an argument.
+
+use std::time::Duration;
+
+/// Some plugs report only every five minutes, and a heater's own thermostat makes pauses.
+const DIFFERS_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// A plug that draws less than this share of the declared power gives no heat.
+const HEATING_SHARE: f64 = 0.1;
+
+/// What `element.reports` has said last.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum PlugReport {
+    Watts(f64),
+    Switched(bool),
+}
+
+impl PlugReport {
+    /// W
+    pub fn given_w(self, declared_w: f64) -> f64 {
+        match self {
+            Self::Watts(watts) => watts.max(0.0),
+            Self::Switched(true) => declared_w,
+            Self::Switched(false) => 0.0,
+        }
+    }
+}
+
+/// For how long the plug was told one thing and has reported the other, since its report last changed.
+#[derive(Debug, Default)]
+pub struct PlugCheck {
+    stayed_off: Duration,
+    stayed_on: Duration,
+}
+
+impl PlugCheck {
+    pub fn observe(&mut self, is_told_on: bool, report: PlugReport, declared_w: f64, passed: Duration) {
+        let heats = report.given_w(declared_w) >= declared_w * HEATING_SHARE;
+        let (stayed, disproved) = match heats {
+            true => (&mut self.stayed_on, &mut self.stayed_off),
+            false => (&mut self.stayed_off, &mut self.stayed_on),
+        };
+        *disproved = Duration::ZERO;
+        if heats != is_told_on {
+            *stayed += passed;
+        }
+    }
+
+    /// In words that stay the same while it lasts.
+    pub fn trouble(&self) -> Option<&'static str> {
+        if self.stayed_on >= DIFFERS_MAX {
+            return Some("the heater is switched off, but its plug reports that it still heats: unplug it");
+        }
+        (self.stayed_off >= DIFFERS_MAX).then_some(
+            "the heater is switched on, but its plug reports no heat: check its cable, its own switch and its thermostat",
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pass(check: &mut PlugCheck, minutes: u64, is_told_on: bool, report: PlugReport) -> &'static str {
+        check.observe(is_told_on, report, 1000.0, Duration::from_secs(minutes * 60));
+        check.trouble().unwrap_or_default()
+    }
+
+    #[test]
+    fn a_plug_that_reports_late_is_no_trouble() {
+        let mut check = PlugCheck::default();
+        for on in [true, false].repeat(20) {
+            assert_eq!(pass(&mut check, 5, on, PlugReport::Switched(!on)), "");
+            assert_eq!(pass(&mut check, 5, on, PlugReport::Switched(on)), "");
+        }
+    }
+
+    #[test]
+    fn a_heater_that_is_unplugged_is_found_over_several_turns_and_one_that_sticks_too() {
+        let (mut check, idle) = (PlugCheck::default(), PlugReport::Watts(0.4));
+        assert_eq!([pass(&mut check, 10, true, idle), pass(&mut check, 60, false, idle)], ["", ""]);
+        assert!(pass(&mut check, 10, true, idle).contains("reports no heat"));
+        assert!(
+            pass(&mut check, 60, false, idle).contains("reports no heat"),
+            "nothing has shown that it works"
+        );
+        assert_eq!(pass(&mut check, 1, true, PlugReport::Watts(950.0)), "");
+        assert!(pass(&mut check, 15, false, PlugReport::Watts(950.0)).contains("still heats"));
+        assert_eq!(pass(&mut check, 1, false, idle), "");
+    }
+}

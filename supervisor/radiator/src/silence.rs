@@ -1,0 +1,185 @@
+//! Whether a container answers its clients, and when a silent service may be restarted. Pure: time comes in as an
+//! argument.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use thermidor_host::port_queues::PortQueues;
+use thermidor_model::name::UnixMs;
+use thermidor_model::state::Phase;
+use thermidor_model::{ServiceName, State};
+
+/// Clients that wait for less are served slowly.
+const SILENT_AFTER: Duration = Duration::from_secs(15);
+
+/// A program may open its port long before it takes the first client.
+const FIRST_CLIENT_WITHIN: Duration = Duration::from_secs(120);
+
+pub const RESTART_AFTER: Duration = Duration::from_secs(180);
+
+/// Restarts of one service within [`HOUR_MS`].
+const RESTARTS_MAX: usize = 2;
+const HOUR_MS: u64 = 3_600_000;
+
+/// Why clients get no answer, in words for a person.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NoAnswer {
+    /// It has never answered, so it may still be starting.
+    SinceStart(String),
+    Fallen(String),
+}
+
+/// The ports of one container, as long as its first process lives.
+#[derive(Debug)]
+pub struct PortWatch {
+    began: Instant,
+    accepted: u64,
+    has_listened: bool,
+    silent_since: Option<Instant>,
+}
+
+impl PortWatch {
+    pub fn new(now: Instant) -> Self {
+        Self { began: now, accepted: 0, has_listened: false, silent_since: None }
+    }
+
+    /// `ports` are those to which clients are led; an image need not use all of them. `name` is what to call it.
+    pub fn look(
+        &mut self,
+        queues: &PortQueues,
+        ports: &BTreeSet<u16>,
+        name: &str,
+        now: Instant,
+    ) -> Option<NoAnswer> {
+        let has_accepted = queues.accepted > self.accepted;
+        self.accepted = self.accepted.max(queues.accepted);
+        let open: Vec<_> = queues.waiting.iter().filter(|(port, _)| ports.contains(port)).collect();
+        self.has_listened |= !open.is_empty();
+        let why = match open.iter().find(|(_, waiting)| **waiting > 0) {
+            Some((port, _)) if !has_accepted => Some(format!("clients wait at port {port} of {name}")),
+            _ if open.is_empty() => closed(queues, ports, name),
+            _ => None,
+        };
+        self.silent_since = why.as_ref().map(|_| self.silent_since.unwrap_or(now));
+        let (why, since) = why.zip(self.silent_since)?;
+        match () {
+            () if !self.has_listened => Some(NoAnswer::SinceStart(why)),
+            () if now - since < SILENT_AFTER => None,
+            () if self.accepted == 0 && self.is_young(now) => Some(NoAnswer::SinceStart(why)),
+            () => Some(NoAnswer::Fallen(why)),
+        }
+    }
+
+    /// Whether it may still be about to open its port.
+    pub fn is_young(&self, now: Instant) -> bool {
+        now - self.began < FIRST_CLIENT_WITHIN
+    }
+
+    /// Whether its ports have been closed for long, and were never open.
+    pub fn stays_closed(&self, now: Instant) -> bool {
+        !self.has_listened && !self.is_young(now)
+    }
+
+    /// Since when it is silent, if it has answered before.
+    pub fn fell_silent(&self) -> Option<Instant> {
+        self.silent_since.filter(|_| self.has_listened && self.accepted > 0)
+    }
+}
+
+/// With the two usual mistakes.
+fn closed(queues: &PortQueues, ports: &BTreeSet<u16>, name: &str) -> Option<String> {
+    if let Some(port) = ports.intersection(&queues.on_loopback).next() {
+        return Some(format!("{name} listens on port {port} of localhost only, not of 0.0.0.0"));
+    }
+    let other =
+        queues.waiting.keys().next().map(|port| format!(", which listens on {port}")).unwrap_or_default();
+    Some(format!("nothing listens on port {} of {name}{other}", ports.first()?))
+}
+
+/// The key of the event with which a restart is recorded; `None`: the service must not be restarted now. The home
+/// remembers the last event of each key, so the limit holds wherever the service runs.
+pub fn restart_key(state: &State, service: &ServiceName, now_ms: UnixMs) -> Option<String> {
+    let is_left_alone = state.services.get(service)?.phase != Phase::Run
+        || state.is_update_undecided(service)
+        || state.is_restoring(service);
+    let is_free =
+        |key: &String| state.last_told(key).is_none_or(|told| told.at_ms.abs_diff(now_ms) >= HOUR_MS);
+    (0..RESTARTS_MAX).map(|turn| format!("restart/{service}/{turn}")).find(is_free).filter(|_| !is_left_alone)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::state::Weight;
+    use thermidor_model::testing::{flood, mail, serving_home};
+    use thermidor_model::{Command, Proposal};
+
+    struct WatchedPort {
+        watch: PortWatch,
+        now: Instant,
+    }
+
+    impl WatchedPort {
+        fn new() -> Self {
+            let now = Instant::now();
+            Self { watch: PortWatch::new(now), now }
+        }
+
+        /// Looks for so long at port 80, if it is open, while so many clients are accepted each second.
+        fn pass(&mut self, seconds: u64, waiting: Option<u64>, accepts: u64) -> Option<NoAnswer> {
+            let look = |_| {
+                self.now += Duration::from_secs(1);
+                let waiting = waiting.map(|count| (80, count)).into_iter().chain([(9000, 0)]).collect();
+                let queues =
+                    PortQueues { waiting, accepted: self.watch.accepted + accepts, ..PortQueues::default() };
+                self.watch.look(&queues, &[80, 443].into(), "its container", self.now)
+            };
+            (0..seconds).map(look).collect::<Vec<_>>().pop().flatten()
+        }
+    }
+
+    #[test]
+    fn a_busy_server_is_not_silent_but_one_that_accepts_nobody_is() {
+        let mut watched = WatchedPort::new();
+        assert_eq!((watched.pass(600, Some(5), 1), watched.pass(600, Some(0), 0)), (None, None));
+        assert_eq!(watched.pass(10, Some(1), 0), None);
+        let silent = NoAnswer::Fallen("clients wait at port 80 of its container".into());
+        assert_eq!(watched.pass(10, Some(1), 0), Some(silent));
+        assert_eq!(watched.watch.fell_silent(), Some(watched.now - Duration::from_secs(19)));
+        assert_eq!((watched.pass(1, Some(0), 1), watched.watch.fell_silent()), (None, None));
+        assert!(
+            matches!(watched.pass(20, None, 0), Some(NoAnswer::Fallen(why)) if why.contains("nothing listens"))
+        );
+    }
+
+    #[test]
+    fn a_container_that_has_never_answered_is_starting_and_is_never_restarted() {
+        let mut closed = WatchedPort::new();
+        assert!(matches!(closed.pass(3600, None, 1), Some(NoAnswer::SinceStart(_))));
+        let mut early = WatchedPort::new();
+        assert!(matches!(early.pass(60, Some(1), 0), Some(NoAnswer::SinceStart(_))));
+        assert!(matches!(early.pass(3600, Some(1), 0), Some(NoAnswer::Fallen(_))));
+        assert_eq!((closed.watch.fell_silent(), early.watch.fell_silent()), (None, None));
+    }
+
+    #[test]
+    fn a_service_is_restarted_twice_an_hour_at_most_and_not_while_it_stops() {
+        let mut state = serving_home(3, 1);
+        let mut restart = |minute: u64| {
+            let at_ms = minute * 60_000;
+            let key = restart_key(&state, &mail(), at_ms)?;
+            state.apply(&Proposal {
+                at_ms,
+                command: Command::Tell { weight: Weight::Mail, key, text: "restarted".into() },
+            });
+            flood(&mut state);
+            Some(minute)
+        };
+        assert_eq!(
+            (0..130).step_by(4).filter_map(&mut restart).collect::<Vec<_>>(),
+            [0, 4, 60, 64, 120, 124]
+        );
+        let mut state = serving_home(3, 1);
+        state.services.get_mut(&mail()).unwrap().phase = Phase::Stop { next: None };
+        assert_eq!(restart_key(&state, &mail(), 0), None);
+    }
+}

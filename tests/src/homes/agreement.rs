@@ -1,0 +1,80 @@
+//! Compares the home's verdict with what a client of the record service finds.
+
+use super::three_radiators::{RecordHome, SERVICE};
+use anyhow::{Context, Result};
+use std::io::Read;
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+use thermidor_api::status::HomeStatus;
+use thermidor_api::verdict::{Condition, Level, Verdict};
+use thermidor_api::{client, request};
+use thermidor_lab::command::until;
+
+/// The aim is 30 s; the time that it took is printed.
+const AGREE_WITHIN: Duration = Duration::from_secs(120);
+const GREETING_MAX: Duration = Duration::from_secs(3);
+
+/// What a client finds and what the home says, at about the same time.
+#[derive(Debug)]
+pub struct Sight {
+    pub is_served: bool,
+    pub condition: Condition,
+    pub verdict: Verdict,
+}
+
+impl Sight {
+    /// A service whose state is unknown may answer or not.
+    fn is_true(&self) -> bool {
+        match self.condition {
+            Condition::Running => self.is_served,
+            Condition::Unknown => true,
+            _ => !self.is_served,
+        }
+    }
+
+    pub fn is_healthy(&self) -> bool {
+        self.is_served && self.verdict.level == Level::Good && self.verdict.problems.is_empty()
+    }
+}
+
+impl RecordHome {
+    /// Waits until the verdict agrees with a client, and is as wanted.
+    pub fn agrees(&self, what: &str, wanted: impl Fn(&Sight) -> bool) -> Result<Sight> {
+        let (began, mut last) = (Instant::now(), String::new());
+        let look = || {
+            let sight = self.sight();
+            last = format!("{sight:?}");
+            let agreed = sight.ok().filter(|sight| sight.is_true() && wanted(sight));
+            if agreed.is_none() {
+                std::thread::sleep(Duration::from_millis(250));
+            }
+            Ok(agreed)
+        };
+        let agreed = until(AGREE_WITHIN, &format!("the verdict on {what}"), look);
+        let sight = agreed.with_context(|| format!("the last was {last}"))?;
+        println!(
+            "{what}: the verdict agrees after {:.1} s: {}",
+            began.elapsed().as_secs_f64(),
+            sight.verdict.text
+        );
+        Ok(sight)
+    }
+
+    fn sight(&self) -> Result<Sight> {
+        let address: SocketAddr = self.service_address().parse()?;
+        let greeted = || {
+            let mut stream = TcpStream::connect_timeout(&address, GREETING_MAX)?;
+            stream.set_read_timeout(Some(GREETING_MAX))?;
+            stream.read_exact(&mut [0])
+        };
+        let is_served = self.home.lab.as_client(greeted)?.is_ok();
+        let paths = self.radiator(self.home.current_radiator())?.paths()?;
+        let home: HomeStatus = client::ask(&paths, request::Status)?;
+        let line = home.services.iter().find(|line| line.name == SERVICE).context("the service")?;
+        Ok(Sight {
+            is_served,
+            condition: Condition::of(&home, line),
+            verdict: Verdict::in_status(&home, thermidor_host::clock::unix_ms()),
+        })
+    }
+}
