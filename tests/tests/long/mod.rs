@@ -18,6 +18,7 @@ mod package_upgrade;
 mod shrinking_home;
 mod superseded_home;
 mod taken_port;
+mod tutorial;
 mod vault_failover;
 mod vault_faults;
 mod verdict;
