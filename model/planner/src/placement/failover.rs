@@ -108,7 +108,7 @@ fn broken_replica(case: &ServiceCase<'_>, active: NodeId) -> Option<String> {
 }
 
 fn restart(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
-    let text = format!("{} starts on {} again: it had lost its lease", case.name, case.view.name(active));
+    let text = format!("{} starts on {} again after an interruption", case.name, case.view.name(active));
     case.activate(active, ActivationReason::Again, text)
 }
 
@@ -126,7 +126,7 @@ fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> ServiceDecision
     let because = match view.broken_volume(name, from) {
         _ if !view.answered_just_now(from) => format!("{here} is unreachable"),
         Some(broken) => format!("on {here} {broken}"),
-        None => format!("{here} lost its lease and can't renew it"),
+        None => format!("{here} can no longer serve it"),
     };
     case.activate(to, why, format!("{name} fails over to {}: {because}", view.name(to)))
 }

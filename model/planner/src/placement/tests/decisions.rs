@@ -255,14 +255,14 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
 fn an_active_that_only_lost_its_lease_starts_again() {
     let mut home = Home::running_in(SALON);
     home.observed.leases.insert(mail(), LeaseState::Ended);
-    let again = "mail starts on salon again: it had lost its lease";
+    let again = "mail starts on salon again after an interruption";
     assert_eq!(home.commands(), vec![home.activate(SALON, ActivationReason::Again, again)]);
     let service = home.state.services.get_mut(&mail()).unwrap();
     service.since_ms = home.now_ms - 1_000;
     assert_eq!(home.commands(), vec![], "it is given the time to ask for its lease");
     assert_eq!(home.sentence(), "mail is starting on salon");
     home.state.services.get_mut(&mail()).unwrap().since_ms = home.now_ms - 5_000;
-    let elsewhere = "mail fails over to bureau: salon lost its lease and can't renew it";
+    let elsewhere = "mail fails over to bureau: salon can no longer serve it";
     assert_eq!(home.commands(), vec![home.activate(BUREAU, ActivationReason::Unfit, elsewhere)]);
     home.images =
         [(BUREAU, Readiness::Preparing("building".into())), (CAVE, Readiness::Failed("no".into()))].into();

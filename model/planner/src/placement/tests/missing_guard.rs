@@ -78,7 +78,7 @@ fn a_running_service_leaves_if_another_radiator_can_run_it_and_else_the_command_
     home.missing_guards.clear();
     home.observe();
     home.observed.leases.insert(mail(), LeaseState::Ended);
-    let reason = "mail starts on salon again: it had lost its lease";
+    let reason = "mail starts on salon again after an interruption";
     assert_eq!(home.commands(), vec![home.activate(SALON, ActivationReason::Again, reason)]);
 }
 
