@@ -105,9 +105,8 @@ impl State {
         }
         state.reassign_volumes();
         state.hold_until_restored(at);
-        let generation = state.generation;
         let name = state.home.as_ref().map_or_else(|| "the home".into(), ToString::to_string);
-        let text = format!("{name} was recovered by {radiator}: generation {generation}");
+        let text = format!("{name} was recovered by {radiator}");
         state.record_event(at, Weight::Mail, "home", text);
         (node, state)
     }
@@ -257,7 +256,7 @@ mod tests {
         assert!(volume.set_version > before.volumes[&box_volume()].set_version);
         assert_eq!(after.restores[&mail()].stage, RestoreStage::Filling { held: true });
         let said = &after.events.back().unwrap().text;
-        assert_eq!(said, "maison was recovered by neuf: generation 2");
+        assert_eq!(said, "maison was recovered by neuf");
         assert_eq!(after.events.len(), before.events.len() + 1, "what happened before is still told");
     }
 

@@ -26,20 +26,22 @@ const NEXT: &str = "if you did that, let this radiator join the new home (`therm
                     here); if not, somebody has your recovery kit: run `thermidor resume --kit-was-stolen`";
 
 impl NewerGeneration {
-    /// What happened, without a date and a full stop: the caller adds the date.
-    pub fn description(&self, home: &str) -> String {
-        format!(
-            "{home} was recovered or rescued elsewhere as generation {}, as a signed notice from {} proves",
-            self.generation, self.from
-        )
-    }
-
     pub fn next(&self) -> &'static str {
         NEXT
     }
 }
 
 impl State {
+    /// What happened, without a date and a full stop: the caller adds the date.
+    pub fn newer_copy_text(&self, newer: &NewerGeneration) -> String {
+        let home = self.home.as_ref().map_or_else(|| "this home".into(), ToString::to_string);
+        let number = self.worded(String::new(), format!(" as generation {}", newer.generation));
+        format!(
+            "{home} was recovered or rescued elsewhere{number}, as a signed notice from {} proves",
+            newer.from
+        )
+    }
+
     /// The newer generation because of which this home's services are stopped.
     pub fn superseded_by(&self) -> Option<&NewerGeneration> {
         self.outlived.as_ref().filter(|known| known.overruled_ms.is_none())

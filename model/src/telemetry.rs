@@ -127,6 +127,9 @@ pub struct ProbeReport {
     pub trouble: String,
     /// The steps that succeeded, in order.
     pub legs: Vec<ProbeLeg>,
+    /// The service has answered, but refused the message: with 452, for example.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_refusal: bool,
 }
 
 /// A step of a probe, with its duration.

@@ -224,7 +224,7 @@ fn is_powered_off(state: &State, radiator: NodeId) -> bool {
     state.members.get(&radiator).and_then(|member| member.off).is_some_and(|off| off.power_off)
 }
 
-/// Good news is not mailed. Each silence has keys of its own, because a key is mailed only once in an hour.
+/// The end of a silence is mailed if its beginning was. Each silence has keys of its own, because a key is mailed only once in an hour.
 fn message(
     state: &State,
     radiator: NodeId,
@@ -235,7 +235,10 @@ fn message(
     let name = state.name_of(radiator);
     let (topic, is_mailed) = match notice {
         HeaterNotice::MayBeOn => ("heater", true),
-        HeaterNotice::Back => ("frost", false),
+        HeaterNotice::Back => {
+            let may_be_on = seen.told.is_some_and(|(_, told)| told == HeaterNotice::MayBeOn);
+            ("back", may_be_on || !is_powered_off(state, radiator))
+        }
         HeaterNotice::Cold | HeaterNotice::SentOff => {
             ("frost", seen.standing_notice().is_none() && !is_powered_off(state, radiator))
         }

@@ -67,8 +67,8 @@ impl PartReport {
     pub fn with_ends(&self) -> String {
         match self.ends {
             0 => self.to_string(),
-            1 => format!("{self}; it has ended once lately"),
-            ends => format!("{self}; it has ended {ends} times lately"),
+            1 => format!("{self}; it has exited once"),
+            ends => format!("{self}; it has exited {ends} times in a row"),
         }
     }
 }
@@ -77,14 +77,14 @@ impl PartReport {
 impl fmt::Display for PartReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match self.state {
-            PartState::Waits => return write!(f, "waits {}", self.detail),
-            PartState::Blocked => return write!(f, "can't start: it waits {}", self.detail),
-            PartState::Starts => "starts",
-            PartState::Runs if self.ends > 0 => "runs again",
-            PartState::Runs => "runs",
+            PartState::Waits => return write!(f, "is waiting {}", self.detail),
+            PartState::Blocked => return write!(f, "can't start: it is waiting {}", self.detail),
+            PartState::Starts => "is starting",
+            PartState::Runs if self.ends > 0 => "is running again",
+            PartState::Runs => "is running",
             PartState::Healthy => "is healthy",
-            PartState::Unhealthy => "fails its health test",
-            PartState::Restarts => "starts again",
+            PartState::Unhealthy => "is unhealthy",
+            PartState::Restarts => "is restarting",
             PartState::Crashing => "keeps crashing",
             PartState::Completed => "has completed",
             PartState::Failed => "has failed",

@@ -107,7 +107,10 @@ fn parts_start_together_as_soon_as_their_conditions_are_met() {
     let waiting = tried.decide();
     assert_eq!((waiting.start.len(), waiting.healthy()), (0, None));
     assert_eq!(waiting.test, BTreeSet::from(["db".to_owned()]));
-    assert_eq!(waiting.detail(), "migrate waits for db to be healthy; web waits for migrate to complete");
+    assert_eq!(
+        waiting.detail(),
+        "migrate is waiting for db to be healthy; web is waiting for migrate to complete"
+    );
     tried.answer("db", HealthAnswer::Passed);
     assert_eq!(tried.obey(), ["migrate"]);
     assert!(tried.obey().is_empty());
@@ -190,10 +193,13 @@ fn the_ends_of_a_part_are_counted_while_it_runs_again() {
     tried.crash("cache");
     let parts = tried.decide().parts;
     assert!(parts["cache"].is_unsteady());
-    assert_eq!(parts["cache"].with_ends(), "runs again (ended with code 3); it has ended 2 times lately");
+    assert_eq!(
+        parts["cache"].with_ends(),
+        "is running again (ended with code 3); it has exited 2 times in a row"
+    );
     assert_eq!(parts["migrate"].with_ends(), "has completed");
     tried.now_ms += STEADY_MS;
-    assert_eq!(tried.decide().parts["cache"].with_ends(), "runs");
+    assert_eq!(tried.decide().parts["cache"].with_ends(), "is running");
 }
 
 #[test]
@@ -234,13 +240,13 @@ fn an_app_says_which_failed_job_it_waits_for() {
         (
             Restart::No,
             Some(false),
-            "migrate has failed (ended with code 1); web can't start: it waits for migrate to complete, which ended \
+            "migrate has failed (ended with code 1); web can't start: it is waiting for migrate to complete, which ended \
              with code 1",
         ),
         (
             Restart::OnFailure,
             None,
-            "migrate starts again (ended with code 1); web waits for migrate to complete, which ended with code 1",
+            "migrate is restarting (ended with code 1); web is waiting for migrate to complete, which ended with code 1",
         ),
     ] {
         let mut tried = TriedApp::usual(restart);
@@ -286,10 +292,10 @@ fn the_output_of_a_failing_health_test_is_told_until_it_passes() {
     tried.obey();
     let started_at = tried.seen["db"].started_at.clone().unwrap();
     tried.run.note_test_failure("db", &started_at, "curl:\r\n not found");
-    let waits = "waits for db to be healthy, whose health test has not passed (curl: not found)";
+    let waits = "is waiting for db to be healthy, whose health test has not passed (curl: not found)";
     assert_eq!(tried.decide().parts["migrate"].to_string(), waits);
     tried.seen.get_mut("db").unwrap().healthy = Some(false);
-    assert_eq!(tried.decide().detail(), "db fails its health test (curl: not found)");
+    assert_eq!(tried.decide().detail(), "db is unhealthy (curl: not found)");
     tried.answer("db", HealthAnswer::Passed);
     tried.decide();
     assert_eq!(tried.run.record("db").test_failure, "");
@@ -313,7 +319,7 @@ fn a_dependant_starts_again_after_the_part_that_it_restarts_with() {
     tried.obey();
     tried.obey();
     tried.crash("vpn");
-    assert_eq!(tried.decide().detail(), "client starts again (vpn has started again)");
+    assert_eq!(tried.decide().detail(), "client is restarting (vpn has started again)");
     assert!(tried.obey().is_empty());
     assert_eq!(tried.obey(), ["client"], "without a pause, and despite `restart: no`");
     assert_eq!(tried.decide().healthy(), Some(true));
@@ -324,7 +330,7 @@ fn a_refused_start_is_tried_again_after_a_pause() {
     let mut tried = TriedApp::of([("job", part(Restart::No, &[]))]);
     tried.run.note_refusal("job", "no such program", tried.now_ms);
     assert!(tried.obey().is_empty());
-    assert_eq!(tried.decide().detail(), "job starts again (could not be started: no such program)");
+    assert_eq!(tried.decide().detail(), "job is restarting (could not be started: no such program)");
     tried.now_ms += PAUSE_FIRST_MS;
     assert_eq!(tried.obey(), ["job"]);
 }

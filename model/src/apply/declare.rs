@@ -93,10 +93,16 @@ impl State {
             self.overrides.targets_c.retain(|name, _| !names_target(spec, name));
             self.overrides.target_ends_ms.retain(|name, _| !names_target(spec, name));
         }
+        let changes = self.worded(changed_services(self.spec(), spec), String::new());
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
         self.forget_removed_mail_accounts();
         self.memory.forget_replica_removals();
-        self.record_event(at, Weight::Note, "apply", format!("revision {} was applied", revision + 1));
+        self.record_event(
+            at,
+            Weight::Note,
+            "apply",
+            format!("revision {} was applied{changes}", revision + 1),
+        );
         Ok(Outcome::Done)
     }
 
@@ -356,7 +362,10 @@ impl State {
                 let was_set = self.overrides.targets_c.remove(radiator).is_some();
                 // An older member records nothing here, and all must have the same events.
                 if was_set && self.has(Feature::Heating) {
-                    let text = format!("target temperature of {radiator} is again the one in home.yaml");
+                    let text = self.worded(
+                        format!("{radiator} follows the target in home.yaml again"),
+                        format!("target temperature of {radiator} is again the one in home.yaml"),
+                    );
                     self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
                 }
             }
@@ -451,4 +460,22 @@ impl State {
 
 fn names_target(spec: &HomeSpec, radiator: &RadiatorName) -> bool {
     spec.radiators.get(radiator).is_some_and(|r| r.comfort.is_some())
+}
+
+/// "; it adds wiki and changes mail, web", or nothing if the services stay as they are.
+fn changed_services(before: Option<&HomeSpec>, after: &HomeSpec) -> String {
+    let none = BTreeMap::new();
+    let (before, after) = (before.map_or(&none, |home| &home.services), &after.services);
+    let clause = |verb: &str, names: Vec<&ServiceName>| {
+        let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
+        (!names.is_empty()).then(|| format!("{verb} {}", names.join(", ")))
+    };
+    let differs = |name: &&ServiceName| before.get(*name).is_some_and(|was| Some(was) != after.get(*name));
+    let clauses = [
+        clause("adds", after.keys().filter(|name| !before.contains_key(*name)).collect()),
+        clause("changes", after.keys().filter(differs).collect()),
+        clause("removes", before.keys().filter(|name| !after.contains_key(*name)).collect()),
+    ];
+    let clauses: Vec<String> = clauses.into_iter().flatten().collect();
+    if clauses.is_empty() { String::new() } else { format!("; it {}", clauses.join(" and ")) }
 }

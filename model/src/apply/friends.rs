@@ -173,8 +173,9 @@ impl State {
             return Ok(Outcome::Done);
         }
         friend.claims = Some(generation);
+        let number = self.worded(String::new(), format!(" (generation {generation})"));
         let text = format!(
-            "{home} reports that it was recovered or rescued (generation {generation}): it can read its backups here, but \
+            "{home} reports that it was recovered or rescued{number}: it can read its backups here, but \
              not write. Ask its person, but not by mail, then run `thermidor friend confirm {home}`"
         );
         self.record_event(at, Weight::Mail, &format!("friend/{home}"), text);
@@ -188,7 +189,10 @@ impl State {
         }
         friend.identity.generation = generation;
         friend.claims = None;
-        let text = format!("generation {generation} of {home} is accepted");
+        let text = self.worded(
+            format!("the recovery of {home} is confirmed, so it can write backups here again"),
+            format!("generation {generation} of {home} is accepted"),
+        );
         self.record_event(at, Weight::Mail, &format!("friend/{home}"), text);
         Ok(Outcome::Done)
     }

@@ -234,7 +234,10 @@ impl State {
             at,
             Weight::Mail,
             "home",
-            format!("the home was rescued: it is now generation {generation}"),
+            self.worded(
+                "the home was rescued, and goes on without its lost members".into(),
+                format!("the home was rescued: it is now generation {generation}"),
+            ),
         );
         Ok(Outcome::Done)
     }

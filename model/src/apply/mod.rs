@@ -82,8 +82,7 @@ impl State {
     /// Every handler checks first and changes afterwards, so that a refusal leaves the state as it was.
     fn decide(&mut self, at: UnixMs, command: &Command) -> Applied {
         if let Some(outlived) = self.superseded_by().filter(|_| self.is_blocked(command)) {
-            let home = self.home.as_ref().map_or_else(|| "this home".into(), ToString::to_string);
-            let problem = Problem::new(ProblemCode::Superseded, outlived.description(&home));
+            let problem = Problem::new(ProblemCode::Superseded, self.newer_copy_text(outlived));
             return refuse(problem.advise(": ", outlived.next()).without_command());
         }
         match command {
@@ -228,6 +227,11 @@ impl State {
         if self.has(Feature::Memory) {
             change(&mut self.memory);
         }
+    }
+
+    /// The words of an event. All members must record the same, so the `older` ones stay until all are upgraded.
+    pub(crate) fn worded(&self, words: String, older: String) -> String {
+        if self.has(crate::Feature::Verdict) { words } else { older }
     }
 
     /// Records an event, and deletes the oldest beyond [`EVENTS_MAX`].

@@ -102,7 +102,11 @@ impl State {
             volume.lose_replica(node);
         };
         self.remember(|memory| memory.note_replica_removal(name, node, at));
-        let text = format!("{name} is kept on {} no more", self.name_of(node));
+        let there = self.name_of(node);
+        let text = self.worded(
+            format!("{there} no longer keeps a copy of {name}"),
+            format!("{name} is kept on {there} no more"),
+        );
         self.change_set(at, name, remove, |_, _| (Weight::Note, text))
     }
 
@@ -131,7 +135,9 @@ impl State {
                 volume.replicas_wanted
             );
             // Enough replicas again is worth a mail, but not while a new volume gets its first ones.
-            let fixed = there == volume.durability && volume.set_version > 8;
+            let last = state.last_told(&format!("volume/{name}")).filter(|_| state.has(Feature::Verdict));
+            let was_told = last.is_some_and(|event| event.weight == Weight::Mail);
+            let fixed = there == volume.durability && (volume.set_version > 8 || was_told);
             (if fixed { Weight::Mail } else { Weight::Note }, text)
         })
     }
@@ -215,7 +221,13 @@ impl State {
         };
         self.change_set(at, name, remove, |state, volume| {
             let (left, durability) = (volume.in_sync.len() as u32, volume.durability);
-            let text = format!("{} is behind for {name}: {left} in sync", state.name_of(node));
+            let (there, wanted) = (state.name_of(node), volume.replicas_wanted);
+            let text = state.worded(
+                format!(
+                    "the copy of {name} on {there} is out of date, which leaves {left} of {wanted} copies"
+                ),
+                format!("{there} is behind for {name}: {left} in sync"),
+            );
             if left < durability {
                 return (Weight::Mail, format!("{text}, below its durability of {durability}"));
             }

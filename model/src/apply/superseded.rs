@@ -30,12 +30,9 @@ impl State {
                 service.phase = Phase::Stop { next: None };
             }
         }
-        let home = self.home.as_ref().map_or_else(|| "this home".into(), ToString::to_string);
-        let text = format!(
-            "{}: its services are stopped here, its data stay; {}",
-            outlived.description(&home),
-            outlived.next()
-        );
+        let data = self.worded("is kept".into(), "stay".into());
+        let (what, next) = (self.newer_copy_text(&outlived), outlived.next());
+        let text = format!("{what}: its services are stopped here, its data {data}; {next}");
         self.outlived = Some(outlived);
         self.record_event(at, Weight::Mail, "outlived", text);
         Ok(Outcome::Done)
@@ -51,9 +48,13 @@ impl State {
         }
         if known.overruled_ms.is_none() {
             known.overruled_ms = Some(at);
+            let beside = self.worded(
+                "the newer copy of this home: friends that accept that copy".into(),
+                format!("generation {generation} of this home: friends that accept that generation"),
+            );
             let text = format!(
-                "services run again beside generation {generation} of this home: friends that accept that generation take \
-                 no more backups from here, and anyone who has the recovery kit can read every backup"
+                "services run again beside {beside} take no more backups from here, and anyone who has the recovery kit \
+                 can read every backup"
             );
             self.record_event(at, Weight::Mail, "outlived", text);
         }
@@ -107,10 +108,7 @@ mod tests {
         assert_eq!((service.wish, service.moving), (None, None));
         assert_eq!(state.volumes, volumes, "nothing of the data is touched");
         let told = state.events.back().unwrap();
-        assert!(
-            told.text.starts_with("maison was recovered or rescued elsewhere as generation 2"),
-            "{told:?}"
-        );
+        assert!(told.text.starts_with("maison was recovered or rescued elsewhere, as a signed"), "{told:?}");
         assert!(told.text.contains("thermidor resume --kit-was-stolen"), "{told:?}");
         // The same notice again, from this friend or another, changes nothing.
         let before = state.clone();
@@ -138,7 +136,7 @@ mod tests {
             Command::HoldAddress { epoch_was: after.address.epoch, to: Some(1) },
         ] {
             match apply(&mut after, command.clone()) {
-                Outcome::Refused(why) => assert!(why.to_string().contains("generation 2"), "{why}"),
+                Outcome::Refused(why) => assert!(why.to_string().contains("rescued elsewhere"), "{why}"),
                 other => panic!("{command:?}: {other:?}"),
             }
         }

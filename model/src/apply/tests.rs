@@ -186,7 +186,7 @@ fn a_failover_removes_the_old_active_from_the_in_sync_set_unless_it_is_the_last(
         .0
         .events
         .iter()
-        .any(|e| e.text == "salon is behind for box: 1 in sync, below its durability of 2");
+        .any(|e| e.text == "the copy of box on salon is out of date, which leaves 1 of 3 copies, below its durability of 2");
     assert!(told, "{:?}", home.0.events);
     assert_eq!(home.activate(2, 2, ActivationReason::Failover), Outcome::Epoch(3), "again where it was");
     assert_eq!(home.0.volumes[&box_volume()].in_sync, [2].into());

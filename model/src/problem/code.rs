@@ -77,6 +77,9 @@ crate::open_enum! {
         PortClosed = "port-closed",
         FriendUnreachable = "friend-unreachable",
         NotifyFails = "notify-fails",
+        RestoreStuck = "restore-stuck",
+        /// `place:` allows fewer radiators than a volume has `replicas`.
+        CopiesWithoutPlace = "copies-without-place",
         NoBackup = "no-backup",
         NoKit = "no-kit",
         NobodyToNotify = "nobody-to-notify",
@@ -126,7 +129,8 @@ impl ProblemCode {
             | PortBlocked
             | StepFailed => Severity::Error,
             OlderMember | NotDeclared | OwnCertificate | NoFloatingAddress | ImageAwaited | NoBackup
-            | NoKit | NobodyToNotify | RadiatorUndeclared | TargetUnfollowed | NoFailover => Severity::Notice,
+            | NoKit | NobodyToNotify | RadiatorUndeclared | TargetUnfollowed | NoFailover
+            | CopiesWithoutPlace => Severity::Notice,
             _ => Severity::Warning,
         }
     }

@@ -106,15 +106,19 @@ impl Problem {
 
     /// What stays the same while it lasts: `disk-full/radiator/cave`.
     pub fn id(&self) -> String {
-        let (kind, name) = match &self.subject {
-            ProblemSubject::Home | ProblemSubject::Other => return self.code.to_string(),
+        Self::id_of(&self.code, &self.subject)
+    }
+
+    pub fn id_of(code: &ProblemCode, subject: &ProblemSubject) -> String {
+        let (kind, name) = match subject {
+            ProblemSubject::Home | ProblemSubject::Other => return code.to_string(),
             ProblemSubject::Radiator { name } => ("radiator", name),
             ProblemSubject::Service { name } => ("service", name),
             ProblemSubject::Volume { name } => ("volume", name),
             ProblemSubject::Friend { name } => ("friend", name),
             ProblemSubject::Secret { name } => ("secret", name),
         };
-        format!("{}/{kind}/{name}", self.code)
+        format!("{code}/{kind}/{name}")
     }
 
     pub fn needs_a_person(&self) -> bool {

@@ -264,6 +264,11 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
+    /// Whether its radiator checks it from outside, or asks the engine for its health.
+    pub fn is_probed(&self) -> bool {
+        self.recipe.is_some() || self.healthcheck.as_ref().is_some_and(|health| !health.is_off())
+    }
+
     /// Whether it may reach its radiator and private addresses from a network of its own.
     pub fn reaches_lan(&self) -> bool {
         let searches_it = matches!(&self.recipe, Some(RecipeSpec::Yacy(yacy)) if yacy.network == "intranet");

@@ -230,7 +230,7 @@ impl Engine {
             return Ok(client.clone());
         }
         // Several callers may get here at once; each waits for its own limit, not for another's.
-        let what = "agree on an API version";
+        let what = "ask for its version";
         let path = self.config.socket.to_string_lossy().into_owned();
         let raw = Docker::connect_with_unix(&path, CLIENT_LIMIT_S, API_DEFAULT_VERSION)
             .map_err(|e| EngineError::from_bollard(what, e))?;

@@ -62,14 +62,16 @@ pub struct Probed {
     pub legs: Vec<Leg>,
     /// Why it does not work or why that is unknown; empty when healthy.
     pub trouble: String,
-    /// The service has said nothing at all. A refusal is an answer.
+    /// The service has said nothing at all.
     pub is_silent: bool,
+    /// A mail server has answered with an error code.
+    pub is_refusal: bool,
 }
 
 impl Probed {
     /// A probe that could not be made.
     pub fn unknown(why: impl Into<String>) -> Self {
-        Self { healthy: None, legs: Vec::new(), trouble: why.into(), is_silent: false }
+        Self { healthy: None, legs: Vec::new(), trouble: why.into(), is_silent: false, is_refusal: false }
     }
 
     /// A probe that has failed if it has a trouble.
@@ -120,7 +122,9 @@ impl Legs {
             Err(ProbeError::InLeg { leg: mail::GREETING_LEG, why }) => matches!(**why, ProbeError::Silent(_)),
             _ => false,
         };
-        Probed { is_silent, ..Probed::of(self.passed, result.err().map(|e| e.to_string())) }
+        let is_refusal = matches!(&result, Err(ProbeError::InLeg { why, .. })
+            if matches!(&**why, ProbeError::Smtp(said) if said.status().is_some()));
+        Probed { is_silent, is_refusal, ..Probed::of(self.passed, result.err().map(|e| e.to_string())) }
     }
 }
 

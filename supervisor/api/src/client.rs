@@ -1,7 +1,7 @@
 //! Requests to the daemon over its socket.
 
 use super::{Ask, CommandError, EncodedAnswer, Reply, Request, refusal};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use thermidor_host::paths::Paths;
@@ -9,14 +9,21 @@ use thermidor_host::paths::Paths;
 /// How long the daemon may take to answer. A request that it has accepted continues after that.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
-/// Sends a request and returns its answer. Warnings about it go to standard error.
+/// Sends a request and returns its answer. Warnings about it go to standard error, and on a terminal what it waits for.
 pub fn ask<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Answer, CommandError> {
-    follow(paths, request, Some(ANSWER_MAX), |_| true)?.ok_or_else(|| no_answer(paths))
+    follow(paths, request, Some(ANSWER_MAX), show_wait)?.ok_or_else(|| no_answer(paths))
 }
 
 /// The same without a time limit, for an answer that needs friends.
 pub fn wait_for<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Answer, CommandError> {
-    follow(paths, request, None, |_| true)?.ok_or_else(|| no_answer(paths))
+    follow(paths, request, None, show_wait)?.ok_or_else(|| no_answer(paths))
+}
+
+fn show_wait(words: String) -> bool {
+    if std::io::stderr().is_terminal() {
+        let _nowhere_to_report = writeln!(std::io::stderr(), "{words}");
+    }
+    true
 }
 
 fn no_answer(paths: &Paths) -> CommandError {

@@ -21,7 +21,8 @@ pub fn timestamp(ms: UnixMs) -> Option<Timestamp> {
 }
 
 /// "salon", "salon and cave", "salon, bureau and cave"
-pub fn listed(names: &[&str]) -> String {
+pub fn listed(names: &[impl AsRef<str>]) -> String {
+    let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     match names.split_last() {
         Some((last, first)) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
         _ => names.concat(),

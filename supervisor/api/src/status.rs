@@ -367,9 +367,6 @@ fn service_line(
     let ready = ready.filter(|(_, r)| r.images.get(name) == Some(&Readiness::Ready));
     let reason = leader.and_then(|l| l.reasons.get(name));
     let probe = service.active.and_then(|n| leader?.reports.get(&n)?.probes.get(name));
-    let has_probe = |spec: &ServiceSpec| {
-        spec.recipe.is_some() || spec.healthcheck.as_ref().is_some_and(|it| !it.is_off())
-    };
     let ranks = reason.into_iter().flat_map(|reason| &reason.ranks);
     let has_heir = ranks.filter(|it| it.rank.is_some()).any(|it| Some(it.node) != service.active);
     let needs_all = |volume: &Volume| {
@@ -392,7 +389,7 @@ fn service_line(
         down_on_purpose: Some(stays_ended || state.overrides.stopped.contains(name)),
         awaits_answer: instance.filter(|it| it.running).is_some_and(|it| {
             it.serving.awaits_answer
-                || (it.healthy.is_none() && probe.is_none() && declared.is_some_and(has_probe))
+                || (it.healthy.is_none() && probe.is_none() && declared.is_some_and(ServiceSpec::is_probed))
         }),
         held_for_backup: instance.is_some_and(|it| it.serving.held_for_backup),
         unchanged_ms: instance.map_or(0, |it| it.serving.unchanged_ms),

@@ -21,7 +21,7 @@ pub struct ExecArgs {
     #[arg(long, short)]
     user: Option<String>,
     /// The program and its arguments.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    #[arg(trailing_var_arg = true, required = true, value_name = "COMMAND")]
     words: Vec<String>,
 }
 

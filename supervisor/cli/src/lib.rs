@@ -30,6 +30,7 @@ mod init;
 mod invite;
 mod join;
 mod join_code;
+mod keys;
 mod kit;
 mod kit_split;
 pub mod lab;
@@ -245,6 +246,8 @@ enum CliCommand {
     Exec(exec::ExecArgs),
     /// Show what happened in the home.
     Events {
+        /// Show only the events that name this service, radiator or friend.
+        name: Option<String>,
         /// Keep printing new events.
         #[arg(short, long)]
         follow: bool,
@@ -254,7 +257,7 @@ enum CliCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Watch power, temperatures and services.
+    /// Watch power, temperatures and services; `q` quits.
     Top {
         /// Print them once and exit.
         #[arg(long)]
@@ -301,6 +304,8 @@ enum CliCommand {
     On {
         /// Name of the radiator.
         radiator: RadiatorName,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Make a room or tank warmer or colder than home.yaml says.
     Target(radiator_control::TargetArgs),
@@ -447,7 +452,9 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
             show::logs(paths, service, follow, tail, since.as_deref())
         }
         CliCommand::Exec(args) => exec::main(paths, &args),
-        CliCommand::Events { follow, tail, output } => show::events(paths, follow, tail, output.format),
+        CliCommand::Events { name, follow, tail, output } => {
+            show::events(paths, name.as_deref(), follow, tail, output.format)
+        }
         CliCommand::Top { once, output } => top::main(paths, once, output.format),
         CliCommand::Energy(args) => energy::main(paths, &args),
         CliCommand::Move { service, radiator, wait } => {
@@ -456,7 +463,7 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Off { radiator, until, power_off, yes, wait } => {
             radiator_control::off(paths, radiator, until.as_deref(), (power_off, yes), wait)
         }
-        CliCommand::On { radiator } => radiator_control::on(paths, radiator),
+        CliCommand::On { radiator, wait } => radiator_control::on(paths, radiator, wait),
         CliCommand::Target(args) => radiator_control::target(paths, args),
         CliCommand::Mode(args) => mode::main(paths, &args),
         CliCommand::Process(process) => run_process(paths, process),

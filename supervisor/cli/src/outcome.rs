@@ -140,7 +140,7 @@ pub fn all_run(home: &HomeStatus, names: &[String]) -> Progress {
             other => return other,
         }
     }
-    Progress::Done(listed(&done.iter().map(String::as_str).collect::<Vec<_>>()))
+    Progress::Done(listed(&done))
 }
 
 #[cfg(test)]

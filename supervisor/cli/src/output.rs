@@ -156,7 +156,13 @@ mod tests {
     #[test]
     fn a_probe_is_shown_with_its_age() {
         let said = |healthy, trouble: &str| {
-            probe_text(Some(&ProbeReport { healthy, age_ms: 130_000, trouble: trouble.into(), legs: vec![] }))
+            probe_text(Some(&ProbeReport {
+                healthy,
+                age_ms: 130_000,
+                trouble: trouble.into(),
+                legs: vec![],
+                is_refusal: false,
+            }))
         };
         assert_eq!(said(Some(true), ""), "ok, 2 min ago");
         assert_eq!(said(Some(false), "login: no"), "failed: login: no, 2 min ago");

@@ -8,7 +8,7 @@ use clap::Args;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
 use thermidor_api::states::{RadiatorState, RadiatorUse};
-use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::status::{HomeStatus, RadiatorLine, VolumeLine};
 use thermidor_api::verdict::is_unreachable;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
@@ -87,16 +87,38 @@ fn ends_failover(home: &HomeStatus, radiator: &str) -> bool {
     home.quorum && on.len() <= 3 && on.iter().any(|line| line.name == radiator)
 }
 
-pub fn on(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
+pub fn on(paths: &Paths, radiator: RadiatorName, wait: Wait) -> Result<(), CommandError> {
     client::ask(paths, request::On { radiator: radiator.clone() })?;
-    let is_away = |line: &RadiatorLine| {
-        line.name == radiator.as_str() && line.power_w.is_none() && line.heats != RadiatorUse::Witness
+    let name = radiator.as_str();
+    let unwaited = match show::home(paths).is_ok_and(|home| is_away(&home, name)) {
+        true => format!("{name} counts as on, but does not answer yet: plug it in."),
+        false => format!("{name} is on."),
     };
-    match show::home(paths).is_ok_and(|home| home.radiators.iter().any(is_away)) {
-        true => eprintln!("{radiator} counts as on, but does not answer yet: plug it in."),
-        false => eprintln!("{radiator} is on."),
+    wait.until(paths, &unwaited, |home| is_back(home, name))
+}
+
+fn is_away(home: &HomeStatus, name: &str) -> bool {
+    let is_silent = |line: &RadiatorLine| match line.heats {
+        RadiatorUse::Witness => is_unreachable(line),
+        _ => line.power_w.is_none(),
+    };
+    home.radiators.iter().any(|line| line.name == name && is_silent(line))
+}
+
+/// Until a radiator answers, and has fetched what it has missed.
+fn is_back(home: &HomeStatus, name: &str) -> Progress {
+    let lags = |volume: &&VolumeLine| {
+        volume.active.is_some() && volume.replicas.iter().any(|it| it.radiator == name && !it.in_sync)
+    };
+    match home.volumes.iter().find(lags) {
+        _ if is_away(home, name) => {
+            Progress::Waiting(format!("{name} counts as on, but does not answer yet: plug it in"))
+        }
+        Some(volume) => {
+            Progress::Waiting(format!("{name} is bringing its copy of {} up to date", volume.name))
+        }
+        None => Progress::Done(format!("{name} is on")),
     }
-    Ok(())
 }
 
 #[derive(Debug, PartialEq)]
@@ -186,6 +208,17 @@ pub fn readdress(paths: &Paths, radiator: RadiatorName, address: MemberAddress) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_radiator_is_on_once_it_answers_and_has_caught_up() {
+        let mut state = thermidor_model::testing::serving_home(3, 1);
+        state.volumes.values_mut().for_each(|volume| volume.in_sync = [1, 2].into());
+        let mut home = HomeStatus::of(&state, None);
+        assert!(matches!(is_back(&home, "cave"), Progress::Waiting(words) if words.ends_with("plug it in")));
+        home.radiators.iter_mut().for_each(|line| line.power_w = Some(10.0));
+        assert!(matches!(is_back(&home, "cave"), Progress::Waiting(words) if words.contains("copy of box")));
+        assert_eq!(is_back(&home, "bureau"), Progress::Done("bureau is on".into()));
+    }
 
     #[test]
     fn a_sign_means_a_change_and_a_temperature_is_read_as_people_type_it() {

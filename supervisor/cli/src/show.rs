@@ -20,8 +20,8 @@ pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
     }
     match home.quorum {
         true => Ok(()),
-        false => Err(CommandError::no_quorum("the home has no quorum, so this may be out of date")
-            .with_hint("switch on more radiators: more than half of the voters must be reachable")),
+        false => Err(CommandError::no_quorum("this may be out of date, because the home has no quorum")
+            .with_hint("switch on more radiators: more than half of those that vote must answer")),
     }
 }
 
@@ -265,7 +265,18 @@ pub fn logs(
     .map(drop)
 }
 
-pub fn events(paths: &Paths, follow: bool, tail: Option<usize>, format: Format) -> Result<(), CommandError> {
+/// Whether a sentence has this name as a word: `mail`, but not `mail-old`.
+fn names(text: &str, name: &str) -> bool {
+    text.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).any(|word| word == name)
+}
+
+pub fn events(
+    paths: &Paths,
+    name: Option<&str>,
+    follow: bool,
+    tail: Option<usize>,
+    format: Format,
+) -> Result<(), CommandError> {
     let mut printed = Ok(());
     let mut show = |line: String| {
         match (format, serde_json::from_str::<EventLine>(&line)) {
@@ -280,7 +291,11 @@ pub fn events(paths: &Paths, follow: bool, tail: Option<usize>, format: Format) 
         printed.is_ok()
     };
     let mut all = Vec::new();
+    let is_other = |line: &str| {
+        name.is_some_and(|name| serde_json::from_str(line).is_ok_and(|it: EventLine| !names(&it.text, name)))
+    };
     client::follow(paths, request::Events { follow }, None, |line| match tail {
+        _ if is_other(&line) => true,
         None => show(line),
         Some(_) => {
             all.push(line);
@@ -321,6 +336,12 @@ mod tests {
         let text = status_text(&home);
         assert_eq!(text.matches("code 7").count(), 1, "{text}");
         assert!(text.contains("see below") && text.contains("! mail is down: "), "{text}");
+    }
+
+    #[test]
+    fn an_event_is_about_a_name_only_as_a_whole_word() {
+        let about = ["mail's copy is old", "wiki/mail keeps crashing", "mail-old starts", "it was mailed"];
+        assert_eq!(about.map(|text| names(text, "mail")), [true, true, false, false]);
     }
 
     #[test]

@@ -212,7 +212,7 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
             .filter(|line| !line.detail.is_empty())
             .map(|line| format!("{} is starting: {}.", line.name, line.detail)),
     );
-    notes.extend(home.restores.iter().map(recovery::restore_text));
+    notes.extend(home.restores.iter().filter(|it| it.trouble.is_empty()).map(recovery::restore_text));
     notes.extend(home.updates.iter().map(|update| format!("update: {}", update.text)));
     notes.extend(
         home.radiators.iter().any(is_estimated).then(|| "~ marks watts that are estimated.".to_owned()),

@@ -2,6 +2,7 @@
 
 use super::heat_text;
 use super::show::home;
+use crate::keys::Keys;
 use crate::output::{Format, celsius, print, print_line, probe_text, table, watts};
 use crate::status_screen::is_estimated;
 use std::io::IsTerminal;
@@ -17,9 +18,10 @@ const EVERY: Duration = Duration::from_secs(2);
 /// Clears the screen and moves the cursor to its top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// Draws once if the output is for a program or a file, otherwise until Ctrl-C.
+/// Draws once if the output is for a program or a file, otherwise until `q` or Ctrl-C.
 pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandError> {
     let once = once || format != Format::Table || !std::io::stdout().is_terminal();
+    let keys = if once { None } else { Keys::open() };
     loop {
         let home = home(paths)?;
         match format {
@@ -32,7 +34,11 @@ pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandErro
         if once {
             return super::show::require_quorum(&home);
         }
-        std::thread::sleep(EVERY);
+        match &keys {
+            Some(keys) if keys.is_quit_within(EVERY) => return Ok(()),
+            Some(_) => {}
+            None => std::thread::sleep(EVERY),
+        }
     }
 }
 

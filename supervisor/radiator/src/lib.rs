@@ -38,6 +38,7 @@ mod own_volumes;
 mod part_health;
 mod part_routes;
 mod placement_changes;
+mod port_watches;
 pub mod probe_health;
 pub mod problem_events;
 pub mod reconciler;

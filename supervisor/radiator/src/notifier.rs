@@ -137,21 +137,20 @@ pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
     }
 }
 
-/// Whether this member sends the home's notifications and its heartbeat.
+/// Whether this member sends the home's notifications and its heartbeat. A witness may lead when a radiator has just
+/// died. It can't open secrets and reports no problems, so a radiator speaks for it if there is one.
 pub async fn speaks_for_home(node: &Node, leader: &Leader) -> bool {
     let leadership = node.leadership().borrow().clone();
-    match leadership.leader {
-        Some(leading) if lacks_secrets(&node.state().borrow(), leading) => {
-            leader.ask_view().await.and_then(|view| view.reports.keys().next().copied()) == Some(node.id())
+    let is_witness =
+        |id: &NodeId| node.state().borrow().members.get(id).is_some_and(|it| it.role == Role::Witness);
+    match leadership.leader.filter(is_witness) {
+        Some(witness) => {
+            let speaker =
+                leader.ask_view().await.map(|view| view.reports.into_keys().next().unwrap_or(witness));
+            speaker == Some(node.id())
         }
-        _ => leadership.is_me,
+        None => leadership.is_me,
     }
-}
-
-/// A witness can't open secrets. While it leads, as it may when a radiator has just died, a radiator speaks for it.
-fn lacks_secrets(state: &State, member: NodeId) -> bool {
-    state.members.get(&member).is_some_and(|member| member.role == Role::Witness)
-        && declared(state).is_some_and(|spec| !spec.secrets().is_empty())
 }
 
 /// Sends a sentence without the home's outbox, which needs a majority. It fails only if no channel has taken it.
@@ -248,24 +247,4 @@ async fn send(node: &Node, state: &State, channel: Channel, digest: &Digest) -> 
     }
     info!("sent a notification by {channel}: {}", digest.subject);
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use thermidor_model::spec::{SecretName, SmtpSpec};
-    use thermidor_model::testing::{home_of, join};
-
-    #[test]
-    fn only_a_witness_needs_a_radiator_to_speak_for_it_and_only_with_a_secret() {
-        let mut state = home_of(2);
-        let witness = join(&mut state, "router", Role::Witness);
-        for password in [None, Some(SecretName("smtp".into()))] {
-            let needs_help = password.is_some();
-            let smtp = SmtpSpec { host: "smtp.example".into(), port: 465, tls: true, user: None, password };
-            state.declared.as_mut().unwrap().spec.notify =
-                Some(NotifySpec { smtp: Some(smtp), ..NotifySpec::default() });
-            assert_eq!([1, witness].map(|member| lacks_secrets(&state, member)), [false, needs_help]);
-        }
-    }
 }

@@ -140,6 +140,7 @@ impl Health {
             age_ms: ms(now.duration_since(*at)),
             trouble: probed.trouble.clone(),
             legs: legs.collect(),
+            is_refusal: probed.is_refusal,
         })
     }
 }

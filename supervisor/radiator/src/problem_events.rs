@@ -25,7 +25,7 @@ pub struct ProblemEvents {
     texts: BTreeMap<String, String>,
 }
 
-/// Whether the part that finds such a problem makes its events itself.
+/// Whether the part that finds such a problem itself says when it begins and when it ends.
 fn has_own_events(code: &ProblemCode) -> bool {
     use ProblemCode::*;
     matches!(
@@ -37,7 +37,6 @@ fn has_own_events(code: &ProblemCode) -> bool {
             | HeaterUnwatched
             | BackupAtRisk
             | VolumeDegraded
-            | ReplicasDiffer
             | FriendKit
     )
 }

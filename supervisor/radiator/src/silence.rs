@@ -109,8 +109,10 @@ pub fn restart_key(state: &State, service: &ServiceName, now_ms: UnixMs) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::restore::Restore;
     use thermidor_model::state::Weight;
     use thermidor_model::testing::{flood, mail, serving_home};
+    use thermidor_model::update::{Update, UpdateStage, UpdateWish};
     use thermidor_model::{Command, Proposal};
 
     struct WatchedPort {
@@ -181,5 +183,28 @@ mod tests {
         let mut state = serving_home(3, 1);
         state.services.get_mut(&mail()).unwrap().phase = Phase::Stop { next: None };
         assert_eq!(restart_key(&state, &mail(), 0), None);
+    }
+
+    #[test]
+    fn a_service_is_not_restarted_while_it_is_restored_or_updated() {
+        let mut restored = serving_home(3, 1);
+        restored.restores.insert(mail(), Restore::new(1, Default::default(), false, 0));
+        let mut updated = serving_home(3, 1);
+        let wish = UpdateWish { changes: Default::default(), wait_s: 60, timeout_s: 300 };
+        let (stage, why) = (UpdateStage::Fetching, String::new());
+        let update = Update {
+            number: 1,
+            wish,
+            stage,
+            since_ms: 0,
+            snapshot: None,
+            keeps_data: false,
+            why,
+            applied: None,
+        };
+        updated.updates.insert(mail(), update);
+        let may_restart =
+            [restored, updated, serving_home(3, 1)].map(|it| restart_key(&it, &mail(), 0).is_some());
+        assert_eq!(may_restart, [false, false, true]);
     }
 }

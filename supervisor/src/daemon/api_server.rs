@@ -16,7 +16,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use thermidor_radiator::service_logs::{LINES_MAX, LogRequest, lines};
-use thermidor_radiator::{app_files, image_versions};
+use thermidor_radiator::{app_files, image_versions, no_quorum};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use tokio::net::{UnixListener, UnixStream};
@@ -30,6 +30,9 @@ const CLIENTS_MAX: usize = 64;
 
 /// How long a command may take to send its request: a silent one must not use up a connection.
 const ASK_MAX: Duration = Duration::from_secs(5);
+
+/// A command that takes longer is told if a majority is missing.
+const SAY_WAITING_AFTER: Duration = Duration::from_millis(1500);
 
 /// How often a reader who follows a log gets new lines.
 const LINES_EVERY: std::time::Duration = std::time::Duration::from_millis(500);
@@ -94,8 +97,21 @@ async fn converse(context: Context, stream: UnixStream) -> anyhow::Result<()> {
         Request::CopyData { app, .. } => app_files::relay(&context.node, &context.leader, line, app).await,
         Request::Events { follow, .. } => events(&context.node, &mut line, follow).await,
         request => {
-            let reply = commands::answer(&context, request).await.map_or_else(Reply::Refused, Reply::Ok);
-            send_reply(&mut line, reply).await
+            let mut answer = std::pin::pin!(commands::answer(&context, request));
+            let answer = match timeout(SAY_WAITING_AFTER, &mut answer).await {
+                Ok(answer) => answer,
+                Err(_late) => {
+                    let said = match no_quorum::missing_voters(&context.node) {
+                        Some(missing) => send_reply(&mut line, Reply::Line(missing.awaited())).await,
+                        None => Ok(()),
+                    };
+                    // A request that was accepted is carried out, also if its caller has gone.
+                    let answer = answer.await;
+                    said?;
+                    answer
+                }
+            };
+            send_reply(&mut line, answer.map_or_else(Reply::Refused, Reply::Ok)).await
         }
     }
 }

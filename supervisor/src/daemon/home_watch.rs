@@ -206,7 +206,7 @@ fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -
             text,
         });
     }
-    let missing: Vec<&str> = alone.missing.iter().map(String::as_str).collect();
+    let missing = Vec::from_iter(&alone.missing);
     let cause = if off.is_some() {
         "its radiators were off".to_owned()
     } else if missing.is_empty() {
@@ -228,7 +228,7 @@ fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -
 /// `None` if the others went on: they then take services over at once, and soon miss this member.
 fn power_cut(state: &State, me: NodeId, (led_ms, restarted_ms): (UnixMs, UnixMs)) -> Option<Duration> {
     let here = ProblemSubject::Radiator { name: state.name_of(me) };
-    let missed = state.open_problem(&Problem::new(ProblemCode::RadiatorUnreachable, "").about(here).id());
+    let missed = state.open_problem(&Problem::id_of(&ProblemCode::RadiatorUnreachable, &here));
     let off = Duration::from_millis(restarted_ms.saturating_sub(led_ms));
     (off >= POWER_CUT_MIN && missed.is_none_or(|told| told.at_ms > restarted_ms)).then_some(off)
 }

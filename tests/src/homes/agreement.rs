@@ -1,14 +1,15 @@
-//! Compares the home's verdict with what a client of the record service finds.
+//! Compares the home's verdict with what a client finds.
 
 use super::three_radiators::{RecordHome, SERVICE};
 use anyhow::{Context, Result};
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 use thermidor_api::status::HomeStatus;
 use thermidor_api::verdict::{Condition, Level, Verdict};
 use thermidor_api::{client, request};
 use thermidor_lab::command::until;
+use thermidor_lab::home::Home;
 
 /// The aim is 30 s; the time that it took is printed.
 const AGREE_WITHIN: Duration = Duration::from_secs(120);
@@ -38,6 +39,21 @@ impl Sight {
 }
 
 impl RecordHome {
+    pub fn agrees(&self, what: &str, wanted: impl Fn(&Sight) -> bool) -> Result<Sight> {
+        let address = self.service_address().parse()?;
+        GreetedClient { home: &self.home, service: SERVICE, address, first_words: "" }.agrees(what, wanted)
+    }
+}
+
+/// A client of a service. It is served if it gets a byte after its first words.
+pub struct GreetedClient<'a> {
+    pub home: &'a Home,
+    pub service: &'a str,
+    pub address: SocketAddr,
+    pub first_words: &'a str,
+}
+
+impl GreetedClient<'_> {
     /// Waits until the verdict agrees with a client, and is as wanted.
     pub fn agrees(&self, what: &str, wanted: impl Fn(&Sight) -> bool) -> Result<Sight> {
         let (began, mut last) = (Instant::now(), String::new());
@@ -60,17 +76,18 @@ impl RecordHome {
         Ok(sight)
     }
 
-    fn sight(&self) -> Result<Sight> {
-        let address: SocketAddr = self.service_address().parse()?;
+    pub fn sight(&self) -> Result<Sight> {
+        let (address, first_words) = (self.address, self.first_words);
         let greeted = || {
             let mut stream = TcpStream::connect_timeout(&address, GREETING_MAX)?;
             stream.set_read_timeout(Some(GREETING_MAX))?;
+            stream.write_all(first_words.as_bytes())?;
             stream.read_exact(&mut [0])
         };
         let is_served = self.home.lab.as_client(greeted)?.is_ok();
-        let paths = self.radiator(self.home.current_radiator())?.paths()?;
+        let paths = self.home.lab.radiator(self.home.current_radiator())?.paths()?;
         let home: HomeStatus = client::ask(&paths, request::Status)?;
-        let line = home.services.iter().find(|line| line.name == SERVICE).context("the service")?;
+        let line = home.services.iter().find(|line| line.name == self.service).context("the service")?;
         Ok(Sight {
             is_served,
             condition: Condition::of(&home, line),

@@ -104,15 +104,15 @@ fn returned(home: &Home, sum: &str) -> Result<()> {
     ensure!(said["generation"] == 1 && said["outlived"]["generation"] == 2, "{said}");
     ensure!(said["outlived"]["from"] == "alpes", "{said}");
     let warning = said["warnings"][0].as_str().unwrap_or_default().to_owned();
-    ensure!(warning.contains("recovered or rescued elsewhere as generation 2"), "{warning}");
+    ensure!(warning.contains("recovered or rescued elsewhere"), "{warning}");
     ensure!(warning.contains("its data is kept") && warning.contains("thermidor join TOKEN"), "{warning}");
     let events = home.run_on("salon", &["events"])?;
-    ensure!(events.contains("recovered or rescued elsewhere as generation 2"), "{events}");
+    ensure!(events.contains("recovered or rescued elsewhere"), "{events}");
     let running = || salon.run("docker", &["ps", "-q"]);
     ensure!(running()?.trim().is_empty(), "a container still runs: {}", running()?);
     for args in [&["move", "notes", "salon"][..], &["backup", "run", "notes"], &["resume"]] {
         let said = home.expect_refusal_on("salon", args)?;
-        ensure!(said.contains("generation 2") || said.contains("--kit-was-stolen"), "{said}");
+        ensure!(said.contains("rescued elsewhere") || said.contains("--kit-was-stolen"), "{said}");
     }
     // This is stored, so another start changes nothing.
     salon.power_off()?;

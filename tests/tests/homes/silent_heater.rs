@@ -148,9 +148,7 @@ fn another_radiator_switches_it_off_and_tells_the_household_also_without_a_major
     soon("a mail", || is_mailed("salon is silent, so its room has no frost protection"));
     assert_eq!(household.lock().offs_by_bureau, offs, "an `off` that has succeeded was repeated");
     home.lab.heal().unwrap();
-    soon("an event", || {
-        home.run_here(&["events"]).is_ok_and(|events| events.contains("salon answers again"))
-    });
+    soon("a mail about the end", || is_mailed("salon answers again"));
 
     household.lock().plug_fails = true;
     for name in ["router", "salon"] {

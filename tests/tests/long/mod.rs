@@ -24,4 +24,5 @@ mod vault_faults;
 mod verdict;
 mod verdict_of_apps;
 mod verdict_of_faults;
+mod verdict_of_mail;
 mod whole_demo;

@@ -89,7 +89,7 @@ fn refused(home: &Home) -> Result<String> {
         Ok(())
     })?;
     let said = home.expect_refusal_on("salon", &["backup", "run", "notes"])?;
-    ensure!(said.contains("generation 2"), "{said}");
+    ensure!(said.contains("generation 2") || said.contains("rescued elsewhere"), "{said}");
     ensure!(snapshots(home)? == before, "the old home has left a snapshot");
     Ok(late)
 }
@@ -103,7 +103,7 @@ fn stood_down(home: &Home) -> Result<()> {
     })?;
     ensure!(status["generation"] == 1 && status["outlived"]["generation"] == 2, "{status}");
     let warnings = status["warnings"].to_string();
-    ensure!(warnings.contains("recovered or rescued elsewhere as generation 2"), "{warnings}");
+    ensure!(warnings.contains("recovered or rescued elsewhere"), "{warnings}");
     Ok(())
 }
 

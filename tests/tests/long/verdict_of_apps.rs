@@ -4,8 +4,10 @@ use anyhow::{Result, ensure};
 use std::time::Duration;
 use thermidor_api::verdict::Condition;
 use thermidor_api::{client, request};
+use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::home_images;
+use thermidor_tests::homes::agreement::GreetedClient;
 use thermidor_tests::homes::apps::{declare_apps, eventually, write_project_file};
 
 /// A part that runs the record service, which listens on port 7000, or this shell command.
@@ -63,5 +65,38 @@ fn an_app_is_not_simply_running_while_one_of_its_ports_leads_nowhere() -> Result
         "half: nothing listens on port 80 of web, which listens on 7000",
     )?;
     ensure!(!home.run_here(&["events"])?.contains("works again"));
+    Ok(home.lab.ensure_no_panic()?)
+}
+
+#[test]
+fn a_silent_app_is_not_restarted_while_its_quota_holds_it_back() -> Result<()> {
+    let home = Home::new(thermidor_tests::lab("verdict-quota", &["salon"], &home_images())?, "salon");
+    home.form()?;
+    let busy = "(while :; do :; done) & exec perl /usr/local/bin/record";
+    let apps = [("held", 7001, busy), ("idle", 7002, "")];
+    for (name, port, command) in apps {
+        let web = part("web", &format!("'{port}:7000'"), command);
+        write_project_file(
+            &home,
+            &format!("{name}/compose.yaml"),
+            &format!("services:\n{web}    cpus: 0.1\n"),
+        )?;
+    }
+    declare_apps(&home, &["held: ./apps/held/compose.yaml", "idle: ./apps/idle/compose.yaml"])?;
+    let salon = home.lab.radiator("salon")?;
+    for (service, port, _) in apps {
+        let client =
+            GreetedClient { home: &home, service, address: (salon.address(), port).into(), first_words: "" };
+        client.agrees("a start", |sight| sight.is_served)?;
+        salon.run("docker", &["kill", "--signal", "STOP", &format!("thermidor.maison.{service}.web")])?;
+        client.agrees("a hang", |sight| sight.condition == Condition::Unhealthy)?;
+    }
+    let restarted =
+        |name: &str| Ok::<_, anyhow::Error>(home.run_here(&["events", name])?.contains("restarts it"));
+    until(Duration::from_secs(400), "the restart of the idle one", || {
+        std::thread::sleep(Duration::from_secs(3));
+        Ok(restarted("idle").is_ok_and(|is_so| is_so).then_some(()))
+    })?;
+    ensure!(!restarted("held")?, "it fell silent first, but is throttled");
     Ok(home.lab.ensure_no_panic()?)
 }

@@ -8,24 +8,17 @@ use thermidor_model::sentences::reasons::without_last_output;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::{NodeId, ServiceName};
 
-const UNKNOWN_DEMAND: &str = "its heat demand is unknown";
-
 /// How much heat a radiator wants, once what other services give there is taken off.
 pub(super) fn heat_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {
     let rounded = |w: f64| w.round() as i64;
     let worth = worth_on(view, service, node).map(rounded);
     match worth.zip(unlimited_worth_on(view, service, node).map(rounded)) {
-        None => UNKNOWN_DEMAND.into(),
+        None => "has no known heat demand".into(),
         Some((w, wanted)) if w < wanted => format!("wants {wanted} W but its limit leaves {w} W"),
         Some((w, _)) if w < 0 => format!("has {} W of excess heat", -w),
         Some((0, _)) => "wants no heat".into(),
         Some((w, _)) => format!("wants {w} W"),
     }
-}
-
-/// Puts a subject before the text of [`heat_text`] or [`rank_text`]: "it wants 40 W". "Its heat demand is unknown" has one.
-pub(super) fn with_subject(words: &str) -> String {
-    if words.starts_with(UNKNOWN_DEMAND) { words.into() } else { format!("it {words}") }
 }
 
 /// All that decides a radiator's rank, for `explain`.

@@ -120,8 +120,8 @@ pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
     members::members(state, observed, now, &mut plan.actions);
     let Some(spec) = state.spec() else { return plan };
     let view = View::new(state, observed, now, spec);
-    if let Some(outlived) = state.superseded_by() {
-        service::stand_down(&view, outlived, &mut plan);
+    if state.superseded_by().is_some() {
+        service::stand_down(&view, &mut plan);
         return plan;
     }
     service::reconcile(&view, &mut plan);

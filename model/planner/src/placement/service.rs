@@ -13,7 +13,6 @@ use thermidor_model::host_needs::tie;
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Phase, Service};
-use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::{CRASHES_MAX, ENGINE_AWAY_MAX_MS, LeaseState, Readiness};
 use thermidor_model::{Command, NodeId, ServiceName};
 
@@ -161,18 +160,15 @@ fn record_stop_if_gone(
 
 /// A newer generation of this home exists: all services stop, the floating address is released, nothing starts. Volumes
 /// stay as they are.
-pub(super) fn stand_down(view: &View<'_>, outlived: &NewerGeneration, plan: &mut Plan) {
+pub(super) fn stand_down(view: &View<'_>, plan: &mut Plan) {
     for (name, service) in &view.state.services {
-        let generation = outlived.generation;
         let sentence = match service.active {
             Some(active) => {
                 record_stop_if_gone(view, name, service, active, plan);
                 let here = view.name(active);
-                format!(
-                    "{name} is stopping on {here}: a newer copy of this home exists (generation {generation})"
-                )
+                format!("{name} is stopping on {here}: a newer copy of this home exists")
             }
-            None => format!("{name} is stopped: a newer copy of this home exists (generation {generation})"),
+            None => format!("{name} is stopped: a newer copy of this home exists"),
         };
         plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None, passes: false });
     }
@@ -209,8 +205,12 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
         case.service.moving.and_then(|m| m.to).filter(|to| case.feasible(*to) && !case.must_leave(*to));
     let (mut commands, sentence) = match (going, case.ranks.first().filter(|r| r.rank.is_some())) {
         (Some(to), _) => {
-            let heat = explanation::with_subject(&explanation::heat_text(case.view, name, to));
-            case.activate(to, why_moving(case), format!("{name} starts on {}: {heat}", case.radiator(to)))
+            let heat = explanation::heat_text(case.view, name, to);
+            case.activate(
+                to,
+                why_moving(case),
+                format!("{name} starts on {}, which {heat}", case.radiator(to)),
+            )
         }
         (None, Some(_)) if case.service.epoch == 0 && !case.view.enough_reports(name) => {
             (vec![], format!("{name} waits for all radiators to report before its first start"))
@@ -221,8 +221,8 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
             } else {
                 ActivationReason::Start
             };
-            let heat = explanation::with_subject(&explanation::heat_text(case.view, name, best.node));
-            case.activate(best.node, why, format!("{name} starts on {}: {heat}", best.name))
+            let heat = explanation::heat_text(case.view, name, best.node);
+            case.activate(best.node, why, format!("{name} starts on {}, which {heat}", best.name))
         }
         (None, None) => (vec![], String::new()),
     };
@@ -302,7 +302,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
         return decided;
     }
     if case.must_leave(active) {
-        let now = explanation::with_subject(&explanation::rank_text(case.view, name, active));
+        let now = format!("{} {}", case.radiator(active), explanation::rank_text(case.view, name, active));
         return match case.better_than(active) {
             Some(to) => {
                 let (from, to_name) = (case.radiator(active), case.radiator(to));
@@ -449,20 +449,27 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
         return case.stay(active, format!("it {tie}{at}, so it moves only after a failure or by command"));
     }
     let Some(here_w) = worth_on(view, name, active) else {
-        return case.stay(active, "its heat demand is unknown".into());
+        return case.stay(
+            active,
+            format!("no sensor says whether {} wants heat, so heat does not move it", view.name(active)),
+        );
     };
     let known = |r: &&RankedRadiator| worth_on(view, name, r.node).is_some();
     let best = case.others(active).filter(|r| case.is_suitable(r.node)).find(known);
     let Some(best) = best else {
         let why = explanation::obstacles(&case.ranks, Some(active));
-        return case.stay(active, format!("it {}; {why}", explanation::heat_text(view, name, active)));
+        return case.stay(
+            active,
+            format!("{} {}; {why}", view.name(active), explanation::heat_text(view, name, active)),
+        );
     };
     let gain_w = worth_on(view, name, best.node).unwrap_or(here_w) - here_w;
     let more = explanation::gain_text(view, name, best.node, gain_w);
     let but = match restraint(view, (name, case.service), best.node, gain_w) {
         Some(Restraint::NoGain) => {
             let heat = explanation::heat_text(view, name, active);
-            return case.stay(active, format!("it {heat}, no other radiator is better"));
+            return case
+                .stay(active, format!("{} {heat}, and no other radiator is better", view.name(active)));
         }
         Some(Restraint::SmallGain) => {
             format!("a move needs {} W (`move_gain_w`)", policy.move_gain_w.round())

@@ -109,7 +109,7 @@ fn each_silence_brings_one_off_and_one_mail_and_a_restart_brings_none() {
                 "salon is silent, so its room has no frost protection. Another radiator has sent `off` to its heater"
             ]
         );
-        assert_eq!(home.run(60, &ALL), [Noted(2, Back)]);
+        assert_eq!(home.run(60, &ALL), [Mailed(2, Back)]);
         assert_eq!(home.warnings(), Vec::<String>::new());
     }
 }

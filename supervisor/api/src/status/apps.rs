@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn a_part_does_not_start_while_the_data_are_awaited() {
         let starts = PartReport::new(PartState::Starts, "");
-        assert_eq!(part_line("db", &starts, true).report.to_string(), "waits for the app's data");
+        assert_eq!(part_line("db", &starts, true).report.to_string(), "is waiting for the app's data");
         assert_eq!(part_line("db", &starts, false).report, starts);
     }
 
@@ -126,8 +126,8 @@ mod tests {
             ("db".to_owned(), PartReport::new(PartState::Runs, "")),
             ("web".to_owned(), PartReport::new(PartState::Waits, "for db to be healthy")),
         ]);
-        let waits = "wiki/web waits for db to be healthy";
-        assert_eq!(part_obstacles("wiki", &parts, "web waits for db to be healthy"), [waits]);
+        let waits = "wiki/web is waiting for db to be healthy";
+        assert_eq!(part_obstacles("wiki", &parts, "web is waiting for db to be healthy"), [waits]);
         assert_eq!(part_obstacles("wiki", &parts, "no space"), ["wiki: no space", waits]);
     }
 

@@ -24,6 +24,19 @@ pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<Prob
     })
 }
 
+/// A volume can never have all its copies, because its service may run on too few radiators.
+pub fn without_place(state: &State, name: &VolumeName, volume: &Volume) -> Option<Problem> {
+    let (home, service) = state.spec().zip(state.service_of_volume(name))?;
+    let place = &home.services.get(service)?.place;
+    let (allowed, wanted) =
+        (home.radiators.keys().filter(|it| place.allows(it)).count(), volume.replicas_wanted);
+    let text =
+        format!("{name} can have only {allowed} of {wanted} copies, because of the `place:` of {service}");
+    let hint = format!("give it `replicas: {allowed}` with `thermidor edit`");
+    (allowed < wanted as usize && !volume.driver.is_folder())
+        .then(|| Problem::new(ProblemCode::CopiesWithoutPlace, text).about(name).advise(": ", hint))
+}
+
 #[cfg(test)]
 mod tests {
     use crate::status::HomeStatus;
@@ -32,6 +45,19 @@ mod tests {
 
     fn said(state: &State) -> Option<String> {
         HomeStatus::of(state, None).warnings.into_iter().find(|words| words.contains("is behind on"))
+    }
+
+    #[test]
+    fn copies_for_which_place_leaves_no_radiator_are_explained() {
+        let mut state = serving_home(3, 1);
+        let told = |state: &State| HomeStatus::of(state, None).warnings.join("\n");
+        assert!(!told(&state).contains("copies"));
+        let spec = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+        spec.place.never.insert("cave".parse().unwrap());
+        assert!(
+            told(&state)
+                .contains("box can have only 2 of 3 copies, because of the `place:` of mail: give it")
+        );
     }
 
     #[test]

@@ -25,6 +25,11 @@ impl MissingVoters {
         self.voters / 2 + 1
     }
 
+    /// What a command says while it waits for them.
+    pub fn awaited(&self) -> String {
+        format!("Waiting for a majority: no answer from {} …", self.names)
+    }
+
     /// The error of a command.
     pub fn error(&self) -> CommandError {
         let (names, needed, voters) = (&self.names, self.needed(), self.voters);

@@ -2,8 +2,9 @@
 
 use super::{HomeStatus, ServiceLine, VolumeLine, members_without_keys};
 use super::{apps, behind, different_images, missing_image, old_image};
-use crate::format::timestamp;
+use crate::format::{listed, timestamp};
 use crate::leader_view::LeaderView;
+use crate::recovery::RestoreLine;
 use crate::states::VolumeState;
 use thermidor_model::mail::home_address::{lacks_floating_address, no_floating_address};
 use thermidor_model::sentences::older;
@@ -36,6 +37,8 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
     all.extend(crate::recovery::kit_claims(state));
     all.extend(home.volumes.iter().filter_map(|line| degraded(state, line)));
     all.extend(state.volumes.iter().filter_map(|(name, volume)| behind::warning(state, name, volume)));
+    all.extend(state.volumes.iter().filter_map(|(name, volume)| behind::without_place(state, name, volume)));
+    all.extend(home.restores.iter().filter_map(stuck));
     let small_disks = leader.into_iter().flat_map(|leader| &leader.small_disks);
     all.extend(small_disks.map(|text| Problem::new(ProblemCode::DiskTooSmall, text)));
     all.extend(of_services(state, leader, &home.services));
@@ -60,17 +63,14 @@ fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]
 /// Which radiators still have to be upgraded, as far as that is known: an older leader can't say.
 fn older_members(state: &State, leader: &LeaderView) -> Option<Problem> {
     let names: Vec<String> = leader.older.iter().map(|node| state.name_of(*node)).collect();
-    let Some((last, first)) = names.split_last() else {
+    if names.is_empty() {
         let text = "the home still works like an older version of thermidor, until every member has been on with the \
                     new one";
         let hint = "`thermidor upgrade` shows who is missing, and `thermidor leave` removes one that is gone";
         return (state.home.is_some() && state.feature_level < FEATURE_LEVEL)
             .then(|| Problem::new(ProblemCode::OlderMember, text).advise(": ", hint));
-    };
-    let (names, run) = match first {
-        [] => (last.clone(), "runs"),
-        _ => (format!("{} and {last}", first.join(", ")), "run"),
-    };
+    }
+    let (names, run) = (listed(&names), if names.len() == 1 { "runs" } else { "run" });
     let problem =
         Problem::new(ProblemCode::OlderMember, format!("{names} {run} an older version of thermidor"));
     Some(problem.advise(": ", "install the new one there. What it adds is used once all have it"))
@@ -79,15 +79,14 @@ fn older_members(state: &State, leader: &LeaderView) -> Option<Problem> {
 /// A newer generation of this home exists.
 fn outlived(state: &State) -> Option<Problem> {
     let known = state.outlived.as_ref()?;
-    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
     let since = timestamp(known.since_ms).filter(|_| known.since_ms > 0).map_or_else(String::new, |time| {
         format!(" ({})", time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M"))
     });
     let problem = |more: &str| {
-        Problem::new(ProblemCode::Superseded, format!("{}{since}{more}", known.description(&home)))
+        Problem::new(ProblemCode::Superseded, format!("{}{since}{more}", state.newer_copy_text(known)))
     };
     let overruled = "; its services run here because somebody ran `thermidor resume`. Friends that confirmed the newer \
-                     generation accept no backups from here";
+                     copy accept no backups from here";
     Some(match known.overruled_ms {
         None => problem(": its services are stopped here, its data is kept")
             .advise("; ", known.next())
@@ -132,6 +131,13 @@ fn differences(line: &VolumeLine) -> impl Iterator<Item = Problem> {
         Problem::new(ProblemCode::ReplicasDiffer, format!("{}: {words}", line.name))
             .about(ProblemSubject::Volume { name: line.name.clone() })
     })
+}
+
+fn stuck(restore: &RestoreLine) -> Option<Problem> {
+    let RestoreLine { service, trouble, .. } = restore;
+    let problem =
+        Problem::new(ProblemCode::RestoreStuck, format!("the restore of {service} is stuck: {trouble}"));
+    (!trouble.is_empty()).then(|| problem.about(ProblemSubject::Service { name: service.clone() }))
 }
 
 /// A service's probe fails.

@@ -39,7 +39,9 @@ impl Condition {
         let parts = line.app.iter().flat_map(|app| &app.parts).map(|part| &part.report);
         let has_crashing_part =
             parts.clone().any(|part| part.is_unsteady() || part.state == PartState::Crashing);
-        match line.state {
+        // A refusal is an answer.
+        let refuses = line.probe.as_ref().is_some_and(|probe| probe.is_refusal);
+        match if refuses && line.state == ServiceState::Sick { &ServiceState::Runs } else { &line.state } {
             ServiceState::Down if parts.clone().any(|part| part.state == PartState::Failed) => Self::Down,
             ServiceState::Down if line.down_on_purpose == Some(true) => Self::Stopped,
             _ if !home.quorum && home.others_may_lead => Self::Unknown,

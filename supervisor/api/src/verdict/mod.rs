@@ -70,7 +70,7 @@ impl Verdict {
     }
 }
 
-/// A refusal is an answer: mail with a full volume greets, and the web server lacks only one certificate.
+/// A service that fails only a later step of its probe is not down: the web server may lack only one certificate.
 fn is_down(home: &HomeStatus, line: &ServiceLine) -> bool {
     let failed = line.probe.iter().filter(|probe| probe.healthy == Some(false));
     let answers = failed.flat_map(|probe| &probe.legs).any(|leg| leg.name != "connect");
@@ -104,6 +104,9 @@ fn unanswered(home: &HomeStatus, line: &ServiceLine, now: UnixMs) -> Option<Prob
             || home.updates.iter().any(|it| it.service == *name));
     let is_late = line.since_ms + START_MAX_MS < now && line.unchanged_ms > START_MAX_MS && !is_held;
     let (code, text) = match (Condition::of(home, line), failed) {
+        (Condition::Running, Some(probe)) => {
+            (ProblemCode::ServiceSick, format!("{name} answers{place}, but refuses mail: {}", probe.trouble))
+        }
         (_, Some(probe)) => {
             (ProblemCode::ServiceSick, format!("{name} is unhealthy{place}: {}", probe.trouble))
         }
@@ -253,6 +256,7 @@ fn meaning(code: &ProblemCode) -> Option<&'static str> {
         }
         ProblemCode::FloatingAddressMissing => "Clients that use this address get no answer.",
         ProblemCode::FriendUnreachable => "No new backup gets there.",
+        ProblemCode::RestoreStuck => "The home keeps trying.",
         ProblemCode::BackupAtRisk => "If the home were lost now, a restore might lack data.",
         _ => return None,
     })

@@ -107,21 +107,35 @@ fn without_a_majority_a_radiator_still_says_what_it_sees_by_itself() {
 }
 
 #[test]
-fn a_service_that_refuses_needs_a_person_and_one_that_says_nothing_is_down() {
+fn a_service_that_refuses_is_running_and_one_that_says_nothing_is_down() {
     let (state, mut view) = healthy();
-    for (leg, level) in [("greet", Level::Attention), ("connect", Level::Down)] {
+    for (leg, is_refusal, level, first_line, problem) in [
+        ("greet", true, Level::Attention, "mail is running.", "mail answers on salon, but refuses mail: 452"),
+        ("greet", false, Level::Attention, "mail is unhealthy.", "mail is unhealthy on salon: 452"),
+        ("connect", false, Level::Down, "mail is unhealthy.", "mail is unhealthy on salon: 452"),
+    ] {
         let (legs, report) =
             (vec![ProbeLeg { name: leg.into(), took_ms: 1 }], view.reports.get_mut(&1).unwrap());
         report.instances.get_mut(&mail()).unwrap().healthy = Some(false);
-        report
-            .probes
-            .insert(mail(), ProbeReport { healthy: Some(false), age_ms: 0, trouble: "452".into(), legs });
+        let probe = ProbeReport { healthy: Some(false), age_ms: 0, trouble: "452".into(), legs, is_refusal };
+        report.probes.insert(mail(), probe);
         let found = verdict(&state, &view, NOW);
-        assert_eq!(
-            (found.level, found.problems[0].text.as_str()),
-            (level, "mail is unhealthy on salon: 452")
-        );
+        assert_eq!((found.level, found.problems[0].text.as_str()), (level, problem));
+        assert!(found.text.starts_with(first_line), "{}", found.text);
     }
+}
+
+#[test]
+fn a_restore_that_is_stuck_needs_a_person() {
+    let (mut state, view) = healthy();
+    let restore = thermidor_model::restore::Restore::new(1, Default::default(), false, NOW);
+    state.restores.insert(mail(), restore);
+    assert_eq!(verdict(&state, &view, NOW).problems, []);
+    state.restores.get_mut(&mail()).unwrap().trouble = "alpes is away".into();
+    let found = verdict(&state, &view, NOW);
+    assert!(
+        found.needs_a_person() && found.problems[0].text == "the restore of mail is stuck: alpes is away"
+    );
 }
 
 #[test]

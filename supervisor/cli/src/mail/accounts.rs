@@ -108,6 +108,18 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
             let account = account_named(paths, &service, account)?;
             let password = Some(read_new_password(&format!("new password of {account}: "))?);
             let done = format!("the password of {account} was changed; sessions with the old one end");
+            let state: State = client::ask(paths, request::State)?;
+            if let Some(declared) = state.mail_settings(&service).and_then(|mail| mail.accounts.get(&account))
+            {
+                let name = declared.password.0.clone();
+                // What else uses the secret would get the password too.
+                if state.spec().is_some_and(|home| home.secrets()[name.as_str()].len() == 1) {
+                    client::ask(paths, request::SetSecret { name, value: password })?;
+                    eprintln!("{done}");
+                    print_lost_app_passwords(&state, &service, &account);
+                    return Ok(());
+                }
+            }
             (request::MailAccount { service, account, password, aliases: None, remove: false }, done)
         }
         AccountArgs::Quota { account, size } => {
@@ -158,7 +170,7 @@ pub(super) fn account_named(
     given: String,
 ) -> Result<String, CommandError> {
     if !given.contains('@') {
-        return Ok(given);
+        return Ok(given.to_ascii_lowercase());
     }
     let state: State = client::ask(paths, request::State)?;
     // The daemon says what is wrong with a service that is not one for mail.

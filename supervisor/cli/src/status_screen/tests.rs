@@ -121,6 +121,7 @@ const SITUATIONS: [Situation; 10] = [
             age_ms: 0,
             trouble: "no answer in 30 s".into(),
             legs: vec![],
+            is_refusal: false,
         };
         scene.report(1).probes.insert(mail(), probe);
     }),

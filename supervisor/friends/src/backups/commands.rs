@@ -170,8 +170,7 @@ pub async fn list(node: &Node, state: &State) -> Result<BackupList, CommandError
 
 pub(super) fn ensure_not_superseded(state: &State) -> Result<(), CommandError> {
     let Some(outlived) = state.superseded_by() else { return Ok(()) };
-    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
-    Err(CommandError::new(format!("{}: {}", outlived.description(&home), outlived.next())))
+    Err(CommandError::new(format!("{}: {}", state.newer_copy_text(outlived), outlived.next())))
 }
 
 /// Requests backups, proofs or test restores now: the [`StartedTasks`].

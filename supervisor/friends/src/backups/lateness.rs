@@ -1,4 +1,4 @@
-//! Mails what no single failure reports: a backup that has become too old, and a restore that does not get on.
+//! Mails what no single failure reports: a backup that has become too old.
 
 use super::commands::running;
 use super::wanted::{home_backup_radiator, records, wanted_backups};
@@ -63,8 +63,7 @@ impl TroubleWatch {
         // restic is stopped when it makes no progress, so what runs for that long gets on.
         let getting_on = self.busy.intersection(&busy).cloned().collect();
         self.busy = busy;
-        let (mut troubles, mut events) = late_backups(state, &getting_on, now);
-        troubles.extend(stuck_restores(state));
+        let (troubles, mut events) = late_backups(state, &getting_on, now);
         let before = std::mem::take(&mut self.lasted);
         for LastingTrouble { key, patience_ms, text } in troubles {
             let lasted = before.get(&key).map_or(0, |lasted| lasted + LOOK_EVERY_MS);
@@ -136,25 +135,11 @@ fn late_backups(
     (late, ended)
 }
 
-fn stuck_restores(state: &State) -> impl Iterator<Item = LastingTrouble> {
-    let stuck = state.restores.iter().filter(|(_, restore)| !restore.trouble.is_empty());
-    stuck.map(|(service, restore)| {
-        let paused =
-            if state.pauses_backups(service) { ", and its backups are paused meanwhile" } else { "" };
-        LastingTrouble {
-            key: format!("restore/{service}/stuck/{}", restore.number),
-            patience_ms: PATIENCE_MS,
-            text: format!("the restore of {service} has not got on for an hour{paused}: {}", restore.trouble),
-        }
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::wanted::tests::{home, state};
     use super::*;
     use thermidor_model::backup::BackupRecord;
-    use thermidor_model::restore::Restore;
     use thermidor_model::testing::{done, flood, mail};
 
     const HOUR: u64 = 3_600_000;
@@ -218,17 +203,5 @@ mod tests {
         assert_eq!(mails(&mut state, &[(Subject::Service(mail()), home("alice"))], 50), [""; 0]);
         let mailed = mails(&mut state, &[], 50);
         assert!(matches!(&mailed[..], [one] if one.contains("no backup has been proved yet")), "{mailed:?}");
-    }
-
-    #[test]
-    fn a_restore_in_trouble_for_an_hour_is_mailed_once() {
-        let mut state = backed_up_home();
-        proved(&mut state, Subject::Service(mail()), "alice", 1);
-        let restore = Restore::new(1, Default::default(), false, NOW);
-        state.restores_begun = 1;
-        state.restores.insert(mail(), Restore { trouble: "alice is away".into(), ..restore });
-        assert_eq!(mails(&mut state, &[], 12), [""; 0]);
-        let mailed = mails(&mut state, &[], 50);
-        assert!(matches!(&mailed[..], [one] if one.ends_with("for an hour: alice is away")), "{mailed:?}");
     }
 }

@@ -86,12 +86,10 @@ async fn record_findings(
     Ok(())
 }
 
-/// The events about a comparison.
+/// The events about repairs. What could not be repaired is a problem of the verdict.
 fn sentences(state: &State, volume: &VolumeName, record: &ScrubRecord) -> Vec<String> {
     let name = |node| state.name_of(node);
-    let repairs = record.repairs.iter().map(|repair| format!("{volume}: {}", repair.describe(name)));
-    let open = record.open.iter().map(|(x, finding)| format!("{volume}: {}", finding.describe(*x, name)));
-    repairs.chain(open).collect()
+    record.repairs.iter().map(|repair| format!("{volume}: {}", repair.describe(name))).collect()
 }
 
 /// Reports for as long as the daemon lives.
@@ -127,10 +125,7 @@ mod tests {
         record.open.insert(9, undecided);
         assert_eq!(
             sentences(&state, &box_volume(), &record),
-            [
-                "box: MiB 4 was wrong on bureau and was repaired from another replica",
-                "box: MiB 9 differs: salon against bureau; nobody can tell which is right, nothing was changed",
-            ]
+            ["box: MiB 4 was wrong on bureau and was repaired from another replica"]
         );
     }
 }

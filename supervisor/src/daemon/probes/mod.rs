@@ -123,13 +123,9 @@ fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
         Some(RecipeSpec::Vault(_)) => {
             Some(ProbeSchedule { every: VAULT_EVERY, patience: slowness::stretched_less(PATIENCE) })
         }
-        None => {
-            let is_checked = spec.healthcheck.as_ref().is_some_and(|health| !health.is_off());
-            is_checked.then_some(ProbeSchedule {
-                every: HEALTH_EVERY,
-                patience: slowness::stretched_less(PATIENCE),
-            })
-        }
+        None => spec
+            .is_probed()
+            .then_some(ProbeSchedule { every: HEALTH_EVERY, patience: slowness::stretched_less(PATIENCE) }),
     }
 }
 

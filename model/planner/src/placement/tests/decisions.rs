@@ -21,7 +21,7 @@ fn a_gain_below_the_threshold_moves_nothing_and_is_explained() {
     );
     home.demand_w.insert(BUREAU, 20.0);
     home.observe();
-    assert_eq!(home.sentence(), "mail stays on salon: it wants 80 W, no other radiator is better");
+    assert_eq!(home.sentence(), "mail stays on salon: salon wants 80 W, and no other radiator is better");
 }
 
 #[test]
@@ -133,7 +133,10 @@ fn an_unknown_heat_demand_moves_nothing() {
     home.demand_w = [(BUREAU, 200.0)].into();
     home.observe();
     assert_eq!(home.commands(), vec![]);
-    assert_eq!(home.sentence(), "mail stays on salon: its heat demand is unknown");
+    assert_eq!(
+        home.sentence(),
+        "mail stays on salon: no sensor says whether salon wants heat, so heat does not move it"
+    );
     home.demand_w = [(SALON, -100.0)].into();
     home.observe();
     assert_eq!(home.commands(), vec![]);
@@ -149,7 +152,7 @@ fn a_start_with_unknown_heat_demand_is_explained_in_one_sentence() {
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.demand_w.clear();
     home.observe();
-    assert_eq!(home.sentence(), "mail starts on bureau: its heat demand is unknown");
+    assert_eq!(home.sentence(), "mail starts on bureau, which has no known heat demand");
 }
 
 #[test]
@@ -346,7 +349,7 @@ fn a_service_whose_requested_move_failed_after_the_stop_starts_on_the_best_radia
     home.observed.silent_ms.insert(CAVE, 1_500);
     let why = Some("mail can't move to cave: no recent report".into());
     let forget = Command::ForgetWish { service: mail(), to: CAVE, why };
-    let start = home.activate(SALON, ActivationReason::Planned, "mail starts on salon: it wants 100 W");
+    let start = home.activate(SALON, ActivationReason::Planned, "mail starts on salon, which wants 100 W");
     assert_eq!(home.commands(), vec![forget, start]);
 }
 
@@ -361,7 +364,7 @@ fn a_service_leaves_a_radiator_that_is_switched_off_if_another_can_run_it() {
     assert_eq!(home.commands(), vec![]);
     assert_eq!(
         home.sentence(),
-        "mail stays on salon: it wants 100 W, is off, runs it now, but no other radiator is suitable \
+        "mail stays on salon: salon wants 100 W, is off, runs it now, but no other radiator is suitable \
          (bureau, cave: not in sync for maildir)"
     );
 }
@@ -518,7 +521,7 @@ fn a_superseded_home_stops_its_services_and_releases_the_address() {
     assert!(home.state.address.holder.is_some());
     let from = thermidor_model::name::HomeName::new("alpes").unwrap();
     home.apply(Command::StandDown { generation: 2, since_ms: 0, from });
-    assert_eq!(home.sentence(), "mail is stopping on salon: a newer copy of this home exists (generation 2)");
+    assert_eq!(home.sentence(), "mail is stopping on salon: a newer copy of this home exists");
     home.run(20_000);
     assert_eq!((home.active(), home.state.address.holder), (None, None));
     let volumes = home.state.volumes.clone();
@@ -527,7 +530,7 @@ fn a_superseded_home_stops_its_services_and_releases_the_address() {
     home.alive.remove(&CAVE);
     home.run(60_000);
     assert_eq!((home.commands(), home.active()), (vec![], None));
-    assert_eq!(home.sentence(), "mail is stopped: a newer copy of this home exists (generation 2)");
+    assert_eq!(home.sentence(), "mail is stopped: a newer copy of this home exists");
     assert_eq!(home.state.volumes, volumes);
     home.alive.insert(CAVE);
     home.apply(Command::Overrule { generation: 2 });

@@ -35,7 +35,7 @@ fn a_stopping_service_starts_elsewhere_once_its_lease_and_all_that_ran_have_ende
     home.observed.leases.insert(mail(), LeaseState::MayBeHeld);
     assert_eq!(home.commands(), vec![], "a guard may be back and serve");
     home.apply(stopped());
-    let start = home.activate(BUREAU, ActivationReason::Heat, "mail starts on bureau: it wants 5 W");
+    let start = home.activate(BUREAU, ActivationReason::Heat, "mail starts on bureau, which wants 5 W");
     assert_eq!(home.commands(), vec![start]);
 }
 

@@ -33,7 +33,7 @@ fn the_next_hours_count_and_not_this_minute() {
     let mut home = Home::running_in(SALON);
     home.demand_w = [(SALON, 0.0), (BUREAU, 250.0), (CAVE, 0.0)].into();
     expect(&mut home, [180.0, 20.0, 0.0]);
-    assert_eq!(home.sentence(), "mail stays on salon: it wants 180 W, no other radiator is better");
+    assert_eq!(home.sentence(), "mail stays on salon: salon wants 180 W, and no other radiator is better");
     assert_eq!(home.words_for(BUREAU), "wants 20 W over the next hours (its demand is 250 W now)");
     home.demand_w = [(SALON, 250.0), (BUREAU, 0.0), (CAVE, 0.0)].into();
     expect(&mut home, [20.0, 180.0, 0.0]);
@@ -46,7 +46,7 @@ fn a_radiator_is_worth_no_more_than_its_limit() {
     home.demand_w = [(SALON, 100.0), (BUREAU, 240.0), (CAVE, 0.0)].into();
     home.heat = [(BUREAU, heat(240.0, 60.0))].into();
     home.observe();
-    assert_eq!(home.sentence(), "mail stays on salon: it wants 100 W, no other radiator is better");
+    assert_eq!(home.sentence(), "mail stays on salon: salon wants 100 W, and no other radiator is better");
     assert_eq!(home.words_for(BUREAU), "wants 240 W but its limit leaves 60 W");
 }
 

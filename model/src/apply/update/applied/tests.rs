@@ -166,7 +166,7 @@ fn without_its_snapshot_the_new_version_starts_only_if_a_person_says_so() {
 fn a_correction_before_the_switch_keeps_the_version_that_ran_as_the_way_back() {
     let mut state = fetching();
     apply_image(&mut state, "example/plain:3");
-    assert_eq!(last_event(&state).1, "revision 3 was applied");
+    assert_eq!(last_event(&state).1, "revision 3 was applied; it changes mail");
     assert_eq!(state.updates[&mail()].former().unwrap().spec.image.as_deref(), Some(OLD));
     apply_image(&mut state, OLD);
     assert_eq!(

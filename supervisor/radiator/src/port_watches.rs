@@ -1,0 +1,195 @@
+//! Reads the ports of the containers to which clients are led: which are silent, and which for too long.
+
+use crate::silence::{NoAnswer, PortWatch, RESTART_AFTER};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use thermidor_host::cpu_cgroup::CpuGroup;
+use thermidor_host::port_queues::PortQueues;
+use thermidor_host::slowness;
+use thermidor_model::problem::Severity;
+use thermidor_model::spec::PartName;
+use thermidor_model::{Problem, ProblemCode, ServiceName};
+use thermidor_services::docker::cgroup_of;
+use tracing::debug;
+
+/// How often the ports of a container without clients are read all the same.
+const IDLE_READ_EVERY: Duration = Duration::from_secs(30);
+
+/// A running container to which clients are led.
+pub struct Served {
+    pub service: ServiceName,
+    pub part: Option<PartName>,
+    pub pid: u32,
+    pub ports: BTreeSet<u16>,
+    /// Whether its service also has clients by UDP.
+    pub has_udp: bool,
+    /// It has no `restart: no`, and its service is not starting.
+    pub may_restart: bool,
+    pub probe_silent_since: Option<Instant>,
+    /// A person was told that its service has a closed port.
+    pub is_told: bool,
+}
+
+impl Served {
+    fn listens(&self, queues: &PortQueues) -> bool {
+        self.ports.iter().any(|port| queues.waiting.contains_key(port))
+    }
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub struct PortFindings {
+    /// Of whole services.
+    pub silences: BTreeMap<ServiceName, NoAnswer>,
+    /// Ports of services that answer elsewhere.
+    pub closed: Vec<Problem>,
+}
+
+impl PortFindings {
+    pub fn add_silence(&mut self, service: &ServiceName, silence: NoAnswer) {
+        if self.silences.get(service).is_none_or(|other| *other < silence) {
+            self.silences.insert(service.clone(), silence);
+        }
+    }
+
+    pub fn add_closed(&mut self, service: &ServiceName, why: &str, severity: Severity) {
+        let problem = Problem::new(ProblemCode::PortClosed, format!("{service}: {why}")).about(service);
+        let hint = format!("correct its `ports:`, or read `thermidor logs {service}`");
+        self.closed.push(Problem { severity, ..problem.with_hint(hint) });
+    }
+}
+
+struct WatchedContainer {
+    ports: PortWatch,
+    read: Option<(Instant, PortQueues)>,
+    /// Its ports are closed while the rest of its service answers.
+    is_excused: bool,
+    /// While it is silent: its last [`hindrance`], and when that last rose.
+    throttling: Option<(Option<u64>, Option<Instant>)>,
+}
+
+impl WatchedContainer {
+    fn queues(&mut self, served: &Served, now: Instant) -> Option<PortQueues> {
+        let Served { service, pid, .. } = served;
+        if let Some((at, queues)) = &self.read
+            && now - *at < IDLE_READ_EVERY
+            && (served.listens(queues) || self.ports.stays_closed(now))
+            && queues.is_still_idle(*pid)
+        {
+            return Some(queues.clone());
+        }
+        let read = PortQueues::of(*pid)
+            .inspect_err(|e| debug!(%service, "can't read its ports; it may have ended: {e}"));
+        read.ok().inspect(|queues| self.read = Some((now, queues.clone())))
+    }
+}
+
+/// By the first process of each container.
+#[derive(Default)]
+pub struct Watches(BTreeMap<u32, WatchedContainer>);
+
+impl Watches {
+    fn of(&mut self, pid: u32, now: Instant) -> &mut WatchedContainer {
+        let new = || WatchedContainer {
+            ports: PortWatch::new(now),
+            read: None,
+            is_excused: false,
+            throttling: None,
+        };
+        self.0.entry(pid).or_insert_with(new)
+    }
+
+    pub fn look(&mut self, served: &[Served], now: Instant) -> PortFindings {
+        self.0.retain(|pid, _| served.iter().any(|it| it.pid == *pid));
+        let seen: Vec<_> =
+            served.iter().filter_map(|it| Some((it, self.of(it.pid, now).queues(it, now)?))).collect();
+        let listens = |(it, queues): &(&Served, PortQueues)| it.listens(queues);
+        let mut findings = PortFindings::default();
+        for one @ (Served { service, part, pid, ports, has_udp, is_told, .. }, queues) in &seen {
+            let watched = self.of(*pid, now);
+            let silence = watched.ports.look(queues, ports, part.as_deref().unwrap_or("its container"), now);
+            // Projects publish ports that only some settings open.
+            let answers_elsewhere =
+                *has_udp || seen.iter().any(|other| other.0.service == *service && listens(other));
+            watched.is_excused = silence.is_some() && !listens(one) && answers_elsewhere;
+            let Some(silence) = silence else { continue };
+            let is_mistake = !queues.waiting.is_empty() || !ports.is_disjoint(&queues.on_loopback);
+            match silence {
+                _ if !watched.is_excused => findings.add_silence(service, silence),
+                // A new daemon, or a new container, does not solve what a person was told of.
+                NoAnswer::SinceStart(why) if *is_told => {
+                    findings.add_closed(service, &why, Severity::Warning)
+                }
+                NoAnswer::SinceStart(_) if watched.ports.is_young(now) => {}
+                NoAnswer::SinceStart(why) if !is_mistake || *has_udp => {
+                    findings.add_closed(service, &why, Severity::Notice)
+                }
+                NoAnswer::SinceStart(why) | NoAnswer::Fallen(why) => {
+                    findings.add_closed(service, &why, Severity::Warning)
+                }
+            }
+        }
+        findings
+    }
+
+    /// The services that have been silent for too long although nothing held them back, each with that time.
+    pub fn overdue(&mut self, served: &[Served], now: Instant) -> BTreeMap<ServiceName, Duration> {
+        let mut overdue = BTreeMap::new();
+        for Served { service, pid, may_restart, probe_silent_since, .. } in served {
+            let watched = self.of(*pid, now);
+            let before = watched.throttling.take();
+            let since = watched.ports.fell_silent().into_iter().chain(*probe_silent_since).min();
+            let Some(since) = since.filter(|_| *may_restart && !watched.is_excused) else { continue };
+            let count = hindrance(*pid);
+            let rose = before.and_then(|(was, rose)| if was == count { rose } else { Some(now) });
+            watched.throttling = Some((count, rose));
+            if now - rose.unwrap_or(since) >= slowness::stretched_less(RESTART_AFTER) {
+                overdue.insert(service.clone(), now - since);
+            }
+        }
+        overdue
+    }
+}
+
+/// A number that rises while a container is held back: by its quota, or by a low priority while it has work.
+fn hindrance(pid: u32) -> Option<u64> {
+    let cgroup = cgroup_of(pid).ok()?;
+    let cpu = CpuGroup::of_container(cgroup.folder());
+    if cpu.is_throttled() { cgroup.cpu_ns().ok() } else { cpu.throttled_periods() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::{TcpListener, TcpStream};
+    use thermidor_model::testing::mail;
+
+    #[test]
+    fn a_silent_service_is_overdue_after_three_minutes_in_which_it_was_not_throttled() {
+        let listener = TcpListener::bind("0.0.0.0:0").unwrap();
+        let (port, pid) = (listener.local_addr().unwrap().port(), std::process::id());
+        let served = [Served {
+            service: mail(),
+            part: None,
+            pid,
+            ports: [port].into(),
+            has_udp: false,
+            may_restart: true,
+            probe_silent_since: None,
+            is_told: false,
+        }];
+        let _client = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        listener.accept().unwrap();
+        let (mut watches, began) = (Watches::default(), Instant::now());
+        assert_eq!(watches.look(&served, began), PortFindings::default());
+        drop(listener);
+        TcpStream::connect(("127.0.0.1", port)).unwrap_err();
+        watches.look(&served, began);
+        let after = |seconds| began + Duration::from_secs(seconds);
+        assert!(matches!(watches.look(&served, after(100)).silences[&mail()], NoAnswer::Fallen(_)));
+        assert_eq!(watches.overdue(&served, after(100)), BTreeMap::new());
+        assert_eq!(watches.overdue(&served, after(180)), [(mail(), RESTART_AFTER)].into());
+        watches.of(pid, began).throttling = Some((Some(u64::MAX), None));
+        assert_eq!([200, 379].map(|at| watches.overdue(&served, after(at)).len()), [0, 0]);
+        assert_eq!(watches.overdue(&served, after(380)).len(), 1);
+    }
+}
