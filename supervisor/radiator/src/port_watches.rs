@@ -3,6 +3,7 @@
 use crate::silence::{NoAnswer, PortWatch, RESTART_AFTER};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use thermidor_host::cgroup::children;
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_host::port_queues::PortQueues;
 use thermidor_host::slowness;
@@ -154,7 +155,12 @@ impl Watches {
 fn hindrance(pid: u32) -> Option<u64> {
     let cgroup = cgroup_of(pid).ok()?;
     let cpu = CpuGroup::of_container(cgroup.folder());
-    if cpu.is_throttled() { cgroup.cpu_ns().ok() } else { cpu.throttled_periods() }
+    if cpu.is_throttled() {
+        return cgroup.cpu_ns().ok();
+    }
+    // The `cpus:` of an app's parts are quotas of the groups below.
+    let parts = children(cpu.folder()).ok()?.into_iter().map(CpuGroup::at);
+    Some(parts.chain([cpu]).filter_map(|group| group.throttled_periods()).sum())
 }
 
 #[cfg(test)]
