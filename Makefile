@@ -31,7 +31,7 @@ fix:
 # A home of three radiators on this machine; ARGS=--keep leaves the recovered one and two friends running.
 demo:
 	scripts/setup
-	scripts/with-images mail $(MAKE) all
+	scripts/with-images "mail jobs" $(MAKE) all
 	target/debug/thermidor demo $(ARGS)
 
 # All tests; TIER=unit runs one tier.

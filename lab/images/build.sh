@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds container images without an image registry, in CACHE/store: debootstrap makes the Debian base, and an engine of
+# Builds container images without an image registry, in CACHE/store: debootstrap makes the Debian bases, and an engine of
 # this script's own builds the others on it. The caller holds the lock CACHE/building, and provides a mount namespace.
 #
 #   build.sh CACHE RUN GROUP [TAG CONTEXT]...
@@ -9,14 +9,13 @@
 set -euo pipefail
 cache=$1 run=$2 group=$3
 shift 3
-base=debian:bookworm-slim
 export DOCKER_HOST=unix://$run/docker.sock DOCKER_BUILDKIT=0
 
 # As in the published image, packages are installed without fsync, manuals and translations.
-make_base() {
+make_base() { # suite archive
   local tree=$cache/base.part folder
   rm -rf "$tree"
-  debootstrap --variant=minbase --include=ca-certificates bookworm "$tree"
+  debootstrap --variant=minbase --include=ca-certificates "$1" "$tree"
   for folder in var/cache/apt/archives var/lib/apt/lists usr/share/doc usr/share/locale; do
     find "$tree/$folder" -mindepth 1 -delete
   done
@@ -27,10 +26,9 @@ make_base() {
   echo 'Acquire::Languages "none";' >"$tree/etc/apt/apt.conf.d/slim"
   tar -C "$tree" -cf "$cache/base.tar.part" .
   rm -rf "$tree"
-  mv "$cache/base.tar.part" "$cache/base.tar"
+  mv "$cache/base.tar.part" "$2"
 }
 
-[ -e "$cache/base.tar" ] || make_base
 echo '{}' >"$run/daemon.json"
 dockerd --config-file "$run/daemon.json" --data-root "$cache/store" --exec-root "$run/exec" --pidfile "$run/pid" \
   --host "$DOCKER_HOST" --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "$group" \
@@ -47,8 +45,13 @@ until docker version >/dev/null 2>&1; do
   sleep 0.1
 done
 # Each import is a new image, on which all layers would be built again.
-docker image inspect "$base" >/dev/null 2>&1 || docker import "$cache/base.tar" "$base"
+have_base() { # suite archive
+  [ -e "$2" ] || make_base "$1" "$2"
+  docker image inspect "debian:$1-slim" >/dev/null 2>&1 || docker import "$2" "debian:$1-slim"
+}
+have_base bookworm "$cache/base.tar"
 while [ "$#" -gt 0 ]; do
+  if grep -rqa '^FROM debian:trixie-slim' "$2"; then have_base trixie "$cache/base-trixie.tar"; fi
   if [ -d "$2" ]; then
     docker build --network=host --force-rm --tag "$1" "$2"
   else

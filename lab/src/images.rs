@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::boinc::boinc_image;
+use thermidor_services::recipe::jobs::jobs_image;
 use thermidor_services::recipe::mail::mail_image;
 use thermidor_services::recipe::web::web_image;
 use thermidor_services::recipe::yacy;
@@ -72,13 +73,13 @@ pub fn record() -> Image {
 
 /// The images that a lab's radiators start with, since they can't reach an image registry.
 pub fn home_images() -> Vec<Image> {
-    let recipes = [mail_image(), web_image(), yacy::stand_in(), boinc_image()];
+    let recipes = [mail_image(), web_image(), yacy::stand_in(), boinc_image(), jobs_image()];
     std::iter::once(record()).chain(recipes.into_iter().filter_map(Image::of_recipe)).collect()
 }
 
 /// Those of them that the demo runs.
 pub fn demo_images() -> Vec<Image> {
-    Image::of_recipe(mail_image()).into_iter().collect()
+    [mail_image(), jobs_image()].into_iter().filter_map(Image::of_recipe).collect()
 }
 
 /// An engine's store with all images. It is locked, so that no other process removes it while a lab may copy it.

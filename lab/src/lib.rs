@@ -18,6 +18,7 @@ mod gateway;
 pub mod held_mounts;
 pub mod home;
 pub mod images;
+pub mod jobs;
 pub mod namespaces;
 pub mod promise;
 pub mod radiator;

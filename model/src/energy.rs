@@ -80,6 +80,21 @@ impl AddAssign for EnergyTally {
     }
 }
 
+/// What the tasks of jobs have used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct Computing {
+    pub wh: f64,
+    /// Processor time.
+    pub core_s: f64,
+}
+
+impl AddAssign for Computing {
+    fn add_assign(&mut self, other: Self) {
+        self.wh += amount(other.wh);
+        self.core_s += amount(other.core_s);
+    }
+}
+
 /// The sums for each class of [`ByClass`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -1,8 +1,8 @@
 //! A radiator's energy by month. Only that radiator counts into its ledger, so of two copies of a month the one that has
 //! counted for longer is the later one, and copies can be merged in any order and any number of times.
 
-use crate::energy::{ClassTallies, EnergySample, EnergyTally, amount};
-use crate::name::{RadiatorName, ServiceName};
+use crate::energy::{ClassTallies, Computing, EnergySample, EnergyTally, amount};
+use crate::name::{HomeName, RadiatorName, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,6 +15,7 @@ const MONTHS_MAX: usize = 32;
 
 /// Further services of a month are only in the sums of their classes.
 const SERVICES_MAX: usize = 16;
+const FRIENDS_MAX: usize = 64;
 
 /// A clock that shows an earlier year has not been set.
 const FIRST_YEAR: u16 = 2020;
@@ -85,6 +86,16 @@ pub struct MonthRecord {
     pub classes: ClassTallies,
     /// Each one's share of [`ClassTallies::computing`].
     pub services: BTreeMap<ServiceName, EnergyTally>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub friends: BTreeMap<HomeName, SharedComputing>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct SharedComputing {
+    /// To the friend's jobs.
+    pub given: Computing,
+    /// As the friend has reported it.
+    pub received: Computing,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -137,6 +148,14 @@ impl Ledger {
         self.prune();
     }
 
+    /// The account with a friend in the month of the last sample, if there was one.
+    pub fn with_friend(&mut self, friend: &HomeName) -> Option<&mut SharedComputing> {
+        let month = self.last_counted()?;
+        let friends = &mut self.months.get_mut(&month)?.friends;
+        (friends.len() < FRIENDS_MAX || friends.contains_key(friend))
+            .then(|| friends.entry(friend.clone()).or_default())
+    }
+
     /// Adopts what another copy has counted beyond this one.
     pub fn merge(&mut self, other: &Self) {
         self.months.extend(other.beyond(self).months);
@@ -157,7 +176,10 @@ impl Ledger {
     /// Whether it is no larger than [`Ledger::record`] makes one.
     pub(crate) fn is_bounded(&self) -> bool {
         self.months.len() <= MONTHS_MAX
-            && self.months.values().all(|record| record.services.len() <= SERVICES_MAX)
+            && self
+                .months
+                .values()
+                .all(|record| record.services.len() <= SERVICES_MAX && record.friends.len() <= FRIENDS_MAX)
     }
 
     fn last_counted(&self) -> Option<CalendarMonth> {

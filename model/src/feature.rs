@@ -76,6 +76,8 @@ pub enum Feature {
     Problems,
     /// The further channels of `notify:`, `silence:`, and targets that end.
     Verdict,
+    /// Jobs, any image as filler, lent computing, and what YaCy crawls.
+    Work,
 }
 
 impl Feature {
@@ -108,7 +110,7 @@ impl Feature {
             Self::LogFile => 7,
             Self::Heating => 8,
             Self::Apps | Self::MailFeatures => 9,
-            Self::Safeguards | Self::Memory | Self::Problems | Self::Verdict => 10,
+            Self::Safeguards | Self::Memory | Self::Problems | Self::Verdict | Self::Work => 10,
         }
     }
 }

@@ -196,9 +196,13 @@ impl Restore {
 
     /// Which files are in use and which are set aside, and the commands that decide about them.
     pub fn choice_text(&self, service: &ServiceName) -> String {
-        let (used, aside) = self.files_used_and_aside();
+        format!("{service} runs with {}. {}", self.files_used_and_aside().0, self.aside_text(service))
+    }
+
+    pub fn aside_text(&self, service: &ServiceName) -> String {
+        let aside = self.files_used_and_aside().1;
         format!(
-            "{service} runs with {used}. Set aside are {aside}: `thermidor restore {service} --keep` deletes those for \
+            "Set aside are {aside}: `thermidor restore {service} --keep` deletes those for \
              good, `--undo` swaps the two sets"
         )
     }

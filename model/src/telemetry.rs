@@ -183,6 +183,29 @@ pub struct Serving {
     pub has_succeeded: bool,
     /// Since its radiator last saw it start or stop, ms.
     pub unchanged_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub crawler: Option<CrawlerReport>,
+}
+
+/// What YaCy says of itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CrawlerReport {
+    pub documents: u64,
+    /// Pages that it has yet to load.
+    pub queue: u64,
+    pub paused: Option<CrawlerPause>,
+    /// In the public network, whether other peers reach it; `None`: it is in no network, or does not know yet.
+    pub is_senior: Option<bool>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CrawlerPause {
+    NoHeatWanted,
+    LittleSpace,
+    /// By a person in YaCy's pages, or by YaCy for lack of memory.
+    #[serde(other)]
+    InYacy,
 }
 
 impl Instance {

@@ -8,3 +8,4 @@ pub mod imap;
 pub mod mail_import;
 pub mod probe;
 pub mod recipe;
+pub mod yacy_admin;

@@ -1,6 +1,5 @@
-# A STAND-IN for YaCy, for tests where no registry can be reached. It is not YaCy: it speaks
-# the few documented endpoints that the recipe relies on, keeps a file under DATA, can take its
-# time to stop, and comes with the same files of settings and the same password.
+# A STAND-IN for YaCy, for tests where no registry can be reached. It is not YaCy: standin.py lists
+# what it imitates. It comes with the same files of settings and the same password.
 FROM debian:bookworm-slim
 RUN apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends python3-minimal libpython3-stdlib \

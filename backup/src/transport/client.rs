@@ -5,7 +5,7 @@ use super::certificate::{OwnCertificate, generation_of};
 use super::greeting::{Refused, Welcome};
 use super::key::{NAME, TransportKey};
 use super::pins::Pin;
-use super::protocol::{PORT, set_socket_options};
+use super::protocol::{PORT, WORK, set_socket_options};
 use super::{greeting, tls};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -126,7 +126,27 @@ pub async fn dial_vault(
     pin: Pin,
     patience: Duration,
 ) -> Result<VaultStream, DialError> {
-    let config = config(addresses, tls::client(Some(own), pin))?;
+    dial_friend(addresses, config(addresses, tls::client(Some(own), pin))?, pin, patience).await
+}
+
+/// The same, to work on the friend's jobs.
+pub async fn dial_work(
+    addresses: &[String],
+    own: &OwnCertificate,
+    pin: Pin,
+    patience: Duration,
+) -> Result<VaultStream, DialError> {
+    let mut config = config(addresses, tls::client(Some(own), pin))?;
+    Arc::make_mut(&mut config).alpn_protocols = vec![WORK.to_vec()];
+    dial_friend(addresses, config, pin, patience).await
+}
+
+async fn dial_friend(
+    addresses: &[String],
+    config: Arc<ClientConfig>,
+    pin: Pin,
+    patience: Duration,
+) -> Result<VaultStream, DialError> {
     let name = match pin {
         Pin::Key(key) => key.name(),
         Pin::Anybody => NAME.to_owned(),

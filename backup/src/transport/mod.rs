@@ -15,12 +15,14 @@ mod tls;
 mod uplink;
 
 pub use certificate::{OwnCertificate, OwnCertificateError};
-pub use client::{ConnectError, DialError, VaultStream, WithPort, are_private, dial_pairing, dial_vault};
+pub use client::{
+    ConnectError, DialError, VaultStream, WithPort, are_private, dial_pairing, dial_vault, dial_work,
+};
 pub use greeting::{GREETING_MAX, Refused, Welcome, refuse, welcome};
 pub use key::{TransportKey, TransportKeyPair};
 pub use local_forwarder::Forwarder;
 pub use pins::{Pin, Pins};
-pub use protocol::{PAIRING, PORT, VAULT};
+pub use protocol::{PAIRING, PORT, VAULT, WORK};
 pub(crate) use server::serve_connections;
 pub use server::{AcceptError, AcceptedConnection, Acceptor};
 pub use uplink::{Throttle, Uplink};

@@ -9,6 +9,8 @@ use tokio::net::TcpStream;
 pub const PORT: u16 = 7746;
 /// ALPN of a friend that connects to a vault.
 pub const VAULT: &[u8] = b"thermidor-vault/1";
+/// ALPN of a friend that works on the jobs of this home.
+pub const WORK: &[u8] = b"thermidor-work/1";
 /// ALPN of a home that wants to pair.
 pub const PAIRING: &[u8] = b"thermidor-pairing/1";
 /// A connection breaks if the peer acknowledges nothing for this long.

@@ -4,7 +4,7 @@
 use super::certificate::{OwnCertificate, generation_of};
 use super::key::TransportKey;
 use super::pins::Pins;
-use super::protocol::{PAIRING, VAULT, set_socket_options};
+use super::protocol::{PAIRING, VAULT, WORK, set_socket_options};
 use super::tls;
 use rustls::ServerConfig;
 use rustls::server::Acceptor as Reading;
@@ -98,7 +98,7 @@ impl Acceptor {
         let protocols: Vec<Vec<u8>> =
             begun.client_hello().alpn().into_iter().flatten().map(<[u8]>::to_vec).collect();
         let config = match protocols.as_slice() {
-            [only] if only == VAULT => self.friends.clone(),
+            [only] if only == VAULT || only == WORK => self.friends.clone(),
             [only] if only == PAIRING => self.guests.clone(),
             _ => return Err(AcceptError::Alpn),
         };

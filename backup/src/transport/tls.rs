@@ -3,7 +3,7 @@
 use super::certificate::OwnCertificate;
 use super::key::TransportKey;
 use super::pins::{Pin, Pins};
-use super::protocol::{PAIRING, VAULT};
+use super::protocol::{PAIRING, VAULT, WORK};
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -15,10 +15,10 @@ use thermidor_tls::Trust;
 /// Settings of a vault: for friends, whose key must be in the pins, or for pairing, without client certificates. It
 /// shows the certificate that the caller expects, or the first one.
 pub(super) fn server(own: &[OwnCertificate], friends: Option<Pins>) -> Result<Arc<ServerConfig>, Error> {
-    let protocol = if friends.is_some() { VAULT } else { PAIRING };
+    let protocols: &[&[u8]] = if friends.is_some() { &[VAULT, WORK] } else { &[PAIRING] };
     let trust = friends.map(|pins| Arc::new(TrustedPeers::These(pins)) as Arc<dyn Trust>);
     let mut config = thermidor_tls::server(trust, Arc::new(CertificateResolver::new(own)))?;
-    config.alpn_protocols = vec![protocol.to_vec()];
+    config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     Ok(Arc::new(config))
 }
 

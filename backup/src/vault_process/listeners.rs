@@ -1,11 +1,11 @@
-//! The vault's listeners: the one for friends, the one for the daemon's questions, and the way of pairing homes to the
-//! daemon.
+//! The vault's listeners: the one for friends, the one for the daemon's questions, and the way to the daemon for homes
+//! that pair or ask for work.
 
 use super::authorization::{Access, authorize, friend_of_earlier_generation};
 use super::purge::RemovedData;
 use super::status::{AnnouncedStatus, FriendStatus, Status};
-use super::{ActiveConfig, PAIRING_SOCKET};
-use crate::transport::{AcceptedConnection, TransportKey, Welcome, refuse, serve_connections, welcome};
+use super::{ActiveConfig, PAIRING_SOCKET, WORK_SOCKET};
+use crate::transport::{AcceptedConnection, TransportKey, WORK, Welcome, refuse, serve_connections, welcome};
 use crate::vault::{DeletionList, SignedStatement, Vault};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -21,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
 
 /// Connections of all callers at the same time; more wait in the kernel's queue. Unfinished handshakes
 /// take half of them at most.
@@ -156,16 +157,19 @@ impl Listeners {
     }
 
     /// Serves a friend's connection until it ends, or until a new configuration would decide differently about it.
-    async fn serve_friend<IO>(
+    async fn serve_friend(
         &self,
         access: Access,
         key: TransportKey,
         generation: u64,
-        mut io: IO,
-    ) -> io::Result<()>
-    where
-        IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
+        mut io: Box<TlsStream<TcpStream>>,
+    ) -> io::Result<()> {
+        let wants_work = io.get_ref().1.alpn_protocol() == Some(WORK);
+        // A home that was recovered may be a thief's, until a person has confirmed it.
+        if wants_work && access.read_only {
+            let refused = refuse(&mut io, "its recovery is not confirmed here yet", None);
+            return timeout(FIRST_MAX, refused).await.map_err(io::Error::other)?;
+        }
         let mut present = self.present.clone();
         let home = present.borrow().as_ref().map(|present| present.config.name_at(&access.friend).clone());
         let Some(vault) = home else { return Ok(()) };
@@ -188,8 +192,17 @@ impl Listeners {
             let now = present.as_ref().map(|present| authorize(&present.config, key, generation));
             now != Some(Ok(access.clone()))
         });
+        let served = async {
+            if !wants_work {
+                self.vault.serve(io, caller).await;
+                return Ok(());
+            }
+            let mut daemon = UnixStream::connect(self.run.join(WORK_SOCKET)).await?;
+            daemon.write_all(format!("{friend}\n").as_bytes()).await?;
+            copy_bidirectional(&mut io, &mut daemon).await.map(drop)
+        };
         tokio::select! {
-            () = self.vault.serve(io, caller) => {}
+            served = served => served?,
             _ = otherwise => tracing::info!(%friend, "closing this friend's connection: its terms have changed"),
         }
         Ok(())

@@ -30,6 +30,8 @@ use tokio::sync::watch;
 
 /// Socket in the run folder at which the daemon accepts connections for pairing.
 pub const PAIRING_SOCKET: &str = "pairing.sock";
+/// Where the daemon takes friends that work on its jobs. The first line of a connection is the name of the friend.
+pub const WORK_SOCKET: &str = "work.sock";
 /// Socket in the run folder at which this process reports its status.
 pub const STATUS_SOCKET: &str = "vault.sock";
 

@@ -7,7 +7,7 @@ use crate::command::Outcome;
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
 use crate::spec::{
-    HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features, unknown_verdict_keys,
+    HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features, unknown_newest_keys,
 };
 use crate::state::{
     Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
@@ -39,7 +39,7 @@ impl State {
             ));
         }
         let unknown = || {
-            [unknown_mail_features, unknown_apps, unknown_verdict_keys].iter().find_map(|why| why(spec, self))
+            [unknown_mail_features, unknown_apps, unknown_newest_keys].iter().find_map(|why| why(spec, self))
         };
         if let Some(why) = self.name_refusal(spec).or_else(unknown) {
             return invalid(why);
@@ -94,7 +94,8 @@ impl State {
             self.overrides.target_ends_ms.retain(|name, _| !names_target(spec, name));
         }
         let changes = self.worded(changed_services(self.spec(), spec), String::new());
-        self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
+        let stored = if self.has(Feature::Work) { spec.clone() } else { spec.clone().without_implied_work() };
+        self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: stored });
         self.forget_removed_mail_accounts();
         self.memory.forget_replica_removals();
         self.record_event(

@@ -80,6 +80,10 @@ crate::open_enum! {
         RestoreStuck = "restore-stuck",
         /// `place:` allows fewer radiators than a volume has `replicas`.
         CopiesWithoutPlace = "copies-without-place",
+        /// YaCy's crawler can't be steered, can't go on, or has found nothing at a site.
+        Crawler = "crawler",
+        /// A radiator can't run the tasks of jobs, its home's or a friend's.
+        Jobs = "jobs",
         NoBackup = "no-backup",
         NoKit = "no-kit",
         NobodyToNotify = "nobody-to-notify",

@@ -289,11 +289,13 @@ pub enum HeatClass {
 pub enum RecipeSpec {
     Mail(MailSpec),
     /// The YaCy search engine.
-    Yacy(YacySpec),
+    Yacy(super::YacySpec),
     /// Space for friends' backups.
     Vault(VaultSpec),
     /// The web server that shows the sites of `web:`. It reaches each at its own gateway, on the site's `inner_port`.
     Web(WebSpec),
+    /// Keeps batch jobs, and hands their tasks to radiators.
+    Jobs,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -374,17 +376,6 @@ pub struct MailAccountSpec {
     pub password: SecretName,
     /// Other local parts, or whole addresses, that belong to the account.
     pub aliases: BTreeSet<String>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct YacySpec {
-    /// `freeworld`, `webportal` or `intranet`.
-    pub network: String,
-    /// Java heap, MiB.
-    pub heap_mib: u64,
-    /// The sealed secret that contains the administrator's password; `None`: nobody can log in.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub password: Option<SecretName>,
 }
 
 /// The name of a sealed secret, written `secret:NAME` in home.yaml.

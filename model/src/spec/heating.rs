@@ -1,9 +1,10 @@
 //! What a home.yaml says about making heat. The defaults are those of a file that says nothing.
 
-use super::{SecretName, SensorSpec};
+use super::{LendingTerms, SecretName, SensorSpec, WorkerSpec};
 use crate::backup::Window;
-use crate::name::ServiceName;
+use crate::name::{HomeName, ServiceName};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The top-level keys.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -19,10 +20,13 @@ pub struct HomeHeating {
     pub energy: EnergySpec,
     /// `filler:`, the first to get heat first. Elastic services that it does not name come before all of these.
     pub filler: Vec<FillerSpec>,
+    /// `jobs.for:`
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lending: BTreeMap<HomeName, LendingTerms>,
 }
 
 impl HomeHeating {
-    /// Whether `filler:` names work that every radiator can do: BOINC or plain load.
+    /// Whether `filler:` names work that every radiator can do: BOINC, an image or plain load.
     pub fn has_filler_everywhere(&self) -> bool {
         self.filler.iter().any(|filler| !matches!(filler, FillerSpec::Service(_)))
     }
@@ -67,7 +71,11 @@ pub enum FillerSpec {
     /// A service with `heat: elastic`, where it runs.
     Service(ServiceName),
     /// Volunteer computing, on every radiator.
-    Boinc { project: SecretName, key: SecretName },
+    Boinc {
+        project: SecretName,
+        key: SecretName,
+    },
+    Worker(WorkerSpec),
     /// Computing without a result.
     Load,
 }

@@ -22,6 +22,7 @@ pub mod system_paths;
 pub mod units;
 pub mod used_variables;
 pub mod web_types;
+mod work;
 
 pub use app_types::{
     APP_RECORDS, AppNetwork, AppPort, AppSpec, AppSubnet, Arrival, Attachment, Condition, Content,
@@ -34,7 +35,7 @@ pub use declaration::{
     AddressSpec, BuildSpec, CertificateSpec, ComfortSpan, ComfortSpec, EnvValue, HealthSpec, HeatClass,
     Heats, HomeSpec, MailAccountSpec, MailSpec, MountSpec, OnDegraded, PROBE_EVERY_DEFAULT_S, PlaceSpec,
     PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, SecretName, SensorSpec, ServiceSpec,
-    VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
+    VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec,
 };
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec, ROOM_MAX_C,
@@ -47,7 +48,7 @@ pub use mail_types::{
 };
 pub use masks::ValueMask;
 pub use notify::{NotifySpec, NotifyUrl, Reminder, SmtpSpec};
-pub use older_members::{unknown_apps, unknown_mail_features, unknown_verdict_keys};
+pub use older_members::{unknown_apps, unknown_mail_features, unknown_newest_keys};
 pub use sealed_values::{
     SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_sealed_text,
 };
@@ -57,3 +58,4 @@ pub use used_variables::{SHELL_FILE, UsedVariable, UsedVariables};
 pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name};
 
 pub use crate::backup::BackupSpec;
+pub use work::{CrawledSite, JOBS_DATA, JOBS_PORT, LendingTerms, WorkerSpec, YACY_NETWORKS, YacySpec};

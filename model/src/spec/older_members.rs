@@ -110,8 +110,8 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
     ))
 }
 
-/// Why the newer keys about notifications and plugs can't be used yet, during an upgrade.
-pub fn unknown_verdict_keys(new: &HomeSpec, state: &State) -> Option<String> {
+/// Why the newer keys about notifications, plugs and work can't be used yet, during an upgrade.
+pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     if state.home.is_none() || state.has(Feature::Verdict) {
         return None;
     }
@@ -119,7 +119,8 @@ pub fn unknown_verdict_keys(new: &HomeSpec, state: &State) -> Option<String> {
         new.notify.as_ref().and_then(|notify| notify.urls().next()).map(|(key, _)| format!("notify.{key}"));
     let plug = new.radiators.iter().find(|(_, radiator)| radiator.heating.plug_reports().is_some());
     let plug = plug.map(|(name, _)| format!("radiators.{name}.element.reports"));
-    let path = url.or(plug).or_else(|| new.silence.first().map(|_| "silence".to_owned()))?;
+    let path = url.or(plug).or_else(|| new.silence.first().map(|_| "silence".to_owned()));
+    let path = path.or_else(|| new.first_key_of_work())?;
     Some(format!(
         "`{path}`: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
     ))

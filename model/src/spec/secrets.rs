@@ -80,7 +80,7 @@ fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
         Some(RecipeSpec::Yacy(yacy)) => {
             used.extend(yacy.password.iter().map(|secret| ("settings.password".to_string(), secret)));
         }
-        Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_)) | None => {}
+        Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs) | None => {}
     }
     used
 }
@@ -104,6 +104,14 @@ fn of_heating(spec: &HomeSpec) -> Vec<(String, &SecretName)> {
                 ("filler.settings.project".to_string(), project),
                 ("filler.settings.key".to_string(), key),
             ]);
+        }
+        if let FillerSpec::Worker(worker) = filler {
+            used.extend(worker.environment.iter().filter_map(|(name, value)| match value {
+                EnvValue::Secret(secret) => {
+                    Some((format!("filler.{}.environment.{name}", worker.name), secret))
+                }
+                EnvValue::Plain(_) => None,
+            }));
         }
     }
     for (name, radiator) in &spec.radiators {

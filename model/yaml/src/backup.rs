@@ -1,8 +1,7 @@
 //! `backup:` of a service, and of the whole home.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, duration, items, name, text};
-use super::service::choice;
+use super::fields::{Fields, choice, duration, items, name, text};
 use super::yaml_tree::{Key, Node, Value};
 use thermidor_model::backup::{
     BackupMode, BackupSpec, RETRY_DEFAULT_MS, RETRY_MAX_MS, TEST_RESTORE_DEFAULT_MS, UploadLimit, Window,

@@ -148,6 +148,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "presence",
     "energy",
     "filler",
+    "jobs",
     "registries",
 ];
 

@@ -391,6 +391,7 @@ fn source_text(service: &ServiceSpec) -> String {
             format!("vault, {} for each friend", size_text(vault.lend_bytes))
         }
         (Some(RecipeSpec::Web(_)), _, _) => "web server".into(),
+        (Some(RecipeSpec::Jobs), _, _) => "batch jobs".into(),
         (None, _, Some(build)) => format!("built from {}", build.context),
         (None, Some(image), None) => image.clone(),
         (None, None, None) => String::new(),
@@ -497,7 +498,8 @@ fn environment(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &m
 }
 
 fn port_text(port: &PortSpec) -> String {
-    format!("{}:{}", port.published, port.target)
+    let header = if port.proxy_protocol { " with a PROXY header" } else { "" };
+    format!("{}:{}{header}", port.published, port.target)
 }
 
 /// Compares two lists without regard to their order.

@@ -1,9 +1,9 @@
 //! `element:` of a radiator: a heater, and how it is switched.
 
 use super::diagnostics::{Findings, Place};
-use super::environment::password;
 use super::fields::{Fields, boolean, non_empty_text, number};
 use super::mqtt::topic;
+use super::secret_reference::password;
 use super::sensor::{self, SensorUse, http_url, program};
 use super::yaml_tree::{Key, Node, Value};
 use thermidor_model::spec::{ElementSpec, SwitchSpec};

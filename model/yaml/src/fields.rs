@@ -7,6 +7,15 @@ use std::ops::RangeInclusive;
 use thermidor_model::spec::units::{duration_ms, duration_text, size_text};
 use thermidor_model::spec::{nearest, size_bytes};
 
+/// Reports a value that is not one of the allowed ones.
+pub(super) fn choice(node: &Node, path: &str, given: &str, words: &[&str], findings: &mut Findings) {
+    let problem =
+        findings.error(node.place, format!("`{path}` must be {}, not `{given}`", words.join(" or ")));
+    if let Some(near) = nearest(given, words.iter().copied()) {
+        problem.help(format!("did you mean `{near}`?"));
+    }
+}
+
 /// A mapping that is being read: each known key is taken once; what is left is unknown.
 pub(super) struct Fields<'n> {
     /// Path of the mapping, such as `volumes.mail`; empty for the file itself.

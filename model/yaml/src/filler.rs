@@ -1,24 +1,27 @@
 //! `filler:`, the work that is done for its heat, in its order.
 
 use super::diagnostics::{Findings, Place};
-use super::environment::password;
-use super::fields::{Fields, items, name, text};
-use super::service::{Draft, choice};
+use super::environment;
+use super::fields::{Fields, choice, items, name, non_empty_text, text};
+use super::secret_reference::password;
+use super::service::{Draft, SpecInputs, absolute, argv};
 use super::yaml_tree::{Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{FillerSpec, HeatClass, nearest};
+use thermidor_model::spec::{FillerSpec, HeatClass, RecipeSpec, WorkerSpec, nearest};
 
 const BOINC: &str = "{ recipe: boinc, settings: { project: secret:boinc-url, key: secret:boinc-key } }";
+const WORKER_KEYS: [&str; 6] = ["name", "image", "command", "environment", "env_file", "data"];
 
 pub(super) fn read(
     node: &Node,
     services: &BTreeMap<ServiceName, Draft>,
+    outside: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Vec<FillerSpec> {
     let mut read: Vec<(FillerSpec, Place)> = Vec::new();
     for item in items(node, "filler", findings) {
-        let Some(filler) = entry(item, findings) else { continue };
+        let Some(filler) = entry(item, outside, findings) else { continue };
         let named = label(&filler);
         if let Some((_, first)) = read.iter().find(|(other, _)| label(other) == named) {
             findings
@@ -45,11 +48,12 @@ fn label(filler: &FillerSpec) -> String {
     match filler {
         FillerSpec::Service(service) => format!("service {service}"),
         FillerSpec::Boinc { .. } => "recipe boinc".into(),
+        FillerSpec::Worker(worker) => worker.name.to_string(),
         FillerSpec::Load => "`load`".into(),
     }
 }
 
-fn entry(node: &Node, findings: &mut Findings) -> Option<FillerSpec> {
+fn entry(node: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Option<FillerSpec> {
     let service = |node: &Node, findings: &mut Findings| {
         name(text(node, "filler", findings)?, node.place, findings).map(FillerSpec::Service)
     };
@@ -58,9 +62,13 @@ fn entry(node: &Node, findings: &mut Findings) -> Option<FillerSpec> {
         Value::Map(_) => Fields::of(node, node.place, "filler", findings)?,
         _ => return service(node, findings),
     };
+    let (image, named) = (fields.take("image"), fields.take("name"));
+    if WORKER_KEYS.iter().any(|key| node.key_at(key).is_some()) {
+        return worker(fields, image, named, outside, findings).map(FillerSpec::Worker);
+    }
     let given = (fields.take("service"), fields.take("recipe"), fields.take("settings"));
     let before = findings.problems.len();
-    fields.finish(&["service", "recipe", "settings"], findings);
+    fields.finish(&[&["service", "recipe", "settings"], &WORKER_KEYS[..]].concat(), findings);
     // The settings are read in any case, so that a key in plain text is never shown.
     let settings = given.2.map(|settings| boinc(settings, findings));
     match (given.0, given.1, settings) {
@@ -75,11 +83,37 @@ fn entry(node: &Node, findings: &mut Findings) -> Option<FillerSpec> {
         _ if findings.problems.len() > before => None,
         _ => {
             findings
-                .error(node.place, "an entry of `filler` has either `service:`, or `recipe:` and `settings:`")
+                .error(node.place, "an entry of `filler` has `service:`, or `name:` and `image:`, or `recipe:` and `settings:`")
                 .help(format!("write a service's name, `load`, or `{BOINC}`"));
             None
         }
     }
+}
+
+fn worker(
+    mut fields: Fields<'_>,
+    image: Option<&Node>,
+    named: Option<&Node>,
+    outside: &SpecInputs<'_>,
+    findings: &mut Findings,
+) -> Option<WorkerSpec> {
+    if image.and(named).is_none() {
+        findings
+            .error(fields.place, "an image in `filler` needs `name:` and `image:`")
+            .help("write `{ name: folding, image: IMAGE }`");
+    }
+    let command = fields.take("command").and_then(|n| argv(n, &fields.at("command"), findings));
+    let environment = environment::read(&mut fields, outside, findings);
+    let data = fields.take("data").and_then(|n| absolute(n, &fields.at("data"), findings));
+    fields.finish(&WORKER_KEYS, findings);
+    let image = non_empty_text(image?, "filler.image", findings)?.to_owned();
+    let name: ServiceName = name(text(named?, "filler.name", findings)?, named?.place, findings)?;
+    if name.as_str() == "boinc" {
+        findings
+            .error(named?.place, "`filler`: the name `boinc` is the recipe's")
+            .help("choose another name");
+    }
+    Some(WorkerSpec { name, image, command, environment, data })
 }
 
 fn boinc(settings: &Node, findings: &mut Findings) -> Option<FillerSpec> {
@@ -101,6 +135,14 @@ fn check_service(
     let is_elastic = |draft: &Draft| draft.spec.heat == HeatClass::Elastic;
     match services.get(service) {
         Some(draft) if is_elastic(draft) => {}
+        Some(draft) if draft.spec.recipe == Some(RecipeSpec::Jobs) => {
+            findings
+                .error(
+                    place,
+                    format!("`filler`: the tasks of `{service}` come before all filler by themselves"),
+                )
+                .help("take it out of `filler`");
+        }
         Some(draft) => {
             findings
                 .error(place, format!("`filler`: service `{service}` is steady, so it can't be throttled"))

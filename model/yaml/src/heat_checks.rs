@@ -34,6 +34,7 @@ pub(super) fn check(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
             Some(RecipeSpec::Mail(_)) => "mail is slow",
             Some(RecipeSpec::Vault(_)) => "friends' backups are slow",
             Some(RecipeSpec::Web(_)) => "every site is slow",
+            Some(RecipeSpec::Jobs) => "tasks are handed out slowly",
             Some(RecipeSpec::Yacy(_)) | None => continue,
         };
         findings.notice(

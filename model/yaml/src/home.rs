@@ -121,7 +121,10 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         outdoor: sensor::take(&mut fields, "outdoor", SensorUse::Temperature, findings),
         presence: sensor::take(&mut fields, "presence", SensorUse::YesOrNo, findings),
         energy: fields.take("energy").and_then(|n| energy::read(n, findings)).unwrap_or_default(),
-        filler: fields.take("filler").map_or_else(Vec::new, |n| filler::read(n, &services, findings)),
+        filler: fields
+            .take("filler")
+            .map_or_else(Vec::new, |n| filler::read(n, &services, outside, findings)),
+        lending: fields.take("jobs").map(|n| super::lending::read(n, findings)).unwrap_or_default(),
     };
     let registries = super::registries::read(section(&mut fields, "registries", findings), findings);
     compose::report_unread_top_keys(fields, findings);
@@ -152,6 +155,8 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     cross_checks::ports(&services, findings);
     app::check(&services, spec.volumes.len(), findings);
     heat_checks::check(&spec, root, findings);
+    super::yacy::note_ports(&mut spec);
+    super::yacy::check(&spec, root, findings);
     Some(spec)
 }
 

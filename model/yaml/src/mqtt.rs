@@ -1,8 +1,8 @@
 //! `mqtt:`, the home's broker, and the names of topics.
 
 use super::diagnostics::Findings;
-use super::environment::password;
 use super::fields::{Fields, boolean, non_empty_text, text, whole};
+use super::secret_reference::password;
 use super::yaml_tree::{Key, Node, Value};
 use std::net::IpAddr;
 use thermidor_model::spec::MqttSpec;

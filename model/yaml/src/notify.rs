@@ -1,8 +1,8 @@
 //! `notify:` and `silence:`
 
 use super::diagnostics::Findings;
-use super::environment::password;
 use super::fields::{Fields, boolean, items, non_empty_text, whole};
+use super::secret_reference::password;
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeSet;
 use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl, Reminder, SmtpSpec};

@@ -1,9 +1,8 @@
 //! One entry of `radiators:`.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, number, temperature, text};
+use super::fields::{Fields, choice, number, temperature, text};
 use super::sensor::SensorUse;
-use super::service::choice;
 use super::yaml_tree::{Key, Node};
 use super::{air, comfort, day_spans, element, sensor};
 use thermidor_model::spec::{Heats, RadiatorHeating, RadiatorSpec, RoomSpec};

@@ -2,18 +2,18 @@
 
 use super::certificate_file::certificate_file;
 use super::diagnostics::Findings;
-use super::environment::password;
-use super::fields::{Fields, boolean, items, name as name_of, non_empty_text, size, text};
+use super::fields::{Fields, boolean, choice, items, name as name_of, non_empty_text, size, text};
 use super::mail;
-use super::service::{SpecInputs, choice};
+use super::service::SpecInputs;
+use super::yacy::YACY_PORT;
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::HomeName;
 use thermidor_model::restore::MAIL_DATA;
 use thermidor_model::spec::{
-    PortSpec, RecipeSpec, STOP_GRACE_DEFAULT_S, VAULT_PORT, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec,
-    YacySpec, mail_domain,
+    JOBS_DATA, JOBS_PORT, PortSpec, RecipeSpec, STOP_GRACE_DEFAULT_S, VAULT_PORT, VaultSpec, VaultTermsSpec,
+    WEB_DATA, WebSpec, mail_domain,
 };
 
 /// What a recipe fills in where home.yaml sets nothing.
@@ -45,13 +45,8 @@ const LEND_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=1 << 50;
 /// Allowed upload and download limits, bytes a second.
 const RATE_BYTES_S: std::ops::RangeInclusive<u64> = 1 << 10..=1 << 40;
 
-const YACY_PORT: u16 = 8090;
-
 /// YaCy writes its index to disk when it stops, which takes over half a minute.
 const YACY_STOP_S: u64 = 60;
-
-/// Default Java heap of YaCy, MiB.
-const YACY_HEAP_MIB: u64 = 600;
 
 fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
     match recipe {
@@ -72,6 +67,11 @@ fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
             volume_path: Some("/opt/yacy_search_server/DATA"),
             brings_volume: false,
             stop_grace_s: YACY_STOP_S,
+        },
+        "jobs" => Defaults {
+            ports: vec![PortSpec { published: JOBS_PORT, target: JOBS_PORT, proxy_protocol: false }],
+            volume_path: Some(JOBS_DATA),
+            ..Defaults::default()
         },
         // Its ports and its volume are added when the whole file is read.
         "web" => Defaults { volume_path: Some(WEB_DATA), brings_volume: true, ..Defaults::default() },
@@ -106,34 +106,18 @@ pub(super) fn read(
         "mail" => mail::read(inner, outside, findings).map(RecipeSpec::Mail),
         "vault" => vault(inner, findings).map(RecipeSpec::Vault),
         "web" => Some(RecipeSpec::Web(web(inner, outside, findings))),
-        "yacy" => yacy(inner, findings).map(RecipeSpec::Yacy),
+        "yacy" => super::yacy::read(inner, findings).map(RecipeSpec::Yacy),
+        "jobs" => {
+            inner.finish(&[], findings);
+            Some(RecipeSpec::Jobs)
+        }
         other => {
-            choice(recipe, &fields.at("recipe"), other, &["mail", "vault", "web", "yacy"], findings);
+            choice(recipe, &fields.at("recipe"), other, &["jobs", "mail", "vault", "web", "yacy"], findings);
             None
         }
     });
     let defaults = defaults(name, spec.as_ref());
     (spec, defaults)
-}
-
-fn yacy(mut fields: Fields<'_>, findings: &mut Findings) -> Option<YacySpec> {
-    const NETWORKS: &[&str] = &["freeworld", "webportal", "intranet"];
-    let network = fields.take("network").map_or(Some("freeworld".to_string()), |n| {
-        let given = text(n, &fields.at("network"), findings)?;
-        if !NETWORKS.contains(&given) {
-            choice(n, &fields.at("network"), given, NETWORKS, findings);
-            return None;
-        }
-        Some(given.to_string())
-    });
-    let heap_mib = fields.take("heap").map_or(Some(YACY_HEAP_MIB), |n| {
-        size(n, &fields.at("heap"), 256 << 20..=256 << 30, findings).map(|bytes| bytes >> 20)
-    });
-    let password = fields
-        .take("password")
-        .map_or(Some(None), |n| password(n, &fields.at("password"), "search", findings).map(Some));
-    fields.finish(&["network", "heap", "password"], findings);
-    Some(YacySpec { network: network?, heap_mib: heap_mib?, password: password? })
 }
 
 fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings) -> WebSpec {

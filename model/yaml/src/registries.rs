@@ -1,8 +1,8 @@
 //! `registries:`, the logins at registries of images.
 
 use super::diagnostics::Findings;
-use super::environment::password;
 use super::fields::{Fields, non_empty_text};
+use super::secret_reference::password;
 use super::yaml_tree::{Key, Node};
 use std::collections::BTreeMap;
 use thermidor_model::spec::RegistrySpec;

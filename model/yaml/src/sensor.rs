@@ -1,10 +1,10 @@
 //! A sensor: its source, and the unit of its number.
 
 use super::diagnostics::Findings;
-use super::environment::secret_name;
-use super::fields::{Fields, duration, non_empty_text, number, temperature, text};
+use super::fields::{Fields, choice, duration, non_empty_text, number, temperature, text};
 use super::mqtt::topic;
-use super::service::{argv, choice};
+use super::secret_reference::secret_name;
+use super::service::argv;
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::spec::units::TEMPERATURE_UNITS;

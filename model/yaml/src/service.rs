@@ -1,14 +1,14 @@
 //! One entry of `services:`: fields of the Compose Specification, Thermidor's own, and defaults of its recipe.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, duration, items, name, non_empty_text, number, size, text};
+use super::fields::{Fields, choice, duration, items, name, non_empty_text, number, size, text};
 use super::files::ReadFile;
 use super::yaml_tree::{Key, Node, Value};
 use super::{backup, build, compose, environment, mail, ports, recipe, volumes};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::RadiatorName;
 use thermidor_model::spec::suggest::split_shell;
-use thermidor_model::spec::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, ServiceSpec, nearest};
+use thermidor_model::spec::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, ServiceSpec};
 
 /// What reading a service needs besides the file.
 pub(super) struct SpecInputs<'a> {
@@ -57,7 +57,7 @@ pub(super) fn read(
     if !has_source && findings.problems.len() == before {
         findings
             .error(key.place, format!("`{path}` has nothing to run"))
-            .help("give it an `image:`, a `build:` folder or a `recipe:` (mail, vault, web, yacy)");
+            .help("give it an `image:`, a `build:` folder or a `recipe:` (jobs, mail, vault, web, yacy)");
     }
     let command = fields.take("command").and_then(|n| argv(n, &fields.at("command"), findings));
     let entrypoint = fields.take("entrypoint").and_then(|n| argv(n, &fields.at("entrypoint"), findings));
@@ -174,15 +174,6 @@ pub(super) fn heat_class(node: &Node, path: &str, findings: &mut Findings) -> Op
             choice(node, &format!("{path}.heat"), other, &["steady", "elastic"], findings);
             None
         }
-    }
-}
-
-/// Reports a value that is not one of the allowed ones.
-pub(super) fn choice(node: &Node, path: &str, given: &str, words: &[&str], findings: &mut Findings) {
-    let problem =
-        findings.error(node.place, format!("`{path}` must be {}, not `{given}`", words.join(" or ")));
-    if let Some(near) = nearest(given, words.iter().copied()) {
-        problem.help(format!("did you mean `{near}`?"));
     }
 }
 

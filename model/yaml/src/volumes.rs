@@ -2,9 +2,8 @@
 
 use super::compose;
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, items, name, size, text, unknown, whole};
+use super::fields::{Fields, boolean, choice, items, name, size, text, unknown, whole};
 use super::recipe::Defaults;
-use super::service::choice;
 use super::yaml_tree::{Key, Node, Value};
 use std::path::{Component, Path};
 use thermidor_model::VolumeName;

@@ -65,8 +65,10 @@ fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<
             continue;
         }
         for draft in drafts {
-            if matches!(service.recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)))
-            {
+            if matches!(
+                service.recipe,
+                Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)
+            ) {
                 findings
                     .error(draft.place, format!("`{path}`: this recipe has no pages to show"))
                     .help("write `web:` at the service or app that has them");

@@ -1,8 +1,7 @@
 //! One `web:` of a service or an app: its names, and the port that each leads to.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, non_empty_text, whole};
-use super::service::choice;
+use super::fields::{Fields, boolean, choice, non_empty_text, whole};
 use super::yaml_tree::{Node, Value};
 use std::collections::BTreeSet;
 use std::net::IpAddr;

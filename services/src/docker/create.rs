@@ -245,7 +245,7 @@ fn default_memory_limit(plan: &ContainerSpec) -> Option<i64> {
 }
 
 /// The machine's memory, bytes; `None` if the kernel can't limit a container's share of it.
-pub(crate) fn memory_of_machine() -> Option<u64> {
+pub fn memory_of_machine() -> Option<u64> {
     if memory_cgroup::why_unavailable().is_some() {
         return None;
     }

@@ -4,14 +4,18 @@
 use super::create::body;
 use super::lifecycle::ignore_statuses;
 use super::{ContainerSpec, Engine, EngineError};
-use bollard::query_parameters::{CreateContainerOptionsBuilder, StartContainerOptions};
+use crate::recipe::boinc;
+use bollard::query_parameters::{
+    CreateContainerOptionsBuilder, ListContainersOptionsBuilder, StartContainerOptions,
+};
 use std::collections::HashMap;
+use std::time::Duration;
 use thermidor_model::ServiceName;
 
 /// Label: filler, and of which home.
 const LABEL_FILLER: &str = "thermidor.filler";
 /// The kernel kills this container first when memory is short.
-const OOM_SCORE: i64 = 1000;
+pub(super) const OOM_SCORE: i64 = 1000;
 
 /// The owner of its network. No service has such a name.
 fn network_owner(filler: &ServiceName) -> String {
@@ -51,6 +55,12 @@ impl Engine {
         self.last_lines(&self.filler_container(filler), lines).await
     }
 
+    /// Stops its container, if that is there.
+    pub async fn stop_filler(&self, filler: &ServiceName, grace: Duration) -> Result<(), EngineError> {
+        let name = self.filler_container(filler);
+        self.stop_named(&name, &name, None, grace).await
+    }
+
     /// Removes its container and its network, if they are there.
     pub async fn remove_filler(&self, filler: &ServiceName) -> Result<(), EngineError> {
         self.remove_filler_container(&self.filler_container(filler)).await?;
@@ -60,6 +70,24 @@ impl Engine {
             self.call(&what, self.config.limits.act, client.remove_network(&network)).await,
             &[404],
         )
+    }
+
+    /// Removes all filler and all sandboxes of the home.
+    pub async fn remove_work(&self) -> Result<(), EngineError> {
+        let filters = HashMap::from([("label", vec![format!("{LABEL_FILLER}={}", self.config.home)])]);
+        let (client, options) =
+            (self.client().await?, ListContainersOptionsBuilder::default().all(true).filters(&filters));
+        let found = self
+            .call("list filler", self.config.limits.act, client.list_containers(Some(options.build())))
+            .await?;
+        let names = found.into_iter().flat_map(|container| container.names.unwrap_or_default());
+        for filler in names.filter_map(|name| name.rsplit('.').next()?.parse().ok()).chain([boinc::name()]) {
+            self.remove_filler(&filler).await?;
+        }
+        for lane in super::sandbox::LANES {
+            self.clear_lane(lane).await?;
+        }
+        Ok(())
     }
 
     async fn remove_filler_container(&self, name: &str) -> Result<(), EngineError> {

@@ -14,7 +14,7 @@ use thermidor_host::durable_file;
 use thermidor_model::ServiceName;
 
 /// The user and the group in the container.
-const USER: u32 = 5010;
+pub const USER: u32 = 5010;
 
 /// How the client's messages begin that say nothing about why it has no work.
 const ROUTINE: [&str; 10] = [
@@ -89,8 +89,17 @@ impl BoincFolders {
     /// Creates both, with the account.
     pub fn prepare(&self, account: &BoincAccount) -> io::Result<()> {
         self.write("account.xml", &account.file()?)?;
+        self.make_data()
+    }
+
+    pub(super) fn make_data(&self) -> io::Result<()> {
         durable_file::make_dir(&self.data)?;
         chown(&self.data, Some(USER), Some(USER))
+    }
+
+    /// The client runs so many tasks at once, and asks for work accordingly.
+    pub fn set_tasks(&self, count: u32) -> io::Result<()> {
+        self.write("tasks", &format!("{count}\n"))
     }
 
     /// The container ends when this file is missing, or its time is over.

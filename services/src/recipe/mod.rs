@@ -6,6 +6,7 @@ pub mod certificate;
 mod compose;
 mod config_files;
 pub mod image_context;
+pub mod jobs;
 pub mod mail;
 mod mail_calendars;
 mod mail_config;
@@ -19,6 +20,7 @@ pub mod vault;
 pub mod web;
 pub mod web_authority;
 pub mod web_config;
+pub mod worker;
 pub mod yacy;
 
 use crate::docker::{BindMount, ContainerSpec};
@@ -87,6 +89,7 @@ pub fn resolve(
         Some(RecipeSpec::Yacy(settings)) => yacy::resolve(service, spec, settings, inputs),
         Some(RecipeSpec::Vault(_)) => vault::resolve(service, spec, inputs),
         Some(RecipeSpec::Web(_)) => web::resolve(service, spec, inputs),
+        Some(RecipeSpec::Jobs) => jobs::resolve(service, spec, inputs),
     }
 }
 
@@ -94,9 +97,9 @@ pub fn resolve(
 /// if the recipe has those. The ingress uses this list.
 pub fn ports(spec: &ServiceSpec) -> Vec<PortSpec> {
     match &spec.recipe {
-        None | Some(RecipeSpec::Web(_)) => spec.ports.clone(),
+        None | Some(RecipeSpec::Web(_) | RecipeSpec::Jobs) => spec.ports.clone(),
         Some(RecipeSpec::Mail(_)) => mail::ports(&spec.ports),
-        Some(RecipeSpec::Yacy(_)) => yacy::ports(&spec.ports),
+        Some(RecipeSpec::Yacy(_)) => yacy::ports(spec),
         Some(RecipeSpec::Vault(_)) => vault::ports(&spec.ports),
     }
 }

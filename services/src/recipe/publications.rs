@@ -38,7 +38,7 @@ pub fn publications(spec: &ServiceSpec) -> Vec<Publication<'_>> {
     all.extend(spec.web.iter().map(|site| Publication {
         kind: PortKind::Inner,
         published: site.inner_port,
-        target: site.port,
+        target: super::yacy::target(spec, site.port),
         part: spec.app.as_ref().zip(site.part.as_ref()).map(|(app, part)| app.network_owner(part)),
     }));
     all
@@ -50,5 +50,7 @@ pub fn is_web_server(spec: &ServiceSpec) -> bool {
 
 /// Whether its connections come from the clients' own addresses.
 pub fn sees_clients(spec: &ServiceSpec) -> bool {
-    spec.app.is_some() || is_web_server(spec)
+    // YaCy lets private addresses search without a limit.
+    let is_yacy = spec.own_network && matches!(spec.recipe, Some(RecipeSpec::Yacy(_)));
+    spec.app.is_some() || is_web_server(spec) || is_yacy
 }

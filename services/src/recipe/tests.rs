@@ -46,7 +46,8 @@ fn mail() -> ServiceSpec {
 }
 
 fn yacy() -> ServiceSpec {
-    let settings = YacySpec { network: "intranet".into(), heap_mib: 900, password: None };
+    let settings =
+        YacySpec { network: "intranet".into(), heap_mib: 900, password: None, ..Default::default() };
     ServiceSpec {
         recipe: Some(RecipeSpec::Yacy(settings)),
         image: None,
@@ -186,7 +187,7 @@ fn yacy_uses_the_official_image_by_default_and_a_minimum_stop_time() {
 fn yacy_gets_its_password_from_a_secret() {
     let with = |name: &str| {
         let password = Some(SecretName(name.into()));
-        let settings = YacySpec { network: "intranet".into(), heap_mib: 900, password };
+        let settings = YacySpec { network: "intranet".into(), heap_mib: 900, password, ..Default::default() };
         resolved(&ServiceSpec { recipe: Some(RecipeSpec::Yacy(settings)), ..yacy() })
     };
     assert_eq!(with("known").unwrap().environment["ADMIN_PASSWORD"], "sesame");

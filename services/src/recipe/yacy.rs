@@ -7,7 +7,7 @@ use crate::docker::{ContainerSpec, ImageSource};
 use crate::probe::Probe;
 use std::time::Duration;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{PortSpec, ServiceSpec, YacySpec};
+use thermidor_model::spec::{PortSpec, RecipeSpec, ServiceSpec, YacySpec};
 
 pub const IMAGE: &str = "yacy/yacy_search_server:latest";
 /// The value of `image:` that selects the stand-in, for tests without a registry.
@@ -21,7 +21,8 @@ pub const ALIVE: &str = "/Status.html";
 /// The port of its web pages.
 pub const HTTP: u16 = 8090;
 const HTTPS: u16 = 8443;
-/// Replaces the image's public administrator password, then starts the given command.
+const PORT_VARIABLE: &str = "YACY_PORT";
+/// Replaces the image's public administrator password and adjusts YaCy's settings, then starts the given command.
 const LOCK: &str = include_str!("yacy.sh");
 /// The command of the image.
 const START: [&str; 3] = ["/bin/sh", "/opt/yacy_search_server/startYACY.sh", "-f"];
@@ -50,9 +51,28 @@ pub fn stand_in() -> ImageSource {
     )
 }
 
-pub(super) fn ports(declared: &[PortSpec]) -> Vec<PortSpec> {
-    if !declared.is_empty() {
-        return declared.to_vec();
+/// The port on which it listens. It tells other peers that one, so it is the published port wherever that can be.
+pub fn http_port(spec: &ServiceSpec) -> u16 {
+    let published = spec.ports.iter().find(|port| port.target == HTTP).map(|port| port.published);
+    let is_free = |port: &u16| *port >= 1024 && spec.ports.iter().all(|other| other.target != *port);
+    let follows = matches!(&spec.recipe, Some(RecipeSpec::Yacy(yacy)) if yacy.follows_port);
+    published
+        .filter(|port| follows && is_free(port) && !spec.environment.contains_key(PORT_VARIABLE))
+        .unwrap_or(HTTP)
+}
+
+/// The port of the container that home.yaml means with this one.
+pub fn target(spec: &ServiceSpec, declared: u16) -> u16 {
+    if declared == HTTP { http_port(spec) } else { declared }
+}
+
+pub(super) fn ports(spec: &ServiceSpec) -> Vec<PortSpec> {
+    if !spec.ports.is_empty() {
+        return spec
+            .ports
+            .iter()
+            .map(|port| PortSpec { target: target(spec, port.target), ..*port })
+            .collect();
     }
     [HTTP, HTTPS].map(|port| PortSpec { published: port, target: port, proxy_protocol: false }).to_vec()
 }
@@ -70,13 +90,22 @@ pub(super) fn resolve(
         None => ImageSource::pull(IMAGE),
     };
     let mut plan = compose::plan(service, spec, inputs, source)?;
-    // YaCy maps YACY_FOO_BAR to its setting foo.bar. The heap size applies from the second start on; the first one
-    // always takes 600 MB.
+    // YaCy maps YACY_FOO_BAR to its setting foo.bar, which its first start ignores for the heap. What is not named here
+    // stays as a person has set it.
+    let (heap_mib, has_https) =
+        (settings.declared_heap_mib(), plan.ports.iter().any(|port| port.target == HTTPS));
     let defaults = [
-        ("YACY_NETWORK_UNIT_DEFINITION", format!("defaults/yacy.network.{}.unit", settings.network)),
-        ("YACY_JAVASTART_XMX", format!("Xmx{}m", settings.heap_mib)),
+        (
+            "YACY_NETWORK_UNIT_DEFINITION",
+            settings.declared_network().map(|it| format!("defaults/yacy.network.{it}.unit")),
+        ),
+        ("YACY_JAVASTART_XMX", heap_mib.map(|mib| format!("Xmx{mib}m"))),
+        ("_JAVA_OPTIONS", heap_mib.map(|mib| format!("-Xmx{mib}m"))),
+        (PORT_VARIABLE, Some(http_port(spec).to_string())),
+        ("YACY_SERVER_HTTPS", (!has_https).then(|| "false".to_owned())),
+        ("CONTRIBUTE_PAUSE_MS", settings.contributes.map(|pages| (2 * 60_000 / pages.max(1)).to_string())),
     ];
-    for (name, value) in defaults {
+    for (name, value) in defaults.into_iter().filter_map(|(name, value)| Some((name, value?))) {
         plan.environment.entry(name.to_owned()).or_insert(value);
     }
     if let Some(secret) = &settings.password {

@@ -11,14 +11,18 @@ use thermidor_model::telemetry::Readiness;
 use thermidor_model::testing::{mount, plain_service};
 use thermidor_services::docker::ContainerSpec;
 use thermidor_services::recipe::{ResolveInputs, VolumePlace, resolve, yacy};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use thermidor_services::yacy_admin::{YacyAdmin, md5_hex};
 
 fn plan(stage: &TestEngine, stop_s: u64, password: Option<&str>) -> ContainerSpec {
+    plan_with(stage, stop_s, password, YacySpec { network: "intranet".into(), ..YacySpec::default() })
+}
+
+fn plan_with(stage: &TestEngine, stop_s: u64, password: Option<&str>, settings: YacySpec) -> ContainerSpec {
     let volume = VolumeName::new("index").unwrap();
     let place = VolumePlace { folder: stage.folder("volume"), mountpoint: None };
     let environment = BTreeMap::from([("STANDIN_STOP_S".to_owned(), EnvValue::Plain(stop_s.to_string()))]);
     let secret = password.map(|_| SecretName("search".into()));
-    let settings = YacySpec { network: "intranet".into(), heap_mib: 600, password: secret };
+    let settings = YacySpec { password: secret, ..settings };
     let spec = ServiceSpec {
         recipe: Some(RecipeSpec::Yacy(settings)),
         image: Some(yacy::STAND_IN.into()),
@@ -66,7 +70,8 @@ async fn yacy_keeps_its_data_after_a_slow_stop_and_a_kill() {
     // Longer than Docker's default of 10 s.
     stage.engine.stop(&search, Duration::from_secs(plan.stop_grace_s)).await.unwrap();
     assert_eq!(stage.engine.find(&search).await.unwrap().unwrap().exit_code, Some(0));
-    let index = || std::fs::read_to_string(stage.folder("volume").join("INDEX/standin.txt")).unwrap();
+    let index =
+        || std::fs::read_to_string(stage.folder("volume").join("INDEX/intranet/standin.txt")).unwrap();
     assert_eq!(index(), "# started\n# stopped in order\n");
     start(&stage, 2).await;
     stage.engine.kill(&search).await.unwrap();
@@ -77,14 +82,14 @@ async fn yacy_keeps_its_data_after_a_slow_stop_and_a_kill() {
     assert_eq!(index(), "# started\n# stopped in order\n# started\n# started\n");
 }
 
-/// Whether a login gives access to the administration; `login` is `admin:` and a password in base64.
-async fn lets_in(ip: IpAddr, login: &str) -> bool {
-    let mut stream = tokio::net::TcpStream::connect((ip, yacy::HTTP)).await.unwrap();
-    let ask = format!("GET /ConfigAccounts_p.html HTTP/1.0\r\nAuthorization: Basic {login}\r\n\r\n");
-    stream.write_all(ask.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer.starts_with("HTTP/1.0 200")
+/// Whether a password gives access to the administration.
+async fn lets_in(ip: IpAddr, password: &str) -> bool {
+    let realm = include_str!("../../yacy-standin/yacy.init")
+        .lines()
+        .find_map(|line| line.strip_prefix("adminRealm="));
+    let digest = md5_hex(&format!("admin:{}:{password}", realm.unwrap()));
+    let admin = YacyAdmin { address: (ip, yacy::HTTP).into(), user: "admin".into(), digest };
+    admin.get("/ConfigAccounts_p.html").await.is_ok()
 }
 
 #[tokio::test]
@@ -92,8 +97,8 @@ async fn yacy_accepts_only_its_own_password_and_not_the_default() {
     let Some(stage) = TestEngine::set("yacy_accepts_only_its_own_password_and_not_the_default").await else {
         return;
     };
-    const KNOWN: &str = "YWRtaW46eWFjeQ==";
-    const OWN: &str = "YWRtaW46bydoYXJhICYgXDEvJXM=";
+    const KNOWN: &str = "yacy";
+    const OWN: &str = "o'hara & \\1/%s";
     let search = name("search");
     let settings = stage.folder("volume").join("SETTINGS/yacy.conf");
     let mut epoch = 0;
@@ -112,8 +117,56 @@ async fn yacy_accepts_only_its_own_password_and_not_the_default() {
     std::fs::write(&settings, &known).unwrap();
     assert!(!lets_in(serve(None).await, KNOWN).await, "one that is there");
 
-    let ip = serve(Some("o'hara & \\1/%s")).await;
+    let ip = serve(Some(OWN)).await;
     assert!(lets_in(ip, OWN).await && !lets_in(ip, KNOWN).await);
     let ip = serve(None).await;
     assert!(lets_in(ip, OWN).await, "what somebody has set stays");
+}
+
+#[tokio::test]
+async fn what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise() {
+    let Some(stage) =
+        TestEngine::set("what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise").await
+    else {
+        return;
+    };
+    let (search, mut epoch) = (name("search"), 0);
+    let mut serve = async |settings: YacySpec| {
+        epoch += 1;
+        stage.engine.remove(&search).await.unwrap();
+        assert_eq!(stage.engine.prepare(&plan_with(&stage, 0, None, settings)).await, Readiness::Ready);
+        YacyAdmin::of(&stage.engine, &search, (start(&stage, epoch).await, yacy::HTTP).into()).await.unwrap()
+    };
+    let has = |lines: &[&str]| {
+        let kept = std::fs::read_to_string(stage.folder("volume").join("SETTINGS/yacy.conf")).unwrap();
+        lines.iter().for_each(|line| assert!(kept.lines().any(|it| it == *line), "{line} in {kept}"));
+    };
+    let has_heap = async |admin: &YacyAdmin, mib: u64| {
+        assert!(admin.get("/api/status_p.xml").await.unwrap().contains(&format!("<max>{}<", mib << 20)));
+    };
+    let admin = serve(YacySpec { heap_mib: 900, contributes: Some(60), ..YacySpec::default() }).await;
+    has_heap(&admin, 900).await;
+    has(&[
+        "crawlResponse=true",
+        "autocrawl=true",
+        "50_localcrawl_busysleep=2000",
+        "remotesearch.maxload.solr=1000.0",
+    ]);
+    const INTRANET: &str = "network.unit.definition=defaults/yacy.network.intranet.unit";
+    for setting in [INTRANET, "javastart_Xmx=Xmx1500m"] {
+        admin
+            .get(&format!("/ConfigProperties_p.html?key={}", setting.replace('=', "&value=")))
+            .await
+            .unwrap();
+    }
+    has_heap(&serve(YacySpec::default()).await, 1500).await;
+    has(&[
+        INTRANET,
+        "crawlResponse=false",
+        "autocrawl=false",
+        "50_localcrawl_busysleep=10",
+        "50_localcrawl_loadprereq=1000.0",
+    ]);
+    has_heap(&serve(YacySpec { names_defaults: [true; 2], ..YacySpec::default() }).await, 600).await;
+    has(&[&INTRANET.replace("intranet", "freeworld")]);
 }

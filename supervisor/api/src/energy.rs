@@ -4,7 +4,8 @@ use super::status::VERSION;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::energy::{ClassTallies, EnergyTally};
-use thermidor_model::energy_ledger::{CalendarMonth, RadiatorLedger};
+use thermidor_model::energy_ledger::{CalendarMonth, RadiatorLedger, SharedComputing};
+use thermidor_model::name::HomeName;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EnergyReport {
@@ -19,6 +20,9 @@ pub struct EnergyReport {
     pub classes: Vec<EnergyLine>,
     pub services: Vec<EnergyLine>,
     pub months: Vec<EnergyLine>,
+    /// What the jobs of each friend have used here, and ours there.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub friends: BTreeMap<HomeName, SharedComputing>,
     /// Radiators whose last hours may be missing, and why.
     pub not_answering: BTreeMap<String, String>,
 }
@@ -63,6 +67,7 @@ impl EnergyReport {
         let mut classes = ClassTallies::default();
         let [mut radiators, mut services, mut months]: [BTreeMap<String, EnergyTally>; 3] =
             Default::default();
+        let mut friends = BTreeMap::<HomeName, SharedComputing>::new();
         for RadiatorLedger { radiator, ledger } in ledgers {
             for (its_month, record) in
                 ledger.months.iter().filter(|(its, _)| month.is_none_or(|asked| asked == **its))
@@ -70,6 +75,11 @@ impl EnergyReport {
                 classes += record.classes;
                 *radiators.entry(radiator.to_string()).or_default() += record.classes.total();
                 *months.entry(its_month.to_string()).or_default() += record.classes.total();
+                for (friend, shared) in &record.friends {
+                    let sum = friends.entry(friend.clone()).or_default();
+                    sum.given += shared.given;
+                    sum.received += shared.received;
+                }
                 for (service, tally) in &record.services {
                     *services.entry(service.to_string()).or_default() += *tally;
                 }
@@ -92,6 +102,7 @@ impl EnergyReport {
             ],
             services: lines(services),
             months: lines(months),
+            friends,
             not_answering: BTreeMap::new(),
         }
     }

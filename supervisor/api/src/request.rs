@@ -97,6 +97,8 @@ requests! {
         } -> Done,
         /// The same for a while.
         TargetUntil { radiator: RadiatorName, celsius: f64, until_ms: u64 } -> Done,
+        /// How a command reaches the server of jobs.
+        Jobs -> crate::jobs::JobsAccess,
         /// Sends a test message by each channel of `notify:`.
         NotifyTest -> Vec<crate::notify::ChannelTest>,
         /// Sets the mode of the whole home.

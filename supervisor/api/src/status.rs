@@ -18,7 +18,9 @@ use thermidor_model::sentences::older;
 use thermidor_model::spec::{OnDegraded, ServiceSpec, VolumeDriver};
 use thermidor_model::state::{Phase, Service, State, Volume};
 use thermidor_model::superseded::NewerGeneration;
-use thermidor_model::telemetry::{Instance, ProbeReport, Readiness, ReplicaState, ResyncProgress};
+use thermidor_model::telemetry::{
+    CrawlerReport, Instance, ProbeReport, Readiness, ReplicaState, ResyncProgress,
+};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_planner::placement::Reason;
 use thermidor_services::recipe::publications::publications;
@@ -120,6 +122,9 @@ pub struct ServiceLine {
     /// The result of the last probe; `None`: it has no probe, or no result yet.
     #[serde(default)]
     pub probe: Option<ProbeReport>,
+    /// Of a YaCy that runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crawler: Option<CrawlerReport>,
     /// Whether it was stopped by command, or has ended with `restart: no`; `None`: the daemon's version does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_on_purpose: Option<bool>,
@@ -386,6 +391,7 @@ fn service_line(
             .or_else(|| instance.map(|i| i.detail.clone()))
             .unwrap_or_default(),
         probe: probe.cloned(),
+        crawler: instance.filter(|it| it.running).and_then(|it| it.serving.crawler),
         down_on_purpose: Some(stays_ended || state.overrides.stopped.contains(name)),
         awaits_answer: instance.filter(|it| it.running).is_some_and(|it| {
             it.serving.awaits_answer

@@ -10,7 +10,7 @@ pub(super) mod startup_wait;
 
 use self::floating_address::AddressFlag;
 use self::home_file::{HomeFile, extended};
-use self::new_service::Recipe;
+use self::new_service::{AddAnswers, Recipe};
 use self::password::Password;
 use self::startup_wait::StartupWait;
 use super::apply::{self, Consent, Proposal};
@@ -29,12 +29,8 @@ pub struct AddArgs {
     /// What to add.
     #[arg(value_enum)]
     service: Recipe,
-    /// Domain of the mail addresses, such as example.org; asked for if omitted.
-    #[arg(long)]
-    domain: Option<String>,
-    /// Name of the first mail account, such as `marie` for marie@example.org; asked for if omitted.
-    #[arg(long, value_name = "NAME")]
-    account: Option<String>,
+    #[command(flatten)]
+    answers: AddAnswers,
     #[command(flatten)]
     floating: AddressFlag,
     /// The home.yaml that gets the service; created if there is none.
@@ -62,21 +58,21 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     if let Some(there) = there {
         let what = args.service.name();
         let text = format!("this home has {what} already: the service {there}; nothing was changed");
-        let account = args.account.as_deref().unwrap_or("NAME");
+        let account = args.answers.account.as_deref().unwrap_or("NAME");
         return Err(CommandError::new(text).with_hint(match args.service {
             Recipe::Mail => format!("`thermidor mail account add {account}` gives it another account"),
-            Recipe::Yacy => {
+            Recipe::Yacy | Recipe::Jobs => {
                 format!("`thermidor service show {there}` shows it, and home.yaml has its settings")
             }
         }));
     }
-    let (domain, account) = (args.domain.as_deref(), args.account.as_deref());
-    let new_service = args.service.new_service(args.service.name(), domain, account, &old, &state, &home)?;
+    let new_service = args.service.new_service(args.service.name(), &args.answers, &old, &state, &home)?;
     let (text, additions) = extended(file, text, &old, &new_service)?;
     let (text, address) = args.floating.add_to(file, text, &state, &args.consent)?;
     let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
     home_file.warn_if_old(&state, &proposal);
-    proposal.show(&[&new_service.login.secret]);
+    let login = new_service.login.as_ref();
+    proposal.show(&Vec::from_iter(login.map(|login| login.secret.as_str())));
     if args.consent.dry_run {
         let address = address.map(|line| format!("\n{} would get at its end:\n\n{line}\n", file.display()));
         let parts = parts(file, &additions) + &address.unwrap_or_default();
@@ -85,10 +81,10 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     }
     let (new, _) = apply::validate(file, &text)?;
     preflight::print(paths, &home, new.services.get(&new_service.service));
-    let password = Password::of(&new_service.login, &state)?;
+    let password = login.map(|login| Password::of(login, &state)).transpose()?;
     proposal.confirm(&args.consent)?;
-    home_file.declare(paths, proposal, &text, &[(&new_service.login, &password)])?;
-    if let Some(domain) = new_service.login.user.split_once('@').map(|(_, domain)| domain) {
+    home_file.declare(paths, proposal, &text, &Vec::from_iter(login.zip(password.as_ref())))?;
+    if let Some(domain) = login.and_then(|login| Some(login.user.split_once('@')?.1)) {
         eprintln!(
             "  `thermidor mail setup {domain}` adds DNS records, signatures, a certificate and the spam filter."
         );
@@ -100,7 +96,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     StartupWait {
         paths,
         new_service: &new_service,
-        password: password.text(),
+        password: password.as_ref().and_then(Password::text),
         authority_pem: &state.authority_pem,
         limit,
     }

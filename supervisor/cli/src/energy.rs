@@ -5,7 +5,9 @@ use clap::Args;
 use thermidor_api::energy::{EnergyLine, EnergyReport};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::energy::Computing;
 use thermidor_model::energy_ledger::CalendarMonth;
+use thermidor_model::spec::units::rounded_duration;
 
 /// Less is printed as 0.
 const SHOWN_MIN_KWH: f64 = 0.005;
@@ -55,6 +57,11 @@ fn tables(report: &EnergyReport, span: &str) -> Vec<String> {
     if !report.services.is_empty() {
         tables.push(sums("SERVICE", report.services.iter()));
     }
+    if !report.friends.is_empty() {
+        let rows =
+            report.friends.iter().map(|(friend, it)| [friend.to_string(), used(it.given), used(it.received)]);
+        tables.push(table(["FRIEND", "GIVEN TO ITS JOBS", "RECEIVED FOR OURS"], rows));
+    }
     if report.months.len() > 1 {
         tables.push(sums("MONTH", report.months.iter()));
     }
@@ -75,6 +82,12 @@ fn sums<'a>(of: &str, lines: impl Iterator<Item = &'a EnergyLine>) -> String {
         ]
     };
     table([of, "GIVEN", "WANTED", "WASTED", "COST", "WOULD HAVE COST", "CO2"], lines.map(row))
+}
+
+pub fn used(computing: Computing) -> String {
+    let energy =
+        if computing.wh < 1000.0 { format!("{:.1} Wh", computing.wh) } else { kwh(computing.wh / 1000.0) };
+    format!("{energy}, {} of a core", rounded_duration((computing.core_s * 1000.0) as u64))
 }
 
 fn kwh(kwh: f64) -> String {

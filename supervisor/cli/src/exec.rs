@@ -36,16 +36,26 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
         Some(part) => engine.part_container(&service, &part),
         None => engine.container(&service),
     };
-    let socket = own_engine();
-    let program = if podman_socket().as_ref() == Some(&socket) { "podman" } else { "docker" };
-    let mut command = Command::new(program);
-    command.env("DOCKER_HOST", format!("unix://{}", socket.display())).env_remove("DOCKER_CONTEXT");
+    let mut command = engine_client();
     // A terminal would change the bytes of a dump that goes through a pipe.
     command.args(["exec", if stdin().is_terminal() && stdout().is_terminal() { "-it" } else { "-i" }]);
     command.args(args.user.iter().map(|user| format!("--user={user}"))).arg(container).args(&args.words);
     let why = command.exec();
-    Err(CommandError::new(format!("can't run `{program}`: {why}"))
-        .with_hint("install the engine's command line client on this radiator"))
+    Err(no_client(&command, &why))
+}
+
+/// `docker` or `podman`, for the engine that the daemon uses.
+pub fn engine_client() -> Command {
+    let socket = own_engine();
+    let mut command =
+        Command::new(if podman_socket().as_ref() == Some(&socket) { "podman" } else { "docker" });
+    command.env("DOCKER_HOST", format!("unix://{}", socket.display())).env_remove("DOCKER_CONTEXT");
+    command
+}
+
+pub fn no_client(command: &Command, why: &std::io::Error) -> CommandError {
+    CommandError::new(format!("can't run `{}`: {why}", command.get_program().display()))
+        .with_hint("install the engine's command line client on this radiator")
 }
 
 /// The service and the part that are meant, if they are active on this radiator. An app's only part need not be named.

@@ -13,7 +13,7 @@ const EXAMPLES: &str = include_str!("examples.txt");
 /// A group shows so many examples of its commands.
 const GROUP_EXAMPLES: usize = 3;
 
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
     ("Every day", &["status", "events", "logs", "top", "doctor"]),
     ("Change the home", &["edit", "add", "apply", "check", "home-yaml", "secret", "notify"]),
     ("Heat", &["target", "mode", "off", "on", "energy", "simulate"]),
@@ -24,6 +24,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
             "service", "volume",
         ],
     ),
+    ("Useful work", &["job", "search"]),
     ("Backups", &["friend", "backup", "restore", "kit"]),
     ("Machines", &["init", "invite", "join", "leave", "radiator", "upgrade", "system"]),
     ("Emergencies", &["rescue", "recover", "resume"]),

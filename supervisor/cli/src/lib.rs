@@ -28,6 +28,7 @@ mod home_yaml;
 mod import;
 mod init;
 mod invite;
+mod job;
 mod join;
 mod join_code;
 mod keys;
@@ -49,6 +50,7 @@ mod radiator_control;
 mod recover;
 mod rescue;
 mod restore;
+mod search;
 mod secret_input;
 mod secrets;
 mod service_control;
@@ -152,7 +154,7 @@ enum CliCommand {
         #[command(subcommand)]
         verb: kit::KitCommand,
     },
-    /// Add mail or a search engine, and wait until it answers.
+    /// Add mail, a search engine or jobs, and wait until it answers.
     ///
     /// It writes the service into home.yaml and applies that. Add other apps under `apps:` with `thermidor edit`.
     Add(add::AddArgs),
@@ -223,6 +225,13 @@ enum CliCommand {
     },
     /// Set mail up, and manage its accounts, DNS, queue and imports.
     Mail(mail::MailArgs),
+    /// Run batch jobs where heat is wanted.
+    Job {
+        #[command(subcommand)]
+        verb: job::JobCommand,
+    },
+    /// Search with the home's YaCy.
+    Search(search::SearchArgs),
     /// List the sites, their certificates and the DNS entries to make.
     Web(Output),
     /// List the services and where they run.
@@ -447,6 +456,8 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Backup { verb } => backup::main(paths, verb),
         CliCommand::Secret { verb } => secret(paths, verb),
         CliCommand::Mail(args) => mail::main(paths, args),
+        CliCommand::Job { verb } => job::main(paths, verb),
+        CliCommand::Search(args) => search::main(paths, &args),
         CliCommand::Web(output) => web::main(paths, output.format),
         CliCommand::Logs { service, follow, tail, since } => {
             show::logs(paths, service, follow, tail, since.as_deref())

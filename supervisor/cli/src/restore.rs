@@ -201,7 +201,9 @@ fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &S
 
 /// The last line of a restore that waits for `--keep` or `--undo`.
 fn swapped_text(service: &ServiceName, restore: &Restore) -> String {
-    let choice = restore.choice_text(service);
+    // It may not answer yet.
+    let choice =
+        format!("{service} now has {}. {}", restore.files_used_and_aside().0, restore.aside_text(service));
     match &restore.source {
         Some(source) => format!("{choice}. The restored files are from {source}"),
         None => choice,
@@ -441,7 +443,7 @@ mod tests {
         let restore =
             Restore { source: Some(source), ..Restore::new(1, RestoreOptions::default(), false, 0) };
         let said = swapped_text(&mail(), &restore);
-        assert!(said.starts_with("mail runs with the restored files"), "{said}");
+        assert!(said.starts_with("mail now has the restored files"), "{said}");
         assert!(said.contains("from alpes's backup 2db4be9b of 2026-06-15"), "{said}");
     }
 

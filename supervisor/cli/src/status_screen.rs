@@ -212,6 +212,9 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
             .filter(|line| !line.detail.is_empty())
             .map(|line| format!("{} is starting: {}.", line.name, line.detail)),
     );
+    notes.extend(
+        home.services.iter().filter_map(|line| Some(crate::search::crawler_text(&line.name, line.crawler?))),
+    );
     notes.extend(home.restores.iter().filter(|it| it.trouble.is_empty()).map(recovery::restore_text));
     notes.extend(home.updates.iter().map(|update| format!("update: {}", update.text)));
     notes.extend(

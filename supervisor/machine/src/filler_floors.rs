@@ -2,15 +2,20 @@
 //! hangs too, the guard and the next daemon find them in a file.
 
 use anyhow::Context as _;
+use rustix::io::Errno;
+use rustix::process::{Signal, kill_process};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
+use thermidor_host::cgroup::processes;
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
 
-/// A control group, and the cores to which it is limited.
+/// A control group, and the cores to which it is limited. With [`ENDS`] its processes are also told to end.
 pub type Floor = (PathBuf, f64);
+
+pub const ENDS: f64 = 0.0;
 
 const FILE: &str = "filler-floors.json";
 
@@ -22,9 +27,19 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// Throttles each group, whichever fails. Returns the failures.
 pub fn throttle(floors: Vec<Floor>) -> Vec<String> {
-    let failures =
-        floors.into_iter().filter_map(|(folder, cores)| CpuGroup::at(folder).throttle(cores).err());
-    failures.map(|e| format!("can't throttle a container: {e}")).collect()
+    let throttle = |(folder, cores): Floor| {
+        let ending = if cores == ENDS { processes(&folder) } else { Ok(Vec::new()) };
+        let throttled = CpuGroup::at(folder).throttle(cores);
+        for pid in ending? {
+            kill_process(pid, Signal::TERM).or_else(|e| if e == Errno::SRCH { Ok(()) } else { Err(e) })?;
+        }
+        throttled
+    };
+    floors
+        .into_iter()
+        .filter_map(|floor| throttle(floor).err())
+        .map(|e| format!("can't throttle a container: {e}"))
+        .collect()
 }
 
 /// Throttles the previous daemon's filler. It needs neither the home's state nor the container engine, so a daemon

@@ -195,6 +195,12 @@ impl ContainerSpecs {
         if has_other_names && matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
             plan.environment.insert("THERMIDOR_OTHER_NAMES".into(), "1".into());
         }
+        // Nor does one of an earlier version let friends work on jobs.
+        if state.spec().is_some_and(|home| home.jobs_service().is_some())
+            && matches!(spec.recipe, Some(RecipeSpec::Vault(_)))
+        {
+            plan.environment.insert("THERMIDOR_JOBS".into(), "1".into());
+        }
         // Mail folders get their new numbers at a start, so mail that runs needs another container.
         if let Some(rewound) = state.mail_rewound(name) {
             plan.environment.insert("THERMIDOR_REWOUND".into(), rewound.to_string());

@@ -211,6 +211,12 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     tracing::info!(%service, epoch, "stopping, within {} s", grace.as_secs());
     // Asked before the first signal: a program that is ending may have no handler any more.
     let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
+    let grace = match spec.zip(pid) {
+        Some((spec, pid)) => {
+            crate::yacy_stop::ask_first(containers, service, spec, pid).await.unwrap_or(grace)
+        }
+        None => grace,
+    };
     let grace_alone = if pid.is_some_and(ignores_sigterm) { Duration::ZERO } else { grace };
     let Err(why) = containers.engine.stop(service, grace).await else {
         containers.refresh().await;

@@ -57,3 +57,5 @@ pub mod volumes;
 pub mod web_config;
 
 pub use thermostat_dial::Measured;
+pub mod memory_kills;
+mod yacy_stop;

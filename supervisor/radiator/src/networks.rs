@@ -89,7 +89,11 @@ fn wanted_rules(containers: &Containers, firewall: &Firewall) -> Option<Firewall
     let state = containers.node.state().borrow();
     let has_networks = |spec: &HomeSpec| {
         spec.services.values().any(|service| service.own_network)
-            || spec.heating.filler.iter().any(|filler| matches!(filler, FillerSpec::Boinc { .. }))
+            || spec
+                .heating
+                .filler
+                .iter()
+                .any(|filler| matches!(filler, FillerSpec::Boinc { .. } | FillerSpec::Worker(_)))
     };
     if !firewall.is_used() && !has_networks(state.spec()?) {
         return None;

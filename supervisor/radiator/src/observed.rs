@@ -109,6 +109,7 @@ pub struct Observed {
     pub stopped_for_backup: BTreeSet<ServiceName>,
     /// Services that are frozen meanwhile.
     pub paused_for_backup: BTreeSet<ServiceName>,
+    pub crawlers: BTreeMap<ServiceName, thermidor_model::telemetry::CrawlerReport>,
     /// Services whose clients get no answer.
     pub silences: BTreeMap<ServiceName, NoAnswer>,
     /// Those that are to be stopped for that reason, until they are.
@@ -385,6 +386,7 @@ impl Observed {
                 .get(service)
                 .is_some_and(|seen| !seen.found.running && seen.found.exit_code == Some(0)),
             unchanged_ms: unchanged.as_millis() as u64,
+            crawler: self.crawlers.get(service).copied(),
         };
         match self.silences.get(service).filter(|_| instance.running && instance.healthy != Some(false)) {
             None => {}

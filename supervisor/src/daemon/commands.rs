@@ -16,7 +16,7 @@ use thermidor_heat::mode::{set_mode, turn_on};
 use thermidor_heat::target::{set_target, set_target_until};
 use thermidor_model::apply::context_pieces;
 use thermidor_model::spec::{
-    HomeSpec, unknown_apps, unknown_mail_features, unknown_name, unknown_verdict_keys,
+    HomeSpec, unknown_apps, unknown_mail_features, unknown_name, unknown_newest_keys,
 };
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::ReplicaState;
@@ -89,6 +89,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Explain { service, reply } => {
             reply.with(explain(leader, &context.engine, &state, service).await?)
         }
+        Request::Jobs(reply) => reply.with(thermidor_work::access::of_home(node, &state)?),
         Request::Energy { month, reply } => reply.with(energy_report::report(node, &state, month).await),
         Request::State(reply) => reply.with(context.containers.specs.sealed.opened_state(&state)),
         Request::Sources(reply) => reply.with(context.containers.specs.sealed.sources(&state)?),
@@ -246,7 +247,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
 
 /// Makes a declaration mean the same to every member, or refuses it.
 fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), CommandError> {
-    let unknown = [unknown_to_a_member, unknown_mail_features, unknown_apps, unknown_verdict_keys];
+    let unknown = [unknown_to_a_member, unknown_mail_features, unknown_apps, unknown_newest_keys];
     if let Some(why) = unknown.iter().find_map(|unknown| unknown(spec, state)) {
         return Err(CommandError::new(why));
     }

@@ -68,6 +68,7 @@ fn recipe_files(node: Node, mail: MailConfigs) -> Arc<WriteFiles> {
         RecipeSpec::Mail(settings) => mail.write_mail_config(state, name, settings, folder),
         RecipeSpec::Vault(settings) => vault_config::write(&node, state, name, settings, folder),
         RecipeSpec::Web(_) => web_config::write(&node, state, folder),
+        RecipeSpec::Jobs => thermidor_work::access::write_token(&node, folder),
         RecipeSpec::Yacy(_) => Ok(()),
     })
 }
@@ -76,6 +77,11 @@ impl Context {
     pub fn mail(&self) -> MailParts {
         let Self { node, paths, engine, shared, mail_configs, .. } = self.clone();
         MailParts { node, paths, engine, shared, configs: mail_configs }
+    }
+
+    pub fn work(&self) -> thermidor_work::WorkParts {
+        let Self { node, paths, engine, shared, heat, .. } = self.clone();
+        thermidor_work::WorkParts { node, paths, engine, shared, heat }
     }
 
     pub fn new(options: RunOptions, node: Node) -> anyhow::Result<Self> {

@@ -94,6 +94,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 /// Starts the tasks that a witness does not have.
 fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &ThermostatStop) {
     tasks.spawn(thermidor_mail::run(context.mail()));
+    tasks.spawn(thermidor_work::run(context.work()));
     let Context {
         node,
         leader,
@@ -131,6 +132,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
     tasks.spawn(thermidor_radiator::silent_services::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::memory_kills::run(node.clone(), shared.clone()));
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));

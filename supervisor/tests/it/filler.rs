@@ -104,7 +104,10 @@ impl Heater {
             limit_w: 250.0,
             measured: &Measured { is_known: true, cores: 1, ..Measured::default() },
             running: vec![],
-            boinc: has_boinc.then(|| Err("no such secret".into())),
+            workers: has_boinc
+                .then(|| ("boinc".parse().unwrap(), Err("no such secret".into())))
+                .into_iter()
+                .collect(),
             element: has_element.then(|| element(self.dir.path())),
         };
         self.filler.follow(wanted).await

@@ -3,6 +3,7 @@
 pub mod agreement;
 pub mod apps;
 pub mod friends;
+pub mod jobs;
 pub mod mail_clients;
 pub mod new_image;
 pub mod packaged;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 26] = [
+const ARROWS: [(&str, &[&str]); 27] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -35,7 +35,9 @@ const ARROWS: [(&str, &[&str]); 26] = [
     ("friends", &["radiator"]),
     // Friends hold mail for one another.
     ("mail", &["friends", "dns"]),
-    ("supervisor", &["cli", "heat", "mail"]),
+    // Jobs get their cores from the thermostat, and friends work on them.
+    ("work", &["heat", "friends"]),
+    ("supervisor", &["cli", "mail", "work"]),
 ];
 
 /// What only tests and benchmarks use. An edit of a feature does not build the lab or the tests again.

@@ -8,7 +8,7 @@ use super::rust;
 const SENTENCES: &str = "model/src/sentences/";
 
 /// Files that read what other programs write.
-const FOREIGN_OUTPUT: [&str; 9] = [
+const FOREIGN_OUTPUT: [&str; 10] = [
     "model/src/auto_update.rs",
     "supervisor/cli/src/checks/app_ports.rs",
     "supervisor/cli/src/checks/firewall.rs",
@@ -18,6 +18,7 @@ const FOREIGN_OUTPUT: [&str; 9] = [
     "supervisor/mail/src/acme/stored.rs",
     "supervisor/mail/src/queue.rs",
     "supervisor/mail/src/relays.rs",
+    "supervisor/work/src/lending.rs",
 ];
 
 /// Files that show events to people, or mail them.

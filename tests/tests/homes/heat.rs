@@ -252,7 +252,8 @@ fn boinc_starts_in_a_cold_room_leaves_its_cores_to_plain_load_and_is_removed() {
     };
     let docker = |args: &[&str]| salon.radiator.run("docker", args).unwrap();
     let containers = || docker(&["ps", "--all", "--quiet", "--filter", "label=thermidor.filler"]);
-    let client = || salon.radiator.pids_where(|words| words.iter().any(|word| word == "--no_gui_rpc"));
+    let client =
+        || salon.radiator.pids_where(|words| words.iter().any(|word| word == "--gui_rpc_unix_domain"));
     let data = salon.radiator.paths().unwrap().data.join("boinc");
 
     declare(BOINC);

@@ -44,6 +44,18 @@ fn found(home: &RecordHome, word: &str) -> Result<usize> {
     Ok(answer.matches("\"link\"").count())
 }
 
+/// Runs a shell command in the stand-in, with the file of its index as `$0`.
+fn in_index(home: &RecordHome, radiator: &str, line: &str) -> Result<String> {
+    let index = "/opt/yacy_search_server/DATA/INDEX/freeworld/standin.txt";
+    Ok(home
+        .radiator(radiator)?
+        .run("docker", &["exec", "thermidor.maison.search", "sh", "-c", line, index])?)
+}
+
+fn lines(home: &RecordHome, radiator: &str, word: &str) -> Result<usize> {
+    Ok(in_index(home, radiator, "cat $0")?.matches(word).count())
+}
+
 #[test]
 fn yacy_is_moved_after_its_long_stop_and_fenced_without_one_and_finds_its_files_again() {
     let mut home = RecordHome::form("yacy").unwrap();
@@ -53,14 +65,14 @@ fn yacy_is_moved_after_its_long_stop_and_fenced_without_one_and_finds_its_files_
     let first = status.runs_on("search").unwrap().to_owned();
     let second = *RADIATORS.iter().find(|r| **r != first).unwrap();
     assert_eq!(found(&home, "found.example").unwrap(), 0);
-    get(&home, &format!("/Crawler_p.html?crawlingURL={PAGE}")).unwrap().expect("the crawler takes a page");
+    in_index(&home, &first, &format!("echo {PAGE} >>$0; sync $0")).unwrap();
     assert_eq!(found(&home, "found.example").unwrap(), 1);
 
     let moved = |home: &RecordHome| -> Result<()> {
         home.home.run_here(&["move", "search", second])?;
         home.home.wait(120, "the move", |s| s.runs_on("search") == Some(second))?;
         ensure!(found(home, "found.example")? == 1, "the page is there after the move");
-        ensure!(found(home, "stopped")? == 1, "it was given the time to stop in order");
+        ensure!(lines(home, second, "stopped")? == 1, "its own request gave it more than 30 s to stop");
         Ok(())
     };
     home.audit_during(moved).unwrap();
@@ -75,12 +87,12 @@ fn yacy_is_moved_after_its_long_stop_and_fenced_without_one_and_finds_its_files_
         let dead = || Ok(radiator.pids_where(standin).is_empty().then_some(()));
         until(Duration::from_secs(20), "the old instance to be killed", dead)?;
         ensure!(found(home, "found.example")? == 1, "the page is there after the failover");
-        ensure!(found(home, "stopped")? == 1, "it was not asked to stop");
         Ok(home.home.lab.heal()?)
     };
     home.audit_during(fenced).unwrap();
     let now = home.home.wait(60, "the search engine", up).unwrap();
     let third = now.runs_on("search").context("it runs").unwrap();
     assert_ne!(third, second);
-    assert_eq!(found(&home, "started").unwrap(), 3, "three starts on one index");
+    assert_eq!(lines(&home, third, "stopped").unwrap(), 1, "it was not asked to stop");
+    assert_eq!(lines(&home, third, "started").unwrap(), 3, "three starts on one index");
 }

@@ -440,6 +440,9 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
     if view.state.open_update(name).is_some() {
         return case.stay(active, "it is being updated".into());
     }
+    if case.spec.recipe == Some(thermidor_model::spec::RecipeSpec::Jobs) {
+        return case.stay(active, "its tasks make the heat, and a move would interrupt them".into());
+    }
     if let Some(app) = case.spec.app.as_deref()
         && let Some(tie) = tie(app)
     {

@@ -3,8 +3,8 @@
 use super::values::{child, is_udp, placed_words, port_range};
 use super::variables::{Variables, secret_marker};
 use crate::diagnostics::{Findings, Place};
-use crate::environment::secret_name;
 use crate::fields::{Fields, boolean, items, non_empty_text, text};
+use crate::secret_reference::secret_name;
 use crate::yaml_tree::{Key, Node, Value};
 use std::ops::RangeInclusive;
 use thermidor_model::spec::VolumeSpec;

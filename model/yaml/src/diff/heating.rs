@@ -5,8 +5,8 @@ use super::{Difference, words_of};
 use thermidor_model::backup::Window;
 use thermidor_model::spec::units::{duration_text, span_text};
 use thermidor_model::spec::{
-    AirMailSpec, ElementSpec, FillerSpec, HomeHeating, HomeSpec, MqttSpec, PriceSpec, RadiatorHeating,
-    RadiatorSpec, RoomSpec, SensorSpec, SwitchSpec,
+    AirMailSpec, ElementSpec, FillerSpec, HomeHeating, HomeSpec, LendingTerms, MqttSpec, PriceSpec,
+    RadiatorHeating, RadiatorSpec, RoomSpec, SensorSpec, SwitchSpec, exact_size_text,
 };
 use thermidor_model::{Feature, RadiatorName, State};
 
@@ -94,7 +94,11 @@ fn first_new_key(spec: &HomeSpec) -> Option<String> {
 type KeyTexts = Vec<(&'static str, String)>;
 
 fn home_keys(heating: &HomeHeating) -> KeyTexts {
-    let HomeHeating { mqtt, outdoor, presence, energy, filler } = heating;
+    let HomeHeating { mqtt, outdoor, presence, energy, filler, lending } = heating;
+    let lent = |(friend, terms): (_, &LendingTerms)| {
+        let [memory, disk] = [terms.memory_bytes, terms.disk_bytes].map(exact_size_text);
+        format!("{friend} ({} kWh a month, {memory} of memory, {disk} of disk)", terms.kwh_a_month)
+    };
     vec![
         ("mqtt", words_of(mqtt, broker)),
         ("outdoor", words_of(outdoor, sensor)),
@@ -104,6 +108,7 @@ fn home_keys(heating: &HomeHeating) -> KeyTexts {
         ("energy.surplus", words_of(&energy.surplus, sensor)),
         ("energy.co2", amount(energy.co2_g_per_kwh, "g/kWh")),
         ("filler", filler.iter().map(work).collect::<Vec<_>>().join(", ")),
+        ("jobs.for", lending.iter().map(lent).collect::<Vec<_>>().join(", ")),
     ]
 }
 
@@ -167,6 +172,13 @@ fn work(filler: &FillerSpec) -> String {
     match filler {
         FillerSpec::Service(name) => name.to_string(),
         FillerSpec::Boinc { project, key } => format!("boinc for secret:{} with secret:{}", project.0, key.0),
+        FillerSpec::Worker(worker) => {
+            // Values may be passwords, so a digest shows that they have changed.
+            let digest = blake3::hash(
+                format!("{:?}", (&worker.command, &worker.environment, &worker.data)).as_bytes(),
+            );
+            format!("{} ({}, settings {})", worker.name, worker.image, &digest.to_hex()[..4])
+        }
         FillerSpec::Load => "plain load".into(),
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use thermidor_model::State;
 use thermidor_model::spec::older_members::mail_of;
 use thermidor_model::spec::{
-    HomeSpec, MailFeatures, MailSpec, nearest, unknown_mail_features, unknown_verdict_keys,
+    HomeSpec, MailFeatures, MailSpec, nearest, unknown_mail_features, unknown_newest_keys,
 };
 use thermidor_model::state::MailAccount;
 
 pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
     let mut refusals = Vec::from_iter(unknown_mail_features(new, state));
-    refusals.extend(unknown_verdict_keys(new, state));
+    refusals.extend(unknown_newest_keys(new, state));
     let renamed = state.renamed(new);
     for (name, settings) in mail_of(new) {
         let former = renamed.iter().filter(|(_, heir)| *heir == name).map(|(was, _)| was);

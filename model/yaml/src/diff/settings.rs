@@ -4,7 +4,8 @@ use super::value_text::secret;
 use super::{Difference, RESTARTS, mail, value_text};
 use std::collections::BTreeSet;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{RecipeSpec, VaultSpec, WebSpec, YacySpec, exact_size_text};
+use thermidor_model::spec::units::rounded_duration;
+use thermidor_model::spec::{CrawledSite, RecipeSpec, VaultSpec, WebSpec, YacySpec, exact_size_text};
 
 pub(super) fn settings(
     service: &ServiceName,
@@ -29,6 +30,7 @@ fn name(recipe: Option<&RecipeSpec>) -> String {
         Some(RecipeSpec::Yacy(_)) => "yacy",
         Some(RecipeSpec::Vault(_)) => "vault",
         Some(RecipeSpec::Web(_)) => "web",
+        Some(RecipeSpec::Jobs) => "jobs",
     }
     .into()
 }
@@ -36,11 +38,39 @@ fn name(recipe: Option<&RecipeSpec>) -> String {
 fn yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
     let fields = |yacy: &YacySpec| {
         [
-            ("network", yacy.network.clone()),
             ("heap", exact_size_text(yacy.heap_mib << 20)),
             ("password", yacy.password.as_ref().map_or_else(String::new, secret)),
+            (
+                "contribute",
+                yacy.contributes.map_or_else(String::new, |pages| format!("{pages} pages a minute")),
+            ),
         ]
     };
+    let other_index = format!("{RESTARTS}; the index of {} is kept, but no longer searched", was.network);
+    let network = now.declared_network().or((was.network == now.network).then_some(&now.network));
+    let consequence = if network.is_some() { &other_index } else { "YaCy stays in its present network" };
+    out.field(
+        format!("{path}.network"),
+        was.network.clone(),
+        network.unwrap_or_default().to_owned(),
+        consequence,
+    );
+    // These change with no line of home.yaml after an upgrade.
+    let is_set = |is: bool| if is { "at each start" } else { "" }.to_owned();
+    for (key, at, is_same) in
+        [("network", 0, was.network == now.network), ("heap", 1, was.heap_mib == now.heap_mib)]
+    {
+        if is_same {
+            let (from, to) = (is_set(was.names_defaults[at]), is_set(now.names_defaults[at]));
+            out.field(format!("{path}.{key} is set"), from, to, RESTARTS);
+        }
+    }
+    let port = |yacy: &YacySpec| if yacy.follows_port { "the published one" } else { "8090" }.to_owned();
+    out.field(format!("{path}: the port that it announces"), port(was), port(now), RESTARTS);
+    let site = |site: &CrawledSite| {
+        format!("{} (depth {}, every {})", site.url, site.depth, rounded_duration(site.every_ms))
+    };
+    super::set(format!("{path}.sites"), &was.sites, &now.sites, site, "", out);
     for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(now)) {
         out.field(format!("{path}.{key}"), from, to, RESTARTS);
     }

@@ -2,8 +2,8 @@
 
 use crate::certificate_file::certificate_file;
 use crate::diagnostics::Findings;
-use crate::environment::secret_name;
 use crate::fields::{Fields, non_empty_text};
+use crate::secret_reference::secret_name;
 use crate::service::SpecInputs;
 use crate::yaml_tree::{Key, Node, Value};
 use thermidor_model::spec::{CertificateSpec, SecretName};

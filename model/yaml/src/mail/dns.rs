@@ -2,8 +2,8 @@
 
 use super::relays::relay_address;
 use crate::diagnostics::Findings;
-use crate::environment::password;
 use crate::fields::{Fields, items, non_empty_text, text, unknown};
+use crate::secret_reference::password;
 use crate::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

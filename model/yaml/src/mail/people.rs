@@ -2,8 +2,8 @@
 
 use super::names::local_part;
 use crate::diagnostics::{Findings, Place};
-use crate::environment::password;
 use crate::fields::{Fields, items, size, text};
+use crate::secret_reference::password;
 use crate::yaml_tree::{Key, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

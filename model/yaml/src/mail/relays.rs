@@ -3,8 +3,8 @@
 use super::names::host_name;
 use crate::certificate_file::certificate_file;
 use crate::diagnostics::{Findings, Place};
-use crate::environment::password;
 use crate::fields::{Fields, items, non_empty_text};
+use crate::secret_reference::password;
 use crate::service::SpecInputs;
 use crate::yaml_tree::{Node, Value};
 use std::collections::BTreeSet;

@@ -344,6 +344,18 @@ pub(super) struct Filler {
     recipe: Option<FillerRecipe>,
     /// Settings of the recipe.
     settings: Option<BoincSettings>,
+    /// The name of an image that runs once on every radiator that wants heat.
+    name: Option<String>,
+    /// That image.
+    image: Option<String>,
+    /// Its command and arguments.
+    command: Option<super::Words>,
+    /// Its environment variables. `secret:NAME` uses a sealed secret.
+    environment: Option<super::Environment>,
+    /// Files with environment variables.
+    env_file: Option<super::EnvFiles>,
+    /// The folder in which it may write. It is kept on each radiator, and is not replicated.
+    data: Option<String>,
 }
 
 #[derive(JsonSchema)]

@@ -6,6 +6,7 @@ mod app;
 mod heating;
 mod mail;
 mod web;
+mod work;
 
 use app::AppOrFiles;
 use heating::{Energy, Filler, Mqtt, Radiator, Sensor};
@@ -64,8 +65,10 @@ struct Home {
     presence: Option<Sensor>,
     /// What power costs, and how much of it is one's own.
     energy: Option<Energy>,
-    /// Work that is done for its heat, in this order: elastic services by name, the recipe `boinc`, and `load`.
+    /// Work that is done for its heat, in this order: elastic services by name, the recipe `boinc`, images, and `load`.
     filler: Option<TextOr<Vec<TextOr<Filler>>>>,
+    /// Computing for the jobs of friends. Default: none.
+    jobs: Option<work::Lending>,
     /// Logins at registries of images, by host: `ghcr.io`, or `docker.io` for Docker Hub.
     registries: Option<BTreeMap<String, Registry>>,
 }
@@ -107,7 +110,7 @@ enum Words {
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 struct Service {
-    /// A kind of service that Thermidor can set up: `mail`, `vault`, `web` or `yacy`.
+    /// A kind of service that Thermidor can set up: `jobs`, `mail`, `vault`, `web` or `yacy`.
     recipe: Option<Recipe>,
     /// Settings of the recipe.
     settings: Option<Settings>,
@@ -191,6 +194,7 @@ enum BackupWhile {
 #[derive(JsonSchema)]
 #[schemars(rename_all = "lowercase")]
 enum Recipe {
+    Jobs,
     Mail,
     Vault,
     Web,
@@ -203,7 +207,7 @@ enum Settings {
     Mail(Box<mail::MailSettings>),
     Vault(VaultSettings),
     Web(web::WebSettings),
-    Yacy(YacySettings),
+    Yacy(work::YacySettings),
 }
 
 #[derive(JsonSchema)]
@@ -228,26 +232,6 @@ struct VaultTerms {
     down: Option<String>,
     /// Times of the day at which it may send backups: `22:00-06:00`. Default: at any time.
     hours: Option<Vec<String>>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct YacySettings {
-    /// The search network. Default: `freeworld`.
-    network: Option<YacyNetwork>,
-    /// Java heap. Default: 600m.
-    heap: Option<String>,
-    /// The administrator's password: `secret:NAME`, set with `thermidor secret set NAME`. Without it nobody can log in.
-    #[schemars(regex(pattern = "^secret:"))]
-    password: Option<String>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(rename_all = "lowercase")]
-enum YacyNetwork {
-    Freeworld,
-    Webportal,
-    Intranet,
 }
 
 #[derive(JsonSchema)]

@@ -312,7 +312,7 @@ volumes: { vault: { size: 1060g, on_degraded: stop }, index: }
     let expected = "\
 ~ radiators.salon.sensor: file /run/salon, valid for 10m -> a.b of http://s, valid for 5m
 ~ radiators.salon.comfort: 20 °C -> 20 °C, 17 °C at 22:00-06:00
-~ services.search.settings.network: freeworld -> intranet  (the service restarts)
+~ services.search.settings.network: freeworld -> intranet  (the service restarts; the index of freeworld is kept, but no longer searched)
 ~ services.search.settings.heap: 512 MiB -> 1 GiB  (the service restarts)
 ~ services.vault.settings.lend: 1060 GiB -> 1 TiB
 ~ services.vault.settings.friends.alice: lend 1 GiB -> lend 2 GiB, 22:00-06:00

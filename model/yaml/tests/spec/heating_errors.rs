@@ -41,6 +41,31 @@ fn brokers_and_topics() {
 }
 
 #[test]
+fn useful_work() {
+    let yacy = |settings: &str| {
+        let service = format!("s: {{ recipe: yacy, volumes: [ v ], settings: {{ {settings} }} }}");
+        top("volumes: { v: { size: 9g } }").replace("web: { image: x }", &service)
+    };
+    marked(&yacy("sites: [ @\"ftp://a.org/\" ]"), &["not the address of a web site"]);
+    marked(&yacy("sites: [ a.org, @\"https://a.org\" ]"), &["twice"]);
+    marked(&yacy("network: intranet, contribute: @true"), &["public network"]);
+    marked(&top("filler: [ @{ image: x } ]"), &["needs `name:` and `image:`"]);
+    marked(&top("filler: [ { name: @boinc, image: x } ]"), &["the recipe's"]);
+    marked(&top("jobs: { for: { @alpes: { memory: 1g, disk: 9g } } }"), &["kwh_a_month"]);
+}
+
+#[test]
+fn what_yacy_cannot_run_with_is_a_warning() {
+    let service = "s: { recipe: yacy, volumes: [ v ], user: \"1000\", mem_limit: 700m }";
+    let text = top("volumes: { v: { size: 2g } }").replace("web: { image: x }", service);
+    let read = thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &|_| unreachable!());
+    let said: Vec<String> = read.unwrap().1.iter().map(ToString::to_string).collect();
+    for part in ["at least 5g", "it needs 900 MiB", "only as the user of its image"] {
+        assert!(said.iter().any(|line| line.contains(part)), "{part}: {said:?}");
+    }
+}
+
+#[test]
 fn sensors() {
     marked(&room("case: { @simulated: { start: 1 } }"), &["only a radiator's own `sensor`"]);
     marked(&top("energy: { price: { @thermal: acpitz } }"), &["give one of http, file, command, mqtt)"]);

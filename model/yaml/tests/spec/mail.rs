@@ -170,7 +170,7 @@ fn the_difference_names_each_setting_and_where_mail_goes_then() {
 outlook.com  (all mail is sent from the home's own address)
 ~ dns: inwx, user marie, password secret:mail/dns, address 192.0.2.1, resolver [::1]:53 -> manual  (`thermidor mail dns` \
 shows the records to write)
-- services.mail.ports: 4190:4190
+- services.mail.ports: 4190:4190 with a PROXY header
 ";
     assert_eq!(shown(ALL, &format!("{accounts}\ncatch_all: paul\nquota: 1g\ndns: manual")), expected);
     assert_eq!(shown("held_by: alpes", "held_by: jura"), "- held_by: alpes\n+ held_by: jura\n");

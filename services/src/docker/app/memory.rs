@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 /// What the engine says of itself.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct EngineFacts {
+pub(in crate::docker) struct EngineFacts {
     /// `systemd` or `cgroupfs`
     pub cgroup_driver: String,
     pub runtimes: Option<HashMap<String, IgnoredAny>>,
@@ -25,7 +25,7 @@ pub(super) struct EngineFacts {
 impl EngineFacts {
     /// The parent group of an app's containers. A slice lies where the engine puts other containers: weights count only
     /// among siblings, and at a shutdown the volumes wait for `machine.slice`.
-    pub(super) fn group_of_app(&self, id: &str, configured: Option<&str>) -> String {
+    pub(in crate::docker) fn group_of_app(&self, id: &str, configured: Option<&str>) -> String {
         let is_systemd = self.cgroup_driver == "systemd";
         let usual = if self.is_podman { "machine.slice" } else { "system.slice" };
         app_group(id, configured.or(is_systemd.then_some(usual)), is_systemd)

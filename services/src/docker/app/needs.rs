@@ -114,7 +114,7 @@ impl Engine {
         }
     }
 
-    pub(super) async fn facts(&self) -> Result<Arc<EngineFacts>, EngineError> {
+    pub(in crate::docker) async fn facts(&self) -> Result<Arc<EngineFacts>, EngineError> {
         let known = self.apps.facts.lock().clone();
         if let Some((_, facts)) = known.filter(|(asked, _)| asked.elapsed() < FACTS_KEPT) {
             return Ok(facts);

@@ -130,11 +130,13 @@ fn use_of(declared: &RadiatorSpec) -> RadiatorUse {
     }
 }
 
-/// Whether anything makes heat on demand on a member: filler, an elastic service that is active there, or an element.
+/// Whether anything makes heat on demand on a member: filler, jobs, an elastic service that is active there, or an element.
 pub fn has_filler(state: &State, node: NodeId, declared: &RadiatorSpec) -> bool {
     let Some(spec) = state.spec() else { return false };
     let mut here = state.services.iter().filter(|(_, service)| service.active == Some(node));
     declared.heating.element.is_some()
         || spec.heating.has_filler_everywhere()
+        || spec.jobs_service().is_some()
+        || !spec.heating.lending.is_empty()
         || here.any(|(name, _)| spec.services.get(name).is_some_and(|s| s.heat == HeatClass::Elastic))
 }

@@ -27,10 +27,11 @@ fn have(names: &[&str]) -> Option<String> {
         .then(|| format!("{} {}", listed(names), if names.len() == 1 { "has" } else { "have" }))
 }
 
-/// A vault holds only backups, and the web server gets its certificates again.
+/// A vault holds only backups, the web server gets its certificates again, and a job can run again.
 fn no_backup(state: &State, spec: &HomeSpec) -> Option<Problem> {
     let unsaved = spec.services.iter().filter(|(name, service)| {
-        let is_replaceable = matches!(service.recipe, Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_)));
+        let is_replaceable =
+            matches!(service.recipe, Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs));
         service.backup.is_none() && !is_replaceable && state.volumes_of(name).next().is_some()
     });
     let subject = have(&unsaved.map(|(name, _)| name.as_str()).collect::<Vec<_>>())?;

@@ -148,12 +148,14 @@ pub fn extended(
         }
     }
     let name = file.display();
-    let secret = &new_service.login.secret;
+    let secret =
+        new_service.login.as_ref().map(|login| format!("run `thermidor secret set {}`, ", login.secret));
     Err(CommandError::new(format!(
         "{name} has a form to which lines can't be added safely, such as `services: {{ ... }}`; nothing was changed"
     ))
     .with_hint(format!(
-        "run `thermidor secret set {secret}`, add these lines to {name}, and run `thermidor apply {name}`:\n\n{}",
+        "{}add these lines to {name}, and run `thermidor apply {name}`:\n\n{}",
+        secret.unwrap_or_default(),
         sections(&new_service.entries)
     )))
 }

@@ -1,11 +1,14 @@
 //! The services that `thermidor add` knows: what it asks for, and the lines that home.yaml gets.
 
 use crate::question::answer;
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
+use std::io::IsTerminal;
 use thermidor_api::CommandError;
 use thermidor_api::status::HomeStatus;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{self, HomeSpec, PROBE_ACCOUNT, RecipeSpec};
+use thermidor_model::spec::{
+    self, CrawledSite, HomeSpec, JOBS_DATA, PROBE_ACCOUNT, RecipeSpec, YACY_NETWORKS,
+};
 use thermidor_model::state::State;
 use thermidor_yaml::Entry;
 
@@ -18,6 +21,25 @@ pub enum Recipe {
     Mail,
     /// The search engine YaCy.
     Yacy,
+    /// The service that takes batch jobs.
+    Jobs,
+}
+
+/// The flags that answer what `add` would ask.
+#[derive(Debug, Default, Args)]
+pub struct AddAnswers {
+    /// Domain of the mail addresses, such as example.org; asked for if omitted.
+    #[arg(long)]
+    pub domain: Option<String>,
+    /// Name of the first mail account, such as `marie` for marie@example.org; asked for if omitted.
+    #[arg(long, value_name = "NAME")]
+    pub account: Option<String>,
+    /// YaCy's mode: the public network, a portal of your own web sites, or your LAN; asked for if omitted.
+    #[arg(long, value_parser = YACY_NETWORKS)]
+    pub network: Option<String>,
+    /// A first site for YaCy to index; asked for if omitted.
+    #[arg(long, value_name = "URL")]
+    pub site: Option<String>,
 }
 
 /// A service to add.
@@ -25,7 +47,7 @@ pub enum Recipe {
 pub struct NewService {
     pub service: ServiceName,
     pub entries: Vec<Entry>,
-    pub login: FirstLogin,
+    pub login: Option<FirstLogin>,
     pub endpoint: Endpoint,
 }
 
@@ -52,6 +74,8 @@ pub enum Endpoint {
     Submission,
     /// A page over HTTP.
     Page { port: u16 },
+    /// The greeting of the server of jobs.
+    Jobs,
 }
 
 impl Recipe {
@@ -60,13 +84,19 @@ impl Recipe {
         match self {
             Self::Mail => "mail",
             Self::Yacy => "yacy",
+            Self::Jobs => "jobs",
         }
     }
 
     /// The service of a home that has this name or does the same.
     pub fn find_in(self, spec: &HomeSpec) -> Option<ServiceName> {
         let is_it = |recipe: &RecipeSpec| {
-            matches!((self, recipe), (Self::Mail, RecipeSpec::Mail(_)) | (Self::Yacy, RecipeSpec::Yacy(_)))
+            matches!(
+                (self, recipe),
+                (Self::Mail, RecipeSpec::Mail(_))
+                    | (Self::Yacy, RecipeSpec::Yacy(_))
+                    | (Self::Jobs, RecipeSpec::Jobs)
+            )
         };
         let mut all = spec.services.iter();
         all.find(|(name, s)| name.as_str() == self.name() || s.recipe.as_ref().is_some_and(is_it))
@@ -76,12 +106,18 @@ impl Recipe {
     pub fn new_service(
         self,
         name: &str,
-        domain: Option<&str>,
-        account: Option<&str>,
+        answers: &AddAnswers,
         old: &HomeSpec,
         state: &State,
         home: &HomeStatus,
     ) -> Result<NewService, CommandError> {
+        let (domain, account) = (answers.domain.as_deref(), answers.account.as_deref());
+        let usage = |text| Err(CommandError { exit: 2, ..CommandError::new(text) });
+        if self != Self::Mail && domain.or(account).is_some() {
+            return usage("`--domain` and `--account` are for mail");
+        } else if self != Self::Yacy && (answers.network.is_some() || answers.site.is_some()) {
+            return usage("`--network` and `--site` are for YaCy");
+        }
         let (lines, login, endpoint, wanted_gib) = match self {
             Self::Mail => {
                 let domain = answer("add", "Domain of the mail addresses", "--domain", domain, |given| {
@@ -91,20 +127,20 @@ impl Recipe {
                 let login = FirstLogin::of_mail(&account, &domain);
                 (
                     mail_lines(name, &domain, &account),
-                    login,
+                    Some(login),
                     Endpoint::Mail { hostname: format!("mail.{domain}") },
                     50,
                 )
             }
             Self::Yacy => {
-                if domain.or(account).is_some() {
-                    return Err(CommandError {
-                        exit: 2,
-                        ..CommandError::new("`--domain` and `--account` are for mail")
-                    });
-                }
                 let login = FirstLogin { user: "admin".into(), secret: "yacy".into() };
-                (yacy_lines(), login, Endpoint::Page { port: 8090 }, 50)
+                (yacy_lines(answers)?, Some(login), Endpoint::Page { port: 8090 }, 50)
+            }
+            Self::Jobs => {
+                let volumes =
+                    remarked(&format!("  volumes: [ \"{name}:{JOBS_DATA}\" ]"), "images, inputs and results");
+                let recipe = remarked("  recipe: jobs", "takes `thermidor job run`");
+                (vec![format!("{name}:"), recipe, volumes], None, Endpoint::Jobs, 50)
             }
         };
         let mut entries = vec![Entry { section: "services", lines }];
@@ -140,15 +176,42 @@ pub fn account_line(account: &str, more: &str) -> String {
     format!("      {account}: {{ password: secret:mail/{account}{more} }}")
 }
 
-fn yacy_lines() -> Vec<String> {
-    vec![
-        "yacy:".into(),
-        remarked("  recipe: yacy", "a web page on port 8090"),
-        "  settings:".into(),
-        remarked("    password: secret:yacy", "of the login admin"),
-        remarked("  heat: elastic", "its work may be throttled"),
-        "  volumes: [ \"yacy:/opt/yacy_search_server/DATA\" ]".into(),
-    ]
+/// A script that gives no answer gets YaCy's own default, and no site.
+fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
+    let unasked = (!std::io::stdin().is_terminal()).then_some("");
+    let modes = "Mode: freeworld (the public network), webportal (only sites that you name) or intranet (your LAN) [freeworld]";
+    let network =
+        answer("add", modes, "--network", answers.network.as_deref().or(unasked), |given| match given {
+            "" if unasked.is_some() => Ok(None),
+            "" => Ok(Some(YACY_NETWORKS[0])),
+            _ => YACY_NETWORKS
+                .into_iter()
+                .find(|it| *it == given)
+                .map(Some)
+                .ok_or(format!("`{given}` is none of the three")),
+        })?;
+    let site = answer(
+        "add",
+        "A first site to index (Enter for none)",
+        "--site",
+        answers.site.as_deref().or(unasked),
+        |given| {
+            let url = CrawledSite::url_of(given).map(Some);
+            url.or(given.is_empty().then_some(None))
+                .ok_or(format!("`{given}` is not the address of a web site"))
+        },
+    )?;
+    let mut lines =
+        vec!["yacy:".into(), remarked("  recipe: yacy", "a web page on port 8090"), "  settings:".into()];
+    lines.push(remarked("    password: secret:yacy", "of the login admin"));
+    lines.extend(network.map(|network| format!("    network: {network}")));
+    // As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
+    lines.extend(
+        site.map(|url| format!("    sites: [ {} ]", serde_json::Value::from(url.replace('$', "$$")))),
+    );
+    lines.push(remarked("  heat: elastic", "it crawls while heat is wanted"));
+    lines.push("  volumes: [ \"yacy:/opt/yacy_search_server/DATA\" ]".into());
+    Ok(lines)
 }
 
 /// The size of a volume. One that the home kept has its own; a new one leaves half of the smallest disk free.

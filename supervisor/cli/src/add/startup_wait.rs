@@ -10,8 +10,10 @@ use thermidor_api::states::{ServiceState, VolumeState};
 use thermidor_api::status::{HomeStatus, ServiceLine, VolumeLine};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::spec::JOBS_PORT;
 use thermidor_model::{ProblemCode, ServiceName};
 use thermidor_services::probe::{ProbeError, greet, greet_imap, page};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -113,6 +115,12 @@ impl StartupWait<'_> {
                     page(stream, &at, "/").await.map_err(|e| e.to_string())?;
                     Ok(format!("http://{at}"))
                 }
+                Endpoint::Jobs => {
+                    let mut stream =
+                        TcpStream::connect((ip, JOBS_PORT)).await.map_err(|e| format!("{ip}: {e}"))?;
+                    stream.read_u8().await.map_err(|e| format!("{ip}: {e}"))?;
+                    Ok("`thermidor job run` hands the home a job".to_owned())
+                }
                 Endpoint::Mail { hostname } => self.mail(ip, hostname).await.map_err(|e| e.to_string()),
                 Endpoint::Submission => self.submission(ip).await.map_err(|e| e.to_string()),
             }
@@ -125,7 +133,7 @@ impl StartupWait<'_> {
 
     async fn mail(&self, ip: IpAddr, hostname: &str) -> Result<String, ProbeError> {
         let mut session = greet_imap(SocketAddr::new(ip, 993), hostname, self.authority_pem).await?;
-        let user = &self.new_service.login.user;
+        let user = self.new_service.login.as_ref().map_or("", |login| &login.user);
         // IMAP has no agreed form for others in a login; mail programs know what to do.
         if let Some(password) = self.password.filter(|password| password.is_ascii()) {
             session.log_in(user, password).await?;
@@ -135,7 +143,7 @@ impl StartupWait<'_> {
 
     async fn submission(&self, ip: IpAddr) -> Result<String, ProbeError> {
         greet(SocketAddr::new(ip, 587)).await?;
-        let user = &self.new_service.login.user;
+        let user = self.new_service.login.as_ref().map_or("", |login| &login.user);
         Ok(format!("{user}: IMAP {ip} port 993 (TLS), SMTP {ip} port 587 (STARTTLS)"))
     }
 }

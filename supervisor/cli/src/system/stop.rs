@@ -10,7 +10,6 @@ use thermidor_machine::membership::former::{end_volume, volumes_in};
 use thermidor_network::remove_rules;
 use thermidor_raft::Identity;
 use thermidor_services::docker::{Engine, EngineConfig, EngineError};
-use thermidor_services::recipe::boinc;
 use thermidor_volume::control::{ControlError, VolumeControl};
 
 /// How long a service may take to stop. Its lease lasts a minute without the daemon, unless this member is the only voter.
@@ -76,5 +75,5 @@ pub async fn end_containers(engine: &Engine) -> Result<(), EngineError> {
         engine.remove_unless_it_has_data(service).await
     };
     futures::future::try_join_all(services.iter().map(remove)).await?;
-    engine.remove_filler(&boinc::name()).await
+    engine.remove_work().await
 }

@@ -29,7 +29,7 @@ use thermidor_services::recipe;
 const FRAME_MAX: Duration = Duration::from_secs(15);
 
 /// The home's vault: its name, its declaration and its settings. If there are several, the first counts.
-fn vault_of(state: &State) -> Option<(&ServiceName, &ServiceSpec, &VaultSpec)> {
+pub fn vault_of(state: &State) -> Option<(&ServiceName, &ServiceSpec, &VaultSpec)> {
     state.spec()?.services.iter().find_map(|(name, spec)| match &spec.recipe {
         Some(RecipeSpec::Vault(settings)) => Some((name, spec, settings)),
         _ => None,

@@ -4,7 +4,9 @@ use crate::recovery_kit::kit_for;
 use anyhow::Context as _;
 use std::sync::LazyLock;
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::{ConnectError, DialError, Pin, Throttle, TransportKey, Uplink};
+use thermidor_backup::transport::{
+    ConnectError, DialError, Pin, Throttle, TransportKey, Uplink, VaultStream, dial_work,
+};
 use thermidor_backup::vault_connection::{VaultConnection, open};
 use thermidor_model::backup::UploadLimit;
 use thermidor_model::friends::Friend;
@@ -12,6 +14,8 @@ use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
 use thermidor_radiator::leader;
 use thermidor_raft::Node;
+
+const WORK_DIAL_MAX: std::time::Duration = std::time::Duration::from_secs(15);
 
 /// This radiator's line, which the uploads to all friends share.
 static UPLINK: LazyLock<Uplink> = LazyLock::new(Uplink::default);
@@ -67,9 +71,7 @@ async fn connect(
     kit: &Kit,
     throttle: Throttle,
 ) -> anyhow::Result<VaultConnection> {
-    let known = state.friends.get(friend).filter(|known| known.is_confirmed());
-    let known = known
-        .with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists all friends"))?;
+    let known = confirmed(state, friend)?;
     let connection =
         open(&known.identity.addresses, kit, state.generation, pinned_key(known), throttle).await?;
     anyhow::ensure!(
@@ -78,4 +80,17 @@ async fn connect(
         connection.vault
     );
     Ok(connection)
+}
+
+/// Connects to a friend's vault, to work on the friend's jobs.
+pub async fn connect_for_work(node: &Node, friend: &HomeName) -> anyhow::Result<VaultStream> {
+    let state = node.state().borrow();
+    let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
+    let (known, own) = (confirmed(&state, friend)?, super::transport_identity(&kit, &state)?);
+    Ok(dial_work(&known.identity.addresses, &own, pinned_key(known), WORK_DIAL_MAX).await?)
+}
+
+fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
+    let known = state.friends.get(friend).filter(|known| known.is_confirmed());
+    known.with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists all friends"))
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::cgroup::is_gone;
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::HeatClass;
+use thermidor_model::spec::{HeatClass, RecipeSpec, ServiceSpec};
 use thermidor_services::docker::{Cgroup, cgroup_of};
 
 /// What a service always keeps, to answer probes and clients, cores.
@@ -29,6 +29,8 @@ struct ElasticContainer {
     /// `cpus:`
     own_max: Option<f64>,
     has_started: bool,
+    /// YaCy gets no quota.
+    is_crawler: bool,
     usage: CpuUsage,
 }
 
@@ -36,7 +38,15 @@ impl ElasticContainer {
     fn of(pid: u32) -> io::Result<Self> {
         let cgroup = cgroup_of(pid)?;
         let cpu = CpuGroup::of_container(cgroup.folder());
-        Ok(Self { pid, cgroup, cpu, own_max: None, has_started: false, usage: CpuUsage::default() })
+        Ok(Self {
+            pid,
+            cgroup,
+            cpu,
+            own_max: None,
+            has_started: false,
+            is_crawler: false,
+            usage: CpuUsage::default(),
+        })
     }
 
     fn floor(&self) -> f64 {
@@ -90,10 +100,11 @@ impl ElasticServices {
         self.released.remove(&service.name);
         let mut container = known.map_or_else(|| ElasticContainer::of(service.pid), Ok)?;
         container.own_max = own_max;
+        container.is_crawler = spec.is_some_and(is_crawler);
         container.usage.note(Some(Duration::from_nanos(container.cgroup.cpu_ns()?)), now);
         let age = || ProcessStat::of(service.pid).map_or(Duration::ZERO, |stat| stat.age());
         container.has_started = container.has_started || has_started(service.healthy, age());
-        if !container.has_started {
+        if !container.has_started || container.is_crawler {
             container.cpu.release(own_max)?;
         }
         self.kept.insert(service.name.clone(), container);
@@ -104,9 +115,14 @@ impl ElasticServices {
     pub fn names(&self) -> Vec<ServiceName> {
         self.kept
             .iter()
-            .filter(|(_, container)| container.has_started)
+            .filter(|(_, container)| container.has_started && !container.is_crawler)
             .map(|(name, _)| name.clone())
             .collect()
+    }
+
+    /// The cores that YaCy has used.
+    pub fn crawlers_used(&self) -> f64 {
+        self.kept.values().filter(|it| it.is_crawler).map(|it| it.usage.consumer(0.0, 0.0).used).sum()
     }
 
     /// One of [`Self::names`], on a machine with so many cores.
@@ -125,6 +141,10 @@ impl ElasticServices {
     pub fn floors(&self) -> Vec<(PathBuf, f64)> {
         self.kept.values().map(|container| (container.cpu.folder().to_owned(), container.floor())).collect()
     }
+}
+
+pub(super) fn is_crawler(spec: &ServiceSpec) -> bool {
+    spec.heat == HeatClass::Elastic && matches!(spec.recipe, Some(RecipeSpec::Yacy(_)))
 }
 
 fn has_started(healthy: Option<bool>, age: Duration) -> bool {

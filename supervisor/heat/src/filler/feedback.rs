@@ -63,7 +63,7 @@ impl Consumer {
 
 impl Moment {
     /// The mean cost of a busy core. Further cores usually cost less than the first, so the loop does not overshoot.
-    fn watts_per_core(&self) -> f64 {
+    pub fn watts_per_core(&self) -> f64 {
         let declared = ((self.full_w - self.idle_w) / self.cores).max(0.1);
         let least = if self.busy_cores < BUSY_MIN { declared } else { declared / 20.0 };
         (self.above_idle_w() / self.busy_cores.max(BUSY_MIN / 5.0)).max(least)
@@ -93,7 +93,7 @@ impl Moment {
 #[derive(Debug, Default)]
 pub(super) struct Feedback {
     /// What all consumers together should use.
-    cores: f64,
+    pub cores: f64,
 }
 
 impl Feedback {

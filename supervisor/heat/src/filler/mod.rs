@@ -1,24 +1,29 @@
 //! Filler: work that is done for its heat. [`Filler`] runs in the daemon and sets the quotas. Two child processes end
 //! their part when its orders stop: the watch, which has the daemon's priority, and the plain load, which has the lowest.
 
-mod boinc;
 mod child;
+mod crawling;
 mod elastic;
 mod feedback;
+mod lanes;
 mod load;
 mod order;
 pub mod process;
 mod process_stat;
 mod usage;
 mod wanted;
+mod worker;
 
 pub use wanted::{Filling, RunningService, Wanted};
 
-use boinc::Boinc;
+use crate::shared::{Lane, LaneShare, SharedHeat};
 use child::{ChildRole, FillerChild};
-use elastic::ElasticServices;
+use crawling::Crawling;
+use elastic::{ElasticServices, is_crawler};
 use feedback::{Appetite, Consumer, Feedback, Moment};
+use lanes::JobLanes;
 use order::FillerOrder;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_host::paths::Paths;
@@ -27,7 +32,9 @@ use thermidor_model::ServiceName;
 use thermidor_model::heat::ByClass;
 use thermidor_model::spec::{FillerSpec, HeatClass};
 use thermidor_services::docker::Engine;
+use thermidor_services::recipe::{self, boinc};
 use usage::CpuUsage;
+use worker::Worker;
 
 /// How long the process of the plain load stays without work.
 const LOAD_STAYS: Duration = Duration::from_secs(10);
@@ -36,7 +43,12 @@ const LOAD_STAYS: Duration = Duration::from_secs(10);
 pub struct Filler {
     feedback: Feedback,
     elastic: ElasticServices,
-    boinc: Boinc,
+    engine: Engine,
+    paths: Paths,
+    /// Those that are declared, or not removed yet.
+    workers: BTreeMap<ServiceName, Worker>,
+    lanes: JobLanes,
+    crawling: Crawling,
     floors: FloorsFile,
     watch: FillerChild,
     load: FillerChild,
@@ -48,17 +60,29 @@ pub struct Filler {
 impl Filler {
     /// Starts nothing.
     pub fn new(engine: Engine, paths: Paths) -> Self {
+        let left = |name: ServiceName| (name.clone(), Worker::new(engine.clone(), &paths, name));
         Self {
             feedback: Feedback::default(),
             elastic: ElasticServices::default(),
-            boinc: Boinc::new(engine, &paths),
+            workers: recipe::worker::installed(&paths).into_iter().map(left).collect(),
+            lanes: JobLanes::default(),
+            crawling: Crawling::default(),
             floors: FloorsFile::new(&paths),
             watch: FillerChild::new(ChildRole::Watch),
             load: FillerChild::new(ChildRole::Load),
             load_usage: CpuUsage::default(),
             load_wanted_at: None,
             load_trouble: None,
+            engine,
+            paths,
         }
+    }
+
+    /// Gives its decisions to the tasks that run jobs and steer YaCy.
+    #[must_use]
+    pub fn sharing(mut self, shared: SharedHeat) -> Self {
+        self.lanes.shared = shared;
+        self
     }
 
     /// Starts its children from this `thermidor`, not from the program that runs.
@@ -69,11 +93,13 @@ impl Filler {
         self
     }
 
-    /// The processor time of plain load and BOINC so far, for [`PowerMeter::count_filler`].
+    /// The processor time of plain load, workers and jobs so far, for [`PowerMeter::count_filler`].
     ///
     /// [`PowerMeter::count_filler`]: crate::sensor::PowerMeter::count_filler
     pub fn cpu(&self) -> Duration {
-        self.load.cpu().unwrap_or_default() + self.boinc.cpu().unwrap_or_default()
+        self.load.cpu().unwrap_or_default()
+            + self.workers.values().filter_map(Worker::cpu).sum::<Duration>()
+            + self.lanes.cpu()
     }
 
     /// Adjusts all filler. Call it about every 2 s from the control loop itself: 20 s after the last call, filler ends.
@@ -83,32 +109,70 @@ impl Filler {
         let now = Instant::now();
         let mut troubles = Vec::new();
         self.elastic.observe(&wanted, now, &mut troubles);
+        self.workers.retain(|name, worker| !worker.is_gone() || wanted.workers.contains_key(name));
+        for name in wanted.workers.keys() {
+            self.workers
+                .entry(name.clone())
+                .or_insert_with(|| Worker::new(self.engine.clone(), &self.paths, name.clone()));
+        }
         let queue = queue(&wanted, self.elastic.names());
         let cores = f64::from(wanted.measured.cores.max(1));
         self.load_usage.note(self.load.cpu(), now);
-        let (load, boinc) = (self.load_usage.consumer(0.0, cores), self.boinc.observe(&wanted, cores, now));
-        let consumer = |entry: &FillerSpec| match entry {
-            FillerSpec::Service(name) => self.elastic.consumer(name, cores),
-            FillerSpec::Boinc { .. } => boinc,
-            FillerSpec::Load if self.load_trouble.is_some() => Consumer { appetite: Appetite::Sated, ..load },
-            FillerSpec::Load => Consumer { appetite: Appetite::Hungry, ..load },
+        let load = self.load_usage.consumer(0.0, cores);
+        let lanes =
+            [Lane::Home, Lane::Friends, Lane::Anyway].map(|lane| self.lanes.observe(lane, cores, now));
+        let workers: BTreeMap<ServiceName, Consumer> = self
+            .workers
+            .iter_mut()
+            .map(|(name, worker)| (name.clone(), worker.observe(&wanted, cores, now)))
+            .collect();
+        let consumer = |entry: &Taker| match entry {
+            Taker::Service(name) => self.elastic.consumer(name, cores),
+            Taker::Lane(lane) => lanes[*lane as usize],
+            Taker::Worker(name) => workers[name],
+            Taker::Load if self.load_trouble.is_some() => Consumer { appetite: Appetite::Sated, ..load },
+            Taker::Load => Consumer { appetite: Appetite::Hungry, ..load },
         };
         let consumers: Vec<Consumer> = queue.iter().map(consumer).collect();
         let moment = moment(&wanted);
         let quotas = self.feedback.step(&moment, &consumers);
 
-        let (mut load_cores, mut boinc_cores) = (0.0, 0.0);
-        for (entry, quota) in queue.iter().zip(quotas) {
-            match entry {
-                FillerSpec::Service(name) => self.elastic.grant(name, quota, &mut troubles),
-                FillerSpec::Boinc { .. } => boinc_cores = quota,
-                FillerSpec::Load => load_cores = quota,
-            }
+        let place = |taker: Taker| queue.iter().position(|entry| *entry == taker);
+        let quota = |taker| place(taker).map_or(0.0, |at| quotas[at]);
+        for name in self.elastic.names() {
+            self.elastic.grant(&name, quota(Taker::Service(name.clone())), &mut troubles);
         }
-        self.boinc.follow(&wanted, boinc_cores, load.used, now, &mut troubles).await;
+        for (name, worker) in &mut self.workers {
+            worker.follow(&wanted, quota(Taker::Worker(name.clone())), load.used, now, &mut troubles).await;
+        }
+        for lane in [Lane::Home, Lane::Friends, Lane::Anyway] {
+            let ahead =
+                consumers.iter().take(place(Taker::Lane(lane)).unwrap_or(0)).map(|it| it.used).sum::<f64>();
+            let (core_w, is_forbidden) = (moment.watts_per_core(), wanted.limit_w <= 0.0);
+            let (cores, room_cores) = match lane {
+                Lane::Anyway if wanted.radiator.is_some_and(|it| wanted.limit_w >= it.power_w) => {
+                    (cores, cores)
+                }
+                Lane::Anyway => {
+                    let spare = (wanted.limit_w - moment.steady_w(&consumers)) / core_w;
+                    let allowed = (lanes[lane as usize].used + spare).clamp(0.0, cores);
+                    (allowed, allowed)
+                }
+                _ => (quota(Taker::Lane(lane)), self.feedback.cores - ahead),
+            };
+            let given = LaneShare { core_w, cores, room_cores, is_forbidden, ..LaneShare::default() };
+            troubles.extend(
+                self.lanes.grant(lane, given).err().map(|e| format!("can't set the quota of jobs: {e}")),
+            );
+        }
+        let (load_cores, crawlers_w) = (quota(Taker::Load), moment.watts_of(self.elastic.crawlers_used()));
+        let steady_w = moment.steady_w(&consumers) - crawlers_w;
+        self.steer_crawlers(&wanted, moment.wanted_w - steady_w, steady_w + crawlers_w > wanted.limit_w, now);
+        let useful_cores: f64 = workers.values().chain(&lanes).map(|consumer| consumer.used).sum();
+        let of_workers = self.workers.values().filter_map(Worker::floor);
         let order = FillerOrder {
-            floors: self.elastic.floors().into_iter().chain(self.boinc.floor()).collect(),
-            lease: self.boinc.lease(),
+            floors: self.elastic.floors().into_iter().chain(of_workers).chain(self.lanes.floors()).collect(),
+            lease: self.workers.values().find_map(Worker::lease),
             element: wanted.element.clone(),
             ..FillerOrder::default()
         };
@@ -120,12 +184,19 @@ impl Filler {
         let meter_fails = !wanted.measured.is_known && wanted.measured.trouble.is_some();
 
         Filling {
-            given: given(&wanted, moment.watts_of(boinc.used), moment.watts_of(load.used)),
-            steady_w: moment.steady_w(&consumers),
+            given: given(&wanted, moment.watts_of(useful_cores), moment.watts_of(load.used)),
+            steady_w,
             reachable_w: if meter_fails { moment.measured_w } else { moment.reachable_w(&consumers) },
             element_is_watched: wanted.element.is_some() && self.watch.has_answered(),
             troubles,
         }
+    }
+
+    fn steer_crawlers(&mut self, wanted: &Wanted<'_>, missing_w: f64, is_over_limit: bool, now: Instant) {
+        let crawls = !wanted.throttles() || self.crawling.decide(missing_w, is_over_limit, now);
+        let here = wanted.running.iter().map(|service| &service.name);
+        let steered = here.filter(|name| wanted.home.services.get(*name).is_some_and(is_crawler));
+        self.lanes.shared.lock().crawls = steered.map(|name| (name.clone(), crawls)).collect();
     }
 
     async fn make_load(&mut self, cores: f64, now: Instant) -> Result<(), String> {
@@ -141,17 +212,34 @@ impl Filler {
     }
 }
 
-/// Who gets cores, the first first: elastic services that `filler:` does not name, what it names, plain load.
-fn queue(wanted: &Wanted<'_>, throttled: Vec<ServiceName>) -> Vec<FillerSpec> {
-    let declared = &wanted.home.heating.filler;
-    let throttled: Vec<FillerSpec> = throttled.into_iter().map(FillerSpec::Service).collect();
-    let unnamed = throttled.iter().filter(|service| !declared.contains(service));
-    let is_here = |entry: &&FillerSpec| match entry {
-        FillerSpec::Service(_) => throttled.contains(entry),
+/// Who gets a quota.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Taker {
+    Lane(Lane),
+    Service(ServiceName),
+    Worker(ServiceName),
+    Load,
+}
+
+/// Who gets cores, the first first: the home's jobs, elastic services that `filler:` does not name, friends' jobs, what
+/// `filler:` names, plain load.
+fn queue(wanted: &Wanted<'_>, throttled: Vec<ServiceName>) -> Vec<Taker> {
+    let (home, declared) = (wanted.home, &wanted.home.heating.filler);
+    let unnamed = throttled.iter().filter(|name| !declared.contains(&FillerSpec::Service((*name).clone())));
+    let mut queue = Vec::from_iter(home.jobs_service().map(|_| Taker::Lane(Lane::Home)));
+    queue.extend(unnamed.cloned().map(Taker::Service));
+    queue.extend((!home.heating.lending.is_empty()).then_some(Taker::Lane(Lane::Friends)));
+    queue.extend(declared.iter().map(|entry| match entry {
+        FillerSpec::Service(name) => Taker::Service(name.clone()),
+        FillerSpec::Boinc { .. } => Taker::Worker(boinc::name()),
+        FillerSpec::Worker(spec) => Taker::Worker(spec.name.clone()),
+        FillerSpec::Load => Taker::Load,
+    }));
+    queue.retain(|taker| match taker {
+        Taker::Service(name) => throttled.contains(name),
         _ => wanted.has_target,
-    };
-    let mut queue: Vec<FillerSpec> = unnamed.chain(declared.iter().filter(is_here)).cloned().collect();
-    queue.sort_by_key(|entry| *entry == FillerSpec::Load);
+    });
+    queue.sort_by_key(|taker| *taker == Taker::Load);
     queue
 }
 
@@ -169,13 +257,13 @@ fn moment(wanted: &Wanted<'_>) -> Moment {
     }
 }
 
-fn given(wanted: &Wanted<'_>, boinc_w: f64, load_w: f64) -> ByClass {
+fn given(wanted: &Wanted<'_>, work_w: f64, load_w: f64) -> ByClass {
     let is_elastic = |name: &ServiceName| {
         wanted.home.services.get(name).is_some_and(|service| service.heat == HeatClass::Elastic)
     };
     let all_w = wanted.measured.power_w;
     let elastic = wanted.measured.service_w.iter().filter(|(name, _)| is_elastic(name));
-    let useful_work = elastic.fold(boinc_w, |sum, (_, watts)| sum + watts).min(all_w);
+    let useful_work = elastic.fold(work_w, |sum, (_, watts)| sum + watts).min(all_w);
     let plain_load = load_w.min(all_w - useful_work);
     ByClass { services: all_w - useful_work - plain_load, useful_work, plain_load, element: 0.0 }
 }
@@ -193,7 +281,7 @@ mod tests {
         let service = |text: &str| FillerSpec::Service(name(text));
         let boinc = FillerSpec::Boinc { project: SecretName("url".into()), key: SecretName("key".into()) };
         let mut home = home_spec(1);
-        home.heating.filler = vec![FillerSpec::Load, boinc.clone(), service("elsewhere"), service("batch")];
+        home.heating.filler = vec![FillerSpec::Load, boinc, service("elsewhere"), service("batch")];
         let wanted = Wanted {
             home: &home,
             radiator: None,
@@ -202,12 +290,17 @@ mod tests {
             limit_w: 0.0,
             measured: &Measured::default(),
             running: vec![],
-            boinc: None,
+            workers: BTreeMap::new(),
             element: None,
         };
         assert_eq!(
             queue(&wanted, vec![name("batch"), name("search")]),
-            [service("search"), boinc, service("batch"), FillerSpec::Load]
+            [
+                Taker::Service(name("search")),
+                Taker::Worker(name("boinc")),
+                Taker::Service(name("batch")),
+                Taker::Load
+            ]
         );
     }
 
@@ -224,12 +317,12 @@ mod tests {
             limit_w,
             measured: &measured,
             running: vec![],
-            boinc: None,
+            workers: BTreeMap::new(),
             element: None,
         };
         assert!(!limited(250.0).throttles() && limited(60.0).throttles());
         assert_eq!(moment(&limited(60.0)).wanted_w, 60.0);
         let batch = ServiceName::new("batch").unwrap();
-        assert_eq!(queue(&limited(60.0), vec![batch.clone()]), [FillerSpec::Service(batch)]);
+        assert_eq!(queue(&limited(60.0), vec![batch.clone()]), [Taker::Service(batch)]);
     }
 }

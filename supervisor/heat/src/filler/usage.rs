@@ -10,6 +10,7 @@ const HUNGRY_SHARE: f64 = 0.9;
 pub(super) struct CpuUsage {
     last: Option<(Duration, Instant)>,
     used: f64,
+    total: Duration,
     /// The quota in force, cores.
     pub granted: f64,
 }
@@ -23,7 +24,14 @@ impl CpuUsage {
             }
             _ => 0.0,
         };
+        self.total = self.total_with(cpu);
         self.last = cpu.map(|cpu| (cpu, now));
+    }
+
+    /// All that it has used since it was first noted, if this is its processor time now.
+    pub fn total_with(&self, cpu: Option<Duration>) -> Duration {
+        self.total
+            + self.last.zip(cpu).map_or(Duration::ZERO, |((before, _), cpu)| cpu.saturating_sub(before))
     }
 
     pub fn consumer(&self, floor: f64, most: f64) -> Consumer {

@@ -1,11 +1,12 @@
 //! What the daemon asks of filler, and what it gets.
 
 use crate::element::Switch;
+use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::heat::ByClass;
 use thermidor_model::spec::{HomeSpec, RadiatorSpec};
 use thermidor_radiator::Measured;
-use thermidor_services::recipe::boinc::BoincAccount;
+use thermidor_services::recipe::worker::Work;
 
 /// One round of the radiator's control loop.
 pub struct Wanted<'a> {
@@ -16,13 +17,13 @@ pub struct Wanted<'a> {
     pub has_target: bool,
     /// What the computer should take in all, W.
     pub computer_w: f64,
-    /// The most that it may take for heat, W. 0 ends BOINC at once, not only after a pause.
+    /// The most that it may take for heat, W. 0 ends workers and tasks at once, not only after a pause.
     pub limit_w: f64,
     /// Since the last round.
     pub measured: &'a Measured,
     pub running: Vec<RunningService>,
-    /// If `filler:` names BOINC: its opened secrets, or why they can't be opened.
-    pub boinc: Option<Result<BoincAccount, String>>,
+    /// BOINC and the images that `filler:` names, or why their secrets can't be opened.
+    pub workers: BTreeMap<ServiceName, Result<Work, String>>,
     /// The element's switch, from when it should be on until it is known to be off. Filler only switches it off, when
     /// the rounds stop. The daemon switches it on while [`Filling::element_is_watched`], and repeats that: for plugs
     /// with a timer of their own, and because the previous daemon's watch may switch it off late.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_api::status::has_filler;
 use thermidor_model::heat::{ByClass, Decision, ElementFault};
-use thermidor_model::spec::{FillerSpec, HomeSpec, SecretName};
+use thermidor_model::spec::{EnvValue, FillerSpec, HomeSpec, SecretName};
 use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, State};
 use thermidor_radiator::Measured;
@@ -16,7 +16,8 @@ use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::cgroup_of;
-use thermidor_services::recipe::boinc::BoincAccount;
+use thermidor_services::recipe::boinc::{self, BoincAccount};
+use thermidor_services::recipe::worker::Work;
 
 /// The least time between two rounds of filler; the thermostat's ticks make it 2 s.
 const ROUND_MIN: Duration = Duration::from_millis(1750);
@@ -159,7 +160,7 @@ impl HeatSources {
             limit_w: decision.limit_w,
             measured: &self.measured,
             running,
-            boinc: self.boinc_account(state, home),
+            workers: self.workers(state, home),
             element: self.element.switch().filter(|_| may_be_on).cloned(),
         };
         self.filling = self.filler.follow(wanted).await;
@@ -199,12 +200,24 @@ impl HeatSources {
         running.collect()
     }
 
-    fn boinc_account(&self, state: &State, home: &HomeSpec) -> Option<Result<BoincAccount, String>> {
+    fn workers(&self, state: &State, home: &HomeSpec) -> BTreeMap<ServiceName, Result<Work, String>> {
         let open = |name: &SecretName| open_named(&self.node, state, name).map_err(|e| format!("{e:#}"));
-        home.heating.filler.iter().find_map(|entry| {
-            let FillerSpec::Boinc { project, key } = entry else { return None };
-            Some(open(project).and_then(|project| Ok(BoincAccount { project, key: open(key)? })))
-        })
+        let variable = |(name, value): (&String, &EnvValue)| match value {
+            EnvValue::Plain(value) => Ok((name.clone(), value.clone())),
+            EnvValue::Secret(secret) => open(secret).map(|value| (name.clone(), value)),
+        };
+        let work = |entry: &FillerSpec| match entry {
+            FillerSpec::Boinc { project, key } => {
+                let account = open(project).and_then(|project| Ok(BoincAccount { project, key: open(key)? }));
+                Some((boinc::name(), account.map(Work::Boinc)))
+            }
+            FillerSpec::Worker(spec) => {
+                let environment: Result<_, String> = spec.environment.iter().map(variable).collect();
+                Some((spec.name.clone(), environment.map(|opened| Work::Image(spec.clone(), opened))))
+            }
+            FillerSpec::Service(_) | FillerSpec::Load => None,
+        };
+        home.heating.filler.iter().filter_map(work).collect()
     }
 }
 

@@ -82,7 +82,11 @@ impl Thermostat {
             data: paths.data.clone(),
             sensors: Sensors::of_this_machine(),
             room: None,
-            sources: HeatSources::new(node.clone(), shared, Filler::new(engine, paths.clone())),
+            sources: HeatSources::new(
+                node.clone(),
+                shared,
+                Filler::new(engine, paths.clone()).sharing(heat.clone()),
+            ),
             memory: MemoryFile::open(&paths.data),
             memory_trouble: None,
             energy: EnergyRecorder::new(node.clone(), paths.data.clone(), heat.clone()),

@@ -61,7 +61,10 @@ impl Containers {
     ) -> bool {
         let recipe = state.spec().and_then(|spec| spec.services.get(&found.service)?.recipe.as_ref());
         // Such an image is only Debian with our own files, and each version of it reads the data of the others.
-        let is_own = matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)));
+        let is_own = matches!(
+            recipe,
+            Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)
+        );
         if found.plan_hash == plan.hash() {
             return is_own || was_last_to_run(state, self.node.id(), found);
         }

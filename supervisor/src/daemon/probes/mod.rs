@@ -13,7 +13,7 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::{tick, within};
 use thermidor_mail::config::probe_password;
 use thermidor_model::spec::{
-    MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec, WEB_HTTPS,
+    JOBS_PORT, MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec, WEB_HTTPS,
 };
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, ServiceName, State};
@@ -24,7 +24,7 @@ use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};
 use thermidor_services::recipe::mail::mail_authority;
-use thermidor_services::recipe::{certificate, mail, yacy};
+use thermidor_services::recipe::{certificate, jobs, mail, yacy};
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
@@ -120,7 +120,7 @@ fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
         Some(RecipeSpec::Web(_)) => {
             Some(ProbeSchedule { every, patience: slowness::stretched_less(PATIENCE) })
         }
-        Some(RecipeSpec::Vault(_)) => {
+        Some(RecipeSpec::Vault(_) | RecipeSpec::Jobs) => {
             Some(ProbeSchedule { every: VAULT_EVERY, patience: slowness::stretched_less(PATIENCE) })
         }
         None => spec
@@ -250,8 +250,12 @@ impl Probes {
                 Ok(probe) => Probe::Mail(Box::new(probe)).run(service, own, &self.engine).await,
                 Err(e) => Probed::unknown(format!("{e:#}")),
             },
-            Some(RecipeSpec::Yacy(_)) => match client_address(state, own, spec, &[yacy::HTTP]) {
+            Some(RecipeSpec::Yacy(_)) => match client_address(state, own, spec, &[yacy::http_port(spec)]) {
                 Some(address) => yacy::probe(address.port()).run(service, address.ip(), &self.engine).await,
+                None => Probed::unknown("its port is not published"),
+            },
+            Some(RecipeSpec::Jobs) => match client_address(state, own, spec, &[JOBS_PORT]) {
+                Some(address) => jobs::probe(address.port()).run(service, address.ip(), &self.engine).await,
                 None => Probed::unknown("its port is not published"),
             },
             Some(RecipeSpec::Vault(settings)) => self.probe_vault(state, service, spec, settings).await,
@@ -470,8 +474,12 @@ mod tests {
     fn yacy_is_waited_for_longer_than_its_longest_rebuild_and_a_plain_image_is_not_asked() {
         let mut spec = thermidor_model::testing::service_on(thermidor_model::testing::box_volume());
         assert_eq!(rhythm(&spec), None);
-        let settings =
-            thermidor_model::spec::YacySpec { network: "intranet".into(), heap_mib: 600, password: None };
+        let settings = thermidor_model::spec::YacySpec {
+            network: "intranet".into(),
+            heap_mib: 600,
+            password: None,
+            ..Default::default()
+        };
         spec.recipe = Some(RecipeSpec::Yacy(settings));
         assert!(rhythm(&spec).unwrap().patience > Duration::from_secs(12 * 3600));
     }

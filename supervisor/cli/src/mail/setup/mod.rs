@@ -11,7 +11,7 @@ use self::started::StartedMail;
 use super::dns;
 use crate::add::floating_address::AddressFlag;
 use crate::add::home_file::{HomeFile, extended};
-use crate::add::new_service::{FirstLogin, Recipe, account_line, domain_of, first_account};
+use crate::add::new_service::{AddAnswers, FirstLogin, Recipe, account_line, domain_of, first_account};
 use crate::add::password::Password;
 use crate::add::preflight;
 use crate::apply;
@@ -202,18 +202,23 @@ impl<'a> MailDraft<'a> {
             .with_hint(format!("add `--service {other}`")));
         }
         let account = first_account(COMMAND, args.account.as_deref(), domain)?;
-        let mut new =
-            Recipe::Mail.new_service(service.as_str(), Some(domain), Some(&account), &old, state, home)?;
+        let mut new = Recipe::Mail.new_service(
+            service.as_str(),
+            &AddAnswers {
+                domain: Some(domain.to_string()),
+                account: Some(account.clone()),
+                ..AddAnswers::default()
+            },
+            &old,
+            state,
+            home,
+        )?;
         let (plain, duties) = (account_line(&account, ""), duty_aliases(&account, None, service, state));
         for line in new.entries.iter_mut().flat_map(|entry| &mut entry.lines).filter(|line| **line == plain) {
             *line = account_line(&account, &duties);
         }
         let (text, _) = extended(file, text, &old, &new)?;
-        Ok(Self {
-            settings: SettingsText::of(file, service, text),
-            first: Some(new.login),
-            foreign: Vec::new(),
-        })
+        Ok(Self { settings: SettingsText::of(file, service, text), first: new.login, foreign: Vec::new() })
     }
 
     /// Gives a service that exists the domain, and an account if it has none.

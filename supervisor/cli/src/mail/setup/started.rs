@@ -58,7 +58,7 @@ impl StartedMail<'_> {
         let new_service = &NewService {
             service: self.service.clone(),
             entries: Vec::new(),
-            login: FirstLogin::of_mail(self.account, &self.settings.domain),
+            login: Some(FirstLogin::of_mail(self.account, &self.settings.domain)),
             endpoint: Endpoint::Submission,
         };
         StartupWait { paths: self.paths, new_service, password: None, authority_pem: "", limit: START_MAX }

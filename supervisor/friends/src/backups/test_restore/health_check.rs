@@ -66,7 +66,7 @@ impl ServiceCheck {
 
     pub fn of(spec: &ServiceSpec) -> Self {
         match (&spec.recipe, &spec.healthcheck) {
-            (Some(RecipeSpec::Yacy(_)), _) => Self::Page { port: yacy::HTTP, path: yacy::ALIVE },
+            (Some(RecipeSpec::Yacy(_)), _) => Self::Page { port: yacy::http_port(spec), path: yacy::ALIVE },
             (Some(RecipeSpec::Web(_)), _) => Self::Page { port: WEB_HTTP, path: "/" },
             (_, Some(health)) if !health.is_off() => {
                 let health = health.with_defaults();
@@ -363,8 +363,12 @@ mod tests {
         assert_eq!(patience, Duration::from_secs(60 + 4 * 60), "Docker's defaults");
         spec.healthcheck = Some(off);
         assert!(matches!(ServiceCheck::of(&spec), ServiceCheck::Steady));
-        spec.recipe =
-            Some(RecipeSpec::Yacy(YacySpec { network: "intranet".into(), heap_mib: 600, password: None }));
+        spec.recipe = Some(RecipeSpec::Yacy(YacySpec {
+            network: "intranet".into(),
+            heap_mib: 600,
+            password: None,
+            ..Default::default()
+        }));
         assert!(matches!(ServiceCheck::of(&spec), ServiceCheck::Page { port: 8090, .. }));
         assert!(ServiceCheck::imap("mail.maison.example", "no certificate").is_ok());
         assert!(ServiceCheck::imap("no name", "").is_err());

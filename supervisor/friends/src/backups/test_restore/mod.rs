@@ -155,7 +155,7 @@ impl RunningTestRestore<'_> {
                 test_restore.by_imap = Some(shown.values().sum());
                 boxes.check_shown(&shown).map_err(TestRestoreError::for_a_person)
             }
-            Some(recipe @ (RecipeSpec::Vault(_) | RecipeSpec::Web(_))) => {
+            Some(recipe @ (RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)) => {
                 let written =
                     self.backups.specs.write_files(self.state, service, recipe, &self.scratch.config());
                 written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;

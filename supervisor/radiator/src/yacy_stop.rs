@@ -1,0 +1,65 @@
+//! Stops YaCy by its own request: after a signal it gives itself only 30 s, and may lose its queue.
+
+use crate::command_support::propose_command;
+use crate::containers::Containers;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_model::spec::{RecipeSpec, ServiceSpec};
+use thermidor_model::state::Weight;
+use thermidor_model::{Command, ServiceName};
+use thermidor_services::recipe::{self, yacy};
+use thermidor_services::yacy_admin::YacyAdmin;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
+
+/// A YaCy that hangs, or is still starting, gets the signal after this.
+const ASK_MAX: Duration = Duration::from_secs(10);
+/// The end of the grace period, which is left for the signal.
+const LAST_GRACE: Duration = Duration::from_secs(5);
+
+/// Returns what is left of the grace period; `None` if it is no YaCy, or has not taken the request.
+pub async fn ask_first(
+    containers: &Containers,
+    service: &ServiceName,
+    spec: &ServiceSpec,
+    pid: u32,
+) -> Option<Duration> {
+    let ip = containers
+        .shared
+        .lock()
+        .backend(service)
+        .filter(|_| matches!(spec.recipe, Some(RecipeSpec::Yacy(_))))?;
+    let grace_s = recipe::stop_grace_s(spec);
+    let until = Instant::now() + Duration::from_secs(grace_s) - LAST_GRACE;
+    let asked = async {
+        YacyAdmin::of(&containers.engine, service, (ip, yacy::http_port(spec)).into())
+            .await?
+            .shut_down()
+            .await
+    };
+    let asked = timeout(ASK_MAX, asked).await.map_err(anyhow::Error::from).and_then(|said| Ok(said?));
+    asked
+        .inspect_err(
+            |why| warn!(%service, "it has not taken the request to shut down, so it gets a signal: {why}"),
+        )
+        .ok()?;
+    while Path::new(&format!("/proc/{pid}/ns/pid")).exists() {
+        if Instant::now() >= until {
+            let text = format!(
+                "{service} has not finished saving its index and queue in {grace_s} s: raise its `stop_grace_period`"
+            );
+            warn!("{text}");
+            let (node, key) = (containers.node.clone(), format!("cut-short/{service}"));
+            tokio::spawn(async move {
+                if let Err(why) =
+                    propose_command(&node, Command::Tell { weight: Weight::Mail, key, text }).await
+                {
+                    warn!("can't record that a stop was cut short: {}", why.text);
+                }
+            });
+            break;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    Some(LAST_GRACE)
+}

@@ -1,0 +1,221 @@
+//! Steers each YaCy that runs here: starts the crawls of its sites, pauses it in a warm room, and reports how far it is.
+
+use crate::WorkParts;
+use crate::crawl_plan::CrawlRecord;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::disk_space::DiskSpace;
+use thermidor_host::ticks::tick;
+use thermidor_model::spec::{HeatClass, RecipeSpec, ServiceSpec, YacySpec};
+use thermidor_model::telemetry::{CrawlerPause, CrawlerReport};
+use thermidor_model::{Problem, ProblemCode, ServiceName, State};
+use thermidor_services::recipe::yacy::{self, DATA};
+use thermidor_services::yacy_admin::YacyAdmin;
+
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// While nothing is to be changed.
+const ASK_EVERY: Duration = Duration::from_secs(10);
+const TOOL_MAX: Duration = Duration::from_secs(30);
+
+/// YaCy pauses its crawler with less free space, bytes.
+const FREE_MIN: u64 = 4 << 30;
+
+/// A YaCy that answers its probe.
+struct RunningYacy<'a> {
+    name: &'a ServiceName,
+    settings: &'a YacySpec,
+    pid: u32,
+    address: SocketAddr,
+    may_crawl: bool,
+}
+
+/// What is known of one, for as long as its process lives.
+#[derive(Default)]
+struct Steering {
+    pid: u32,
+    login: Option<YacyAdmin>,
+    record: Option<CrawlRecord>,
+    saved: String,
+    /// When it was last asked, and whether it was to crawl then.
+    asked: Option<(Instant, bool)>,
+    report: Option<CrawlerReport>,
+    failure: Option<String>,
+}
+
+pub async fn run(parts: &WorkParts) {
+    let mut known = BTreeMap::<ServiceName, Steering>::new();
+    loop {
+        tick(LOOK_EVERY).await;
+        let state = parts.node.state().borrow();
+        let running = running(parts, &state);
+        known.retain(|name, steering| running.iter().any(|it| it.name == name && it.pid == steering.pid));
+        for yacy in &running {
+            let steering = known
+                .entry(yacy.name.clone())
+                .or_insert_with(|| Steering { pid: yacy.pid, ..Steering::default() });
+            if steering
+                .asked
+                .is_none_or(|(at, may_crawl)| at.elapsed() >= ASK_EVERY || may_crawl != yacy.may_crawl)
+            {
+                steering.asked = Some((Instant::now(), yacy.may_crawl));
+                let (steered, had_failed) = (steering.steer(parts, yacy).await, steering.report.is_none());
+                if steered.is_err() {
+                    steering.report = None;
+                }
+                // The first failure may be that of a password that a person has just changed.
+                steering.failure = steered.err().filter(|_| had_failed).map(|why| format!("{why:#}"));
+            }
+        }
+        let mut found = parts.shared.lock();
+        found.crawlers =
+            known.iter().filter_map(|(name, steering)| Some((name.clone(), steering.report?))).collect();
+        found.set_problems(
+            ProblemCode::Crawler,
+            known.iter().flat_map(|(name, it)| it.problems(name)).collect(),
+        );
+    }
+}
+
+fn running<'a>(parts: &WorkParts, state: &'a State) -> Vec<RunningYacy<'a>> {
+    let crawls = parts.heat.lock().crawls.clone();
+    let found = parts.shared.lock();
+    let of = |(name, spec): (&'a ServiceName, &'a ServiceSpec)| {
+        let Some(RecipeSpec::Yacy(settings)) = &spec.recipe else { return None };
+        let is_held = found.stopping.contains(name) || found.paused_for_backup.contains(name);
+        found.probes.get(name).filter(|health| health.healthy() == Some(true) && !is_held)?;
+        let (pid, address) =
+            (found.containers.get(name)?.found.pid?, (found.backend(name)?, yacy::http_port(spec)).into());
+        let may_crawl = spec.heat == HeatClass::Steady || *crawls.get(name)?;
+        Some(RunningYacy { name, settings, pid, address, may_crawl })
+    };
+    state.spec().into_iter().flat_map(|home| &home.services).filter_map(of).collect()
+}
+
+impl Steering {
+    async fn steer(&mut self, parts: &WorkParts, yacy: &RunningYacy<'_>) -> anyhow::Result<()> {
+        let admin = match self.login.take() {
+            Some(admin) => admin,
+            None => YacyAdmin::of(&parts.engine, yacy.name, yacy.address).await?,
+        };
+        let mut record = match self.record.take() {
+            Some(record) => record,
+            None => self.load(parts, yacy).await?,
+        };
+        let steered = self.follow(parts, yacy, &admin, &mut record).await;
+        let saved = self.save(parts, yacy, &record).await;
+        self.record = Some(record);
+        self.report = Some(steered?);
+        self.login = Some(admin);
+        saved
+    }
+
+    async fn follow(
+        &mut self,
+        parts: &WorkParts,
+        yacy: &RunningYacy<'_>,
+        admin: &YacyAdmin,
+        record: &mut CrawlRecord,
+    ) -> anyhow::Result<CrawlerReport> {
+        let (status, sites) = (admin.crawler().await?, &yacy.settings.sites);
+        for site in record.look(sites, &status, unix_ms()) {
+            record.note_end(site, admin.documents_of(&site.host()).await?);
+        }
+        let has_space = DiskSpace::of(format!("/proc/{}/root{DATA}", yacy.pid).as_ref())?.free >= FREE_MIN;
+        // A pause for lack of space ends with that lack, like the thermostat's.
+        let is_to_pause = !yacy.may_crawl || !has_space;
+        let mut is_paused = status.is_paused;
+        if is_to_pause && (!is_paused || !has_space) {
+            record.is_paused_for_heat = true;
+            self.save(parts, yacy, record).await?;
+        }
+        if is_paused != is_to_pause && record.is_paused_for_heat {
+            admin.set_paused(is_to_pause).await?;
+            is_paused = is_to_pause;
+        }
+        record.is_paused_for_heat &= is_paused;
+        let due = record.due(sites, unix_ms()).filter(|_| !is_paused);
+        if let Some(site) = due {
+            admin.start_crawl(site).await?;
+            record.note_start(site, unix_ms());
+        }
+        let why = match () {
+            () if !has_space => CrawlerPause::LittleSpace,
+            () if record.is_paused_for_heat => CrawlerPause::NoHeatWanted,
+            () => CrawlerPause::InYacy,
+        };
+        let is_public = yacy.settings.declared_network().is_none_or(|network| network == "freeworld");
+        Ok(CrawlerReport {
+            documents: status.documents,
+            queue: status.queue + u64::from(due.is_some()),
+            paused: is_paused.then_some(why),
+            is_senior: if is_public { admin.is_senior().await? } else { None },
+        })
+    }
+
+    async fn in_record(
+        parts: &WorkParts,
+        yacy: &RunningYacy<'_>,
+        script: &str,
+        text: &str,
+    ) -> anyhow::Result<String> {
+        let script = format!("cd {DATA}/SETTINGS && file=thermidor-crawls && {script}");
+        let words = ["sh", "-c", &script, "sh", text].map(String::from);
+        Ok(parts.engine.run_tool(yacy.name, words.to_vec(), TOOL_MAX).await?)
+    }
+
+    async fn load(&mut self, parts: &WorkParts, yacy: &RunningYacy<'_>) -> anyhow::Result<CrawlRecord> {
+        let script =
+            r#"echo "$(grep ^network.unit.definition= yacy.conf)" && { [ ! -e "$file" ] || cat "$file"; }"#;
+        let said = Self::in_record(parts, yacy, script, "").await?;
+        let (network, saved) = said.split_once('\n').unwrap_or((&said, ""));
+        self.saved = saved.to_owned();
+        // Without it every site is crawled again.
+        Ok(serde_json::from_str::<CrawlRecord>(saved).unwrap_or_default().in_network(network.trim()))
+    }
+
+    async fn save(
+        &mut self,
+        parts: &WorkParts,
+        yacy: &RunningYacy<'_>,
+        record: &CrawlRecord,
+    ) -> anyhow::Result<()> {
+        let text = serde_json::to_string(record)?;
+        if text != self.saved {
+            Self::in_record(
+                parts,
+                yacy,
+                r#"printf %s "$1" >"$file.new" && sync "$file.new" && mv "$file.new" "$file" && sync ."#,
+                &text,
+            )
+            .await?;
+            self.saved = text;
+        }
+        Ok(())
+    }
+
+    fn problems(&self, name: &ServiceName) -> Vec<Problem> {
+        let problem = |text: String, hint: String| {
+            Problem::new(ProblemCode::Crawler, format!("{name}: {text}")).about(name).advise(". ", hint)
+        };
+        let logs = format!("`thermidor logs {name}` may show why");
+        let mut all = Vec::from_iter(
+            self.failure
+                .iter()
+                .map(|why| problem(format!("its crawler can't be steered: {why}"), logs.clone())),
+        );
+        if self.report.is_some_and(|report| report.paused == Some(CrawlerPause::LittleSpace)) {
+            let text = "it does not crawl, because its volume has less than 4 GiB free";
+            all.push(problem(text.into(), "raise its `size:` with `thermidor edit`".into()));
+        }
+        let hint = "check that address; a site in the LAN needs `network: intranet`, and one outside another network";
+        all.extend(
+            self.record
+                .iter()
+                .flat_map(CrawlRecord::empty)
+                .map(|url| problem(format!("it has indexed nothing of {url}"), hint.into())),
+        );
+        all
+    }
+}

@@ -1,0 +1,132 @@
+//! Takes a job's image. It may be a stranger's, so the engine gets only an archive that was written here.
+
+use crate::WorkParts;
+use crate::access::JobOwner;
+use anyhow::{Context, ensure};
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use tar::EntryType;
+use thermidor_api::jobs::{JobOffer, JobsRequest, each_entry};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_util::io::ReaderStream;
+
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+/// Bytes a second. A slower line would keep the lane from other jobs for days.
+const RATE_MIN: u64 = 20_000;
+
+/// What a file takes besides its content.
+const BLOCK: u64 = 4096;
+
+/// Returns what it takes on the disk, which is at most `most_bytes`.
+pub async fn fetch(
+    parts: &WorkParts,
+    lane: &str,
+    folder: &Path,
+    owner: &JobOwner,
+    offer: &JobOffer,
+    most_bytes: u64,
+) -> anyhow::Result<u64> {
+    let ((), line) = owner.open(&parts.node, &JobsRequest::Image { job: offer.job }).await?;
+    let (mut line, mut piece) = (line.take(offer.image_bytes), vec![0; 1 << 18]);
+    let mut received = tokio::fs::File::from_std(tempfile::tempfile_in(folder)?);
+    let began = Instant::now();
+    while line.limit() > 0 {
+        let due = Duration::from_secs((offer.image_bytes - line.limit()) / RATE_MIN);
+        ensure!(began.elapsed() < due + SILENCE_MAX, "it arrives too slowly");
+        let count = tokio::time::timeout(SILENCE_MAX, line.read(&mut piece))
+            .await
+            .context("it does not arrive")??;
+        ensure!(count > 0, "the connection was closed");
+        received.write_all(&piece[..count]).await?;
+    }
+    received.flush().await?;
+    let (mut received, mut checked) = (received.into_std().await, tempfile::tempfile_in(folder)?);
+    let rewritten = tokio::task::spawn_blocking(move || -> anyhow::Result<(File, u64)> {
+        received.rewind()?;
+        let bytes = rewrite(BufReader::new(received), BufWriter::new(&checked), most_bytes)?;
+        checked.rewind()?;
+        Ok((checked, bytes))
+    });
+    let (checked, bytes) = rewritten.await??;
+    let files = ReaderStream::with_capacity(tokio::fs::File::from_std(checked), 1 << 18);
+    parts.engine.import_sandbox_image(lane, files).await?;
+    Ok(bytes)
+}
+
+/// Joins the archives, and keeps only files, folders and links, without owners' rights or attributes. So nothing is
+/// compressed or sparse, and what the engine unpacks is within `most_bytes`.
+fn rewrite(from: impl Read, to: impl Write, most_bytes: u64) -> io::Result<u64> {
+    let (mut out, mut bytes, mut last) = (tar::Builder::new(to), 0_u64, PathBuf::new());
+    let header = |kind, mode: u32, size| {
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(kind);
+        // The task is neither the owner of a file nor in its group.
+        header.set_mode(mode & 0o755 | (mode & 0o500) >> 6);
+        header.set_size(size);
+        header.set_uid(0);
+        header.set_gid(0);
+        header
+    };
+    // The engine recognises compression by the first bytes.
+    out.append_data(&mut header(EntryType::Directory, 0o755, 0), "work", io::empty())?;
+    each_entry(from, |entry| {
+        let (kind, path) = (entry.header().entry_type(), entry.path()?.into_owned());
+        let size = if kind == EntryType::Regular { entry.size() } else { 0 };
+        let known = path.components().zip(last.components()).take_while(|(this, that)| this == that).count();
+        let new_names = (path.components().count() - known).max(1) as u64;
+        bytes = bytes.saturating_add(size).saturating_add(BLOCK * new_names);
+        if bytes > most_bytes {
+            return Err(io::Error::other("it does not fit on the disk"));
+        }
+        let mut header = header(kind, entry.header().mode()?, size);
+        header.set_mtime(entry.header().mtime()?);
+        match kind {
+            EntryType::Regular | EntryType::Directory => {
+                out.append_data(&mut header, &path, entry.take(size))?
+            }
+            EntryType::Symlink | EntryType::Link => {
+                out.append_link(&mut header, &path, entry.link_name()?.unwrap_or_default())?
+            }
+            _ => {}
+        }
+        last = path;
+        Ok(())
+    })?;
+    out.into_inner()?.flush().map(|()| bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn archive(entries: &[(&str, EntryType, u32, usize)]) -> Vec<u8> {
+        let mut out = tar::Builder::new(Vec::new());
+        for (path, kind, mode, size) in entries {
+            let mut header = tar::Header::new_gnu();
+            header.set_entry_type(*kind);
+            header.set_mode(*mode);
+            header.set_size(*size as u64);
+            out.append_data(&mut header, path, &vec![7; *size][..]).unwrap();
+        }
+        out.into_inner().unwrap()
+    }
+
+    #[test]
+    fn devices_and_the_rights_of_root_are_dropped_and_the_size_is_limited() {
+        let image =
+            archive(&[("bin/su", EntryType::Regular, 0o4750, 9000), ("dev/sda", EntryType::Block, 0o666, 0)]);
+        let both = [image, archive(&[(".thermidor/worker", EntryType::Regular, 0o755, 5)])].concat();
+        let mut out = Vec::new();
+        rewrite(&both[..], &mut out, 100_000).unwrap();
+        let mut read = tar::Archive::new(&out[..]);
+        let entry = |it: tar::Entry<'_, _>| {
+            format!("{} {:o} {}", it.path().unwrap().display(), it.header().mode().unwrap(), it.size())
+        };
+        let entries: Vec<String> = read.entries().unwrap().map(Result::unwrap).map(entry).collect();
+        assert_eq!(entries, ["work 755 0", "bin/su 755 9000", ".thermidor/worker 755 5"]);
+        assert!(rewrite(&both[..], Vec::new(), 9000).is_err());
+    }
+}

@@ -1,0 +1,233 @@
+//! A lane asks for work while the thermostat gives it cores, and runs one job at a time.
+
+use crate::access::{JobOwner, Refused, Unreached};
+use crate::job_run::JobRun;
+use crate::{WorkParts, image, lending, work_disk};
+use anyhow::Context;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use thermidor_api::jobs::{JobOffer, JobsRequest};
+use thermidor_heat::shared::Lane;
+use thermidor_host::disk_space::DiskSpace;
+use thermidor_host::durable_file;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::LendingTerms;
+use thermidor_model::{ProblemCode, State};
+use thermidor_services::docker::memory_of_machine;
+use thermidor_services::docker::sandbox::{LANES, OWN_MEMORY};
+use tracing::{debug, info, warn};
+
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+const ASK_FRIENDS_EVERY: Duration = Duration::from_secs(20);
+const AFTER_FAILURE: Duration = Duration::from_secs(30);
+
+/// How long a friend is skipped after its job has failed, and how long it may be out of reach before that is a problem.
+const FRIEND_PATIENCE: Duration = Duration::from_secs(1800);
+
+/// An image stays for so long without work, because a room is soon cold again.
+const IMAGE_KEPT: Duration = Duration::from_secs(6 * 3600);
+
+pub type LaneTroubles = parking_lot::Mutex<BTreeMap<&'static str, Vec<String>>>;
+
+pub fn name(lane: Lane) -> &'static str {
+    LANES[lane as usize]
+}
+
+/// What a job may have on this radiator, bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct Room {
+    pub memory: u64,
+    pub disk: u64,
+}
+
+impl Room {
+    /// For how many tasks at once. An offer may be a stranger's, so nothing in it is believed.
+    pub fn tasks_of(self, offer: &JobOffer) -> u64 {
+        let disk = self.disk.saturating_sub(offer.image_bytes.saturating_mul(2));
+        (self.memory / offer.memory_bytes.saturating_add(OWN_MEMORY)).min(disk / offer.disk_bytes.max(1))
+    }
+}
+
+struct LaneState<'a> {
+    parts: &'a WorkParts,
+    lane: Lane,
+    folder: PathBuf,
+    image: Option<PresentImage>,
+    /// Since when, and why.
+    failed: BTreeMap<HomeName, (Instant, String)>,
+    unreached: BTreeMap<HomeName, (Instant, String)>,
+}
+
+struct PresentImage {
+    job: (JobOwner, String),
+    bytes: u64,
+    used: Instant,
+}
+
+pub async fn run(parts: &WorkParts, lane: Lane, troubles: &LaneTroubles) {
+    let folder = parts.paths.data.join("jobs").join(name(lane));
+    let mut own =
+        LaneState { parts, lane, folder, image: None, failed: BTreeMap::new(), unreached: BTreeMap::new() };
+    let mut states = parts.node.state();
+    loop {
+        let state = states.borrow_and_update();
+        let is_declared = state.spec().is_some_and(|home| match lane {
+            Lane::Friends => !home.heating.lending.is_empty(),
+            _ => home.jobs_service().is_some(),
+        });
+        let worked = own.work(&state, is_declared).await;
+        let mut all: Vec<String> = lending::unfit_friends(&state).filter(|_| lane == Lane::Friends).collect();
+        all.extend(own.troubles_with_friends(&state));
+        if let Err(why) = &worked {
+            let whose = if lane == Lane::Friends { "friends' jobs" } else { "jobs" };
+            all.push(format!("can't run {whose}: {why:#}"));
+        }
+        if troubles.lock().insert(name(lane), all.clone()).unwrap_or_default() != all {
+            all.iter().for_each(|text| warn!("{text}"));
+            let all: Vec<String> = troubles.lock().values().flatten().cloned().collect();
+            parts.shared.lock().set_troubles(ProblemCode::Jobs, all);
+        }
+        match worked {
+            Ok(true) => {}
+            Err(_) => tokio::time::sleep(AFTER_FAILURE).await,
+            Ok(false) if !is_declared => {
+                if states.changed().await.is_err() {
+                    return;
+                }
+            }
+            Ok(false) => {
+                tokio::time::sleep(if lane == Lane::Friends { ASK_FRIENDS_EVERY } else { LOOK_EVERY }).await
+            }
+        }
+    }
+}
+
+/// Whether this radiator is part of the home's work at all.
+pub fn is_on(parts: &WorkParts, state: &State) -> bool {
+    let member = state.members.get(&parts.node.id()).filter(|member| member.off.is_none());
+    member.zip(state.spec()).is_some_and(|(member, home)| home.radiators.contains_key(&member.name))
+        && state.superseded_by().is_none()
+}
+
+impl LaneState<'_> {
+    fn troubles_with_friends(&mut self, state: &State) -> Vec<String> {
+        let is_lent =
+            |friend: &HomeName| state.spec().is_some_and(|it| it.heating.lending.contains_key(friend));
+        self.failed.retain(|friend, _| is_lent(friend));
+        self.unreached.retain(|friend, _| is_lent(friend));
+        let lasting = self.unreached.values().filter(|(since, _)| since.elapsed() > FRIEND_PATIENCE);
+        self.failed.values().chain(lasting).map(|(_, text)| text.clone()).collect()
+    }
+
+    /// Returns whether it has run tasks.
+    async fn work(&mut self, state: &State, is_declared: bool) -> anyhow::Result<bool> {
+        if self.image.as_ref().is_none_or(|it| !is_declared || it.used.elapsed() > IMAGE_KEPT) {
+            self.clear().await?;
+        }
+        if is_declared && self.lane == Lane::Friends {
+            lending::ensure_gvisor(&self.parts.engine).await?;
+        }
+        let is_paused = self.parts.heat.lock().lanes[self.lane as usize].is_paused();
+        if !is_declared || is_paused || !is_on(self.parts, state) {
+            self.unreached.clear();
+            self.failed.retain(|_, (since, _)| since.elapsed() < FRIEND_PATIENCE);
+            return Ok(false);
+        }
+        let Some((owner, offer, room)) = self.next_job(state).await? else { return Ok(false) };
+        let friend = owner.0.clone();
+        let ran = self.run_job(owner, offer, room).await;
+        match (ran, friend) {
+            (Err(why), _) if why.downcast_ref::<Refused>().is_some() => Ok(false),
+            (Err(why), Some(friend)) => {
+                // The causes may be the friend's own words, which belong in no notification.
+                warn!("the job of {friend} has failed here: {why:#}");
+                self.failed.insert(
+                    friend.clone(),
+                    (Instant::now(), format!("can't run the job of {friend}: {why}")),
+                );
+                Ok(false)
+            }
+            (ran, friend) => {
+                self.failed.retain(|name, _| Some(name) != friend.as_ref());
+                ran
+            }
+        }
+    }
+
+    /// After a failure the image is taken anew, because it may have been pruned.
+    async fn run_job(&mut self, owner: JobOwner, mut offer: JobOffer, room: Room) -> anyhow::Result<bool> {
+        let job = (owner.clone(), offer.id.clone());
+        let bytes = match self.image.take().filter(|present| present.job == job) {
+            Some(present) => present.bytes,
+            None => {
+                self.clear().await?;
+                durable_file::make_dir(&self.folder)?;
+                let most_bytes = room.disk.saturating_sub(offer.disk_bytes);
+                let fetched =
+                    image::fetch(self.parts, name(self.lane), &self.folder, &owner, &offer, most_bytes);
+                fetched.await.context("its image can't be taken")?
+            }
+        };
+        offer.image_bytes = offer.image_bytes.max(bytes / 2);
+        info!(owner = ?owner.0, "working on job {}", offer.job);
+        let has_worked = JobRun::new(self.parts, self.lane, &self.folder, owner, offer, room).run().await?;
+        self.image = Some(PresentImage { job, bytes, used: Instant::now() });
+        Ok(has_worked)
+    }
+
+    /// Removes the image, and what an earlier daemon has left.
+    async fn clear(&mut self) -> anyhow::Result<()> {
+        self.image = None;
+        if self.folder.exists() {
+            self.parts.engine.clear_lane(name(self.lane)).await?;
+            work_disk::remove_all(&self.folder)?;
+        }
+        Ok(())
+    }
+
+    async fn next_job(&mut self, state: &State) -> anyhow::Result<Option<(JobOwner, JobOffer, Room)>> {
+        // The disk stays below the mark at which the home warns.
+        let space = DiskSpace::of(&self.parts.paths.data)?;
+        let disk = space.free.saturating_sub((space.free + space.used) / 8);
+        let here = Room { memory: memory_of_machine().unwrap_or(0) / 3, disk };
+        let mut owners = vec![(JobOwner(None), here)];
+        if self.lane == Lane::Friends {
+            let friends = lending::friends_in_turn(self.parts, state).await.into_iter();
+            let room = |it: LendingTerms| Room {
+                memory: it.memory_bytes.min(here.memory),
+                disk: it.disk_bytes.min(disk),
+            };
+            let is_skipped = |friend: &HomeName| {
+                self.failed.get(friend).is_some_and(|it| it.0.elapsed() < FRIEND_PATIENCE)
+            };
+            owners = friends
+                .filter(|(friend, _)| !is_skipped(friend))
+                .map(|(friend, terms)| (JobOwner(Some(friend)), room(terms)))
+                .collect();
+        }
+        for (owner, room) in owners {
+            let (anyway, architecture) = (self.lane == Lane::Anyway, std::env::consts::ARCH.to_owned());
+            let memory_bytes = room.memory.saturating_sub(OWN_MEMORY);
+            let ask = JobsRequest::Offer { anyway, architecture, memory_bytes, disk_bytes: room.disk };
+            let answer = owner.ask::<Option<JobOffer>>(&self.parts.node, &ask).await;
+            if let Some(friend) = &owner.0 {
+                let since = self.unreached.remove(friend).map_or_else(Instant::now, |(since, _)| since);
+                if let Some(why) = answer.as_ref().err().and_then(|why| why.downcast_ref::<Unreached>()) {
+                    self.unreached
+                        .insert(friend.clone(), (since, format!("can't ask {friend} for jobs: {why}")));
+                }
+                if !matches!(answer, Ok(Some(_))) {
+                    self.failed.remove(friend);
+                }
+            }
+            match answer {
+                Ok(Some(offer)) if room.tasks_of(&offer) > 0 => return Ok(Some((owner, offer, room))),
+                Ok(_) => {}
+                // That the service is away is a problem of its own, and a friend need not have one.
+                Err(why) => debug!(owner = ?owner.0, "can't ask for work: {why:#}"),
+            }
+        }
+        Ok(None)
+    }
+}

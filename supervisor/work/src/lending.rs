@@ -1,0 +1,88 @@
+//! Which friends' jobs this radiator may run now, and in which order.
+
+use crate::WorkParts;
+use anyhow::{Context, ensure};
+use thermidor_heat::energy_report;
+use thermidor_model::State;
+use thermidor_model::energy_ledger::CalendarMonth;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::LendingTerms;
+use thermidor_services::docker::Engine;
+use thermidor_services::docker::sandbox::GVISOR;
+
+/// Debian 13's. The one of Debian 12 is from 2022, and lacks years of fixes.
+const GVISOR_MIN: u32 = 20_240_729;
+
+/// Says what to do if the engine has no gVisor that is fit for the tasks of strangers.
+pub async fn ensure_gvisor(engine: &Engine) -> anyhow::Result<()> {
+    let runtime = engine
+        .gvisor()
+        .await?
+        .filter(|it| it.runtime_args.iter().flatten().any(|word| word == "--network=none"));
+    let runtime = runtime.with_context(|| {
+        format!(
+            "Docker has no gVisor: install `runsc` from Debian 13 or newer, run `runsc install --runtime={GVISOR} -- \
+             --network=none`, then `systemctl reload docker`"
+        )
+    })?;
+    let said = tokio::process::Command::new(&runtime.path).arg("--version").kill_on_drop(true).output().await;
+    let said = said.with_context(|| format!("can't run {}", runtime.path))?;
+    let is_recent =
+        gvisor_date(&String::from_utf8_lossy(&said.stdout)).is_some_and(|date| date >= GVISOR_MIN);
+    ensure!(
+        is_recent,
+        "{} is no gVisor of July 2024 or later: install `runsc` from Debian 13 or newer",
+        runtime.path
+    );
+    Ok(())
+}
+
+fn gvisor_date(version: &str) -> Option<u32> {
+    let line = version.lines().next()?.strip_prefix("runsc version ")?;
+    line.split(|letter: char| !letter.is_ascii_digit()).find(|digits| digits.len() == 8)?.parse().ok()
+}
+
+/// Those that have energy left this month. The one that has got least, for what it has given, is first.
+pub async fn friends_in_turn(parts: &WorkParts, state: &State) -> Vec<(HomeName, LendingTerms)> {
+    let month = CalendarMonth::of(jiff::Zoned::now().date());
+    let this_month = energy_report::report(&parts.node, state, Some(month)).await.friends;
+    let all_months = energy_report::report(&parts.node, state, None).await.friends;
+    let declared = state.spec().into_iter().flat_map(|home| home.heating.lending.clone());
+    let mut friends: Vec<_> = declared
+        .filter(|(name, terms)| {
+            this_month.get(name).map_or(0.0, |it| it.given.wh) < 1000.0 * terms.kwh_a_month
+        })
+        .collect();
+    let debt = |name: &HomeName| all_months.get(name).map_or(0.0, |it| it.given.wh - it.received.wh);
+    friends.sort_by(|a, b| debt(&a.0).total_cmp(&debt(&b.0)));
+    friends
+}
+
+/// The friends that `jobs.for` names, and that can't be asked for work.
+pub fn unfit_friends(state: &State) -> impl Iterator<Item = String> {
+    let declared = state.spec().into_iter().flat_map(|home| home.heating.lending.keys());
+    declared.filter_map(|name| match state.friends.get(name).filter(|known| known.is_confirmed()) {
+        None => {
+            Some(format!("`jobs.for` names {name}, which is not a friend yet: run `thermidor friend invite`"))
+        }
+        Some(known) if known.identity.addresses.is_empty() => Some(format!(
+            "the jobs of {name} can't be fetched, because it has no vault: see `thermidor friend readdress`"
+        )),
+        Some(_) => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_date_of_gvisor_is_read_from_debians_version_and_from_upstreams() {
+        let said = [
+            "runsc version 0.0~20240729.0\nspec: 1.2.0",
+            "runsc version release-20250127.0",
+            "runc version 20250127",
+        ];
+        assert_eq!(said.map(gvisor_date), [Some(GVISOR_MIN), Some(20250127), None]);
+    }
+}

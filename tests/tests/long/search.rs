@@ -1,0 +1,117 @@
+//! YaCy's stand-in as a home's search engine, from `thermidor add yacy` on.
+
+use anyhow::{Result, ensure};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
+use thermidor_api::verdict::Condition;
+use thermidor_api::{client, request};
+use thermidor_host::cpu_cgroup::CpuGroup;
+use thermidor_lab::home::Home;
+use thermidor_lab::{CLIENT, home_images, switch};
+use thermidor_model::telemetry::{CrawlerPause, CrawlerReport};
+use thermidor_services::docker::cgroup_of;
+use thermidor_tests::homes::agreement::GreetedClient;
+use thermidor_tests::homes::apps::eventually;
+use thermidor_tests::homes::jobs::{hall, set_cold};
+
+const PAGES: u64 = 80;
+
+/// A site whose first page links to all others, each of which takes a while.
+fn site(home: &Home) -> Result<SocketAddr> {
+    let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0)))??;
+    let address = listener.local_addr()?;
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head: Vec<String> = BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|it| !it.is_empty())
+                .collect();
+            let page = match head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default() {
+                "/" => (1..PAGES).map(|number| format!("<a href=\"/{number}\">more</a>")).collect(),
+                path => format!("recipe{}x of lavender", &path[1.min(path.len())..]),
+            };
+            std::thread::sleep(Duration::from_millis(600));
+            if let Err(why) = write!(stream, "HTTP/1.0 200 OK\r\n\r\n{page}") {
+                eprintln!("the crawler has gone: {why}");
+            }
+        }
+    });
+    Ok(address)
+}
+
+#[test]
+fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -> Result<()> {
+    let home = Home::new(thermidor_tests::lab("search", &["salon"], &home_images())?, "salon");
+    home.form()?;
+    let (salon, site) = (home.lab.radiator("salon")?, format!("http://{}/", site(&home)?));
+    // The lab's engines do not masquerade.
+    let route = ["route", "add", "172.16.0.0/12", "via", &salon.address().to_string()];
+    ensure!(home.lab.client("ip").args(route).status()?.success());
+    let file = salon.dir().join("home.yaml");
+    std::fs::write(
+        &file,
+        format!("home: maison\nradiators:\n{}volumes:\n  yacy: {{ size: 5g }}\n", hall("salon")),
+    )?;
+    home.run_here(&[
+        "add",
+        "yacy",
+        "--network",
+        "intranet",
+        "--site",
+        &site,
+        "--file",
+        &file.to_string_lossy(),
+        "--no-wait",
+    ])?;
+    let yaml = std::fs::read_to_string(&file)?
+        .replace("    heat:", "    image: thermidor/yacy-standin\n    ports: [ \"8092:8090\" ]\n    heat:");
+    home.apply(&yaml)?;
+    let reports = |what: &str, wanted: &dyn Fn(CrawlerReport) -> bool| {
+        eventually(what, || {
+            let report = client::ask(&salon.paths()?, request::Status)?.services[0].crawler;
+            Ok(ensure!(report.is_some_and(wanted), "{report:?}"))
+        })
+    };
+    reports("a pause", &|it| it.paused == Some(CrawlerPause::NoHeatWanted) && it.documents == 0)?;
+    ensure!(home.run_here(&["status"])?.contains("paused until heat is wanted"));
+
+    set_cold(&home, "salon", true)?;
+    reports("a crawl", &|it| it.paused.is_none() && it.documents > 1 && it.queue > 0)?;
+    set_cold(&home, "salon", false)?;
+    reports("a pause in mid-crawl", &|it| it.paused.is_some() && it.queue > 0)?;
+    let pid = || salon.pids_where(|words| words.iter().any(|word| word.ends_with("standin.py")))[0];
+    ensure!(
+        !CpuGroup::of_container(cgroup_of(pid())?.folder()).is_throttled(),
+        "searches have the whole machine"
+    );
+    ensure!(home.run_here(&["search", "recipe1x", "lavender"])?.contains(&format!("{site}1\n")));
+
+    let address = SocketAddr::from((salon.address(), 8092));
+    let hello = home.lab.as_client(|| -> Result<String> {
+        let (mut stream, mut answer) = (TcpStream::connect(address)?, String::new());
+        stream.write_all(b"GET /yacy/hello.html HTTP/1.0\r\n\r\n")?;
+        Ok(stream.read_to_string(&mut answer).map(|_| answer)?)
+    })??;
+    ensure!(hello.contains(&format!("yourip={}\nPort=8092", switch::address(CLIENT))), "{hello}");
+
+    let browser =
+        GreetedClient { home: &home, service: "yacy", address, first_words: "GET / HTTP/1.0\r\n\r\n" };
+    salon.run("docker", &["kill", "--signal", "STOP", "thermidor.maison.yacy"])?;
+    browser.agrees("a hang", |sight| sight.condition == Condition::Unhealthy)?;
+    salon.run("docker", &["kill", "thermidor.maison.yacy"])?;
+    browser.agrees("a new start", |sight| sight.is_healthy())?;
+    reports("the lost queue", &|it| it.queue == 0 && it.documents < PAGES)?;
+    set_cold(&home, "salon", true)?;
+    reports("the crawl to start again", &|it| it.queue > 0)?;
+    reports("most of the site", &|it| it.documents > PAGES / 2)?;
+    reports("the whole site", &|it| it.documents == PAGES)?;
+
+    home.apply(&yaml.replace("sites: [", "sites: [ \"http://127.0.0.1:9/\","))?;
+    set_cold(&home, "salon", true)?;
+    eventually("a site without pages", || {
+        Ok(ensure!(home.run_here(&["status"])?.contains("indexed nothing of http://127.0.0.1:9/")))
+    })?;
+    Ok(home.lab.ensure_no_panic()?)
+}

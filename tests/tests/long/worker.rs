@@ -1,0 +1,51 @@
+//! Any image as filler.
+
+use anyhow::{Result, ensure};
+use thermidor_lab::home::Home;
+use thermidor_lab::home_images;
+use thermidor_tests::homes::apps::eventually;
+use thermidor_tests::homes::jobs::{hall, set_cold};
+
+const WORKER: &str = r#"{ name: folding, image: "debian:bookworm-slim", data: /fah, environment: { TOKEN: "secret:fah" },
+    command: [ sh, -c, 'echo $$TOKEN $$(id -u) >/fah/seen; while :; do :; done', folding ] }"#;
+
+#[test]
+fn an_image_runs_on_each_cold_radiator_ends_with_its_daemon_and_is_removed() -> Result<()> {
+    let names = ["salon", "bureau"];
+    let home = Home::new(thermidor_tests::lab("worker", &names, &home_images())?, "salon");
+    home.form()?;
+    home.set_secret("fah", "sesame")?;
+    let declare = |filler: &str| {
+        home.apply(&format!("home: maison\nfiller: [ {filler} ]\nradiators:\n{}", names.map(hall).concat()))
+    };
+    let runs = |name: &str, is_wanted: bool| {
+        eventually(&format!("the worker of {name}"), || {
+            let listed = home
+                .lab
+                .radiator(name)?
+                .run("docker", &["ps", "-aq", "--filter", "label=thermidor.filler"])?;
+            Ok(ensure!(listed.lines().count() == usize::from(is_wanted)))
+        })
+    };
+    declare(WORKER)?;
+    set_cold(&home, "bureau", true)?;
+    let is_heating = |s: &thermidor_lab::home::Status| {
+        s.member("bureau").and_then(|it| it.heat.as_ref()).is_some_and(|it| it.given.useful_work > 10.0)
+    };
+    home.wait(120, "useful heat", is_heating)?;
+    runs("salon", false)?;
+    let bureau = home.lab.radiator("bureau")?;
+    let data = bureau.paths()?.data.join("filler/folding");
+    ensure!(std::fs::read_to_string(data.join("seen"))? == "sesame 5010\n");
+    set_cold(&home, "salon", true)?;
+    runs("salon", true)?;
+
+    bureau.unit("run", |unit| unit.down9())?;
+    runs("bureau", false)?;
+    bureau.unit("run", |unit| unit.up())?;
+    runs("bureau", true)?;
+    declare("load")?;
+    names.iter().try_for_each(|name| runs(name, false))?;
+    ensure!(home.lab.radiator("salon")?.paths()?.data.join("filler/folding/seen").exists(), "its data stays");
+    Ok(home.lab.ensure_no_panic()?)
+}
