@@ -12,21 +12,24 @@ const SPEED: u32 = 300;
 /// The room at first, and outdoors: only the radiator can warm it, °C.
 const COLD_C: f64 = 18.5;
 /// The lower end of the comfort band, °C.
-const WARM_C: f64 = 19.5;
+pub(super) const WARM_C: f64 = 19.5;
 /// Less than one core of two, W.
 const LIMIT_W: f64 = 100.0;
 /// Less than this is no work, W.
-const WORK_W: f64 = 10.0;
+pub(super) const WORK_W: f64 = 10.0;
 /// With this `move_gain_w` mail moves only when it is told to.
 const NEVER_W: u32 = 20_000;
 
-const ONLY_IDLE: &str = "filler takes only idle processors, so run the demo while this machine is not busy";
+const FILLER: &str = "filler: [ load ]";
 
-fn given(status: &Status, room: &str) -> ByClass {
+pub(super) const ONLY_IDLE: &str =
+    "filler takes only idle processors, so run the demo while this machine is not busy";
+
+pub(super) fn given(status: &Status, room: &str) -> ByClass {
     status.member(room).and_then(|m| m.heat.as_ref()).map(|heat| heat.given).unwrap_or_default()
 }
 
-fn temperature_c(status: &Status, room: &str) -> f64 {
+pub(super) fn temperature_c(status: &Status, room: &str) -> f64 {
     status.member(room).and_then(|m| m.temperature_c).unwrap_or(f64::NAN)
 }
 
@@ -35,7 +38,8 @@ impl Demo {
         title("A room without a service is cold: filler warms it, and gives way when mail moves in");
         let status = self.home.wait(30, "mail to run", |s| s.runs_on(SERVICE).is_some())?;
         let room = self.other_radiator(status.runs_on(SERVICE).context("mail runs")?)?;
-        self.declare_filler(&room)?;
+        println!("    {FILLER}");
+        self.home.apply(&format!("{}{FILLER}\n", self.with_cold_room(&room)))?;
         self.warm_up(&room)?;
         self.give_way(&room)?;
         self.home.run_here(&["target", &room, "yaml"])?;
@@ -51,16 +55,14 @@ impl Demo {
     }
 
     /// The other rooms want no heat meanwhile: all radiators share this machine's cores.
-    fn declare_filler(&self, room: &str) -> Result<()> {
+    pub(super) fn with_cold_room(&self, room: &str) -> String {
         let cold = format!(
             "  {room}:\n    heats: room\n    power: 250\n    limit: {LIMIT_W}\n    sensor: {{ simulated: {{ start: {COLD_C}, \
              loss_w_per_k: 5, capacity_kj_per_k: 240, outdoor: {COLD_C}, speed: {SPEED} }} }}\n    comfort: {{ target: 20.0 }}\n"
         );
-        let filler = "filler: [ load ]\n";
-        [filler, "radiators:\n", &cold].concat().lines().for_each(|line| println!("    {line}"));
+        ["radiators:\n", &cold].concat().lines().for_each(|line| println!("    {line}"));
         let rooms = RADIATORS.map(|name| if name == room { cold.clone() } else { usual_room(name, 10.0) });
-        self.home
-            .apply(&(home_yaml(&self.home.lab.floating().to_string(), &rooms.concat(), NEVER_W) + filler))
+        home_yaml(&self.home.lab.floating().to_string(), &rooms.concat(), NEVER_W)
     }
 
     fn warm_up(&mut self, room: &str) -> Result<()> {

@@ -4,6 +4,7 @@
 mod claims;
 mod filler;
 mod friends;
+mod job;
 mod older_disk;
 mod rollback_attack;
 mod steps;

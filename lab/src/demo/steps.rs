@@ -53,6 +53,7 @@ impl Demo {
         self.declare()?;
         self.first_mail()?;
         self.heat_by_filler()?;
+        self.heat_by_job()?;
         self.follow_heat()?;
         let dead = self.pull_plug("in winter")?;
         self.read_without(&dead)?;

@@ -16,6 +16,7 @@ mod group;
 pub mod heat;
 pub mod ingress;
 pub mod install;
+pub mod jobs;
 pub mod mail;
 pub mod processes;
 pub mod scale;
@@ -49,6 +50,7 @@ pub const GROUPS: &[Group] = &[
     scale::GROUP,
     ingress::GROUP,
     heat::GROUP,
+    jobs::GROUP,
     install::GROUP,
 ];
 
