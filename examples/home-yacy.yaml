@@ -1,4 +1,4 @@
-# A peer of the YaCy search engine. `heat: elastic` marks it as work that may be throttled.
+# A peer of the YaCy search engine. With `heat: elastic` it crawls only while its room wants heat.
 
 home: maison
 
@@ -11,6 +11,10 @@ services:
     recipe: yacy                  # http://ADDRESS:8090
     settings:
       network: freeworld
+      sites:
+        - https://www.debian.org/doc/
+        - { url: "https://lwn.net/", depth: 1, every: 12h }
+      contribute: true            # crawl for other peers, too
       heap: 1g
       password: secret:search     # of the login admin; set it with `thermidor secret set search`
     heat: elastic
