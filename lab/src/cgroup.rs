@@ -73,9 +73,9 @@ impl Cgroup {
         }
         let held = HeldMounts::of(&self.pids());
         fs::write(&kill, "1").map_err(at("write", &kill))?;
-        let ended = until(SETTLE, &format!("the processes of {} to end", self.below_root), || {
-            Ok(self.event("populated 0")?.then_some(()))
-        });
+        let what = format!("the processes of {} to end", self.below_root);
+        let wait = || until(SETTLE, &what, || Ok(self.event("populated 0")?.then_some(())));
+        let ended = wait().or_else(|_| held.abort_connections().and_then(|()| wait()));
         held.release()?;
         ended
     }

@@ -35,6 +35,19 @@ impl HeldMounts {
         held
     }
 
+    /// Frees a volume process that was killed while it mounted its device, and so waits for itself. On a real machine
+    /// its successor does that.
+    pub fn abort_connections(&self) -> Result<(), LabError> {
+        let of_machine: BTreeSet<String> = fuse_devices(std::process::id()).collect();
+        for minor in self.fuse.difference(&of_machine).filter_map(|device| device.strip_prefix("0:")) {
+            let abort = Path::new("/sys/fs/fuse/connections").join(minor).join("abort");
+            if abort.exists() {
+                fs::write(&abort, "1").map_err(at("write", &abort))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Detaches the loop devices on those file systems, then closes the namespaces.
     pub fn release(self) -> Result<(), LabError> {
         if !self.fuse.is_empty() {
