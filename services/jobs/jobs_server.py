@@ -61,8 +61,10 @@ class Job:
         self.workers: dict[str, Worker] = {}
         self.manager: subprocess.Popen[str] | None = None
         self.port, self.running = 0, 0
-        # When a radiator last found that it does not fit, and when one found all its tasks taken.
-        self.misfit_at = self.wanted_at = NEVER
+        # When a radiator last found all its tasks taken, and when one got an image that it has not yet run.
+        self.wanted_at = self.image_sent_at = NEVER
+        # Whether it has been too large for a radiator, and whether one has been large enough.
+        self.has_misfit = self.has_fit = False
         # The free bytes with which its results did not fit.
         self.stuck_at: int | None = None
         self.has_crashed = False
@@ -129,13 +131,16 @@ class Job:
             return "its manager, which has failed: `thermidor logs jobs` says why"
         if any(worker.lines for worker in self.workers.values()):
             return "a radiator that is within its limits" if spec["anyway"] else "a colder room"
-        alike = [job for job in jobs.values() if job.spec["anyway"] == spec["anyway"]]
+        if is_recent(self.image_sent_at):
+            return "a radiator to unpack its image"
+        fits_nowhere = self.has_misfit and not self.has_fit
+        alike = [job for job in jobs.values() if job.spec["anyway"] == spec["anyway"] and not fits_nowhere]
         if ahead := [job.number for job in alike if job.is_working() and not job.is_only_at_friends()]:
             return f"job {min(ahead)}"
-        wanted = "a radiator that is within its limits" if spec["anyway"] else "a radiator that wants heat"
-        if is_recent(self.misfit_at):
+        wanted = "a radiator that is free" if spec["anyway"] else "a radiator that wants heat"
+        if fits_nowhere:
             needs = f"{spec['memory_bytes'] >> 20} MiB of memory and {self.disk_bytes() >> 20} MiB of disk"
-            wanted += f", is {spec['architecture']}, and has {needs} for a task"
+            wanted += f", is {spec['architecture']}, and has {needs} for a task; none so far has"
         silent = [friend for friend in spec["at"] if not is_recent(friends_asked.get(friend, NEVER))]
         return wanted + "".join(f"; {friend} is not asking for work" for friend in silent)
 
@@ -310,17 +315,20 @@ class Caller(socketserver.StreamRequestHandler):
                     continue
                 fits = spec["memory_bytes"] <= ask["memory_bytes"] and job.disk_bytes() <= ask["disk_bytes"]
                 if not fits or spec["architecture"] != ask["architecture"]:
-                    job.misfit_at = time.monotonic()
-                elif waiting := job.waiting():
+                    job.has_misfit = True
+                    continue
+                job.has_fit = True
+                if waiting := job.waiting():
                     needs = {key: spec[key] for key in ("id", "cpus", "memory_bytes", "disk_bytes", "image_bytes")}
                     offer = {"job": job.number, "waiting": waiting, **needs}
                     break
-                else:
-                    job.wanted_at = time.monotonic()
+                job.wanted_at = time.monotonic()
         self.answer(offer)
 
     def on_image(self, ask: Json) -> None:
-        paths = [self.job(ask).folder / name for name in ("image.tar", "kit.tar")]
+        job = self.job(ask)
+        job.image_sent_at = time.monotonic()
+        paths = [job.folder / name for name in ("image.tar", "kit.tar")]
         try:
             with paths[0].open("rb") as image, paths[1].open("rb") as kit:
                 self.answer()
@@ -351,6 +359,7 @@ class Caller(socketserver.StreamRequestHandler):
             job = self.job(ask)
             if not job.unfinished():
                 raise RefusedError(f"job {job.number} has ended")
+            job.image_sent_at = NEVER
             job.start_manager()
             manager = socket.create_connection(("127.0.0.1", job.port))
             lines = self.worker(job, ask).lines

@@ -18,8 +18,8 @@ work() {
   code=$?
   kill -9 -$! 2>/dev/null
   [ "$code" = 0 ] || return "$code"
-  tool rm -rf in home tmp
-  tool tar -cf result.tar -C out .
+  tool chmod -R u+rX out
+  tool tar -chf result.tar -C out . || { echo "thermidor: the command has succeeded, but out/ can't be packed"; return 1; }
 }
 
 said=$(work 2>&1 | tool tail -c 65536)

@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016
 set -Eeuo pipefail
 cd "$HOME"
-trap 'echo "test failed at line $LINENO"; thermidor job ls; alpes status; journalctl --no-pager -n 60 -u alpes -u docker' ERR
+trap 'echo "test failed at line $LINENO"; thermidor job ls; alpes status; journalctl --no-pager -n 25 -u alpes -u docker' ERR
 passed=0
 
 alpes() { THERMIDOR_RUN=/run/alpes thermidor --data /var/lib/alpes "$@"; }

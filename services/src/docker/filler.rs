@@ -38,7 +38,8 @@ impl Engine {
         body.image = Some(self.local_name(&plan.image).await?);
         if let Some(host) = &mut body.host_config {
             host.network_mode = Some(network.name);
-            host.auto_remove = Some(true);
+            // The log of an image that has failed is all that says why.
+            host.auto_remove = Some(plan.service == crate::recipe::boinc::name());
             host.oom_score_adj = Some(OOM_SCORE);
         }
         let (client, limit) = (self.client().await?, self.config.limits.act);

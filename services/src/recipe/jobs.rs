@@ -1,14 +1,12 @@
 //! The recipe for batch jobs: Debian's Work Queue, behind a server that keeps the jobs on a volume.
 
+use super::config_files;
 use super::image_context::{Asset, image};
-use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at};
 use crate::docker::{BindMount, ContainerSpec, ImageSource};
 use crate::probe::Probe;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
-use thermidor_model::ServiceName;
-use thermidor_model::spec::{JOBS_DATA, ServiceSpec};
 
 /// The server's first line.
 pub const GREETING: &str = "thermidor-jobs 1\n";
@@ -28,17 +26,11 @@ pub fn jobs_image() -> ImageSource {
     )
 }
 
-pub(super) fn resolve(
-    service: &ServiceName,
-    spec: &ServiceSpec,
-    inputs: &ResolveInputs<'_>,
-) -> Result<ContainerSpec, RecipeError> {
-    demand_volume_at(service, spec, JOBS_DATA)?;
-    let source = spec.image.as_deref().map_or_else(jobs_image, ImageSource::pull);
-    let mut plan = compose::plan(service, spec, inputs, source)?;
+/// Adds what the server needs to the plan of an ordinary service.
+pub(super) fn complete(mut plan: ContainerSpec, config: &Path) -> ContainerSpec {
     plan.mounts.iter_mut().for_each(|mount| mount.seed = false);
     plan.mounts.push(BindMount {
-        host: inputs.config.to_owned(),
+        host: config.to_owned(),
         subpath: None,
         path: "/etc/thermidor".into(),
         read_only: true,
@@ -47,7 +39,7 @@ pub(super) fn resolve(
     });
     plan.read_only_root = true;
     plan.tmpfs = BTreeMap::from([("/tmp".to_owned(), "size=64m,mode=1777".to_owned())]);
-    Ok(plan)
+    plan
 }
 
 /// The server serves only those who know the token.

@@ -23,11 +23,11 @@ pub mod web_config;
 pub mod worker;
 pub mod yacy;
 
-use crate::docker::{BindMount, ContainerSpec};
+use crate::docker::{BindMount, ContainerSpec, ImageSource};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use thermidor_model::spec::{MountSpec, PortSpec, RecipeSpec, SecretName, ServiceSpec};
+use thermidor_model::spec::{JOBS_DATA, MountSpec, PortSpec, RecipeSpec, SecretName, ServiceSpec};
 use thermidor_model::{ServiceName, VolumeName};
 
 /// Why a service's container cannot be planned.
@@ -89,7 +89,11 @@ pub fn resolve(
         Some(RecipeSpec::Yacy(settings)) => yacy::resolve(service, spec, settings, inputs),
         Some(RecipeSpec::Vault(_)) => vault::resolve(service, spec, inputs),
         Some(RecipeSpec::Web(_)) => web::resolve(service, spec, inputs),
-        Some(RecipeSpec::Jobs) => jobs::resolve(service, spec, inputs),
+        Some(RecipeSpec::Jobs) => {
+            demand_volume_at(service, spec, JOBS_DATA)?;
+            let source = spec.image.as_deref().map_or_else(jobs::jobs_image, ImageSource::pull);
+            Ok(jobs::complete(compose::plan(service, spec, inputs, source)?, inputs.config))
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::output::{Format, Output, confirmed, print_line, print_list, table};
 use crate::search::printable;
 use clap::Subcommand;
 use server::JobsServer;
-use std::io::{IsTerminal, Read};
+use std::io::Read;
 use std::path::PathBuf;
 use thermidor_api::CommandError;
 use thermidor_api::format::listed;
@@ -67,8 +67,9 @@ pub fn main(paths: &Paths, verb: JobCommand) -> Result<(), CommandError> {
             Ok(())
         }
         JobCommand::Logs { job, task } => {
-            let is_one = task.is_some();
+            let (is_one, mut has_any) = (task.is_some(), false);
             server.each_file(&JobsRequest::Logs { job, task }, |task, log| {
+                has_any = true;
                 let mut bytes = Vec::new();
                 log.take(1 << 20).read_to_end(&mut bytes)?;
                 let name = if is_one { String::new() } else { format!("{task} | ") };
@@ -76,14 +77,19 @@ pub fn main(paths: &Paths, verb: JobCommand) -> Result<(), CommandError> {
                     .lines()
                     .for_each(|line| print_line(&printable(&format!("{name}{line}"))));
                 Ok(())
-            })
+            })?;
+            if !has_any {
+                eprintln!("No task that has ended has printed anything.");
+            }
+            Ok(())
         }
         JobCommand::Get { job, folder } => results::get(&server, job, &folder),
         JobCommand::Rm { job, yes } => {
             let done = server.line(job)?.done;
             let question = format!("Delete job {job} with its results ({done})?");
-            if done > 0 && !yes && std::io::stdin().is_terminal() && !confirmed(&question)? {
-                return Err(CommandError::new("nothing was changed"));
+            if done > 0 && !yes && !confirmed(&question)? {
+                return Err(CommandError::new(format!("job {job} has results; nothing was changed"))
+                    .with_hint("`--yes` deletes them"));
             }
             server.ask::<()>(&JobsRequest::Remove { job })?;
             eprintln!("Deleted job {job}.");

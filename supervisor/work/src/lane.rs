@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 const ASK_FRIENDS_EVERY: Duration = Duration::from_secs(20);
 const AFTER_FAILURE: Duration = Duration::from_secs(30);
 
-/// How long a friend is skipped after its job has failed, and how long it may be out of reach before that is a problem.
+/// How long a friend is skipped after its job has failed twice, and how long it may be out of reach before that is a problem.
 const FRIEND_PATIENCE: Duration = Duration::from_secs(1800);
 
 /// An image stays for so long without work, because a room is soon cold again.
@@ -54,8 +54,9 @@ struct LaneState<'a> {
     lane: Lane,
     folder: PathBuf,
     image: Option<PresentImage>,
-    /// Since when, and why.
+    /// Until when it is skipped, and why.
     failed: BTreeMap<HomeName, (Instant, String)>,
+    /// Since when, and why.
     unreached: BTreeMap<HomeName, (Instant, String)>,
 }
 
@@ -131,7 +132,7 @@ impl LaneState<'_> {
         let is_paused = self.parts.heat.lock().lanes[self.lane as usize].is_paused();
         if !is_declared || is_paused || !is_on(self.parts, state) {
             self.unreached.clear();
-            self.failed.retain(|_, (since, _)| since.elapsed() < FRIEND_PATIENCE);
+            self.failed.retain(|_, (until, _)| *until > Instant::now());
             return Ok(false);
         }
         let Some((owner, offer, room)) = self.next_job(state).await? else { return Ok(false) };
@@ -142,9 +143,10 @@ impl LaneState<'_> {
             (Err(why), Some(friend)) => {
                 // The causes may be the friend's own words, which belong in no notification.
                 warn!("the job of {friend} has failed here: {why:#}");
+                let pause = if self.failed.contains_key(&friend) { FRIEND_PATIENCE } else { AFTER_FAILURE };
                 self.failed.insert(
                     friend.clone(),
-                    (Instant::now(), format!("can't run the job of {friend}: {why}")),
+                    (Instant::now() + pause, format!("can't run the job of {friend}: {why}")),
                 );
                 Ok(false)
             }
@@ -198,9 +200,8 @@ impl LaneState<'_> {
                 memory: it.memory_bytes.min(here.memory),
                 disk: it.disk_bytes.min(disk),
             };
-            let is_skipped = |friend: &HomeName| {
-                self.failed.get(friend).is_some_and(|it| it.0.elapsed() < FRIEND_PATIENCE)
-            };
+            let is_skipped =
+                |friend: &HomeName| self.failed.get(friend).is_some_and(|it| it.0 > Instant::now());
             owners = friends
                 .filter(|(friend, _)| !is_skipped(friend))
                 .map(|(friend, terms)| (JobOwner(Some(friend)), room(terms)))

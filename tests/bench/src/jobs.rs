@@ -28,7 +28,7 @@ fn seconds_of(home: &Home, tasks: usize, line: &str) -> Result<f64> {
     let job = home.run_job(&["--tasks", &tasks.to_string()], line)?;
     home.wait_for_job(3600, &job, "to be done", |line| line.done == line.tasks)?;
     let took = began.elapsed().as_secs_f64();
-    home.run_here(&["job", "rm", &job])?;
+    home.run_here(&["job", "rm", &job, "--yes"])?;
     Ok(took)
 }
 
@@ -53,7 +53,7 @@ fn warm_room(home: &Home) -> Result<(f64, f64)> {
     std::thread::sleep(Duration::from_secs(6));
     let counted_ns = home.job(&job)?.energy.core_s * 1e9;
     let error = (counted_ns / group.cpu_ns()? as f64 - 1.0).abs();
-    home.run_here(&["job", "rm", &job])?;
+    home.run_here(&["job", "rm", &job, "--yes"])?;
     Ok((slowed.as_secs_f64(), 100.0 * error))
 }
 

@@ -31,9 +31,15 @@ fn a_job_gives_a_result_for_each_file_and_says_why_a_task_has_none() -> Result<(
     let missing = ["job", "run", SMALL_IMAGE, "--each", "/nowhere", "--", "true"];
     ensure!(home.expect_refusal_on("salon", &missing)?.contains("can't read /nowhere"));
 
+    let clash = ["job", "run", SMALL_IMAGE, "--each", &path("films"), "--in", &path("films"), "--", "true"];
+    ensure!(home.expect_refusal_on("salon", &clash)?.contains("would both be"));
+
     let options = ["--anyway", "--each", &path("films"), "--in", &path("shared")];
-    let job =
-        home.run_job(&options, r#"sleep 999 & echo "seen $TASK"; cat "in/$TASK" in/shared >"out/é $TASK""#)?;
+    let job = home.run_job(
+        &options,
+        r#"sleep 999 & echo "seen $TASK"; cat "in/$TASK" in/shared >"out/é $TASK"
+        cp -l "out/é $TASK" out/hard; cd out; cp -s ../in/shared soft"#,
+    )?;
     ensure!(job == "1" && ended(&home, &job)?.done == 3);
     home.run_here(&["job", "get", &job, &path("result")])?;
     home.run_here(&["job", "get", &job, &path("result")])?;
@@ -42,6 +48,8 @@ fn a_job_gives_a_result_for_each_file_and_says_why_a_task_has_none() -> Result<(
     );
     for name in names {
         ensure!(fs::read_to_string(path(&format!("result/{name}/é {name}")))? == format!("{name}!"));
+        ensure!(fs::read_to_string(path(&format!("result/{name}/hard")))? == format!("{name}!"));
+        ensure!(fs::read(path(&format!("result/{name}/soft")))? == b"!");
     }
     ensure!(home.run_here(&["job", "logs", &job])?.contains("two words | seen two words"));
 
@@ -59,7 +67,7 @@ fn a_job_gives_a_result_for_each_file_and_says_why_a_task_has_none() -> Result<(
         );
         ensure!(home.expect_refusal_on("salon", &["job", "get", &job, &path(&job)])?.contains(why));
         ensure!(fs::exists(path(&format!("{job}/1")))?, "the finished result stays");
-        home.run_here(&["job", "rm", &job])?;
+        home.run_here(&["job", "rm", &job, "--yes"])?;
     }
 
     let large = home.run_job(&["--anyway", "--tasks", "12"], "head -c 25000000 /dev/zero >out/zeros")?;
@@ -72,7 +80,8 @@ fn a_job_gives_a_result_for_each_file_and_says_why_a_task_has_none() -> Result<(
     ensure!(whole.count() as u64 == line.done);
     let refused = ["job", "run", "debian:bookworm-slim", "--", "true"];
     ensure!(home.expect_refusal_on("salon", &refused)?.contains("the volume of jobs is full"));
-    home.run_here(&["job", "rm", &large])?;
+    ensure!(home.expect_refusal_on("salon", &["job", "rm", &large])?.contains("has results"));
+    home.run_here(&["job", "rm", &large, "--yes"])?;
     ensure!(home.run_here(&["job", "ls"])?.lines().count() == 2 && home.job("1")?.done == 3);
     Ok(home.lab.ensure_no_panic()?)
 }

@@ -23,7 +23,7 @@ fn an_image_runs_on_each_cold_radiator_ends_with_its_daemon_and_is_removed() -> 
             let listed = home
                 .lab
                 .radiator(name)?
-                .run("docker", &["ps", "-aq", "--filter", "label=thermidor.filler"])?;
+                .run("docker", &["ps", "-q", "--filter", "label=thermidor.filler"])?;
             Ok(ensure!(listed.lines().count() == usize::from(is_wanted)))
         })
     };
@@ -44,8 +44,18 @@ fn an_image_runs_on_each_cold_radiator_ends_with_its_daemon_and_is_removed() -> 
     runs("bureau", false)?;
     bureau.unit("run", |unit| unit.up())?;
     runs("bureau", true)?;
+    declare(&WORKER.replace("[ sh,", "[ shh,"))?;
+    set_cold(&home, "bureau", true)?;
+    eventually("the hint at its log", || {
+        ensure!(home.run_here(&["status"])?.contains("`docker logs thermidor-filler.maison.folding`"));
+        let log = bureau.run("sh", &["-c", "docker logs thermidor-filler.maison.folding 2>&1"])?;
+        Ok(ensure!(log.contains("shh")))
+    })?;
     declare("load")?;
     names.iter().try_for_each(|name| runs(name, false))?;
-    ensure!(home.lab.radiator("salon")?.paths()?.data.join("filler/folding/seen").exists(), "its data stays");
+    eventually("its container to go", || {
+        Ok(ensure!(bureau.run("docker", &["ps", "-aq"])?.trim().is_empty()))
+    })?;
+    ensure!(data.join("seen").exists(), "its data stays");
     Ok(home.lab.ensure_no_panic()?)
 }

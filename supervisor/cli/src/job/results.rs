@@ -5,7 +5,7 @@ use crate::search::printable;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 use tar::EntryType;
 use thermidor_api::CommandError;
 use thermidor_api::jobs::{JobsRequest, each_entry};
@@ -16,7 +16,7 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
     let (mut record, mut except) = open_record(folder, &line.id)
         .map_err(|why| CommandError::new(format!("can't use {}: {why}", folder.display())))?;
     except.retain(|task| is_there(task));
-    let (mut copied, mut broken) = (0_u64, 0);
+    let (mut copied, mut broken, mut empty) = (0_u64, 0, 0_u64);
     server.each_file(&JobsRequest::Results { job, except }, |task, archive| {
         if is_there(task) {
             let path = folder.join(task);
@@ -27,7 +27,10 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
         }
         record.write_all(format!("\n{}", serde_json::to_string(task)?).as_bytes())?;
         match take(folder, task, archive) {
-            Ok(()) => copied += 1,
+            Ok(()) => {
+                copied += 1;
+                empty += u64::from(fs::read_dir(folder.join(task))?.next().is_none());
+            }
             // The other results are worth having.
             Err(why) if why.kind() == io::ErrorKind::InvalidData => {
                 eprintln!("! task {task}: {}", printable(&why.to_string()));
@@ -42,6 +45,9 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
         count => format!("; {count} had been copied before"),
     };
     eprintln!("Copied the results of {copied} of {} tasks to {}{skipped}.", line.tasks, folder.display());
+    if empty > 0 {
+        eprintln!("warning: {empty} of them wrote nothing to `out/`");
+    }
     match (line.failed + broken, line.tasks.saturating_sub(line.done + line.failed)) {
         (0, 0) => Ok(()),
         (0, left) => Err(CommandError::new(format!("job {job} has not ended; tasks left: {left}"))
@@ -55,6 +61,9 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
 
 /// The file that lists the tasks of this job that were copied to the folder, and their names.
 fn open_record(folder: &Path, id: &str) -> io::Result<(File, Vec<String>)> {
+    if folder.is_file() {
+        return Err(io::Error::other("it is not a folder"));
+    }
     fs::create_dir_all(folder)?;
     let (path, mut text) = (folder.join(format!(".thermidor-job-{id:.8}")), String::new());
     let no_link = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
@@ -71,6 +80,13 @@ fn invalid(why: impl ToString) -> io::Error {
     )
 }
 
+fn below(folder: &Path, name: &Path) -> io::Result<PathBuf> {
+    if !name.components().all(|it| matches!(it, Component::Normal(_) | Component::CurDir)) {
+        return Err(invalid(format!("{} leads out of it", name.display())));
+    }
+    Ok(folder.join(name.components().filter(|it| *it != Component::CurDir).collect::<PathBuf>()))
+}
+
 /// A task's subfolder is whole and on the disk, or is not there.
 fn take(folder: &Path, task: &str, archive: impl Read) -> io::Result<()> {
     if Path::new(task).file_name() != Some(task.as_ref()) {
@@ -83,14 +99,13 @@ fn take(folder: &Path, task: &str, archive: impl Read) -> io::Result<()> {
         .tempdir_in(folder)?;
     each_entry(archive, |mut entry| {
         let name = entry.path().map_err(invalid)?.into_owned();
-        if !name.components().all(|it| matches!(it, Component::Normal(_) | Component::CurDir)) {
-            return Err(invalid(format!("{} leads out of it", name.display())));
-        }
-        let path = part
-            .path()
-            .join(name.components().filter(|it| *it != Component::CurDir).collect::<std::path::PathBuf>());
+        let path = below(part.path(), &name)?;
         match entry.header().entry_type() {
             EntryType::Directory => fs::create_dir_all(&path)?,
+            EntryType::Link => {
+                let first = below(part.path(), &entry.link_name().map_err(invalid)?.unwrap_or_default())?;
+                fs::hard_link(first, path).map_err(invalid)?;
+            }
             EntryType::Regular => {
                 fs::create_dir_all(path.parent().unwrap_or(part.path()))?;
                 let mode = if entry.header().mode().map_err(invalid)? & 0o100 == 0 { 0o644 } else { 0o755 };
@@ -106,7 +121,7 @@ fn take(folder: &Path, task: &str, archive: impl Read) -> io::Result<()> {
                 file.sync_all()?;
             }
             _ => eprintln!(
-                "warning: task {task}: {} is left out, because it is a link or a special file",
+                "warning: task {task}: {} is left out, because it is not a plain file",
                 printable(&name.to_string_lossy())
             ),
         }
@@ -146,6 +161,7 @@ mod tests {
             let refused = take(folder.path(), task, &archive(&[(name, EntryType::Regular)])[..]).unwrap_err();
             assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
         }
+        assert!(take(folder.path(), "5", &archive(&[("x", EntryType::Link)])[..]).is_err());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 }

@@ -5,7 +5,6 @@ use crate::exec::{engine_client, no_client};
 use clap::Args;
 use std::fs;
 use std::io::{self, BufWriter, Write};
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use thermidor_api::format::listed;
@@ -28,9 +27,9 @@ pub struct NewJobArgs {
     /// Make one task of each file or subfolder of this folder.
     #[arg(long, value_name = "FOLDER", conflicts_with = "tasks")]
     each: Option<PathBuf>,
-    /// Make one task of each number, as in 1-240; a single number counts from 1.
+    /// Make one task of each number, as in 1-240 or 001-240; a single number counts from 1.
     #[arg(long, value_name = "RANGE", value_parser = range)]
-    tasks: Option<RangeInclusive<u64>>,
+    tasks: Option<TaskNumbers>,
     /// Also run it at this friend, who can then read its image, inputs and results.
     #[arg(long, value_name = "FRIEND")]
     at: Vec<HomeName>,
@@ -51,10 +50,16 @@ pub struct NewJobArgs {
     command: Vec<String>,
 }
 
-fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
+#[derive(Debug, Clone)]
+struct TaskNumbers(Vec<String>);
+
+fn range(text: &str) -> Result<TaskNumbers, String> {
     let (first, last) = text.split_once('-').unwrap_or(("1", text));
+    let width = first.len();
     match (first.parse::<u64>(), last.parse::<u64>()) {
-        (Ok(first), Ok(last)) if first <= last && last - first < TASKS_MAX as u64 => Ok(first..=last),
+        (Ok(first), Ok(last)) if first <= last && last - first < TASKS_MAX as u64 => {
+            Ok(TaskNumbers((first..=last).map(|number| format!("{number:0width$}")).collect()))
+        }
         _ => Err(format!("write it as in 1-240, with at most {TASKS_MAX} tasks")),
     }
 }
@@ -222,10 +227,22 @@ pub fn main(paths: &Paths, server: &JobsServer, args: NewJobArgs) -> Result<(), 
     ensure_reachable(&client::ask(paths, request::State)?, &args.at)?;
     let tasks = match &args.each {
         Some(folder) => names_in(folder)?,
-        None => args.tasks.clone().unwrap_or(1..=1).map(|number| number.to_string()).collect(),
+        None => args.tasks.clone().map_or_else(|| vec!["1".into()], |numbers| numbers.0),
     };
     let own: Vec<PathBuf> =
         args.each.iter().flat_map(|folder| tasks.iter().map(|name| folder.join(name))).collect();
+    if let Some(shared) = args.shared.as_ref().filter(|_| args.each.is_some()) {
+        let is_shared = |name: &&String| match shared.is_dir() {
+            true => shared.join(name).exists(),
+            false => shared.file_name() == Some(name.as_ref()),
+        };
+        if let Some(name) = tasks.iter().find(is_shared) {
+            return Err(CommandError::new(format!(
+                "`--in` and `--each` would both be `in/{name}`; no job was made"
+            ))
+            .with_hint("rename one of them"));
+        }
+    }
     let largest = own.iter().try_fold(0, |most, path| bytes_below(path).map(|bytes| bytes.max(most)))?;
     let input_bytes = largest + args.shared.as_deref().map_or(Ok(0), bytes_below)?;
     let sample = ImageSample::of(&args.image)?;
@@ -273,7 +290,10 @@ mod tests {
 
     #[test]
     fn a_range_of_tasks_is_read_as_people_write_it() {
-        assert_eq!(["1-240", "3", "0-0"].map(|text| range(text).unwrap()), [1..=240, 1..=3, 0..=0]);
+        assert_eq!(
+            ["9-10", "3", "0-0", "008-10"].map(|text| range(text).unwrap().0.join(" ")),
+            ["9 10", "1 2 3", "0", "008 009 010"]
+        );
         assert!(["0", "5-4", "1..3", "-1", "1-100001"].iter().all(|text| range(text).is_err()));
     }
 }

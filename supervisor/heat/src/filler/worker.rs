@@ -50,6 +50,7 @@ enum WorkerJob {
     Started(RunningWorker),
     /// Its last words.
     Read(Option<String>),
+    EndedAtOnce,
     Stopped,
     Removed,
 }
@@ -124,12 +125,7 @@ impl Worker {
         let has_ended =
             |running: &mut RunningWorker| !running.cgroup.processes().is_ok_and(|pids| !pids.is_empty());
         if self.running.take_if(has_ended).is_some() {
-            let logs = if self.is_boinc() {
-                ""
-            } else {
-                ": try its image with `docker run --read-only --user 5010`"
-            };
-            self.trouble = Some(format!("{} has ended by itself, and is started again{logs}", self.title()));
+            self.trouble = Some(self.has_ended_text());
             self.next_job_at = now + AGAIN;
         }
         self.usage.note(self.cpu(), now);
@@ -216,7 +212,7 @@ impl Worker {
         self.folders.renew(SILENCE_MAX)
     }
 
-    /// BOINC's container ends without its lease. The engine removes a container that has ended.
+    /// BOINC's container ends without its lease.
     fn stop(&mut self, now: Instant) -> std::io::Result<()> {
         if self.may_run && self.may_begin_job(now) {
             let (engine, name) = (self.engine.clone(), self.name.clone());
@@ -230,6 +226,15 @@ impl Worker {
             (self.has_lease, self.trouble) = (false, None);
         }
         self.running.take().map_or(Ok(()), |running| running.cpu.idle_within(FLOOR))
+    }
+
+    fn has_ended_text(&self) -> String {
+        let logs = format!(": `docker logs {}` may say why", self.engine.filler_container(&self.name));
+        format!(
+            "{} has ended by itself, and is started again{}",
+            self.title(),
+            if self.is_boinc() { "" } else { &logs }
+        )
     }
 
     fn may_begin_job(&self, now: Instant) -> bool {
@@ -252,6 +257,9 @@ impl Worker {
             Ok(WorkerJob::Read(words)) => {
                 let words = words.map(|words| format!("; its last message: {words}")).unwrap_or_default();
                 self.trouble = Some(format!("BOINC gets no work from its project{words}"));
+            }
+            Ok(WorkerJob::EndedAtOnce) => {
+                (self.trouble, self.next_job_at) = (Some(self.has_ended_text()), now + AGAIN)
             }
             Ok(WorkerJob::Stopped) => self.may_run = false,
             Ok(WorkerJob::Removed) => self.is_installed = false,
@@ -277,7 +285,7 @@ fn is_crowded_out(measured: &Measured, load_cores: f64) -> bool {
 async fn start(engine: Engine, folders: BoincFolders, work: Work) -> anyhow::Result<WorkerJob> {
     let plan = work.prepare(&folders)?;
     engine.ensure_image(&plan.image).await?;
-    let pid = engine.start_filler(&plan).await?.context("its container ended at once")?;
+    let Some(pid) = engine.start_filler(&plan).await? else { return Ok(WorkerJob::EndedAtOnce) };
     let cgroup = cgroup_of(pid)?;
     let cpu = CpuGroup::of_container(cgroup.folder());
     cpu.idle_within(FLOOR)?;
