@@ -2,8 +2,9 @@
 
 use crate::access::{JobOwner, Refused};
 use crate::lane::{self, Room};
+use crate::lending;
+use crate::parts::WorkParts;
 use crate::sandbox::{SandboxEnd, SandboxOrder};
-use crate::{WorkParts, lending};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -2,7 +2,8 @@
 
 use crate::access::{JobOwner, Refused, Unreached};
 use crate::job_run::JobRun;
-use crate::{WorkParts, image, lending, work_disk};
+use crate::parts::WorkParts;
+use crate::{image, lending, work_disk};
 use anyhow::Context;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

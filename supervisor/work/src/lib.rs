@@ -10,24 +10,12 @@ mod image;
 mod job_run;
 mod lane;
 mod lending;
+mod parts;
 mod sandbox;
 mod work_disk;
 
-use thermidor_heat::shared::{Lane, SharedHeat};
-use thermidor_host::paths::Paths;
-use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::Node;
-use thermidor_services::docker::Engine;
-
-/// Cheap to clone.
-#[derive(Clone)]
-pub struct WorkParts {
-    pub node: Node,
-    pub paths: Paths,
-    pub engine: Engine,
-    pub shared: SharedObserved,
-    pub heat: SharedHeat,
-}
+pub use parts::WorkParts;
+use thermidor_heat::shared::Lane;
 
 /// Runs for as long as the daemon lives.
 pub async fn run(parts: WorkParts) {

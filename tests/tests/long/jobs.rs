@@ -109,12 +109,16 @@ fn tasks_wait_for_a_cold_room_slow_down_in_a_warm_one_and_end_with_the_daemon() 
     ensure!(line.running > 0 && line.energy.wh > 0.0, "{line:?}");
 
     salon.unit("run", |unit| unit.down9())?;
-    eventually("the sandboxes to end", || Ok(ensure!(group.processes()?.is_empty())))?;
+    eventually("the sandboxes to end", || {
+        ensure!(group.processes()?.is_empty());
+        Ok(())
+    })?;
     salon.unit("run", |unit| unit.up())?;
     eventually("their containers to go", || {
-        Ok(ensure!(
+        ensure!(
             salon.run("docker", &["ps", "-aq", "--filter", "label=thermidor.sandbox"])?.trim().is_empty()
-        ))
+        );
+        Ok(())
     })?;
     Ok(home.lab.ensure_no_panic()?)
 }

@@ -43,7 +43,8 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
         &format!("cat /proc/version >out/kernel; id -u >out/user; ! echo >/bin/x && {lan}"),
     )?;
     let says = |words: &str| {
-        Ok(ensure!(String::from_utf8(chalet.thermidor(&["status"], 60)?.stdout)?.contains(words)))
+        ensure!(String::from_utf8(chalet.thermidor(&["status"], 60)?.stdout)?.contains(words));
+        Ok(())
     };
     eventually("the refusal to lend", || says("Docker has no gVisor"))?;
     ensure!(home.job(&first)?.done == 0);
@@ -92,7 +93,8 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
     eventually("both accounts", || {
         let (given, received) =
             (energy("chalet", "/friends/maison/given/wh")?, energy("salon", "/friends/alpes/received/wh")?);
-        Ok(ensure!(given > 0.0 && (received / given - 1.0).abs() < 0.05, "{given} and {received}"))
+        ensure!(given > 0.0 && (received / given - 1.0).abs() < 0.05, "{given} and {received}");
+        Ok(())
     })?;
     ensure!(home.run_on("chalet", &["energy"])?.contains("GIVEN TO ITS JOBS"));
 

@@ -71,7 +71,8 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     let reports = |what: &str, wanted: &dyn Fn(CrawlerReport) -> bool| {
         eventually(what, || {
             let report = client::ask(&salon.paths()?, request::Status)?.services[0].crawler;
-            Ok(ensure!(report.is_some_and(wanted), "{report:?}"))
+            ensure!(report.is_some_and(wanted), "{report:?}");
+            Ok(())
         })
     };
     reports("a pause", &|it| it.paused == Some(CrawlerPause::NoHeatWanted) && it.documents == 0)?;
@@ -111,7 +112,8 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     home.apply(&yaml.replace("sites: [", "sites: [ \"http://127.0.0.1:9/\","))?;
     set_cold(&home, "salon", true)?;
     eventually("a site without pages", || {
-        Ok(ensure!(home.run_here(&["status"])?.contains("indexed nothing of http://127.0.0.1:9/")))
+        ensure!(home.run_here(&["status"])?.contains("indexed nothing of http://127.0.0.1:9/"));
+        Ok(())
     })?;
     Ok(home.lab.ensure_no_panic()?)
 }

@@ -24,7 +24,8 @@ fn an_image_runs_on_each_cold_radiator_ends_with_its_daemon_and_is_removed() -> 
                 .lab
                 .radiator(name)?
                 .run("docker", &["ps", "-q", "--filter", "label=thermidor.filler"])?;
-            Ok(ensure!(listed.lines().count() == usize::from(is_wanted)))
+            ensure!(listed.lines().count() == usize::from(is_wanted));
+            Ok(())
         })
     };
     declare(WORKER)?;
@@ -49,12 +50,14 @@ fn an_image_runs_on_each_cold_radiator_ends_with_its_daemon_and_is_removed() -> 
     eventually("the hint at its log", || {
         ensure!(home.run_here(&["status"])?.contains("`docker logs thermidor-filler.maison.folding`"));
         let log = bureau.run("sh", &["-c", "docker logs thermidor-filler.maison.folding 2>&1"])?;
-        Ok(ensure!(log.contains("shh")))
+        ensure!(log.contains("shh"));
+        Ok(())
     })?;
     declare("load")?;
     names.iter().try_for_each(|name| runs(name, false))?;
     eventually("its container to go", || {
-        Ok(ensure!(bureau.run("docker", &["ps", "-aq"])?.trim().is_empty()))
+        ensure!(bureau.run("docker", &["ps", "-aq"])?.trim().is_empty());
+        Ok(())
     })?;
     ensure!(data.join("seen").exists(), "its data stays");
     Ok(home.lab.ensure_no_panic()?)

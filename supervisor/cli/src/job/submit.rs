@@ -189,7 +189,7 @@ impl<W: Write> Write for Pieces<W> {
 fn send(mut to: impl Write, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
     let mut pieces = BufWriter::with_capacity(PIECE_MAX, Pieces(&mut to));
     write(&mut pieces)?;
-    drop(pieces.into_inner()?);
+    pieces.into_inner()?;
     to.write_all(&[0; 4])
 }
 

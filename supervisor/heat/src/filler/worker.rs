@@ -47,7 +47,7 @@ struct RunningWorker {
 
 /// The result of work in the background.
 enum WorkerJob {
-    Started(RunningWorker),
+    Started(Box<RunningWorker>),
     /// Its last words.
     Read(Option<String>),
     EndedAtOnce,
@@ -253,7 +253,7 @@ impl Worker {
         let Some((job, began)) = self.job.take_if(|(job, _)| job.is_finished()) else { return };
         self.trouble = None;
         match job.await.unwrap_or_else(|e| Err(e.into())) {
-            Ok(WorkerJob::Started(running)) => self.running = Some(running),
+            Ok(WorkerJob::Started(running)) => self.running = Some(*running),
             Ok(WorkerJob::Read(words)) => {
                 let words = words.map(|words| format!("; its last message: {words}")).unwrap_or_default();
                 self.trouble = Some(format!("BOINC gets no work from its project{words}"));
@@ -289,7 +289,7 @@ async fn start(engine: Engine, folders: BoincFolders, work: Work) -> anyhow::Res
     let cgroup = cgroup_of(pid)?;
     let cpu = CpuGroup::of_container(cgroup.folder());
     cpu.idle_within(FLOOR)?;
-    Ok(WorkerJob::Started(RunningWorker { work, cgroup, cpu, worked_at: Instant::now() }))
+    Ok(WorkerJob::Started(Box::new(RunningWorker { work, cgroup, cpu, worked_at: Instant::now() })))
 }
 
 async fn read_log(engine: Engine, name: ServiceName) -> anyhow::Result<WorkerJob> {
