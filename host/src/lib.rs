@@ -4,6 +4,7 @@
 
 pub mod cgroup;
 pub mod clock;
+pub mod confinement;
 pub mod container_netns;
 pub mod cpu_cgroup;
 pub mod descriptors;

@@ -49,6 +49,11 @@ impl Paths {
         self.data.join("thermidor.sock")
     }
 
+    /// All that the web page's process can see: the folder with the daemon's socket for it.
+    pub fn page(&self) -> PathBuf {
+        self.run.join("page")
+    }
+
     /// The daemon's socket to the guard.
     pub fn guard_socket(&self) -> PathBuf {
         self.run.join("guard.sock")

@@ -495,6 +495,10 @@ pub enum Command {
         radiator: RadiatorName,
         on: bool,
     },
+    /// From `Feature::Page` on.
+    Page {
+        change: crate::page::PageChange,
+    },
     /// What a folder of an app under `host:` looks like. From `Feature::Safeguards` on.
     NoteHostFolder {
         app: ServiceName,

@@ -50,6 +50,7 @@ impl State {
         state.keys.holders = BTreeSet::from([node]);
         state.keys.members = BTreeMap::from([(node, key)]);
         state.tokens.clear();
+        state.page.end_all();
         state.pairing = None;
         for record in state.backups.values_mut().flat_map(|of| of.values_mut()) {
             // The radiator that made the backup is gone, and the old failure says nothing about the new home.

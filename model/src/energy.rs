@@ -81,7 +81,7 @@ impl AddAssign for EnergyTally {
 }
 
 /// What the tasks of jobs have used.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Computing {
     pub wh: f64,
     /// Processor time.

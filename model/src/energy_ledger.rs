@@ -21,7 +21,9 @@ const FRIENDS_MAX: usize = 64;
 const FIRST_YEAR: u16 = 2020;
 
 /// A month of the local calendar, written as `2026-01`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(try_from = "String", into = "String")]
 pub struct CalendarMonth {
     year: u16,
@@ -90,7 +92,7 @@ pub struct MonthRecord {
     pub friends: BTreeMap<HomeName, SharedComputing>,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct SharedComputing {
     /// To the friend's jobs.
     pub given: Computing,

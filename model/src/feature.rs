@@ -78,6 +78,8 @@ pub enum Feature {
     Verdict,
     /// Jobs, any image as filler, lent computing, and what YaCy crawls.
     Work,
+    /// The web page: its key in home.yaml, its logins, and the days of backups.
+    Page,
 }
 
 impl Feature {
@@ -110,7 +112,7 @@ impl Feature {
             Self::LogFile => 7,
             Self::Heating => 8,
             Self::Apps | Self::MailFeatures => 9,
-            Self::Safeguards | Self::Memory | Self::Problems | Self::Verdict | Self::Work => 10,
+            Self::Safeguards | Self::Memory | Self::Problems | Self::Verdict | Self::Work | Self::Page => 10,
         }
     }
 }

@@ -117,7 +117,7 @@ pub struct KitRecord {
 }
 
 /// A split of the kit into shares for several people: `needed` of them give the kit back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct KitSplit {
     pub at_ms: UnixMs,
     pub needed: u8,

@@ -13,6 +13,17 @@ macro_rules! open_enum {
             Other(String),
         }
 
+        impl ::schemars::JsonSchema for $name {
+            fn schema_name() -> ::std::borrow::Cow<'static, str> {
+                stringify!($name).into()
+            }
+
+            fn json_schema(_: &mut ::schemars::SchemaGenerator) -> ::schemars::Schema {
+                let description = "A later version may add words.";
+                ::schemars::json_schema!({ "type": "string", "examples": [$($word),*], "description": description })
+            }
+        }
+
         impl From<String> for $name {
             fn from(word: String) -> Self {
                 match word.as_str() {

@@ -19,7 +19,7 @@ pub struct Position {
 }
 
 /// How a replica that returns is resynced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 pub enum ResyncMode {
     /// Send the operations that it missed, from the ring of recent writes.
     Ring,

@@ -34,7 +34,7 @@ pub struct RestoreOptions {
 }
 
 /// The backup that a restore uses.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct RestoreSource {
     pub friend: HomeName,
     /// The beginning of the snapshot's id.

@@ -145,6 +145,8 @@ pub struct State {
     /// Backup records, by friend.
     #[serde(default, with = "by_subject")]
     pub backups: BTreeMap<Subject, BTreeMap<HomeName, BackupRecord>>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub backup_days: crate::backup_days::BackupDays,
     /// The folders in the friends' vaults for the backups of services that had another name. Every other service has a
     /// folder of its own name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -155,6 +157,8 @@ pub struct State {
     /// The energy of each radiator, also of former members. Copies of the state share it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub energy: BTreeMap<NodeId, Arc<RadiatorLedger>>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub page: crate::page::PageRecords,
     /// Results of the last [`Command::Once`](crate::Command::Once) commands, oldest first, at most [`ONCE_MAX`].
     #[serde(default)]
     pub once: VecDeque<(u64, Outcome)>,
@@ -210,9 +214,11 @@ impl Default for State {
             kit: None,
             kit_change: None,
             backups: BTreeMap::new(),
+            backup_days: Default::default(),
             backup_folders: BTreeMap::new(),
             contexts: BTreeMap::new(),
             energy: BTreeMap::new(),
+            page: Default::default(),
             once: VecDeque::new(),
             memory: Memory::default(),
             events: VecDeque::new(),

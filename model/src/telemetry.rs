@@ -117,7 +117,7 @@ pub struct MissingGuard {
 }
 
 /// The result of a service's last probe.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ProbeReport {
     /// Whether the service works, after the second try that follows a failure; `None`: unknown.
     pub healthy: Option<bool>,
@@ -133,7 +133,7 @@ pub struct ProbeReport {
 }
 
 /// A step of a probe, with its duration.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ProbeLeg {
     pub name: String,
     pub took_ms: u64,
@@ -188,7 +188,7 @@ pub struct Serving {
 }
 
 /// What YaCy says of itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct CrawlerReport {
     pub documents: u64,
     /// Pages that it has yet to load.
@@ -198,7 +198,7 @@ pub struct CrawlerReport {
     pub is_senior: Option<bool>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum CrawlerPause {
     NoHeatWanted,
@@ -254,7 +254,7 @@ impl ReplicaReport {
 }
 
 /// The progress of a resync.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ResyncProgress {
     pub grade: ResyncMode,
     /// Extents of 1 MiB, compared or copied.

@@ -132,6 +132,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         silence: Default::default(),
         backup_up: Vec::new(),
         registries: Default::default(),
+        page: None,
         heating: Default::default(),
         formerly: None,
     }

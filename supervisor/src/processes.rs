@@ -4,6 +4,7 @@ use crate::daemon::{self, RunOptions};
 use futures::FutureExt;
 use rustix::fs::{FlockOperation, flock};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use thermidor_fence::peer_tls::PeerTls;
 use thermidor_heat::filler;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::paths::{HOME_PORT, Paths, TUNNEL_PORT};
-use thermidor_host::{descriptors, memory_cgroup, priority, slowness};
+use thermidor_host::{confinement, descriptors, memory_cgroup, priority, slowness};
 use thermidor_ingress::{Handover, IngressOptions};
 use thermidor_machine::guard::GuardOptions;
 use thermidor_machine::replaced_program::{change_to, new_program, terminate, when_replaced};
@@ -57,6 +58,7 @@ pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
         ProcessCommand::InstallPackage { member } => upgrade::installer::run(paths, &member).map_err(refused),
         ProcessCommand::VolumeProcess(args) => volume(paths, args),
         ProcessCommand::VaultProcess => vault(),
+        ProcessCommand::PageProcess => page(paths),
         ProcessCommand::VolumeWatchdog { arguments } => volume_watchdog(&arguments),
         ProcessCommand::Filler { load } => filler::process::run(load).map_err(refused),
     }
@@ -321,6 +323,17 @@ fn vault() -> Result<(), CommandError> {
             .await
             .map_err(refused)
     })
+}
+
+/// Serves the web page on the listening socket that is its standard input.
+fn page(paths: &Paths) -> Result<(), CommandError> {
+    let listener = std::io::stdin().as_fd().try_clone_to_owned().map_err(refused)?;
+    let zone = jiff::tz::TimeZone::system();
+    rustix::thread::set_name(c"thermidor").map_err(refused)?;
+    confinement::confine_to(&paths.page())
+        .map_err(|e| CommandError::new(format!("the page's process can't give up its privileges: {e}")))?;
+    let socket = std::path::Path::new("/").join(thermidor_api::page::SOCKET);
+    small_runtime()?.block_on(thermidor_page::serve(listener.into(), socket, zone)).map_err(refused)
 }
 
 /// Aborts a volume's FUSE connection when its process hangs or its lease has long ended.

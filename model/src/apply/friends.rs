@@ -304,6 +304,9 @@ impl State {
                 self.record_event(at, Weight::Mail, &format!("shrunk/{service}"), text);
             }
         }
+        if record.made.is_some() && record.made != was.made && self.has(crate::Feature::Page) {
+            self.backup_days.note(subject, friend, at);
+        }
         self.backups.entry(subject.clone()).or_default().insert(friend.clone(), record.clone());
         Ok(Outcome::Done)
     }

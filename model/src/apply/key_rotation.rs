@@ -67,6 +67,7 @@ impl State {
         self.keys.home_key_hash = home_key_hash.to_string();
         self.keys.holders.clear();
         self.tokens.clear();
+        self.page.end_all();
         self.pairing = None;
         let text = "the home has a new authority and a new home key; earlier invitations are invalid";
         self.record_event(at, Weight::Mail, "home", text.to_string());

@@ -187,6 +187,7 @@ impl State {
         }
         self.generation += 1;
         self.generation_ms = at;
+        self.page.end_all();
         self.former_replicas.clear();
         self.note_rescue(at);
         let gone: Vec<NodeId> = self.members.keys().filter(|n| !remain.contains(n)).copied().collect();

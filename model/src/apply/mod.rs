@@ -23,6 +23,7 @@ mod mail;
 mod mail_passwords;
 mod members;
 mod mode;
+mod page;
 mod placement;
 mod replicas;
 mod restore;
@@ -188,6 +189,7 @@ impl State {
                 self.notified = self.notified.max((*up_to).min(self.next_event - 1));
                 Ok(Outcome::Done)
             }
+            Command::Page { change } => self.change_page(at, change),
             Command::Put { .. } => Ok(Outcome::Done),
             Command::InviteFriend { invitation } => self.invite_friend(at, invitation),
             Command::BurnPairing { id } => self.use_up_pairing_code(at, *id),

@@ -5,7 +5,7 @@ use crate::name::UnixMs;
 use serde::{Deserialize, Serialize};
 
 /// How the whole home is heated.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
     #[default]
@@ -19,7 +19,7 @@ pub enum Mode {
 }
 
 /// A mode that a person has set.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ModeOverride {
     pub mode: Mode,
     /// From then on the mode is `Home` again, and the home is warm by then.
@@ -106,7 +106,7 @@ pub struct Decision {
 }
 
 /// Why a radiator heats as it does.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Activity {
     Heating,
@@ -130,7 +130,7 @@ pub enum Activity {
 }
 
 /// Power in W or energy in kWh, by what made the heat.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ByClass {
     /// Steady services, and the machine itself.
@@ -148,7 +148,7 @@ impl ByClass {
 }
 
 /// How a radiator heats, in its report to the leader.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct HeatReport {
     pub activity: Activity,
@@ -182,6 +182,9 @@ pub struct HeatReport {
     /// What the house sends to the grid, W; negative while it buys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub surplus_w: Option<f64>,
+    /// °C
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outdoor_c: Option<f64>,
     /// All heat since the radiator began to count, kWh.
     pub total_kwh: f64,
     /// The end of a tank's last disinfection.
@@ -194,7 +197,7 @@ pub struct HeatReport {
 }
 
 /// The readings of a room's further sensors.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Air {
     pub co2_ppm: Option<f64>,

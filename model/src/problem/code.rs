@@ -84,6 +84,14 @@ crate::open_enum! {
         Crawler = "crawler",
         /// A radiator can't run the tasks of jobs, its home's or a friend's.
         Jobs = "jobs",
+        /// A radiator can't serve the web page.
+        Page = "page",
+        /// A request to the web page has no valid token.
+        NoLogin = "no-login",
+        /// Its token's role does not allow it.
+        NotAllowed = "not-allowed",
+        /// It would be allowed over HTTPS.
+        NeedsTls = "needs-tls",
         NoBackup = "no-backup",
         NoKit = "no-kit",
         NobodyToNotify = "nobody-to-notify",
@@ -111,6 +119,9 @@ impl ProblemCode {
             Refused
             | Stale
             | Usage
+            | NoLogin
+            | NotAllowed
+            | NeedsTls
             | UnknownName
             | NameTaken
             | LastMember

@@ -16,7 +16,7 @@ pub const ENDED_TOPIC: &str = "solved";
 pub const BEGUN_AFTER_MS: u64 = 120_000;
 
 /// It is displayed as the one sentence that `warnings`, `troubles` and older versions have of it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Problem {
     pub code: ProblemCode,
     pub subject: ProblemSubject,
@@ -40,7 +40,7 @@ pub struct Problem {
     pub since_ms: Option<UnixMs>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum ProblemSubject {
     Home,

@@ -41,6 +41,9 @@ pub struct HomeSpec {
     /// `registries:`, by host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub registries: BTreeMap<String, RegistrySpec>,
+    /// `page:`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page: Option<super::PageSpec>,
 }
 
 /// What is as it was before its key existed is not stored, so that older versions store the same.

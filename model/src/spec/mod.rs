@@ -15,6 +15,7 @@ pub mod masks;
 mod mount_places;
 mod notify;
 pub mod older_members;
+mod page;
 mod sealed_values;
 mod secrets;
 mod sensor_list;
@@ -51,6 +52,7 @@ pub use mail_types::{
 pub use masks::ValueMask;
 pub use notify::{NotifySpec, NotifyUrl, Reminder, SmtpSpec};
 pub use older_members::{unknown_apps, unknown_mail_features, unknown_newest_keys};
+pub use page::{PAGE_PORT, PageSpec};
 pub use sealed_values::{
     SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_sealed_text,
 };

@@ -133,6 +133,7 @@ const REFUSED: &[(&str, &str)] = &[
 /// Top-level keys that are read.
 pub(super) const READ_TOP_KEYS: &[&str] = &[
     "home",
+    "page",
     "address",
     "radiators",
     "placement",

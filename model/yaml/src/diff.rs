@@ -6,6 +6,7 @@ mod mail;
 mod mail_refusals;
 mod mounts;
 pub(crate) mod networks;
+mod page;
 mod registries;
 mod settings;
 mod sites;
@@ -184,6 +185,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     volumes::of_home(old, new, state, &mut out);
     notify(old, new, &mut out);
     registries::compare(old, new, &mut out);
+    page::compare(old.and_then(|old| old.page.as_ref()), new.page.as_ref(), &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     overrides(new, state, &mut out);

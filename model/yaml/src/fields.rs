@@ -66,9 +66,12 @@ impl<'n> Fields<'n> {
 
     /// Takes a key and its value; `None` if it is missing or empty.
     pub fn take_entry(&mut self, key: &str) -> Option<(&'n Key, &'n Node)> {
+        self.take_entry_or_empty(key).filter(|(_, node)| !matches!(node.value, Value::Null))
+    }
+
+    pub fn take_entry_or_empty(&mut self, key: &str) -> Option<(&'n Key, &'n Node)> {
         let index = self.entries.iter().position(|(k, _)| k.text == key)?;
-        let (key, node) = self.entries.remove(index);
-        (!matches!(node.value, Value::Null)).then_some((key, node))
+        Some(self.entries.remove(index))
     }
 
     /// The position of a key that has a value and is not taken yet.

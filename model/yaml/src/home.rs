@@ -127,6 +127,8 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         lending: fields.take("jobs").map(|n| super::lending::read(n, findings)).unwrap_or_default(),
     };
     let registries = super::registries::read(section(&mut fields, "registries", findings), findings);
+    // The key alone opens the page.
+    let page = fields.take_entry_or_empty("page");
     compose::report_unread_top_keys(fields, findings);
     let drafts = Drafts { radiators, services, volumes };
     cross_checks::check(&drafts, findings);
@@ -144,6 +146,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         backup_up,
         heating,
         registries,
+        page: None,
     };
     mail::check_holding(&spec, root, findings);
     web::complete(&mut spec, root, findings);
@@ -157,6 +160,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     heat_checks::check(&spec, root, findings);
     super::yacy::note_ports(&mut spec);
     super::yacy::check(&spec, root, findings);
+    spec.page = page.and_then(|(key, node)| super::page::read(key, node, &spec, findings));
     Some(spec)
 }
 

@@ -32,7 +32,7 @@ fn without_comment(line: &str) -> &str {
 }
 
 /// The values under [`KEYS`] other than `secret:NAME` and `${NAME}`; each with its `NAME=`, if it is written so.
-fn spelled_out(text: &str) -> Option<BTreeMap<Place, String>> {
+pub(super) fn spelled_out(text: &str) -> Option<BTreeMap<Place, String>> {
     let root = yaml_tree::parse(text, &mut Findings::default())?;
     let owners = ["apps", "services"].into_iter().flat_map(|key| below(&root, Some(key)));
     let mut values = BTreeMap::new();

@@ -81,7 +81,7 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
 }
 
 /// A host name as it is used; `None` if the text is none, or if nobody signs it.
-fn host_name(given: &str) -> Option<String> {
+pub(super) fn host_name(given: &str) -> Option<String> {
     let name = given.strip_suffix('.').unwrap_or(given).to_ascii_lowercase();
     let last = name.rsplit('.').next().unwrap_or_default();
     // With a domain behind it, a name without a dot is checked as any other.

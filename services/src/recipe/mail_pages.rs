@@ -45,16 +45,21 @@ impl<'a> ProgramSettings<'a> {
 
     /// What a person types into a program, each with its label.
     pub fn rows(&self) -> Vec<(&'static str, String)> {
-        let (host, features) = (&self.mail.hostname, &self.mail.features);
-        let mut rows = vec![
-            ("Incoming (IMAP)", format!("{host}, port {}, SSL/TLS", self.imap)),
-            ("Outgoing (SMTP)", format!("{host}, port {}, SSL/TLS", self.smtp)),
-        ];
-        rows.extend(
-            features.sieve.then(|| ("Filters (Sieve)", format!("{host}, port {}, STARTTLS", self.sieve))),
-        );
-        rows.extend(features.calendars.then(|| ("Calendars, contacts", self.url("/dav/"))));
-        rows
+        let labels = ["Incoming (IMAP)", "Outgoing (SMTP)", "Filters (Sieve)"];
+        let servers = labels.into_iter().zip(self.servers());
+        let servers = servers
+            .map(|(label, (port, tls))| (label, format!("{}, port {port}, {tls}", self.mail.hostname)));
+        servers.chain(self.calendars_url().map(|url| ("Calendars, contacts", url))).collect()
+    }
+
+    /// The port and the kind of TLS of IMAP, of SMTP, and of Sieve if it is on.
+    pub fn servers(&self) -> Vec<(u16, &'static str)> {
+        let sieve = self.mail.features.sieve.then_some((self.sieve, "STARTTLS"));
+        [(self.imap, "SSL/TLS"), (self.smtp, "SSL/TLS")].into_iter().chain(sieve).collect()
+    }
+
+    pub fn calendars_url(&self) -> Option<String> {
+        self.mail.features.calendars.then(|| self.url("/dav/"))
     }
 
     /// Host names and domains need no escaping.

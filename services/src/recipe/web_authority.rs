@@ -9,11 +9,14 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 use thermidor_model::spec::LAN_DOMAINS;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// The sealed secret that has its root and key. So it is on every radiator, and in the backups of the home itself.
 pub const AUTHORITY_SECRET: &str = "web/authority";
+
+const DAY: Duration = Duration::from_secs(86_400);
 
 const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
 
@@ -102,6 +105,26 @@ impl WebAuthority {
         params.name_constraints = Some(constraints(names));
         let root = params.self_signed(&KeyPair::from_pem(&key_pem).map_err(unusable)?).map_err(unusable)?;
         Ok(Self { root: WebRoot::read(&root.pem())?, key_pem })
+    }
+
+    /// A server's certificate for these names and that key, DER. It is valid for 90 days, and for two days before.
+    pub fn certify(
+        &self,
+        names: Vec<String>,
+        key: &KeyPair,
+        now_ms: u64,
+    ) -> Result<Vec<u8>, WebAuthorityError> {
+        let own = KeyPair::from_pem(&self.key_pem).map_err(unusable)?;
+        let issuer = rcgen::Issuer::from_ca_cert_pem(&self.root.pem, own).map_err(unusable)?;
+        let now = date_time_ymd(1970, 1, 1) + Duration::from_millis(now_ms);
+        let mut params = CertificateParams::new(names).map_err(unusable)?;
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::OrganizationName, "Thermidor");
+        (params.not_before, params.not_after) = (now - 2 * DAY, now + 90 * DAY);
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        params.serial_number = Some(SerialNumber::from(rand::random::<u64>() | 1));
+        Ok(params.signed_by(key, &issuer).map_err(unusable)?.der().to_vec())
     }
 
     /// Reads the value of [`AUTHORITY_SECRET`].

@@ -69,7 +69,7 @@ impl EncodedAnswer {
         all.into_iter().flatten().filter_map(|words| words.as_str())
     }
 
-    pub(crate) fn decode<A: Ask>(self) -> serde_json::Result<A::Answer> {
+    pub fn decode<A: Ask>(self) -> serde_json::Result<A::Answer> {
         serde_json::from_value(self.0)
     }
 }

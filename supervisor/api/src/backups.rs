@@ -16,7 +16,7 @@ pub struct BackupList {
 }
 
 /// The backup of one service, or of the home itself, at one friend.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct BackupLine {
     /// The service's name, or `home-itself`.
     pub subject: String,
@@ -52,7 +52,7 @@ pub struct BackupLine {
 }
 
 /// A restore test.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct TestRestoreLine {
     pub at_ms: UnixMs,
     /// Restored files, each compared with its checksum.
@@ -151,7 +151,7 @@ pub struct StartedTasks {
 }
 
 /// The line of `status` about the backups of one service.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ServiceBackupStatus {
     /// The service's name, or `home-itself`.
     pub subject: String,

@@ -7,7 +7,7 @@ use thermidor_model::energy::{ClassTallies, EnergyTally};
 use thermidor_model::energy_ledger::{CalendarMonth, RadiatorLedger, SharedComputing};
 use thermidor_model::name::HomeName;
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct EnergyReport {
     /// [`VERSION`].
     pub version: u32,
@@ -28,7 +28,7 @@ pub struct EnergyReport {
 }
 
 /// The costs are `None` if no price was known at any time.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct EnergyLine {
     pub name: String,
     pub given_kwh: f64,

@@ -17,7 +17,7 @@ pub const KEPT_MONTHS: usize = 25;
 pub const KEPT_MS: u64 = (KEPT_MONTHS as u64 + 1) * PIECE_MS;
 
 /// The means of a span of time. `None` was unknown for all of it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct HistoryPoint {
     /// Its beginning.
     pub at_ms: UnixMs,

@@ -16,6 +16,7 @@ pub mod jobs;
 pub mod leader_view;
 pub mod mail;
 pub mod notify;
+pub mod page;
 pub mod peers;
 pub mod recovery;
 pub mod refusal;

@@ -37,7 +37,7 @@ pub struct SharePage {
 }
 
 /// The recovery kit, without its words.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct KitLine {
     pub made_ms: UnixMs,
     /// When it was last printed.
@@ -53,7 +53,7 @@ pub struct KitLine {
 }
 
 /// A friend that has not confirmed the new kit yet.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct UnconfirmedKitLine {
     pub friend: String,
     /// The name by which the friend knows this home.
@@ -77,7 +77,7 @@ pub struct KitReplaced {
 }
 
 /// A running restore, or a finished one whose replaced files are still kept.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct RestoreLine {
     pub service: String,
     /// The friend; `None`: the one with the newest backup.

@@ -6,6 +6,7 @@ use crate::backups::{BackupList, BackupTask, StartedTasks};
 use crate::energy::EnergyReport;
 use crate::friends::{FriendInvitation, FriendList, PairedHome};
 use crate::mail::MailRequest;
+use crate::page::logins::{LoginList, PageInvitation};
 use crate::peers::PeerReport;
 use crate::recovery::{KitPrint, KitReplaced, KitShares};
 use crate::restores::{self, FoundBackup};
@@ -20,6 +21,7 @@ use thermidor_model::backup::Subject;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::energy_ledger::CalendarMonth;
 use thermidor_model::name::HomeName;
+use thermidor_model::page::PageRole;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::{NodeId, RadiatorName, ServiceName, SnapshotName, VolumeName};
@@ -278,6 +280,13 @@ requests! {
         /// Events of the home, as lines of [`crate::status::EventLine`].
         Events { follow: bool } -> (),
         Upgrade { radiator: Option<RadiatorName>, step: UpgradeStep },
+        /// Makes a link with which one device can log in to the web page, and so opens the page.
+        PageInvite { person: String, role: PageRole, ttl_s: u64 } -> PageInvitation,
+        /// Makes a token for a program.
+        PageToken { name: String, role: PageRole } -> PageInvitation,
+        PageLogins -> LoginList,
+        /// Ends a login by its number, or all logins and links of a person. Answered with what has ended.
+        PageRevoke { who: String } -> LoginList,
         /// One linearizable write of `value`, answered once a majority has it.
         Put { value: String } -> Done,
     }

@@ -16,7 +16,7 @@ pub enum StartedCheck {
     Failed { node: NodeId, radiator: String },
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ScrubStatus {
     /// Number of the current or last pass; 0: none yet.
     pub pass: u64,

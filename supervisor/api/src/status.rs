@@ -29,7 +29,7 @@ use thermidor_services::recipe::publications::publications;
 pub const VERSION: u32 = 1;
 
 /// The state of the whole home, as `status` shows it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct HomeStatus {
     /// [`VERSION`].
     pub version: u32,
@@ -79,7 +79,7 @@ pub struct HomeStatus {
 }
 
 /// A newer generation of this home, elsewhere.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct NewerGenerationLine {
     pub generation: u64,
     /// When it was created, by its own clock, Unix ms; `None`: unknown.
@@ -92,7 +92,7 @@ pub struct NewerGenerationLine {
     pub stands_down: bool,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct AddressLine {
     pub address: String,
     pub holder: Option<String>,
@@ -101,7 +101,7 @@ pub struct AddressLine {
     pub trouble: Option<String>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ServiceLine {
     pub name: String,
     /// The radiator on which it runs or starts.
@@ -148,7 +148,7 @@ pub struct ServiceLine {
     pub app: Option<AppLine>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct VolumeLine {
     pub name: String,
     pub service: String,
@@ -172,7 +172,7 @@ pub struct VolumeLine {
     pub check: Option<ScrubStatus>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ReplicaLine {
     pub radiator: String,
     /// Whether it holds every acknowledged write.
@@ -197,7 +197,7 @@ pub struct Trimmed {
 }
 
 /// Why a service runs where it does.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Explanation {
     /// [`VERSION`].
     pub version: u32,
@@ -213,7 +213,7 @@ pub struct Explanation {
 }
 
 /// The output of `ls` and `show`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Listing<T> {
     /// [`VERSION`].
     pub version: u32,
@@ -235,7 +235,7 @@ pub struct AccountLine {
     pub used_bytes: Option<u64>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct EventLine {
     /// [`VERSION`].
     pub version: u32,

@@ -390,6 +390,11 @@ pub fn validate(file: &Path, text: &str) -> Result<(HomeSpec, Vec<Notice>), Comm
     HomeReader::new(file)?.parse(text).map(|parsed| (parsed.spec, parsed.notices))
 }
 
+/// Fails with the errors of a text, without the lines around them, which may have passwords.
+pub fn without_excerpts(file: &Path, text: &str) -> Result<(), CommandError> {
+    HomeReader::new(file)?.check_briefly(text)
+}
+
 /// Packs every `build:` folder, so that each radiator that may run the service can build its image.
 fn pack_contexts(file: &Path, spec: &mut HomeSpec) -> Result<BTreeMap<String, SharedBytes>, CommandError> {
     let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();

@@ -9,11 +9,12 @@ use crate::outcome::Wait;
 use crate::output::confirmed;
 use clap::Args;
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
+use thermidor_yaml::{EditRefusal, edited_on_page};
 
 #[derive(Debug, Args)]
 pub struct EditArgs {
@@ -37,9 +38,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     }
     // The run folder is in memory, and these files have passwords in clear.
     let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
-    let kept =
-        apply::kept_sources(paths, &state)?.map(|sources| Path::new(&sources.folder).join(sources.name));
-    let own = kept.filter(|file| apply::read(file).is_ok_and(|text| text == declared.text));
+    let own = own_file(paths, &state)?;
     let file = match &own {
         Some(file) => file.clone(),
         None => home_yaml::write_tree(paths, &state, &scratch.path().join("home"))?,
@@ -88,6 +87,52 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     };
     let (_, path) = draft.keep().map_err(refused)?;
     Err(error.with_hint(format!("your text is in {} until this machine restarts", path.display())))
+}
+
+/// The file that was applied last, if it is on this machine and unchanged.
+fn own_file(paths: &Paths, state: &State) -> Result<Option<PathBuf>, CommandError> {
+    let declared = home_yaml::declared(state)?;
+    let kept =
+        apply::kept_sources(paths, state)?.map(|sources| Path::new(&sources.folder).join(sources.name));
+    Ok(kept.filter(|file| apply::read(file).is_ok_and(|text| text == declared.text)))
+}
+
+/// Shows the plan for a text from the web page, or applies it. It is read beside the files that the home keeps, so nothing
+/// that has changed on this machine since gets in with it.
+pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let declared = home_yaml::declared(&state)?;
+    let elsewhere = |text: &str| CommandError::new(text).with_hint("run `thermidor edit` on a radiator");
+    let stale = || {
+        CommandError::new("home.yaml was changed from elsewhere meanwhile; nothing was changed")
+            .with_hint("copy your changes, and open the editor again")
+    };
+    if declared.revision != revision {
+        return Err(stale());
+    }
+    let text = edited_on_page(&declared.text, typed).map_err(|why| match why {
+        EditRefusal::Unreadable { .. } => CommandError::new(why.to_string()),
+        _ => elsewhere(&why.to_string()),
+    })?;
+    let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
+    let file = home_yaml::write_tree(paths, &state, &scratch.path().join("home"))?;
+    let unchanged = apply::without_excerpts(&file, &declared.text)
+        .and_then(|()| apply::Proposal::of(paths, &file, declared.text.clone(), true));
+    if !unchanged.is_ok_and(|proposal| proposal.difference.is_empty()) {
+        return Err(elsewhere("the home's copy of its files would change more than your text does"));
+    }
+    apply::without_excerpts(&file, &text)?;
+    let copy =
+        own_file(paths, &state)?.filter(|_| is_final).map(|file| Draft::of(&file, &text)).transpose()?;
+    let mut proposal = apply::Proposal::of(paths, &file, text, true)?;
+    if proposal.revision() != revision {
+        return Err(stale());
+    }
+    proposal.keep_folder();
+    let consent = Consent { dry_run: !is_final, yes: true, keep_overrides: true };
+    apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || {
+        copy.map_or(Ok(()), Draft::save)
+    })
 }
 
 /// As with git, the variable may have arguments.

@@ -14,7 +14,7 @@ const EXAMPLES: &str = include_str!("examples.txt");
 const GROUP_EXAMPLES: usize = 3;
 
 const GROUPS: [(&str, &[&str]); 9] = [
-    ("Every day", &["status", "events", "logs", "top", "doctor"]),
+    ("Every day", &["status", "page", "events", "logs", "top", "doctor"]),
     ("Change the home", &["edit", "add", "apply", "check", "home-yaml", "secret", "notify"]),
     ("Heat", &["target", "boost", "heat", "mode", "off", "on", "sensor", "history", "energy", "simulate"]),
     (

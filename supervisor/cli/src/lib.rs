@@ -45,6 +45,8 @@ mod month;
 mod notify;
 mod outcome;
 pub(crate) mod output;
+mod page;
+mod page_deed;
 pub mod process_commands;
 pub mod program;
 mod question;
@@ -194,6 +196,14 @@ enum CliCommand {
     Simulate(simulate::SimulateArgs),
     /// Show whether all is well, and what is not.
     Status(status_screen::StatusArgs),
+    /// Print a link that logs a device in to the home's web page.
+    ///
+    /// Without a command the link is an admin's. It works once, for 15 minutes. The first use opens the page's port on
+    /// every radiator.
+    Page(page::PageArgs),
+    /// Run the command behind a button of the web page; the daemon starts it.
+    #[command(hide = true)]
+    PageDeed,
     /// Explain why a service runs where it does.
     Explain {
         /// Name of the service.
@@ -445,6 +455,11 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Schema => output::print_json(&thermidor_yaml::schema()),
         CliCommand::Simulate(args) => simulate::main(&args),
         CliCommand::Status(args) => status_screen::main(paths, &args),
+        CliCommand::Page(args) => page::main(paths, args),
+        CliCommand::PageDeed => page_deed::main(paths, |words| {
+            let parsed = Cli::try_parse_from(words).map_err(page_deed::wrong_usage)?;
+            run(paths, parsed.verb, run_process)
+        }),
         CliCommand::Explain { service, output } => show::explain(paths, service, output.format),
         CliCommand::Radiator { verb: RadiatorCommand::Ls(output) } => {
             show::radiators(paths, None, output.format)

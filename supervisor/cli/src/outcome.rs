@@ -23,7 +23,7 @@ const FAILING: Duration = Duration::from_secs(8);
 /// Building an image takes minutes on a small machine.
 const WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 
-#[derive(Debug, Clone, Copy, Args)]
+#[derive(Debug, Clone, Copy, Default, Args)]
 pub struct Wait {
     /// Return at once. Without a terminal the command never waits.
     #[arg(long)]

@@ -35,6 +35,9 @@ pub enum ProcessCommand {
     /// Run the vault, inside its container.
     #[command(hide = true)]
     VaultProcess,
+    /// Serve the web page; the daemon starts it.
+    #[command(hide = true)]
+    PageProcess,
     /// Abort a volume process that hangs; the volume process starts it.
     #[command(hide = true)]
     VolumeWatchdog {

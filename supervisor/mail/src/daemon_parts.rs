@@ -17,6 +17,7 @@ pub struct MailParts {
     pub engine: Engine,
     pub shared: SharedObserved,
     pub configs: MailConfigs,
+    pub pauses: std::sync::Arc<parking_lot::Mutex<crate::login_pauses::LoginPauses>>,
 }
 
 impl MailParts {

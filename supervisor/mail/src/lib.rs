@@ -12,6 +12,8 @@ mod holding;
 mod import_login;
 mod imports;
 mod in_container;
+mod login_pauses;
+mod own_mailbox;
 pub(crate) mod pages;
 mod people;
 mod queue;
@@ -23,6 +25,8 @@ mod turns;
 pub use config::MailConfigs;
 pub use daemon_parts::MailParts;
 pub use in_container::{ToolRequest, answer_member};
+pub use login_pauses::LoginPauses;
+pub use own_mailbox::change_own_mailbox;
 
 use thermidor_api::mail::MailRequest;
 use thermidor_api::{CommandError, EncodedAnswer};

@@ -2,6 +2,7 @@
 
 use crate::home_keys;
 use anyhow::Context as _;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -38,8 +39,8 @@ pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `None` until the web server has had a radiator.
-fn authority(node: &Node, state: &State) -> anyhow::Result<Option<WebAuthority>> {
+/// `None` until the web server has had a radiator, or `thermidor page` was run.
+pub fn authority(node: &Node, state: &State) -> anyhow::Result<Option<WebAuthority>> {
     let Some(sealed) = state.secrets.get(AUTHORITY_SECRET) else { return Ok(None) };
     let read = WebAuthority::read(&home_keys::open(node, AUTHORITY_SECRET, sealed)?);
     read.map(Some).with_context(|| format!("`thermidor secret rm {AUTHORITY_SECRET}` makes a new authority"))
@@ -71,12 +72,17 @@ async fn renew(node: &Node, state: &State) -> anyhow::Result<()> {
     if state.services.get(server).and_then(|service| service.active) != Some(node.id()) {
         return Ok(());
     }
+    ensure_authority(node, state, &settings.home_names).await
+}
+
+/// Creates the authority, or extends it to these names.
+pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<String>) -> anyhow::Result<()> {
     let (new, text) = match authority(node, state)? {
         None => (
-            WebAuthority::create(home.home.as_str(), &settings.home_names)?,
+            WebAuthority::create(state.home.as_ref().context("the home has no name yet")?.as_str(), names)?,
             "the home has a new root certificate for the names of its LAN",
         ),
-        Some(present) => match present.extended(&settings.home_names)? {
+        Some(present) => match present.extended(names)? {
             Some(extended) => (extended, "devices need the home's root certificate again for its new names"),
             None => return Ok(()),
         },

@@ -1,9 +1,10 @@
 //! The Unix socket of the CLI: one request for each connection, limited in size and number.
 
 use super::commands;
+use super::page::PageParts;
 use crate::daemon::context::Context;
 use anyhow::Context as _;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -83,6 +84,18 @@ async fn converse(context: Context, stream: UnixStream) -> anyhow::Result<()> {
                 .await;
         }
     };
+    respond(context, line, request).await
+}
+
+/// The page passes some requests on to here.
+pub fn for_page(context: &Context) -> PageParts {
+    let Context { paths, shared, watch, containers, logins, .. } = context.clone();
+    let (mail, context) = (context.mail(), context.clone());
+    let respond = Arc::new(move |line, request| respond(context.clone(), line, request).boxed());
+    PageParts { paths, shared, watch, specs: containers.specs, mail, logins, respond }
+}
+
+async fn respond(context: Context, mut line: ApiConnection, request: Request) -> anyhow::Result<()> {
     match request {
         Request::Logs { service, part, follow, tail, since_ms, .. } => {
             // In the form of the engine's stamps, which are compared as text.

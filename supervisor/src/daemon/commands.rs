@@ -184,6 +184,12 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Mail { service, ask } => thermidor_mail::answer(&context.mail(), service, ask).await,
         Request::Update { ask } => context.updates.answer(&state, ask).await,
         Request::Upgrade { radiator, step } => upgrade::forward(node, radiator, step).await,
+        Request::PageInvite { person, role, ttl_s, reply } => {
+            reply.with(context.logins.invite(person, role, ttl_s).await?)
+        }
+        Request::PageToken { name, role, reply } => reply.with(context.logins.add_token(name, role).await?),
+        Request::PageLogins(reply) => reply.with(context.logins.list()),
+        Request::PageRevoke { who, reply } => reply.with(context.logins.revoke(&who).await?),
         Request::Put { value, reply } => {
             reply.with(propose(Command::Put { value: value.into_bytes() }).await?)
         }

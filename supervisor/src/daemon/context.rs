@@ -59,7 +59,9 @@ pub struct Context {
     pub build_contexts: BuildContexts,
     pub images: Arc<ImageHandover>,
     pub updates: Updates,
+    pub logins: super::page::Logins,
     mail_configs: MailConfigs,
+    mail_pauses: Arc<parking_lot::Mutex<thermidor_mail::LoginPauses>>,
 }
 
 /// Each feature writes the files of its recipe.
@@ -75,8 +77,8 @@ fn recipe_files(node: Node, mail: MailConfigs) -> Arc<WriteFiles> {
 
 impl Context {
     pub fn mail(&self) -> MailParts {
-        let Self { node, paths, engine, shared, mail_configs, .. } = self.clone();
-        MailParts { node, paths, engine, shared, configs: mail_configs }
+        let Self { node, paths, engine, shared, mail_configs, mail_pauses, .. } = self.clone();
+        MailParts { node, paths, engine, shared, configs: mail_configs, pauses: mail_pauses }
     }
 
     pub fn work(&self) -> thermidor_work::WorkParts {
@@ -140,6 +142,8 @@ impl Context {
             leaderless: Arc::default(),
         };
         Ok(Self {
+            logins: super::page::Logins::new(node.clone(), leader.clone()),
+            mail_pauses: Arc::default(),
             node,
             leader,
             paths,

@@ -11,6 +11,7 @@ mod last_lead;
 mod mail_accounts;
 #[cfg(test)]
 mod member_call_tests;
+mod page;
 mod probes;
 mod readdress;
 mod revoke_member;
@@ -94,6 +95,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 /// Starts the tasks that a witness does not have.
 fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &ThermostatStop) {
     tasks.spawn(thermidor_mail::run(context.mail()));
+    tasks.spawn(page::run(api_server::for_page(&context)));
     tasks.spawn(thermidor_work::run(context.work()));
     let Context {
         node,

@@ -7,6 +7,7 @@ pub mod jobs;
 pub mod mail_clients;
 pub mod new_image;
 pub mod packaged;
+pub mod page;
 pub mod provider;
 pub mod recovery;
 pub mod thief;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 27] = [
+const ARROWS: [(&str, &[&str]); 28] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -37,7 +37,9 @@ const ARROWS: [(&str, &[&str]); 27] = [
     ("mail", &["friends", "dns"]),
     // Jobs get their cores from the thermostat, and friends work on them.
     ("work", &["heat", "friends"]),
-    ("supervisor", &["cli", "mail", "work"]),
+    // It faces the network, and sees only the daemon's interface.
+    ("page", &["api"]),
+    ("supervisor", &["cli", "mail", "work", "page"]),
 ];
 
 /// What only tests and benchmarks use. An edit of a feature does not build the lab or the tests again.

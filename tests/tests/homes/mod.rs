@@ -29,6 +29,7 @@ mod mail_rewind;
 mod networks;
 mod new_address;
 mod newest_away;
+mod page;
 mod partitions;
 mod power_loss;
 mod probe;

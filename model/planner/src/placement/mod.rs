@@ -98,7 +98,7 @@ pub struct Plan {
 pub const START_GUARD: &str = "systemctl start thermidor-guard";
 
 /// Why a service is where it is, or what is being done with it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Reason {
     /// The same sentence in the log and the command line.
     pub sentence: String,
@@ -113,7 +113,7 @@ pub struct Reason {
 }
 
 /// How suitable one radiator is for one service.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct RankedRadiator {
     pub node: NodeId,
     pub name: RadiatorName,

@@ -12,7 +12,7 @@ use thermidor_model::{NodeId, RadiatorName, ServiceName};
 const TOO_WARM_STEP_W: i64 = 10;
 
 /// A radiator's rank for a service; the lowest is the best. The order of the fields is their priority.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Rank {
     /// The service should leave as soon as another radiator can run it: this one is off, or the service keeps crashing
     /// there.

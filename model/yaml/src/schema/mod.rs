@@ -71,6 +71,28 @@ struct Home {
     jobs: Option<work::Lending>,
     /// Logins at registries of images, by host: `ghcr.io`, or `docker.io` for Docker Hub.
     registries: Option<BTreeMap<String, Registry>>,
+    /// The home's web page; `false` closes it. Default: it opens when `thermidor page` is first run.
+    page: Option<PageOrSwitch>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+enum PageOrSwitch {
+    Switch(bool),
+    Settings(Page),
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct Page {
+    /// The port on every radiator. Default: 7472.
+    port: Option<u16>,
+    /// Further host names at which it answers, besides `HOME.local` and the radiators' addresses.
+    names: Option<TextOr<Vec<String>>>,
+    /// The lowest and the highest target that the family may set, in °C. Default: `[15, 24]`.
+    family_range: Option<Vec<f64>>,
+    /// What it calls radiators, services and apps: `salon: Living room`.
+    titles: Option<BTreeMap<String, String>>,
 }
 
 #[derive(JsonSchema)]

@@ -39,3 +39,43 @@ pub struct AppPasswordLine {
     pub label: String,
     pub made_ms: u64,
 }
+
+/// What a person asks of their own account, with its present password.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct MailboxForm {
+    pub service: thermidor_model::ServiceName,
+    pub client: std::net::IpAddr,
+    /// The account's name or address.
+    pub login: String,
+    pub password: String,
+    pub change: MailboxChange,
+}
+
+/// Shows no password.
+impl std::fmt::Debug for MailboxForm {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("MailboxForm").field("login", &self.login).finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum MailboxChange {
+    Password { new: String },
+    AppPassword { label: String },
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum MailboxOutcome {
+    Changed,
+    AppPassword(String),
+    /// The account or the password.
+    Wrong,
+    /// After too many wrong passwords.
+    Paused {
+        seconds: u64,
+    },
+    /// The person can fix it, and may read why.
+    Unfit(String),
+    /// The home can't do it now.
+    Failed,
+}

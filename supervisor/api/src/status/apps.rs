@@ -10,7 +10,7 @@ use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{Instance, Readiness};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName, State};
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct AppLine {
     /// As its active reports them; none while it is down or stops.
     pub parts: Vec<PartLine>,
@@ -19,7 +19,7 @@ pub struct AppLine {
     pub host_address: Option<IpAddr>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct PartLine {
     pub name: String,
     #[serde(flatten)]

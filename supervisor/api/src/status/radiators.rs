@@ -9,7 +9,7 @@ use thermidor_model::spec::{HeatClass, Heats, RadiatorSpec};
 use thermidor_model::state::{Role, State};
 use thermidor_model::{NodeId, Problem};
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct RadiatorLine {
     pub name: String,
     /// Address and port on which it listens; `None`: it has not joined yet.
@@ -49,6 +49,9 @@ pub struct RadiatorLine {
     /// Size of the disk with its volumes, bytes.
     #[serde(default)]
     pub disk_size_bytes: Option<u64>,
+    /// Its free space, bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_free_bytes: Option<u64>,
     /// The sentences of `problems`.
     pub troubles: Vec<String>,
     /// What it reports. An older daemon leaves this out, so ask [`HomeStatus::problems_on`](super::HomeStatus::problems_on).
@@ -98,6 +101,7 @@ pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<
                 silent_ms: leader.and_then(|l| l.silent_ms.get(node).copied()),
                 unheard_ms: leader.map(|l| l.silence_ms(*node)),
                 disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
+                disk_free_bytes: report.and_then(|r| r.disk_free_bytes),
                 troubles: report.map(|r| r.troubles.clone()).unwrap_or_default(),
                 problems: report.map(|r| r.problems.clone()).unwrap_or_default(),
             }
@@ -122,6 +126,7 @@ pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<
         silent_ms: None,
         unheard_ms: None,
         disk_size_bytes: None,
+        disk_free_bytes: None,
         troubles: vec![],
         problems: vec![],
     }));

@@ -104,6 +104,17 @@ impl<'a> HomeReader<'a> {
         })
     }
 
+    /// The same with one line for each error, and nothing printed.
+    pub fn check_briefly(&self, text: &str) -> Result<(), CommandError> {
+        match self.parse_in(text, &self.shell, &|path| self.beside(path)) {
+            Ok(_) => Ok(()),
+            Err(UnreadableHome::EnvFile(_)) => Err(CommandError::new("can't read .env")),
+            Err(UnreadableHome::Spec(errors)) => {
+                Err(CommandError::new(errors.to_string().replace(&format!("{}/", self.folder.display()), "")))
+            }
+        }
+    }
+
     /// Whether it has looked in vain for one of these files.
     pub fn has_missed_one_of(&self, kept: &SourceFiles) -> bool {
         self.read.borrow().iter().any(|(path, text)| text.is_err() && kept.files.contains_key(path))

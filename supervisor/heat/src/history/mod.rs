@@ -25,6 +25,7 @@ use thermidor_model::state::Role;
 use thermidor_model::{Feature, NodeId, RadiatorName, State};
 use thermidor_radiator::member_call::{MemberCall, MemberError, RawBytes, call};
 use thermidor_raft::Node;
+use tokio::time::timeout;
 use tracing::{debug, warn};
 
 /// The first round of fetching comes this long after the start.
@@ -38,6 +39,9 @@ const UNSAVED_MAX: usize = 2016;
 
 /// How long a radiator may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
+
+/// The same for its last minutes in a [`curve`].
+const GLANCE_MAX: Duration = Duration::from_millis(200);
 
 /// Asks a radiator for the points that it has of one radiator, for [`PIECE_MS`] at most.
 #[derive(Debug, Serialize, Deserialize)]
@@ -148,6 +152,43 @@ pub async fn piece(
     let points = answers.into_iter().flat_map(|(_, answer)| answer.unwrap_or_default());
     let by_time: BTreeMap<UnixMs, HistoryPoint> = points.map(|point| (point.at_ms, point)).collect();
     Ok(HistoryPiece { points: by_time.into_values().collect(), is_current })
+}
+
+/// Means over steps that count from the span's start, from this radiator's copy. It hardly waits for the other one, so it is
+/// fit for a page.
+pub async fn curve(
+    node: &Node,
+    (data, heat): (&Path, &SharedHeat),
+    radiator: RadiatorName,
+    span: Range<UnixMs>,
+    step_ms: u64,
+) -> Result<Vec<HistoryPoint>, CommandError> {
+    let (state, now_ms) = (node.state().borrow(), unix_ms());
+    let asking = |span| ReadHistory { radiator: radiator.clone(), span, to_the_present: true };
+    let kept = span.start.max(now_ms.saturating_sub(KEPT_MS))..span.end.min(now_ms + STEP_MS);
+    let recent = asking(kept.start.max(now_ms.saturating_sub(3 * STEP_MS))..kept.end);
+    let newest = match state.node(&radiator).filter(|id| *id != node.id() && !recent.span.is_empty()) {
+        Some(id) => timeout(GLANCE_MAX, ask(node, id, &recent)).await.ok().and_then(Result::ok),
+        None => None,
+    };
+    let copied_until_ms = if newest.is_some() { recent.span.start } else { kept.end };
+    let mut means = BTreeMap::<UnixMs, PointMean>::new();
+    let mut add = |point: HistoryPoint| {
+        means.entry(point.at_ms - (point.at_ms - span.start) % step_ms).or_default().add(&point, 1.0);
+    };
+    for from_ms in (kept.start..copied_until_ms).step_by(PIECE_MS as usize) {
+        let read = answer(data, heat, asking(from_ms..copied_until_ms)).await;
+        let RawBytes(bytes) = read.map_err(|why| CommandError::new(format!("can't read {why:#}")))?;
+        let points = record::decode(&bytes).filter(|point| point.at_ms >= from_ms);
+        BTreeMap::from_iter(points.map(|point| (point.at_ms, point))).into_values().for_each(&mut add);
+    }
+    newest.into_iter().flatten().for_each(add);
+    let is_known = state.node(&radiator).is_some()
+        || state.spec().is_some_and(|it| it.radiators.contains_key(&radiator));
+    if means.is_empty() && !is_known {
+        return Err(state.unknown_radiator(&radiator).into());
+    }
+    Ok(means.iter().map(|(at_ms, mean)| mean.point(*at_ms)).collect())
 }
 
 /// Fetches the others' new points every five minutes, and saves all once an hour.

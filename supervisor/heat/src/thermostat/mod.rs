@@ -278,6 +278,7 @@ impl Thermostat {
             prices_until_ms: readings.prices.until_ms(),
             surplus_w: readings.surplus_w,
             total_kwh: self.energy.total_kwh(),
+            outdoor_c: readings.outdoor_c,
             disinfected_ms: room.regulator.memory().disinfected_ms(),
             loss_w_per_k,
             capacity_kj_per_k,

@@ -3,12 +3,9 @@
 
 mod connection;
 mod forms;
-mod pauses;
 mod request;
 
 use super::daemon_parts::MailParts;
-use parking_lot::Mutex;
-use pauses::LoginPauses;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,7 +26,6 @@ const AGAIN: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(parts: &MailParts) {
     let (mut applied, me) = (parts.node.state(), parts.node.id());
-    let pauses = Arc::new(Mutex::new(LoginPauses::default()));
     loop {
         let waiting = applied.wait_for(|state| server_here(state, me).is_some());
         let found = waiting.await.map(|state| server_here(&state, me).cloned());
@@ -38,7 +34,7 @@ pub(super) async fn run(parts: &MailParts) {
         let has_left =
             async { applied.wait_for(|state| server_here(state, me) != Some(&server)).await.is_ok() };
         let serving = async {
-            if let Err(e) = serve(parts, &folder, &pauses).await {
+            if let Err(e) = serve(parts, &folder).await {
                 warn!("can't take the forms of mail's page in {}: {e}", folder.display());
             }
             sleep(AGAIN).await;
@@ -68,16 +64,16 @@ fn listen(folder: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn serve(parts: &MailParts, folder: &Path, pauses: &Arc<Mutex<LoginPauses>>) -> io::Result<()> {
+async fn serve(parts: &MailParts, folder: &Path) -> io::Result<()> {
     let listener = listen(folder)?;
     let places = Arc::new(Semaphore::new(FORMS_MAX));
     loop {
         let place = places.clone().acquire_owned().await.map_err(io::Error::other)?;
         let (stream, _) = listener.accept().await?;
-        let (parts, pauses) = (parts.clone(), pauses.clone());
+        let parts = parts.clone();
         tokio::spawn(async move {
-            let (parts, pauses) = (&parts, &*pauses);
-            let answer = |form| async move { forms::answer(parts, pauses, &form).await };
+            let parts = &parts;
+            let answer = |form| async move { forms::answer(parts, &form).await };
             if let Err(e) = connection::take_form(stream, answer).await {
                 debug!("a form of mail's page got no answer: {e}");
             }

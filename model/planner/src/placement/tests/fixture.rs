@@ -71,6 +71,7 @@ pub fn home_spec() -> HomeSpec {
         silence: Default::default(),
         backup_up: Vec::new(),
         registries: Default::default(),
+        page: None,
         heating: Default::default(),
         formerly: None,
     }

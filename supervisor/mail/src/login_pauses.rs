@@ -13,7 +13,7 @@ const ADDRESSES_MAX: usize = 4096;
 
 /// By address, how many tries were wrong, and when the last one began.
 #[derive(Default)]
-pub(super) struct LoginPauses(BTreeMap<IpAddr, (u32, Instant)>);
+pub struct LoginPauses(BTreeMap<IpAddr, (u32, Instant)>);
 
 /// One line has a whole /64 of IPv6.
 fn line_of(client: IpAddr) -> IpAddr {

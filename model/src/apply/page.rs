@@ -1,0 +1,83 @@
+//! Links and logins of the home's web page.
+
+use super::{Applied, invalid};
+use crate::Feature;
+use crate::command::{Outcome, Refusal};
+use crate::name::UnixMs;
+use crate::page::{PageChange, PageLogin, PageRole};
+use crate::state::{State, Weight};
+
+impl State {
+    pub(super) fn change_page(&mut self, at: UnixMs, change: &PageChange) -> Applied {
+        if !self.has(Feature::Page) {
+            return invalid("a radiator with an older version does not know this yet: upgrade it first");
+        }
+        let made = self.page.change(at, change).map_err(|why| Refusal::Invalid(why.to_string()))?;
+        if let Some(PageLogin { number, person, role, device, .. }) = made {
+            let what = match device {
+                Some(device) => format!("{person} has logged in to the page as {role}, with {device}"),
+                None => format!("the page has a new token {person}, with the role {role}"),
+            };
+            let weight = if role == PageRole::Admin { Weight::Mail } else { Weight::Note };
+            let text = format!("{what}; `thermidor page rm {number}` ends that");
+            self.record_event(at, weight, &format!("page/{number}"), text);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::{PAGE_PORT, PageSpec};
+    use crate::testing::{declare, done, home_of, home_spec};
+    use crate::{Command, Proposal};
+
+    fn token(role: PageRole) -> Command {
+        Command::Page {
+            change: PageChange::AddToken { hash: role.to_string(), name: "grafana".into(), role },
+        }
+    }
+
+    #[test]
+    fn the_port_opens_with_the_first_login_or_with_home_yaml_which_has_the_last_word() {
+        let with = |mut state: State, page| {
+            let command = declare(&state, crate::spec::HomeSpec { page: Some(page), ..home_spec(1) });
+            done(&mut state, command);
+            state.page_port()
+        };
+        let mut state = home_of(1);
+        assert_eq!(state.page_port(), None);
+        assert_eq!(with(state.clone(), PageSpec::default()), Some(PAGE_PORT));
+        done(&mut state, token(PageRole::Read));
+        assert_eq!(state.page_port(), Some(PAGE_PORT));
+        assert_eq!(with(state, PageSpec { is_closed: true, ..PageSpec::default() }), None);
+    }
+
+    #[test]
+    fn a_new_admin_is_notified_and_an_older_member_keeps_the_page_closed() {
+        let mut state = home_of(1);
+        for (role, weight) in [(PageRole::Family, Weight::Note), (PageRole::Admin, Weight::Mail)] {
+            done(&mut state, token(role));
+            assert_eq!(state.events.back().unwrap().weight, weight);
+        }
+        let mut older = State { feature_level: Feature::Page.level() - 1, ..home_of(1) };
+        let outcome = older.apply(&Proposal { at_ms: 0, command: token(PageRole::Read) });
+        assert!(matches!(outcome, Outcome::Refused(_)) && older.page_port().is_none());
+    }
+
+    #[test]
+    fn a_theft_and_a_rescue_end_all_logins() {
+        let (authority_pem, home_key_hash) = (String::new(), String::new());
+        for command in [
+            Command::ChangeKeys { number_was: 0, authority_pem, home_key_hash },
+            Command::RaiseGeneration { generation_was: 1, remain: vec![1] },
+        ] {
+            let mut state = home_of(1);
+            done(&mut state, Command::PinKey { node: 1, key: "key".into() });
+            done(&mut state, token(PageRole::Admin));
+            done(&mut state, command);
+            assert!(state.page.logins.is_empty() && state.page_port().is_some());
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! On which of the last days each backup was made, for the bars on the web page.
+
+use crate::backup::Subject;
+use crate::name::{HomeName, UnixMs};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub const DAYS_SHOWN: usize = 14;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// By `FRIEND/SUBJECT`, the numbers of the days since 1970, in UTC.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupDays(BTreeMap<String, BTreeSet<u64>>);
+
+impl BackupDays {
+    pub(crate) fn note(&mut self, subject: &Subject, friend: &HomeName, at: UnixMs) {
+        let today = at / DAY_MS;
+        self.0.entry(format!("{friend}/{subject}")).or_default().insert(today);
+        self.0.retain(|_, days| {
+            days.retain(|day| day.abs_diff(today) < DAYS_SHOWN as u64);
+            !days.is_empty()
+        });
+    }
+
+    /// Today is the last.
+    pub fn of(&self, subject: &Subject, friend: &HomeName, now: UnixMs) -> [bool; DAYS_SHOWN] {
+        let days = self.0.get(&format!("{friend}/{subject}"));
+        let first = (now / DAY_MS + 1).saturating_sub(DAYS_SHOWN as u64);
+        std::array::from_fn(|later| days.is_some_and(|days| days.contains(&(first + later as u64))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_day_without_a_backup_is_a_gap_and_old_days_are_forgotten() {
+        let (subject, friend) = (Subject::Service(crate::testing::mail()), "alpes".parse().unwrap());
+        let mut days = BackupDays::default();
+        (100..=130).filter(|day| *day != 128).for_each(|day| days.note(&subject, &friend, day * DAY_MS + 5));
+        assert_eq!(days.of(&subject, &friend, 131 * DAY_MS)[9..], [true, false, true, true, false]);
+        assert_eq!(days.0["alpes/mail"].len(), DAYS_SHOWN - 1);
+    }
+}

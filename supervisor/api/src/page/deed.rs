@@ -1,0 +1,229 @@
+//! What a button of the web page does. Each is a command of the command line, which the daemon runs as a script would, so
+//! the command that the page shows is the one that was run, and refusals have the same words.
+
+use super::Right;
+use serde::{Deserialize, Serialize};
+use thermidor_model::heat::Mode;
+use thermidor_model::{RadiatorName, ServiceName};
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case")]
+pub enum Deed {
+    /// Without `until` it ends at the schedule's next step, or after four hours where there is none.
+    Target {
+        radiator: RadiatorName,
+        celsius: f64,
+        until: Option<String>,
+    },
+    FollowSchedule {
+        radiator: RadiatorName,
+    },
+    SetMode {
+        mode: Mode,
+        until: Option<String>,
+    },
+    SetHeat {
+        radiator: RadiatorName,
+        on: bool,
+    },
+    Off {
+        radiator: RadiatorName,
+        power_off: bool,
+    },
+    On {
+        radiator: RadiatorName,
+    },
+    TestSensors {
+        radiator: RadiatorName,
+    },
+    Start {
+        service: ServiceName,
+    },
+    Stop {
+        service: ServiceName,
+    },
+    Restart {
+        service: ServiceName,
+    },
+    Move {
+        service: ServiceName,
+        radiator: RadiatorName,
+    },
+    CheckUpdate {
+        service: ServiceName,
+    },
+    Update {
+        service: ServiceName,
+    },
+    UndoUpdate {
+        service: ServiceName,
+    },
+    /// `None`: everything.
+    BackUp {
+        service: Option<ServiceName>,
+    },
+    Restore {
+        service: ServiceName,
+        path: String,
+        as_of: Option<String>,
+    },
+    UndoRestore {
+        service: ServiceName,
+    },
+    CheckMail {
+        service: ServiceName,
+    },
+    RetryQueue {
+        service: ServiceName,
+    },
+    ShowImports {
+        service: ServiceName,
+        account: String,
+    },
+    TestNotifications,
+    Doctor,
+    /// A login's number, or a person.
+    Revoke {
+        who: String,
+    },
+    /// `text` is what a person has made of a [`YamlDraft`](super::YamlDraft). Without `apply` the plan is only shown.
+    Edit {
+        revision: u64,
+        text: String,
+        apply: bool,
+    },
+}
+
+/// What a command has printed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct DeedReport {
+    /// As it would be typed.
+    pub command: String,
+    pub output: String,
+    /// If not, it goes on in the home.
+    pub has_ended: bool,
+    /// Why it has failed.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[schemars(skip)]
+    pub error: Option<crate::CommandError>,
+}
+
+impl Deed {
+    /// With only [`Right::Heat`] the daemon also checks the radiator and the temperature.
+    pub fn needs(&self) -> Right {
+        match self {
+            Self::SetMode { mode: Mode::Summer, .. } => Right::Manage,
+            Self::Target { .. } | Self::FollowSchedule { .. } | Self::SetMode { .. } => Right::Heat,
+            _ => Right::Manage,
+        }
+    }
+
+    /// Whether it changes the home, so that an event says who did it.
+    pub fn is_change(&self) -> bool {
+        !matches!(
+            self,
+            Self::TestSensors { .. }
+                | Self::CheckUpdate { .. }
+                | Self::CheckMail { .. }
+                | Self::ShowImports { .. }
+                | Self::TestNotifications
+                | Self::Doctor
+                | Self::Edit { apply: false, .. }
+        )
+    }
+
+    /// The words after `thermidor`. No text of a person can become an option.
+    pub fn arguments(&self) -> Vec<String> {
+        let (mut option, mut last) = (None, None);
+        let fixed = match self {
+            Self::Target { radiator, celsius, until } => {
+                option = until.as_ref().map(|time| ("until", time));
+                // A sign would make it a change.
+                format!("target {radiator} {}", celsius.max(0.0).abs())
+            }
+            Self::FollowSchedule { radiator } => format!("target {radiator} auto"),
+            Self::SetMode { mode, until } => {
+                option = until.as_ref().map(|time| ("until", time));
+                format!("mode {}", mode.word())
+            }
+            Self::SetHeat { radiator, on } => format!("heat {} {radiator}", if *on { "on" } else { "off" }),
+            Self::Off { radiator, power_off: true } => format!("off {radiator} --power-off"),
+            Self::Off { radiator, power_off: false } => format!("off {radiator}"),
+            Self::On { radiator } => format!("on {radiator}"),
+            Self::TestSensors { radiator } => format!("sensor test {radiator}"),
+            Self::Start { service } => format!("start {service}"),
+            Self::Stop { service } => format!("stop {service}"),
+            Self::Restart { service } => format!("restart {service}"),
+            Self::Move { service, radiator } => format!("move {service} {radiator}"),
+            Self::CheckUpdate { service } => format!("update {service} --check"),
+            Self::Update { service } => format!("update {service} --yes"),
+            Self::UndoUpdate { service } => format!("update {service} --undo --yes"),
+            Self::BackUp { service: Some(service) } => format!("backup run {service}"),
+            Self::BackUp { service: None } => "backup run".to_owned(),
+            Self::Restore { service, path, as_of } => {
+                (option, last) = (as_of.as_ref().map(|time| ("as-of", time)), Some(path));
+                format!("restore {service} --yes --no-wait")
+            }
+            Self::UndoRestore { service } => format!("restore {service} --undo --yes"),
+            Self::CheckMail { service } => format!("{} check", mail(service)),
+            Self::RetryQueue { service } => format!("{} queue retry", mail(service)),
+            Self::ShowImports { service, account } => {
+                last = Some(account);
+                format!("{} import --status", mail(service))
+            }
+            Self::TestNotifications => "notify test".to_owned(),
+            Self::Doctor => "doctor".to_owned(),
+            Self::Revoke { who } => {
+                last = Some(who);
+                "page rm".to_owned()
+            }
+            Self::Edit { .. } => "edit --keep-overrides".to_owned(),
+        };
+        let mut words: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
+        match option {
+            Some((name, value)) if value.starts_with('-') => words.push(format!("--{name}={value}")),
+            Some((name, value)) => words.extend([format!("--{name}"), value.clone()]),
+            None => {}
+        }
+        words.extend(last.filter(|word| word.starts_with('-')).map(|_| "--".to_owned()));
+        words.extend(last.cloned());
+        words
+    }
+
+    /// As a person would type it into a shell.
+    pub fn command(&self) -> String {
+        let quoted = |word: String| {
+            let is_plain = |c: char| c.is_alphanumeric() || "-_./:=@+,".contains(c);
+            match !word.is_empty() && word.chars().all(is_plain) {
+                true => format!(" {word}"),
+                false => format!(" '{}'", word.replace('\'', r"'\''")),
+            }
+        };
+        "thermidor".to_owned() + &self.arguments().into_iter().map(quoted).collect::<String>()
+    }
+}
+
+fn mail(service: &ServiceName) -> String {
+    if service.as_str() == "mail" { "mail".to_owned() } else { format!("mail --service {service}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_person_has_typed_stays_one_argument_and_is_no_option() {
+        let restore = |path: &str, as_of: &str| Deed::Restore {
+            service: thermidor_model::testing::mail(),
+            path: path.into(),
+            as_of: Some(as_of.into()),
+        };
+        assert_eq!(restore("--to=/etc", "--keep").arguments()[4..], ["--as-of=--keep", "--", "--to=/etc"]);
+        assert_eq!(
+            restore("marie/L'été; id", "3d").command(),
+            r"thermidor restore mail --yes --no-wait --as-of 3d 'marie/L'\''été; id'"
+        );
+        let colder = Deed::Target { radiator: "salon".parse().unwrap(), celsius: -3.0, until: None };
+        assert_eq!(colder.command(), "thermidor target salon 0");
+    }
+}

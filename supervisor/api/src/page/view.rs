@@ -1,0 +1,218 @@
+//! What the web page shows: the status, and what the state adds to it.
+
+use super::Viewer;
+use crate::backups::BackupLine;
+use crate::status::{AccountLine, HomeStatus};
+use crate::verdict::{Condition, Level, Verdict};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use thermidor_model::backup_days::DAYS_SHOWN;
+use thermidor_model::name::UnixMs;
+use thermidor_model::spec::{ComfortSpec, HomeSpec, PageSpec, RecipeSpec, ServiceSpec, WEB_HTTPS};
+use thermidor_model::{ServiceName, State};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct HomeView {
+    pub viewer: Viewer,
+    pub now_ms: UnixMs,
+    /// The radiator that answers.
+    pub here: String,
+    pub status: HomeStatus,
+    pub settings: PageSpec,
+    /// Of each radiator in home.yaml.
+    pub rooms: BTreeMap<String, RoomPlan>,
+    /// Of each service and app in home.yaml.
+    pub apps: BTreeMap<String, AppFacts>,
+    /// Empty for the family.
+    pub backups: Vec<BackupRow>,
+    /// When the certificate of each mail service expires, unless the home signs it itself.
+    pub certificates_end_ms: BTreeMap<String, UnixMs>,
+    /// Whether somebody is told of problems.
+    pub notifies: bool,
+}
+
+/// What home.yaml and people want of a room or a tank.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RoomPlan {
+    pub comfort: Option<ComfortSpec>,
+    /// The target that a person has set, °C.
+    pub held_c: Option<f64>,
+    pub has_sensor: bool,
+    pub element_w: f64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AppKind {
+    Mail,
+    Search,
+    /// It serves other services or other homes: the web server, the vault, the jobs' manager.
+    Background,
+    Other,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AppFacts {
+    pub kind: AppKind,
+    /// Where a browser opens it.
+    pub url: Option<String>,
+    pub is_backed_up: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct BackupRow {
+    pub line: BackupLine,
+    /// Whether one was made on each of the last days.
+    pub days: [bool; DAYS_SHOWN],
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct MailboxView {
+    pub service: ServiceName,
+    pub host: String,
+    /// The port and the kind of TLS of IMAP, of SMTP, and of Sieve if it is on.
+    pub servers: Vec<(u16, String)>,
+    pub calendars_url: Option<String>,
+    /// Mail's own page, which has Apple's profile.
+    pub profile_url: Option<String>,
+    /// The account that has the viewer's name.
+    pub own: Option<AccountLine>,
+    /// The labels of its app passwords.
+    pub app_passwords: Vec<String>,
+    /// Empty for the family.
+    pub accounts: Vec<AccountLine>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Health {
+    Failing,
+    Unknown,
+    Changing,
+    Running,
+    Stopped,
+}
+
+/// What anybody in the LAN may know. It has no temperature and no mode, which tell whether somebody is at home.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct HomeGlance {
+    pub level: Level,
+    pub quorum: bool,
+    pub machines: usize,
+    pub unreachable: usize,
+    /// The worst of the mail services; `None`: there is none.
+    pub mail: Option<Health>,
+    /// The worst of all others, and how many are so.
+    pub apps: Option<(Health, usize)>,
+}
+
+impl From<Condition> for Health {
+    fn from(condition: Condition) -> Self {
+        match condition {
+            Condition::Running => Self::Running,
+            Condition::Stopped => Self::Stopped,
+            Condition::Unknown => Self::Unknown,
+            _ if condition.is_failure() => Self::Failing,
+            _ => Self::Changing,
+        }
+    }
+}
+
+impl HomeGlance {
+    pub fn of(home: &HomeStatus, apps: &BTreeMap<String, AppFacts>, now: UnixMs) -> Self {
+        let healths = |of_mail: bool| {
+            let is_mail = |name| apps.get(name).is_some_and(|app: &AppFacts| app.kind == AppKind::Mail);
+            let lines = home.services.iter().filter(|line| is_mail(&line.name) == of_mail);
+            Vec::from_iter(lines.map(|line| Health::from(Condition::of(home, line))))
+        };
+        let (members, others) = (home.radiators.iter().filter(|line| line.address.is_some()), healths(false));
+        Self {
+            level: Verdict::in_status(home, now).level,
+            quorum: home.quorum,
+            machines: members.clone().count(),
+            unreachable: members.filter(|line| crate::verdict::is_unreachable(line)).count(),
+            mail: healths(true).into_iter().min(),
+            apps: others.iter().min().map(|worst| (*worst, others.iter().filter(|it| *it == worst).count())),
+        }
+    }
+}
+
+impl HomeView {
+    pub fn of(state: &State, status: HomeStatus, viewer: Viewer, here: String, now_ms: UnixMs) -> Self {
+        let spec = state.spec();
+        let rooms = spec.iter().flat_map(|spec| &spec.radiators).map(|(name, radiator)| {
+            let plan = RoomPlan {
+                comfort: radiator.comfort.clone(),
+                held_c: state.overrides.target_at(name, now_ms),
+                has_sensor: radiator.sensor.is_some(),
+                element_w: radiator.heating.element.as_ref().map_or(0.0, |element| element.power_w),
+            };
+            (name.to_string(), plan)
+        });
+        let certificates = state.mail_services().filter_map(|(name, mail)| {
+            let chain =
+                mail.certificate.as_ref().map(|own| own.chain_pem.as_str()).or(state.acme_chain(name))?;
+            Some((name.to_string(), thermidor_services::recipe::certificate::ends_ms(chain).ok()?))
+        });
+        Self {
+            backups: if viewer.has(super::Right::Inspect) { backup_rows(state, now_ms) } else { Vec::new() },
+            viewer,
+            now_ms,
+            here,
+            status,
+            settings: spec.and_then(|spec| spec.page.clone()).unwrap_or_default(),
+            rooms: rooms.collect(),
+            apps: AppFacts::of_home(state),
+            certificates_end_ms: certificates.collect(),
+            notifies: spec
+                .and_then(|spec| spec.notify.as_ref())
+                .is_some_and(|notify| notify.reaches_somebody()),
+        }
+    }
+
+    pub fn glance(&self) -> HomeGlance {
+        HomeGlance::of(&self.status, &self.apps, self.now_ms)
+    }
+}
+
+/// The backups that home.yaml asks for, and that of the home itself.
+fn backup_rows(state: &State, now_ms: UnixMs) -> Vec<BackupRow> {
+    use thermidor_model::backup::Subject;
+    let services = state.spec().into_iter().flat_map(|spec| &spec.services);
+    let mut pairs = std::collections::BTreeSet::new();
+    for (name, service) in services {
+        let friends = service.backup.iter().flat_map(|backup| &backup.to);
+        pairs.extend(friends.map(|friend| (Subject::Service(name.clone()), friend)));
+    }
+    let of_home = state.backups.iter().filter(|(subject, _)| !matches!(subject, Subject::Service(_)));
+    pairs.extend(
+        of_home.flat_map(|(subject, records)| records.keys().map(|friend| (subject.clone(), friend))),
+    );
+    let row = |(subject, friend): (Subject, _)| {
+        let record = state.backups.get(&subject).and_then(|of| of.get(friend)).cloned().unwrap_or_default();
+        let by = record.by.map(|node| state.name_of(node));
+        let days = state.backup_days.of(&subject, friend, now_ms);
+        BackupRow { line: BackupLine::of(subject.as_str(), friend.as_str(), &record, by), days }
+    };
+    pairs.into_iter().map(row).collect()
+}
+
+impl AppFacts {
+    pub fn of_home(state: &State) -> BTreeMap<String, Self> {
+        let Some(home) = state.spec() else { return BTreeMap::new() };
+        home.services.iter().map(|(name, service)| (name.to_string(), Self::of(home, service))).collect()
+    }
+
+    fn of(home: &HomeSpec, service: &ServiceSpec) -> Self {
+        let kind = match &service.recipe {
+            Some(RecipeSpec::Mail(_)) => AppKind::Mail,
+            Some(RecipeSpec::Yacy(_)) => AppKind::Search,
+            Some(_) => AppKind::Background,
+            None => AppKind::Other,
+        };
+        let ports = home.web_server().into_iter().flat_map(|(_, server, _)| &server.ports);
+        let port = ports.filter(|port| port.target == WEB_HTTPS).map(|port| port.published).next();
+        let port = port.filter(|port| *port != WEB_HTTPS).map(|port| format!(":{port}")).unwrap_or_default();
+        let url = service.web.first().map(|site| format!("https://{}{port}/", site.name));
+        Self { kind, url, is_backed_up: service.backup.is_some() }
+    }
+}

@@ -1,0 +1,54 @@
+//! A person changes their own password or gets an app password, on mail's page or on the home's.
+
+use crate::daemon_parts::MailParts;
+use crate::people::{PasswordRefusal, change_own_password, new_own_app_password, tell_of_deed};
+use std::time::{Duration, Instant};
+use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
+use tracing::{info, warn};
+
+/// A wrong login is answered this long after it began, so that the time does not tell whether the account exists.
+const WRONG_TAKES: Duration = Duration::from_secs(1);
+
+pub async fn change_own_mailbox(parts: &MailParts, form: MailboxForm) -> MailboxOutcome {
+    let MailboxForm { service, client, login, password, change } = form;
+    let (state, began) = (parts.node.state().borrow(), Instant::now());
+    let Some(settings) = state.mail_settings(&service) else { return MailboxOutcome::Wrong };
+    let allowed = parts.pauses.lock().begin(client, began);
+    if let Err(left) = allowed {
+        return MailboxOutcome::Paused { seconds: left.as_secs() + 1 };
+    }
+    let login = login.trim().to_ascii_lowercase();
+    let account = settings.account_in(&login).unwrap_or_default();
+    let (done, deed) = match &change {
+        MailboxChange::Password { new } => {
+            let done = change_own_password(parts, &service, account, &password, new).await;
+            (done.map(|()| MailboxOutcome::Changed), "changed the password".to_owned())
+        }
+        MailboxChange::AppPassword { label } => {
+            let done = new_own_app_password(parts, &service, account, &password, label).await;
+            (done.map(MailboxOutcome::AppPassword), format!("made the app password `{}`", label.trim()))
+        }
+    };
+    if !matches!(done, Err(PasswordRefusal::Wrong)) {
+        parts.pauses.lock().was_not_wrong(client);
+    }
+    match done {
+        Ok(outcome) => {
+            info!(%service, account, %client, "somebody {deed} on the page");
+            let (parts, address) = (parts.clone(), format!("{account}@{}", settings.domain));
+            // The answer must not wait for a mail server that is moving.
+            tokio::spawn(async move { tell_of_deed(&parts, &service, address, client, deed).await });
+            outcome
+        }
+        Err(PasswordRefusal::Wrong) => {
+            info!(%service, %client, "a wrong login on the page");
+            tokio::time::sleep(WRONG_TAKES.saturating_sub(began.elapsed())).await;
+            MailboxOutcome::Wrong
+        }
+        Err(PasswordRefusal::Unfit(why)) => MailboxOutcome::Unfit(why),
+        Err(PasswordRefusal::Failed(why)) => {
+            warn!(%service, "can't carry out a form of the page: {why}");
+            MailboxOutcome::Failed
+        }
+    }
+}

@@ -1,0 +1,212 @@
+// Keeps the screen up to date, and sends forms without leaving it. The page also works without this.
+"use strict";
+
+const SILENT_MAX_MS = 2500; // two of the server's beats
+const RETRY_MS = 1000;
+const TAP_WAIT_MS = 700;
+const BRIEF_MS = 6000;
+const LOG_LINES_MAX = 2000;
+
+const find = (selector) => document.querySelector(selector);
+const { body } = document;
+const [live, lost, toast, said] = ["#live", "#lost", "#toast", "#said"].map(find);
+body.classList.add("script");
+
+// Changes `old` to be like `fresh`, and keeps the elements that stay, with their focus and what was typed.
+function morph(old, fresh) {
+  if (old.nodeType !== Node.ELEMENT_NODE) {
+    if (old.data !== fresh.data) old.data = fresh.data;
+    return;
+  }
+  if (old.hasAttribute("data-keep")) return;
+  for (const { name } of [...old.attributes]) {
+    if (name !== "open" && !fresh.hasAttribute(name)) old.removeAttribute(name);
+  }
+  for (const { name, value } of fresh.attributes) {
+    if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+  }
+  let next = old.firstChild;
+  const removeUpTo = (end) => {
+    while (next !== end) {
+      const gone = next;
+      next = next.nextSibling;
+      gone.remove();
+    }
+  };
+  for (const child of [...fresh.childNodes]) {
+    let same = next;
+    while (same && !(same.nodeName === child.nodeName && same.id === child.id)) same = same.nextSibling;
+    if (!same) {
+      old.insertBefore(child, next);
+      continue;
+    }
+    removeUpTo(same);
+    morph(same, child);
+    next = same.nextSibling;
+  }
+  removeUpTo(null);
+}
+
+let pieces = [];
+let stream, silence, retry;
+let heardAt = new Date();
+
+function draw() {
+  if (!pieces.length) return;
+  morph(find("main"), new DOMParser().parseFromString(pieces.join(""), "text/html").querySelector("main"));
+}
+
+function showContact(label) {
+  body.classList.toggle("live", Boolean(label));
+  body.classList.toggle("lost", !label);
+  lost.hidden = Boolean(label);
+  const since = heardAt.toLocaleTimeString(document.documentElement.lang, { timeStyle: "short", hourCycle: "h23" });
+  const words = label ? "" : live.dataset.lost.replace("{}", since);
+  if (lost.firstChild.textContent !== words) lost.firstChild.textContent = words;
+  live.textContent = label ?? "";
+}
+
+function disconnect() {
+  stream?.close();
+  clearTimeout(silence);
+  clearTimeout(retry);
+}
+
+// A radiator that loses its power closes no connection, so silence counts as a failure too.
+function connect() {
+  disconnect();
+  // A browser has only six connections for a site.
+  if (document.hidden) return;
+  const expectWithin = (ms) => {
+    clearTimeout(silence);
+    silence = setTimeout(() => {
+      showContact(null);
+      connect();
+    }, ms);
+  };
+  const on = (name, take) => stream.addEventListener(name, (event) => take(JSON.parse(event.data)));
+  stream = new EventSource(`/stream?screen=${encodeURIComponent(location.pathname + location.search)}`);
+  expectWithin(SILENT_MAX_MS);
+  on("beat", () => {
+    if (body.classList.contains("live")) heardAt = new Date();
+    expectWithin(SILENT_MAX_MS);
+  });
+  on("main", ({ count, changed, time }) => {
+    pieces = Object.assign(pieces, changed).slice(0, count);
+    heardAt = new Date();
+    draw();
+    showContact(time);
+  });
+  on("log", addToLog);
+  on("gone", () => {
+    disconnect();
+    retry = setTimeout(() => location.reload(), RETRY_MS / 4);
+  });
+  stream.onerror = () => {
+    disconnect();
+    showContact(null);
+    retry = setTimeout(connect, RETRY_MS);
+  };
+}
+
+const filterLine = (line) => {
+  line.hidden = !line.textContent.toLowerCase().includes(find("#filter").value.toLowerCase());
+};
+
+let logFrame = null;
+
+function addToLog({ text, anew }) {
+  const log = find("#log");
+  if (logFrame === null) {
+    const isAtEnd = log.scrollTop + log.clientHeight >= log.scrollHeight - 8;
+    logFrame = requestAnimationFrame(() => {
+      logFrame = null;
+      if (isAtEnd) log.scrollTop = log.scrollHeight;
+    });
+  }
+  if (anew) log.replaceChildren();
+  const line = log.appendChild(document.createElement("div"));
+  line.textContent = text.replace(/\p{Cc}\[[0-9;]*m/gu, "");
+  filterLine(line);
+  if (log.childElementCount > LOG_LINES_MAX) log.firstChild.remove();
+}
+
+let toastEnd;
+
+// `html` comes from the server, which has escaped its values.
+function tell({ html, text }) {
+  clearTimeout(toastEnd);
+  toast.hidden = !html && !text;
+  if (html) said.innerHTML = html;
+  else said.textContent = text;
+  if (said.querySelector("[data-brief]")) toastEnd = setTimeout(() => tell({}), BRIEF_MS);
+}
+
+async function send(fields) {
+  const slow = setTimeout(() => tell({ text: body.dataset.working }), RETRY_MS);
+  try {
+    const headers = { "X-In-Place": "1" };
+    const signal = AbortSignal.timeout(45000);
+    const response = await fetch("/do", { method: "POST", body: fields, headers, signal, keepalive: true });
+    const answer = await response.text();
+    tell(response.headers.get("Content-Type")?.startsWith("text/html") ? { html: answer } : { text: answer });
+    return response.ok;
+  } catch {
+    tell({ text: body.dataset.notSent });
+    return false;
+  } finally {
+    clearTimeout(slow);
+  }
+}
+
+// Shows a tap at once, and sends only the last of several.
+function step(form, button) {
+  const { celsius, lowest, highest } = form.dataset;
+  const wanted = Math.min(Math.max(Number(celsius) + Number(button.dataset.by), lowest), highest);
+  if ((wanted - celsius) * button.dataset.by <= 0) return;
+  form.dataset.celsius = wanted;
+  form.dataset.keep = "";
+  form.querySelector("b").textContent = `${wanted.toLocaleString(document.documentElement.lang)}°`;
+  const fields = new URLSearchParams(new FormData(form));
+  fields.set("celsius", wanted);
+  const tap = setTimeout(async () => {
+    // One after the other, so that the last tap counts.
+    form.sending = (form.sending ?? Promise.resolve()).then(() => send(fields));
+    // The new target needs a moment to come back.
+    if (await form.sending) await new Promise((done) => setTimeout(done, RETRY_MS / 2));
+    if (form.tap !== tap) return;
+    delete form.dataset.keep;
+    draw();
+  }, TAP_WAIT_MS);
+  clearTimeout(form.tap);
+  form.tap = tap;
+}
+
+addEventListener("submit", async (event) => {
+  const { target: form, submitter } = event;
+  if (form.getAttribute("action") !== "/do") return;
+  event.preventDefault();
+  if (submitter?.dataset.by) return step(form, submitter);
+  if (form.isSending || (form.dataset.ask && !confirm(form.dataset.ask))) return;
+  const fields = new URLSearchParams(new FormData(form));
+  if (submitter?.name) fields.set(submitter.name, submitter.value);
+  form.isSending = true;
+  await send(fields);
+  form.isSending = false;
+});
+
+addEventListener("click", ({ target }) => {
+  if (target.closest("#toast > button")) tell({});
+  const copy = target.closest(".copy button");
+  if (!copy) return;
+  // A page without HTTPS has no `navigator.clipboard`.
+  getSelection().selectAllChildren(copy.previousSibling);
+  if (document.execCommand("copy")) copy.textContent = body.dataset.copied;
+});
+addEventListener("keydown", ({ key }) => key === "Escape" && tell({}));
+addEventListener("input", ({ target }) => target.id === "filter" && [...find("#log").children].forEach(filterLine));
+
+if (live?.dataset.lost) {
+  document.addEventListener("visibilitychange", connect);
+  connect();
+}

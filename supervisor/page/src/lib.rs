@@ -1,0 +1,21 @@
+//! The home's web page, its HTTP API and its metrics. The process that runs this has no privileges, no key and no state:
+//! it asks the daemon for everything, with its visitor's token. [`screens`] does no I/O.
+
+#![forbid(unsafe_code)]
+
+mod api;
+mod daemon;
+mod forms;
+mod guards;
+mod live;
+mod load;
+mod metrics;
+mod rates;
+mod replies;
+mod routes;
+pub mod screens;
+mod server;
+mod tls;
+mod visit;
+
+pub use server::serve;

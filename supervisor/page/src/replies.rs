@@ -1,0 +1,131 @@
+//! The forms that an answer takes, and the headers that all have.
+
+use axum::body::{Body, HttpBody as _};
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, VARY, WWW_AUTHENTICATE,
+};
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use maud::Markup;
+use serde::Serialize;
+use std::convert::Infallible;
+use std::io::Write;
+use thermidor_api::CommandError;
+use thermidor_model::ProblemCode;
+use tokio::sync::mpsc;
+
+/// No script, style or frame of anybody else, and none inline.
+const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
+
+const WORTH_PACKING: u64 = 600;
+
+/// Why a request has failed.
+#[derive(Debug, Serialize, schemars::JsonSchema)]
+pub struct ApiError {
+    /// A word that stays the same, such as `no-quorum`.
+    pub code: String,
+    pub text: String,
+    /// What to do.
+    pub hint: Option<String>,
+}
+
+pub fn typed(status: StatusCode, kind: &'static str, body: impl Into<Body>) -> Response {
+    (status, [(CONTENT_TYPE, kind)], body.into()).into_response()
+}
+
+pub fn html(status: StatusCode, page: Markup) -> Response {
+    typed(status, "text/html; charset=utf-8", page.into_string())
+}
+
+pub fn json(status: StatusCode, value: &impl Serialize) -> Response {
+    match serde_json::to_vec(value) {
+        Ok(bytes) => typed(status, "application/json", bytes),
+        Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, why.to_string()).into_response(),
+    }
+}
+
+/// JSON for a program, and a sentence for a person.
+pub fn refusal(path: &str, status: StatusCode, code: &str, text: &str) -> Response {
+    match path.starts_with("/api/") || path == "/metrics" {
+        true => json(status, &ApiError { code: code.into(), text: text.into(), hint: None }),
+        false => typed(status, "text/plain; charset=utf-8", format!("{text}\n")),
+    }
+}
+
+pub fn status_of(error: &CommandError) -> StatusCode {
+    match error.problem().code {
+        ProblemCode::NoLogin => StatusCode::UNAUTHORIZED,
+        ProblemCode::NotAllowed | ProblemCode::NeedsTls => StatusCode::FORBIDDEN,
+        ProblemCode::UnknownName => StatusCode::NOT_FOUND,
+        ProblemCode::Usage => StatusCode::BAD_REQUEST,
+        ProblemCode::NoQuorum => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::CONFLICT,
+    }
+}
+
+pub fn json_error(error: &CommandError) -> Response {
+    let problem = error.problem();
+    json(
+        status_of(error),
+        &ApiError { code: problem.code.to_string(), text: problem.text, hint: problem.hint },
+    )
+}
+
+/// An answer that goes on for as long as `write` does, which ends when the client has gone.
+pub fn streamed<F>(kind: &'static str, write: impl FnOnce(mpsc::Sender<String>) -> F) -> Response
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let (sender, mut pieces) = mpsc::channel(16);
+    let writing = write(sender.clone());
+    tokio::spawn(async move {
+        tokio::select! {
+            () = writing => {}
+            () = sender.closed() => {}
+        }
+    });
+    let pieces =
+        futures::stream::poll_fn(move |task| pieces.poll_recv(task).map(|it| it.map(Ok::<_, Infallible>)));
+    let mut response = typed(StatusCode::OK, kind, Body::from_stream(pieces));
+    // For nginx, which would collect them.
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
+}
+
+/// A server-sent event. JSON has no line end that could begin another.
+pub fn event(name: &str, data: &serde_json::Value) -> String {
+    format!("event: {name}\ndata: {data}\n\n")
+}
+
+pub async fn finished(response: Response, takes_gzip: bool) -> Response {
+    let (mut head, body) = response.into_parts();
+    for (name, value) in [
+        ("content-security-policy", POLICY),
+        ("x-content-type-options", "nosniff"),
+        ("cross-origin-resource-policy", "same-origin"),
+        // With `no-referrer` a form's `Origin` would be `null`.
+        ("referrer-policy", "same-origin"),
+    ] {
+        head.headers.insert(name, HeaderValue::from_static(value));
+    }
+    head.headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    if head.status == StatusCode::UNAUTHORIZED {
+        head.headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    if !takes_gzip || body.size_hint().exact().is_none_or(|length| length < WORTH_PACKING) {
+        return Response::from_parts(head, body);
+    }
+    let plain = axum::body::to_bytes(body, usize::MAX).await.map_err(std::io::Error::other);
+    let mut packer = GzEncoder::new(Vec::new(), Compression::default());
+    match plain.and_then(|plain| packer.write_all(&plain)).and_then(|()| packer.finish()) {
+        Ok(packed) => {
+            head.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            head.headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
+            head.headers.remove(CONTENT_LENGTH);
+            Response::from_parts(head, packed.into())
+        }
+        Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, why.to_string()).into_response(),
+    }
+}

@@ -1,0 +1,88 @@
+//! Which path leads where, and the answers that change nothing.
+
+use crate::replies::{html, refusal, status_of, typed};
+use crate::screens::{self, Screen, entry};
+use crate::visit::Visit;
+use crate::{api, forms, live, load};
+use axum::Router;
+use axum::extract::Extension;
+use axum::http::header::{CACHE_CONTROL, SET_COOKIE};
+use axum::http::{HeaderValue, StatusCode, Uri};
+use axum::response::{AppendHeaders, IntoResponse, Response};
+use axum::routing::{get, post};
+use std::sync::Arc;
+use thermidor_api::CommandError;
+use thermidor_api::page::{Glance, View};
+use thermidor_model::ProblemCode;
+
+pub fn router() -> Router {
+    let mut router = api::router()
+        .route("/stream", get(live::stream))
+        .route("/link/{secret}", get(forms::show_link).post(forms::use_link))
+        .route("/trust", get(trust))
+        .route("/root.crt", get(root))
+        .route("/do", post(forms::act))
+        .route("/edit", get(forms::show_editor).post(forms::edit))
+        .route("/invite", post(forms::invite))
+        .route("/mailbox", post(forms::mailbox))
+        .route("/language", post(forms::language))
+        .route("/logout", post(forms::log_out));
+    for path in Screen::PATHS {
+        router = router.route(path, get(screen));
+    }
+    for (path, kind, text) in screens::ASSETS {
+        // Their addresses change with their contents.
+        let kept = [(CACHE_CONTROL, HeaderValue::from_static("max-age=31536000, immutable"))];
+        router = router.route(path, get(async move || (kept, typed(StatusCode::OK, kind, text))));
+    }
+    let wrong_method = async |uri: Uri| {
+        refusal(uri.path(), StatusCode::METHOD_NOT_ALLOWED, "usage", "this address takes another method")
+    };
+    router.method_not_allowed_fallback(wrong_method).fallback(async |uri: Uri| {
+        refusal(uri.path(), StatusCode::NOT_FOUND, "unknown-name", "there is no such page")
+    })
+}
+
+async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
+    let shown = async {
+        let (screen, view) = (load::screen_at(&visit.head.uri)?, visit.daemon.ask(View).await?);
+        let extras = load::extras(&visit, &screen, &view).await?;
+        Ok(screens::page(&screen, &view, &extras, &visit.site(), &visit.locale()))
+    };
+    match shown.await {
+        Ok(page) => {
+            // So a device that is in use stays logged in.
+            let renewed = visit.login_token().map(|token| (SET_COOKIE, visit.login_header(token)));
+            (AppendHeaders(renewed), html(StatusCode::OK, page)).into_response()
+        }
+        Err(error) => failure(&visit, &error).await,
+    }
+}
+
+/// A page that says why there is no other.
+pub async fn failure(visit: &Visit, error: &CommandError) -> Response {
+    let (site, locale) = (visit.site(), visit.locale());
+    if error.problem().code == ProblemCode::NoLogin
+        && let Ok(glance) = visit.daemon.ask(Glance).await
+    {
+        let status = if visit.head.uri.path() == "/" { StatusCode::OK } else { StatusCode::UNAUTHORIZED };
+        return html(status, entry::visitor(&glance, &site, &locale));
+    }
+    html(status_of(error), entry::failure(error, &site, &locale))
+}
+
+async fn trust(Extension(visit): Extension<Arc<Visit>>) -> Response {
+    html(StatusCode::OK, entry::trust(&visit.site(), &visit.locale()))
+}
+
+async fn root(Extension(visit): Extension<Arc<Visit>>) -> Response {
+    match &visit.site().tls {
+        Some(tls) => typed(StatusCode::OK, "application/x-x509-ca-cert", tls.root_pem.clone()),
+        None => refusal(
+            "/",
+            StatusCode::NOT_FOUND,
+            "unknown-name",
+            "the home has no root certificate yet: `thermidor page` makes it",
+        ),
+    }
+}

@@ -1,0 +1,161 @@
+//! The list of services and apps, and the screen of one.
+
+use super::problems;
+use super::scene::{Scene, capitalized};
+use super::widgets::{action, action_with, app_icon, facts, no_changes, sentence};
+use super::words::Word;
+use maud::{Markup, html};
+use thermidor_api::format::bytes;
+use thermidor_api::page::deed::Deed;
+use thermidor_api::page::view::{AppKind, Health};
+use thermidor_api::states::{RadiatorUse, UpdateState};
+use thermidor_api::status::ServiceLine;
+use thermidor_api::verdict::{Condition, copies};
+use thermidor_model::ServiceName;
+
+fn state(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
+    let condition = Condition::of(scene.home, line);
+    let (class, word) = match Health::from(condition) {
+        Health::Running => ("good", Word::Running),
+        Health::Changing => ("idle", Word::Changing),
+        Health::Failing => ("bad", Word::Failing),
+        Health::Stopped => ("idle", Word::Stopped),
+        Health::Unknown => ("idle", Word::Unknown),
+    };
+    let is_exact = scene.is_admin() && scene.locale.language == super::Language::English;
+    html! { span.state.(class) { @if is_exact { (capitalized(condition.word())) } @else { (scene.say(word)) } } }
+}
+
+/// It leads an admin to the app's screen, and the family to the app.
+pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
+    let address = match scene.kind(&line.name) {
+        _ if scene.is_admin() => Some(format!("/apps/{}", line.name)),
+        AppKind::Mail => Some("/mail".to_owned()),
+        _ => scene.view.apps.get(&line.name).and_then(|app| app.url.clone()),
+    };
+    let volumes = scene.home.volumes.iter().filter(|volume| volume.service == line.name && scene.is_admin());
+    let copies = volumes.filter_map(|volume| copies(scene.home, volume)).min();
+    let place = line.active.as_deref().filter(|_| scene.home.quorum).map(|name| scene.title(name));
+    let content = html! {
+        span.tile { (app_icon(scene, &line.name)) }
+        span {
+            b { (scene.title(&line.name)) }
+            small { @if let Some(place) = &place { (place) } @if let Some(copies) = copies { span lang="en" { @if place.is_some() { " · " } (copies) " copies" } } }
+        }
+        (state(scene, line))
+    };
+    html! { li #{ "app-" (line.name) } { @match address { Some(address) => a href=(address) { (content) }, None => div { (content) } } } }
+}
+
+pub(super) fn how_to_add() -> Markup {
+    html! {
+        dl.facts.steps lang="en" {
+            div { dt { "Mail for the family" } dd { code { "thermidor add mail" } } }
+            div { dt { "A Compose project, under " code { "apps:" } } dd { code { "thermidor edit" } } }
+        }
+    }
+}
+
+pub(super) fn list(scene: &Scene<'_>) -> Markup {
+    html! {
+        h1 { "Apps" }
+        #first .column {
+            section.card aria-label="Services and apps" {
+                @if scene.home.services.is_empty() { p.soft { (scene.say(Word::NoAppsYet)) } }
+                @else { ul.rows.alone { @for line in &scene.home.services { (row(scene, line)) } } }
+            }
+        }
+        #second .column { section.card { h2 { "Add an app" } p.soft { "Run one of these on a radiator." } (how_to_add()) } }
+    }
+}
+
+pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Markup {
+    let Some(line) = scene.home.services.iter().find(|line| line.name == name.as_str()) else {
+        return html! {};
+    };
+    let url = scene.view.apps.get(&line.name).and_then(|app| app.url.as_ref());
+    html! {
+        h1 { (scene.title(&line.name)) " " (state(scene, line)) }
+        (no_changes(scene))
+        #first .column {
+            #problems .stack { @for problem in scene.verdict.problems.iter().filter(|it| it.service() == Some(&line.name)) { (problems::card(scene, problem)) } }
+            section #about .card {
+                .top { h2 { "Where it runs" } @if let Some(url) = url { a href=(url) { "Open it" } } }
+                @if !line.reason.is_empty() { p { (sentence(&line.reason)) } }
+                (facts([
+                    ("Radiator", line.active.as_ref().map(|active| format!("{}, since {}", scene.title(active), scene.when(Some(line.since_ms))))),
+                    ("Power", line.power_w.map(|watts| format!("{watts:.0} W"))),
+                    ("Last message", Some(line.detail.clone()).filter(|detail| !detail.is_empty())),
+                    ("Update", scene.home.updates.iter().find(|it| it.service == line.name).map(|update| update.text.clone())),
+                ]))
+                @if let Some(app) = line.app.as_ref().filter(|app| !app.parts.is_empty()) {
+                    h3 { "Parts" }
+                    dl.facts { @for part in &app.parts { div { dt { (part.name) } dd { (part.report) } } } }
+                }
+            }
+            section #logs .card {
+                .top { h2 { "Log" } code { "thermidor logs " (name) " -f" } }
+                label.filter { "Filter" input #filter type="search" autocomplete="off"; }
+                #log data-keep role="log" aria-live="off" aria-label="Log" tabindex="0" {}
+                noscript { p.soft { "The live log needs JavaScript." } }
+            }
+        }
+        #second .column { (actions(scene, name, line)) (volumes(scene, line)) }
+    }
+}
+
+fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Markup {
+    let service = || name.clone();
+    let is_elsewhere = |it: &&thermidor_api::status::RadiatorLine| {
+        it.heats != RadiatorUse::Witness && it.address.is_some() && Some(&it.name) != line.active.as_ref()
+    };
+    let others = Vec::from_iter(scene.home.radiators.iter().filter(is_elsewhere));
+    let update = scene.home.updates.iter().find(|update| update.service == line.name);
+    html! {
+        section #actions .card {
+            h2 { "Actions" }
+            @if line.down_on_purpose == Some(true) {
+                (action(scene, "Start", &Deed::Start { service: service() }))
+            } @else {
+                (action(scene, "Restart", &Deed::Restart { service: service() }))
+                (action(scene, "Stop", &Deed::Stop { service: service() }))
+            }
+            @if let Some(Ok(radiator)) = others.first().map(|line| line.name.parse()) {
+                (action_with(scene, "Move", &Deed::Move { service: service(), radiator }, &format!("thermidor move {name} RADIATOR"), html! {
+                    select name="radiator" aria-label="Move to" { @for other in &others { option #{ "to-" (other.name) } value=(other.name) { (scene.title(&other.name)) } } }
+                }))
+            }
+            (action(scene, "Look for updates", &Deed::CheckUpdate { service: service() }))
+            @if update.is_some_and(|it| matches!(it.state, UpdateState::Trying | UpdateState::StaysNew)) {
+                (action(scene, "Go back to the version and data from before", &Deed::UndoUpdate { service: service() }))
+            } @else {
+                (action(scene, "Update", &Deed::Update { service: service() }))
+            }
+        }
+    }
+}
+
+fn volumes(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
+    html! {
+        @for volume in scene.home.volumes.iter().filter(|volume| volume.service == line.name) {
+            section.card #{ "volume-" (volume.name) } {
+                .top { h2 { "Copies of " (volume.name) } p { (copies(scene.home, volume).unwrap_or_else(|| volume.state.word())) } }
+                dl.facts {
+                    @for replica in &volume.replicas {
+                        div {
+                            dt { (scene.title(&replica.radiator)) }
+                            dd {
+                                @match &replica.state {
+                                    thermidor_api::states::ReplicaCondition::NotHeard => "no answer",
+                                    thermidor_api::states::ReplicaCondition::Failed(why) => { "failed: " (why) }
+                                    _ if replica.in_sync => { "current, " (bytes(replica.used_bytes)) " of " (bytes(volume.size_bytes)) }
+                                    _ => "catching up",
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The screen Backups, and its summary on Home.
+
+use super::problems;
+use super::scene::Scene;
+use super::widgets::{action, action_with, facts, icon, no_changes, sentence};
+use maud::{Markup, html};
+use std::collections::BTreeMap;
+use thermidor_api::page::deed::Deed;
+use thermidor_api::page::view::BackupRow;
+use thermidor_model::backup_days::DAYS_SHOWN;
+use thermidor_model::{ProblemCode, ProblemSubject};
+
+fn bars(days: [bool; DAYS_SHOWN]) -> Markup {
+    let label =
+        format!("Backed up on {} of the last {DAYS_SHOWN} days", days.iter().filter(|it| **it).count());
+    html! { span.days role="img" aria-label=(label) { @for was_made in days { i.no[!was_made] {} } } }
+}
+
+fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Markup {
+    html! {
+        @if let Some(test) = &row.line.drill {
+            p.proof {
+                (icon(if test.failure.is_some() { "warn" } else { "check" }))
+                span { "Test restore of " (row.line.subject) ", " (scene.when(Some(test.at_ms))) ": " (test.text) }
+            }
+        }
+    }
+}
+
+/// A day counts for a friend if every service was backed up there.
+pub(super) fn summary(scene: &Scene<'_>) -> Markup {
+    let mut friends = BTreeMap::<&str, Vec<&BackupRow>>::new();
+    let of_services = scene.view.backups.iter().filter(|row| scene.view.apps.contains_key(&row.line.subject));
+    of_services.clone().for_each(|row| friends.entry(&row.line.friend).or_default().push(row));
+    let tested = of_services
+        .max_by_key(|row| row.line.drill.as_ref().map(|test| (test.failure.is_some(), test.at_ms)));
+    html! {
+        @if let Some(tested) = tested {
+            section #backups .card lang="en" {
+                .top { h2 { "Backups at friends" } p { "Last " (DAYS_SHOWN) " days" } }
+                ul.rows {
+                    @for (friend, rows) in friends {
+                        li { a href="/backups" {
+                            span.tile { (icon("home")) }
+                            span {
+                                b { (friend) }
+                                small {
+                                    @if rows.iter().any(|row| row.line.failure.is_some()) { "Failing" }
+                                    @else { "Last complete: " (scene.when(rows.iter().map(|row| row.line.made_ms).min().flatten())) }
+                                }
+                            }
+                            (bars(std::array::from_fn(|day| rows.iter().all(|row| row.days[day]))))
+                        } }
+                    }
+                }
+                (last_test(scene, tested))
+            }
+        }
+    }
+}
+
+pub(super) fn screen(scene: &Scene<'_>) -> Markup {
+    let is_of_backups = |it: &&thermidor_model::Problem| {
+        matches!(it.subject, ProblemSubject::Friend { .. })
+            || matches!(it.code, ProblemCode::BackupAtRisk | ProblemCode::RestoreStuck)
+    };
+    html! {
+        h1 { "Backups" }
+        (no_changes(scene))
+        #first .column {
+            #problems .stack { @for problem in scene.verdict.problems.iter().filter(is_of_backups) { (problems::card(scene, problem)) } }
+            @for rows in scene.view.backups.chunk_by(|row, next| row.line.subject == next.line.subject) { (subject(scene, rows)) }
+            @if scene.view.backups.is_empty() {
+                section.card {
+                    h2 { "Nothing is backed up yet" }
+                    p { "The copies on your radiators don’t help against fire or theft. A friend’s home can keep encrypted backups." }
+                    (facts([("First, pair with a friend", Some("`thermidor friend invite`".into())), ("Then add to each app", Some("`backup: { to: [FRIEND], every: 6h }`".into()))]))
+                }
+            }
+        }
+        #second .column { (restores(scene)) (kit(scene)) }
+    }
+}
+
+fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Markup {
+    let name = &rows[0].line.subject;
+    let is_service = scene.view.apps.contains_key(name);
+    html! {
+        section.card #{ "backup-" (name) } {
+            .top { h2 { @if is_service { (scene.title(name)) } @else { "The home’s settings and keys" } } p { "Last " (DAYS_SHOWN) " days" } }
+            ul.rows {
+                @for row in rows {
+                    li {
+                        div {
+                            span.tile { (icon("home")) }
+                            span {
+                                b { (row.line.friend) }
+                                small { "Made: " (scene.when(row.line.made_ms)) ". Read back: " (scene.when(row.line.proved_ms)) "." }
+                                @if let Some(why) = &row.line.failure { small { "Failing: " (why) } }
+                            }
+                            (bars(row.days))
+                        }
+                        (last_test(scene, row))
+                    }
+                }
+            }
+            (action(scene, "Back up now", &Deed::BackUp { service: name.parse().ok() }))
+        }
+    }
+}
+
+fn restores(scene: &Scene<'_>) -> Markup {
+    let saved =
+        Vec::from_iter(scene.view.apps.iter().filter(|(_, app)| app.is_backed_up).map(|(name, _)| name));
+    html! {
+        @for restore in &scene.home.restores {
+            section.card #{ "restore-" (restore.service) } {
+                h2 { "Restore of " (scene.title(&restore.service)) }
+                p { (sentence(&restore.state)) }
+                @if let (true, Ok(service)) = (restore.waits_for_a_person, restore.service.parse()) {
+                    (action(scene, if restore.undone { "Use the restored files again" } else { "Undo the restore" }, &Deed::UndoRestore { service }))
+                    p.soft { "To delete the files that are set aside, run " code { "thermidor restore " (restore.service) " --keep" } "." }
+                }
+            }
+        }
+        @if let Some(Ok(service)) = saved.first().map(|name| name.parse()) {
+            section #restore .card {
+                h2 { "Restore a file or folder" }
+                p.soft { "The service stops for a moment. What is replaced is set aside, so you can undo it." }
+                (action_with(scene, "Restore", &Deed::Restore { service, path: String::new(), as_of: None }, "thermidor restore SERVICE PATH", html! {
+                    label { "Service" select name="service" { @for name in &saved { option value=(name) { (scene.title(name)) } } } }
+                    label { "Path, or mail account and folder" input name="path" required placeholder="/data/photos"; }
+                    label { "As of (optional)" input name="as_of" placeholder="yesterday, 3d or 2026-11-25"; }
+                }))
+            }
+        }
+    }
+}
+
+fn kit(scene: &Scene<'_>) -> Markup {
+    let kit = scene.home.kit.as_ref();
+    html! {
+        section #kit .card {
+            h2 { "Recovery kit" }
+            p.soft { "If all radiators are lost, only its words open the backups. The page never shows them." }
+            (facts([
+                ("Printed", Some(scene.when(kit.and_then(|kit| kit.printed_ms)))),
+                ("Split into shares", kit.and_then(|kit| kit.split.as_ref()).map(|_| "yes".to_owned())),
+                ("Tried", Some(scene.when(kit.and_then(|kit| kit.rehearsed_ms)))),
+                ("To print it", Some("`thermidor kit print`".to_owned())),
+            ]))
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The editor of home.yaml: edit, see the plan, apply.
+
+use super::frame;
+use super::locale::Locale;
+use super::outcome::of_error;
+use super::words::Word;
+use maud::{Markup, html};
+use thermidor_api::page::YamlDraft;
+use thermidor_api::page::deed::DeedReport;
+use thermidor_api::page::view::HomeView;
+
+/// The button Apply has that of the text whose plan it stands under.
+pub fn fingerprint(draft: &YamlDraft) -> String {
+    blake3::hash(draft.text.replace("\r\n", "\n").as_bytes()).to_hex().to_string()
+}
+
+/// `done` is the report of the last step, and whether that was to apply the text.
+pub fn page(
+    view: &HomeView,
+    draft: &YamlDraft,
+    done: Option<(&DeedReport, bool)>,
+    locale: &Locale,
+) -> Markup {
+    let english = locale.in_english();
+    let output = |report: &DeedReport| html! { @if !report.output.is_empty() { pre tabindex="0" { (report.output) } } };
+    let content = match done {
+        Some((report, true)) if report.error.is_none() => html! {
+            section.card {
+                h2 { @if report.has_ended { "The home has your text" } @else { "The home is still applying your text" } }
+                (output(report))
+                .do { a.button.first href="/" { "Home" } a.button href="/edit" { "Edit it again" } }
+            }
+        },
+        _ if draft.revision == 0 => html! {
+            section.card { p { "No home.yaml was applied yet. Run " code { "thermidor add mail" } " or " code { "thermidor apply home.yaml" } " on a radiator." } }
+        },
+        _ => html! {
+            form.stack method="post" action="/edit" {
+                input type="hidden" name="revision" value=(draft.revision);
+                section.card {
+                    .top { label for="text" { b { "The text" } } code { "thermidor edit --keep-overrides" } }
+                    // A browser drops the first line end.
+                    textarea #text name="text" rows="22" wrap="off" spellcheck="false" autocapitalize="none" { "\n" (draft.text) }
+                    p.soft {
+                        "Here you can change targets, schedules, prices, places, sizes and backups. What runs a program, reads a file or calls a URL needs "
+                        code { "thermidor edit" } " on a radiator. Leave each " code { "\"(sealed)\"" } " as it is."
+                    }
+                    .do { button.first[done.is_none()] formaction="/edit#plan" { "Show the plan" } }
+                }
+                @if let Some((report, _)) = done {
+                    section #plan .card.warn[report.error.is_some()] {
+                        @if let Some(error) = &report.error { (of_error(error, &english)) (output(report)) }
+                        @else { h2 { "The plan" } (output(report)) .do { button.first name="apply" value=(fingerprint(draft)) { "Apply" } } }
+                    }
+                }
+            }
+        },
+    };
+    let main = frame::main(&english, html! { h1 { "home.yaml" } .wide { (content) } });
+    frame::document(
+        "home.yaml",
+        &view.status.home,
+        locale,
+        frame::header(view, Word::System, None, locale),
+        main,
+    )
+}

@@ -1,0 +1,124 @@
+//! The pages of getting in and out.
+
+use super::frame::plain;
+use super::locale::{Language, Locale};
+use super::outcome::of_error;
+use super::problems::first_sentence;
+use super::scene::Scene;
+use super::words::Word;
+use maud::{Markup, html};
+use thermidor_api::CommandError;
+use thermidor_api::page::SiteFacts;
+use thermidor_api::page::view::HomeGlance;
+use thermidor_api::verdict::Level;
+use thermidor_model::ProblemCode;
+use thermidor_model::page::{PageLink, PageRole};
+
+fn how_to_get_in(locale: &Locale) -> Markup {
+    html! { p { (locale.say(Word::AskForLink)) } p.soft { (locale.say(Word::IfThatIsYou)) " " code { "sudo thermidor page" } } }
+}
+
+fn without_https(locale: &Locale) -> Markup {
+    html! {
+        p { (locale.say(Word::RoomsOnly)) " " (locale.say(Word::NeedsHttps)) }
+        .do { a.button href="/trust" { (locale.say(Word::Trust)) } }
+    }
+}
+
+pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Markup {
+    plain(
+        locale.say(Word::Home),
+        site,
+        locale,
+        html! {
+            h1 { (first_sentence(glance, locale)) @if glance.level == Level::Attention { " " (locale.say(Word::SomethingNeedsALook)) } }
+            section.card { h2 { (locale.say(Word::HowToGetIn)) } (how_to_get_in(locale)) }
+        },
+    )
+}
+
+pub fn link(link: &PageLink, is_secure: bool, site: &SiteFacts, locale: &Locale) -> Markup {
+    plain(
+        locale.say(Word::LogIn),
+        site,
+        locale,
+        html! {
+            h1 { (locale.fill(Word::Welcome, &[&link.person])) }
+            form.card.fields method="post" {
+                p { (locale.say(Word::LinkWorksOnce)) @if !is_secure && link.role == PageRole::Admin { " " b { (locale.say(Word::RoomsOnly)) } } }
+                button.first { (locale.say(Word::LogIn)) }
+            }
+        },
+    )
+}
+
+pub fn dead_link(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Markup {
+    plain(
+        locale.say(Word::Refused),
+        site,
+        locale,
+        html! {
+            h1 { (locale.say(Word::DeadLink)) }
+            section.card { (how_to_get_in(locale)) small lang="en" { (error.text) } .do { a.button href="/" { (locale.say(Word::Home)) } } }
+        },
+    )
+}
+
+pub fn failure(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Markup {
+    plain(
+        locale.say(Word::Refused),
+        site,
+        locale,
+        html! {
+            h1 { (locale.say(Word::Refused)) }
+            section.card {
+                @if error.problem().code == ProblemCode::NeedsTls { (without_https(locale)) } @else { (of_error(error, locale)) }
+                .do { a.button.first href="/" { (locale.say(Word::Home)) } }
+            }
+        },
+    )
+}
+
+pub fn trust(site: &SiteFacts, locale: &Locale) -> Markup {
+    plain(
+        locale.say(Word::Trust),
+        site,
+        locale,
+        html! {
+            h1 { (locale.say(Word::Trust)) }
+            section.card {
+                p { (locale.say(Word::TrustMeans)) }
+                @if let Some(tls) = &site.tls {
+                    .do { a.button.first href="/root.crt" { (locale.say(Word::Download)) } }
+                    p { (locale.say(Word::Compare)) }
+                    p { b { (tls.root_name) } ", SHA-256: " code { (tls.root_fingerprint) } }
+                    ul.rows.loose { @for word in [Word::OnApple, Word::OnAndroid, Word::OnComputer] { li { (locale.say(word)) } } }
+                } @else {
+                    p.soft lang="en" { "The home has none yet: " code { "thermidor page" } " makes it." }
+                }
+            }
+        },
+    )
+}
+
+pub(super) fn me(scene: &Scene<'_>) -> Markup {
+    let (viewer, locale) = (&scene.view.viewer, scene.locale);
+    html! {
+        .narrow {
+            h1 { (scene.say(Word::ThisDevice)) }
+            section.card {
+                p { (locale.fill(Word::LoggedInAs, &[&viewer.person, &viewer.role])) }
+                @if !viewer.is_secure { (without_https(locale)) }
+            }
+            form.card method="post" action="/language" {
+                h2 { (scene.say(Word::Language)) }
+                .do {
+                    @for it in Language::ALL {
+                        button.first[it == locale.language] name="language" value=(it.code()) lang=(it.code()) aria-pressed=(it == locale.language) { (it.own_name()) }
+                    }
+                }
+            }
+            form.card method="post" action="/logout" { p.soft { (scene.say(Word::LogOutMeans)) } .do { button { (scene.say(Word::LogOut)) } } }
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! What is around every screen, and the files that it loads.
+
+use super::locale::Locale;
+use super::widgets::icon;
+use super::words::Word;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use std::sync::LazyLock;
+use thermidor_api::page::view::{AppKind, HomeView};
+use thermidor_api::page::{Right, SiteFacts};
+use thermidor_model::name::UnixMs;
+use thermidor_model::page::PageRole;
+
+/// Each with its path and its media type.
+pub(crate) const ASSETS: [(&str, &str, &str); 3] = [
+    ("/page.css", "text/css; charset=utf-8", include_str!("../../assets/page.css")),
+    ("/page.js", "text/javascript; charset=utf-8", include_str!("../../assets/page.js")),
+    ("/icon.svg", "image/svg+xml", include_str!("../../assets/icon.svg")),
+];
+
+static ASSET_URLS: LazyLock<[String; 3]> = LazyLock::new(|| {
+    ASSETS.map(|(path, _, text)| format!("{path}?{}", &blake3::hash(text.as_bytes()).to_hex()[..8]))
+});
+
+pub(crate) fn live_label(now_ms: UnixMs, locale: &Locale) -> String {
+    locale.fill(Word::Live, &[&locale.clock(now_ms)])
+}
+
+pub(super) fn document(title: &str, home: &str, locale: &Locale, header: Markup, main: Markup) -> Markup {
+    let [style, script, picture] = &*ASSET_URLS;
+    html! {
+        (DOCTYPE)
+        html lang=(locale.language.code()) {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="color-scheme" content="light dark";
+                title { (title) " · " (home) }
+                link rel="stylesheet" href=(style);
+                link rel="icon" href=(picture);
+                script defer src=(script) {}
+            }
+            body data-not-sent=(locale.say(Word::NotSent)) data-working=(locale.say(Word::Working)) data-copied=(locale.say(Word::Copied)) {
+                (PreEscaped(include_str!("../../assets/symbols.svg")))
+                (header)
+                (main)
+                aside #toast hidden {
+                    div #said role="status" {}
+                    button type="button" aria-label=(locale.say(Word::Close)) { (icon("close")) }
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn main(locale: &Locale, content: Markup) -> Markup {
+    html! { main lang=(locale.language.code()) { (content) } }
+}
+
+/// A page of one card, for somebody who may not be logged in.
+pub(super) fn plain(title: &str, site: &SiteFacts, locale: &Locale, content: Markup) -> Markup {
+    let header = html! { header { (brand(&site.home)) } };
+    document(title, &site.home, locale, header, main(locale, html! { .narrow { (content) } }))
+}
+
+fn brand(home: &str) -> Markup {
+    html! { a.name href="/" { (icon("logo")) span { (home) } } }
+}
+
+/// With `site` the script keeps the screen up to date.
+pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, locale: &Locale) -> Markup {
+    let (viewer, has_mail) = (&view.viewer, view.apps.values().any(|app| app.kind == AppKind::Mail));
+    let is_admin = viewer.has(Right::Manage);
+    let places = [
+        ("/", "home", Word::Home, true),
+        ("/apps", "apps", Word::Apps, is_admin),
+        ("/mail", "mail", Word::Mail, is_admin || (has_mail && viewer.role != PageRole::Read)),
+        ("/backups", "safe", Word::Backups, is_admin),
+        ("/system", "more", Word::System, is_admin),
+    ];
+    let places = Vec::from_iter(places.into_iter().filter(|place| place.3));
+    let initial: String = viewer.person.chars().take(1).flat_map(char::to_uppercase).collect();
+    html! {
+        header {
+            (brand(&view.status.home))
+            @if places.len() > 1 {
+                nav {
+                    @for (path, picture, word, _) in places {
+                        a href=(path) aria-current=[(word == section).then_some("page")] { (icon(picture)) (locale.say(word)) }
+                    }
+                }
+            }
+            span #live data-lost=[site.map(|_| locale.say(Word::NoContact))] {
+                @if site.is_some() { (locale.clock(view.now_ms)) }
+            }
+            a.me href="/me" aria-label={ (initial) ": " (locale.say(Word::ThisDevice)) } { (initial) }
+        }
+        @if let Some(site) = site {
+            aside #lost .card.warn hidden aria-label=(locale.say(Word::NoAnswer)) {
+                p role="alert" {}
+                p {
+                    (locale.say(Word::KeepsTrying))
+                    @for name in site.names.iter().take(1) { " " a href={ "//" (name) ":" (site.port) } { (name) } }
+                    @for ip in site.addresses.iter().take(6) { ", " a href=(site.plain_url(*ip)) { (ip) } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The screen Home.
+
+use super::scene::Scene;
+use super::widgets::no_changes;
+use super::words::Word;
+use super::{apps, backups, charts, house, problems};
+use maud::{Markup, html};
+use thermidor_api::page::view::{AppKind, Health};
+use thermidor_api::verdict::Condition;
+
+/// An admin finds the others under System and Apps.
+const PROBLEMS_MAX: usize = 3;
+const APPS_MAX: usize = 6;
+
+pub(super) fn screen(scene: &Scene<'_>) -> Markup {
+    let all = &scene.verdict.problems;
+    html! {
+        (problems::headline(scene))
+        (no_changes(scene))
+        #first .column { (house::house(scene)) (charts::today(scene)) }
+        #second .column {
+            #problems .stack {
+                @if scene.is_admin() {
+                    @for problem in all.iter().take(PROBLEMS_MAX) { (problems::card(scene, problem)) }
+                    @if all.len() > PROBLEMS_MAX { a.button href="/system#problems" lang="en" { "All " (all.len()) " problems" } }
+                } @else {
+                    (problems::for_family(scene))
+                }
+            }
+            (app_list(scene))
+            @if scene.is_admin() { (backups::summary(scene)) (problems::to_do(scene)) }
+        }
+    }
+}
+
+fn app_list(scene: &Scene<'_>) -> Markup {
+    let is_shown = |name: &str| scene.is_admin() || scene.kind(name) != AppKind::Background;
+    let mut lines = Vec::from_iter(scene.home.services.iter().filter(|line| is_shown(&line.name)));
+    lines.sort_by_cached_key(|line| {
+        let is_well = Health::from(Condition::of(scene.home, line)) != Health::Failing;
+        (is_well, scene.kind(&line.name) != AppKind::Mail, scene.kind(&line.name) == AppKind::Background)
+    });
+    let shown = if scene.is_admin() { APPS_MAX } else { usize::MAX };
+    html! {
+        section #apps .card {
+            .top {
+                h2 { (scene.say(Word::Apps)) }
+                @if lines.len() > shown { a href="/apps" lang="en" { "All " (lines.len()) } }
+            }
+            @if lines.is_empty() {
+                p.soft { (scene.say(Word::NoAppsYet)) }
+                @if scene.is_admin() { (apps::how_to_add()) }
+            } @else {
+                ul.rows { @for line in lines.into_iter().take(shown) { (apps::row(scene, line)) } }
+            }
+        }
+    }
+}

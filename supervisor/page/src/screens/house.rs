@@ -1,0 +1,238 @@
+//! The house with its rooms, and the buttons for a room's target and the home's mode.
+
+use super::scene::Scene;
+use super::widgets::{app_icon, deed_field, icon};
+use super::words::Word;
+use super::{charts, forecast};
+use maud::{Markup, html};
+use thermidor_api::history::HistoryPoint;
+use thermidor_api::page::Right;
+use thermidor_api::page::deed::Deed;
+use thermidor_api::page::view::{AppKind, RoomPlan};
+use thermidor_api::states::{RadiatorState, RadiatorUse};
+use thermidor_api::status::RadiatorLine;
+use thermidor_api::verdict::is_unreachable;
+use thermidor_model::heat::Mode;
+use thermidor_model::spec::DAY_MINUTES;
+
+const STEP_K: f64 = 0.5;
+const FINS: usize = 7;
+const CHIPS_MAX: usize = 3;
+
+const MODES: [(Mode, Word); 4] = [
+    (Mode::Home, Word::AtHome),
+    (Mode::Away, Word::Away),
+    (Mode::Holiday, Word::Holiday),
+    (Mode::Summer, Word::Summer),
+];
+
+/// A room's target, as its buttons show it.
+pub(super) struct Setting {
+    pub deed: Deed,
+    pub celsius: f64,
+    pub range_c: (f64, f64),
+    pub is_held: bool,
+    pub has_steps: bool,
+    /// The mode that comes before it.
+    pub overruled_by: Option<Word>,
+    pub is_allowed: bool,
+    ends: String,
+}
+
+fn mode(scene: &Scene<'_>) -> Mode {
+    scene.home.mode.map_or(Mode::Home, |set| set.mode)
+}
+
+/// `None` if nothing there could follow a target.
+pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting> {
+    let (view, is_tank) = (scene.view, line.heats == RadiatorUse::Water);
+    let plan = view.rooms.get(&line.name).filter(|plan| plan.has_sensor && line.has_filler == Some(true))?;
+    let now = scene.locale.local(view.now_ms);
+    let minute = now.weekday().to_monday_zero_offset() as u16 * DAY_MINUTES
+        + now.hour() as u16 * 60
+        + now.minute() as u16;
+    let celsius = plan.held_c.or(plan.comfort.as_ref().map(|comfort| comfort.target_at(minute)))?;
+    let next_step = plan.comfort.as_ref().and_then(|comfort| comfort.next_step_in(minute));
+    let until = |at_ms| scene.locale.fill(Word::Until, &[&scene.moment(at_ms)]);
+    let ends = match (plan.held_c, line.target_until_ms, next_step) {
+        (Some(_), Some(at_ms), _) => until(at_ms),
+        (Some(_), None, _) => scene.say(Word::ByHand).to_owned(),
+        (None, _, Some(minutes)) => until(view.now_ms + 60_000 * u64::from(minutes)),
+        (None, _, None) => scene.say(Word::AllDay).to_owned(),
+    };
+    let overrules = |it: &(Mode, Word)| {
+        it.0 == mode(scene) && if is_tank { it.0 == Mode::Holiday } else { it.0 != Mode::Home }
+    };
+    Some(Setting {
+        deed: Deed::Target { radiator: line.name.parse().ok()?, celsius, until: None },
+        celsius,
+        range_c: match (scene.is_admin(), is_tank) {
+            (false, _) => view.settings.family_range_c,
+            (true, false) => (5.0, 30.0),
+            (true, true) => (20.0, 75.0),
+        },
+        is_held: plan.held_c.is_some(),
+        has_steps: next_step.is_some(),
+        overruled_by: MODES.into_iter().find(overrules).map(|(_, word)| word),
+        is_allowed: scene.is_admin() || (view.viewer.has(Right::Heat) && !is_tank),
+        ends,
+    })
+}
+
+fn stepper(scene: &Scene<'_>, line: &RadiatorLine, setting: &Setting) -> Markup {
+    let (locale, (lowest, highest)) = (scene.locale, setting.range_c);
+    if let Some(mode) = setting.overruled_by {
+        return html! { p.step.fixed { b { (line.target_c.map(|c| locale.degrees(c)).unwrap_or_default()) } small { (scene.say(mode)) } } };
+    }
+    if !setting.is_allowed {
+        return html! { p.step.fixed { b { (locale.degrees(setting.celsius)) } small { (setting.ends) } } };
+    }
+    let button = |change_k: f64, picture, label| {
+        let next = (setting.celsius + change_k).clamp(lowest, highest);
+        // `disabled` would take the keyboard's focus away.
+        let is_at_end = (next - setting.celsius) * change_k <= 0.0;
+        html! {
+            button name="celsius" value=(if is_at_end { setting.celsius } else { next }) data-by=(change_k) disabled[!scene.home.quorum]
+                aria-disabled=[is_at_end.then_some("true")] aria-label=(locale.fill(label, &[&scene.title(&line.name)])) { (icon(picture)) }
+        }
+    };
+    html! {
+        form.step method="post" action="/do" data-celsius=(setting.celsius) data-lowest=(lowest) data-highest=(highest) {
+            (deed_field(&setting.deed))
+            (button(-STEP_K, "minus", Word::Cooler))
+            output { b { (locale.degrees(setting.celsius)) } small { (setting.ends) } }
+            (button(STEP_K, "plus", Word::Warmer))
+        }
+    }
+}
+
+fn heat_w(line: &RadiatorLine) -> Option<f64> {
+    let element_w = line.heat.as_ref().map_or(0.0, |heat| heat.given.element);
+    line.power_w.filter(|_| !is_unreachable(line)).map(|computer_w| computer_w + element_w)
+}
+
+/// One line about the room.
+fn words(
+    scene: &Scene<'_>,
+    line: &RadiatorLine,
+    plan: Option<&RoomPlan>,
+    last: Option<&HistoryPoint>,
+) -> String {
+    let heard_ms =
+        line.silent_ms.map(|ms| scene.view.now_ms.saturating_sub(ms)).or(last.map(|point| point.at_ms));
+    let word = match (&line.state, heat_w(line), heard_ms) {
+        (RadiatorState::Expected, ..) => Word::NotJoined,
+        (RadiatorState::PoweredOff | RadiatorState::Off, ..) => Word::SwitchedOff,
+        (_, None, Some(at_ms)) if is_unreachable(line) => {
+            return scene.locale.fill(Word::LastHeard, &[&scene.moment(at_ms)]);
+        }
+        (_, None, _) => Word::NotKnownNow,
+        _ if !plan.is_some_and(|plan| plan.has_sensor) => Word::NoSensor,
+        _ if line.temperature_c.is_none() => Word::SensorSilent,
+        _ => {
+            return forecast::heat_words(
+                line,
+                plan.map_or(0.0, |it| it.element_w),
+                scene.view.now_ms,
+                scene.locale,
+            );
+        }
+    };
+    scene.say(word).to_owned()
+}
+
+pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Markup {
+    let (locale, plan) = (scene.locale, scene.view.rooms.get(&line.name));
+    let day = scene.extras.last_day.get(&line.name).map_or(&[][..], Vec::as_slice);
+    let (heat_w, is_tank, setting) = (heat_w(line), line.heats == RadiatorUse::Water, setting(scene, line));
+    let most_w = line.declared_w.unwrap_or(100.0) + plan.map_or(0.0, |plan| plan.element_w);
+    let fins = (FINS as f64 * heat_w.unwrap_or(0.0) / most_w).ceil().clamp(0.0, FINS as f64) as usize;
+    let celsius =
+        if heat_w.is_some() { line.temperature_c } else { day.last().and_then(|point| point.temperature_c) };
+    let has_sensor = plan.is_some_and(|plan| plan.has_sensor);
+    let is_shown = |name: &str| scene.is_admin() || scene.kind(name) != AppKind::Background;
+    let is_here = |active: &Option<String>| {
+        active.as_ref() == Some(&line.name) && heat_w.is_some() && scene.home.quorum
+    };
+    let here =
+        Vec::from_iter(scene.home.services.iter().filter(|it| is_here(&it.active) && is_shown(&it.name)));
+    html! {
+        article.room.{ "glow" (fins) }.water[is_tank].silent[heat_w.is_none()].held[setting.as_ref().is_some_and(|it| it.is_held)] #{ "room-" (line.name) } {
+            h2 { a href={ "/rooms/" (line.name) } { (scene.title(&line.name)) } }
+            p.watts {
+                span.fins aria-hidden="true" { @for fin in 0..FINS { i.on[fin < fins] {} } }
+                @if let Some(heat_w) = heat_w.filter(|_| has_sensor) { (locale.watts(heat_w)) }
+            }
+            p.temp {
+                @match (celsius, heat_w) {
+                    (Some(celsius), _) => {
+                        @let text = locale.number(celsius, usize::from(!is_tank));
+                        @let (whole, tenth) = text.split_at(text.find(['.', ',']).unwrap_or(text.len()));
+                        (whole) span { (tenth) } sup { "°" }
+                    }
+                    (None, Some(heat_w)) if !has_sensor => { (locale.number(heat_w, 0)) span { "\u{a0}W" } }
+                    (None, _) => "–",
+                }
+            }
+            p.say { (words(scene, line, plan, day.last())) }
+            @if is_unreachable(line) {
+                a.gone href="/#problems" { (icon("warn")) (scene.say(Word::NoAnswer)) }
+            } @else if let Some(setting) = setting.as_ref().filter(|_| line.state == RadiatorState::On) {
+                (stepper(scene, line, setting))
+            } @else if scene.is_admin() && !has_sensor {
+                a.step.offer href={ "/rooms/" (line.name) "#sensor" } { (scene.say(Word::AddSensor)) }
+            }
+            ul.here aria-label=[here.first().map(|_| scene.say(Word::RunsHere))] {
+                @for service in here.iter().take(CHIPS_MAX) { li { (app_icon(scene, &service.name)) span { (scene.title(&service.name)) } } }
+                @if here.len() > CHIPS_MAX { li { "+" (here.len() - CHIPS_MAX) } }
+            }
+            (charts::sparkline(day, scene.view.now_ms, locale))
+        }
+    }
+}
+
+fn modes(scene: &Scene<'_>) -> Markup {
+    let is_offered =
+        |it: &(Mode, Word)| it.0 != Mode::Summer || scene.is_admin() || mode(scene) == Mode::Summer;
+    let is_enabled = scene.home.quorum && scene.view.viewer.has(Right::Heat);
+    html! {
+        form.modes method="post" action="/do" aria-label=(scene.say(Word::ModeOfHome)) {
+            (deed_field(&Deed::SetMode { mode: Mode::Home, until: None }))
+            @for (it, word) in MODES.into_iter().filter(is_offered) {
+                button name="mode" value=(it.word()) aria-pressed=(it == mode(scene)) disabled[!is_enabled] { (scene.say(word)) }
+            }
+        }
+        @if let Some(at_ms) = scene.home.mode.and_then(|set| set.until_ms) { p.until { (scene.locale.fill(Word::Until, &[&scene.moment(at_ms)])) } }
+    }
+}
+
+pub(super) fn house(scene: &Scene<'_>) -> Markup {
+    let (locale, radiators) = (scene.locale, &scene.home.radiators);
+    let rooms = Vec::from_iter(radiators.iter().filter(|line| line.heats != RadiatorUse::Witness));
+    let heats_w = Vec::from_iter(rooms.iter().filter_map(|line| heat_w(line)));
+    let outdoor_c = radiators.iter().find_map(|line| line.heat.as_ref()?.outdoor_c);
+    let has_targets = rooms.iter().any(|line| setting(scene, line).is_some()) || mode(scene) != Mode::Home;
+    html! {
+        section #house .scene aria-label=(scene.say(Word::Rooms)) {
+            @if let Some(celsius) = outdoor_c {
+                p.outside { (icon("thermometer")) b { (locale.degrees(celsius.round())) } " " (scene.say(Word::Outside)) }
+            }
+            @for side in ["west", "east"] { svg.trees.(side) viewBox="0 0 84 150" aria-hidden="true" { use href="#i-firs" {} } }
+            .house {
+                .roof {
+                    svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" {
+                        path.chimney d="M75 22h6v48h-6z" {} path.attic d="M0 101 50 2l50 99z" {} path.tiles d="M-2 105 50 2l52 103" {}
+                    }
+                    @if !heats_w.is_empty() {
+                        p {
+                            b { (locale.watts(heats_w.iter().sum())) }
+                            small { @if heats_w.len() == 1 { (scene.say(Word::HeatOfOne)) } @else { (locale.fill(Word::HeatOfMany, &[&heats_w.len()])) } }
+                        }
+                    }
+                }
+                .rooms { @for line in rooms { (room(scene, line)) } }
+            }
+            .ground { @if has_targets { (modes(scene)) } }
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Turns a view of the home into HTML, without I/O. maud escapes every value.
+
+mod apps;
+mod backups;
+mod charts;
+pub(crate) mod editor;
+pub mod entry;
+mod forecast;
+mod frame;
+mod home;
+mod house;
+mod locale;
+mod mail;
+pub(crate) mod outcome;
+mod problems;
+mod room;
+mod scene;
+mod span;
+mod system;
+mod widgets;
+mod words;
+
+pub(crate) use frame::{ASSETS, live_label};
+pub use locale::{Language, Locale};
+pub use span::ChartSpan;
+
+use maud::Markup;
+use scene::Scene;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use thermidor_api::CommandError;
+use thermidor_api::energy::EnergyReport;
+use thermidor_api::history::HistoryPoint;
+use thermidor_api::mail::people::AliasLine;
+use thermidor_api::mail::queue::MailQueue;
+use thermidor_api::page::logins::LoginList;
+use thermidor_api::page::view::{HomeView, MailboxView};
+use thermidor_api::page::{Right, SiteFacts};
+use thermidor_api::status::EventLine;
+use thermidor_model::{RadiatorName, ServiceName};
+use words::Word;
+
+/// By radiator.
+pub type DayCurves = BTreeMap<String, Vec<HistoryPoint>>;
+
+type Loaded<T> = Result<T, CommandError>;
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Screen {
+    Home,
+    Room(RadiatorName, ChartSpan),
+    Mail,
+    Apps,
+    App(ServiceName),
+    Backups,
+    System,
+    Me,
+}
+
+/// What some screens show besides the view.
+#[derive(Debug, Default)]
+pub struct Extras {
+    pub last_day: Arc<DayCurves>,
+    pub curve: Option<Loaded<Vec<HistoryPoint>>>,
+    pub mailboxes: Vec<MailboxView>,
+    /// For an admin, of each of `mailboxes`.
+    pub aliases_and_queues: Vec<(Loaded<Vec<AliasLine>>, Loaded<MailQueue>)>,
+    pub energy: Option<Loaded<EnergyReport>>,
+    pub logins: LoginList,
+    pub events: Vec<EventLine>,
+}
+
+impl Screen {
+    pub(crate) const PATHS: [&str; 8] =
+        ["/", "/rooms/{name}", "/mail", "/apps", "/apps/{name}", "/backups", "/system", "/me"];
+
+    pub fn at(path: &str, query: &str) -> Option<Self> {
+        Some(match path.split('/').skip(1).collect::<Vec<_>>()[..] {
+            [""] => Self::Home,
+            ["rooms", name] => Self::Room(name.parse().ok()?, ChartSpan::in_query(query)),
+            ["mail"] => Self::Mail,
+            ["apps"] => Self::Apps,
+            ["apps", name] => Self::App(name.parse().ok()?),
+            ["backups"] => Self::Backups,
+            ["system"] => Self::System,
+            ["me"] => Self::Me,
+            _ => return None,
+        })
+    }
+
+    pub fn needs(&self) -> Right {
+        match self {
+            Self::Home | Self::Room(..) | Self::Me => Right::Look,
+            Self::Mail => Right::Mail,
+            Self::Apps | Self::App(_) | Self::Backups | Self::System => Right::Manage,
+        }
+    }
+
+    /// The one whose log it shows.
+    pub(crate) fn service(&self) -> Option<&ServiceName> {
+        if let Self::App(name) = self { Some(name) } else { None }
+    }
+
+    /// Its place in the navigation.
+    fn section(&self) -> Word {
+        match self {
+            Self::Home | Self::Room(..) => Word::Home,
+            Self::Mail => Word::Mail,
+            Self::Apps | Self::App(_) => Word::Apps,
+            Self::Backups => Word::Backups,
+            Self::System => Word::System,
+            Self::Me => Word::ThisDevice,
+        }
+    }
+}
+
+/// The element `main`, which an open page gets again whenever it changes.
+pub fn main(screen: &Screen, view: &HomeView, extras: &Extras, site: &SiteFacts, locale: &Locale) -> Markup {
+    let english = locale.in_english();
+    let scene = Scene::new(view, extras, if screen.needs() == Right::Manage { &english } else { locale });
+    let content = match screen {
+        Screen::Home => home::screen(&scene),
+        Screen::Room(name, span) => room::screen(&scene, name, *span),
+        Screen::Mail => mail::screen(&scene),
+        Screen::Apps => apps::list(&scene),
+        Screen::App(name) => apps::screen(&scene, name),
+        Screen::Backups => backups::screen(&scene),
+        Screen::System => system::screen(&scene, site),
+        Screen::Me => entry::me(&scene),
+    };
+    frame::main(scene.locale, content)
+}
+
+pub fn page(screen: &Screen, view: &HomeView, extras: &Extras, site: &SiteFacts, locale: &Locale) -> Markup {
+    let title = match screen {
+        Screen::Room(name, _) => scene::title(view, name.as_str()),
+        Screen::App(name) => scene::title(view, name.as_str()),
+        _ => locale.say(screen.section()).to_owned(),
+    };
+    let header = frame::header(view, screen.section(), Some(site), locale);
+    frame::document(&title, &view.status.home, locale, header, main(screen, view, extras, site, locale))
+}

@@ -1,0 +1,150 @@
+//! The first sentence, and each problem with its remedy.
+
+use super::locale::Locale;
+use super::scene::{Scene, capitalized};
+use super::widgets::{action, icon, marked, sentence};
+use super::words::Word;
+use maud::{Markup, html};
+use thermidor_api::page::deed::Deed;
+use thermidor_api::page::view::{Health, HomeGlance};
+use thermidor_api::states::RadiatorUse;
+use thermidor_api::verdict::is_unreachable;
+use thermidor_model::{Problem, ProblemCode, ProblemSubject};
+
+/// How mail and apps are, and why if the home has no majority.
+pub(super) fn first_sentence(glance: &HomeGlance, locale: &Locale) -> String {
+    let stands_still =
+        |health| if !glance.quorum && health == Health::Failing { Health::Stopped } else { health };
+    let of_mail = glance.mail.map(|health| match stands_still(health) {
+        Health::Failing => Word::MailFailing,
+        Health::Unknown => Word::MailUnknown,
+        Health::Changing => Word::MailChanging,
+        Health::Running => Word::MailRunning,
+        Health::Stopped => Word::MailStopped,
+    });
+    let of_apps = glance.apps.map(|(health, count)| match stands_still(health) {
+        Health::Failing if count == 1 => Word::AppFailing,
+        Health::Failing => Word::AppsFailing,
+        Health::Unknown => Word::AppsUnknown,
+        Health::Changing => Word::AppsChanging,
+        Health::Running => Word::AppsRunning,
+        Health::Stopped => Word::AppsStopped,
+    });
+    let words = match (of_mail, of_apps) {
+        (Some(Word::MailRunning), Some(Word::AppsRunning)) => vec![Word::AllRunning],
+        (Some(Word::MailStopped), Some(Word::AppsStopped)) => vec![Word::AllStopped],
+        (None, None) if glance.quorum => vec![Word::HomeIsReady],
+        _ => of_mail.into_iter().chain(of_apps).collect(),
+    };
+    let failing = glance.apps.map_or(0, |(_, count)| count);
+    let mut sentences = Vec::from_iter(words.into_iter().map(|word| match word {
+        Word::AppsFailing => locale.fill(word, &[&failing]),
+        _ => locale.say(word).to_owned(),
+    }));
+    sentences.extend((!glance.quorum).then(|| match glance.unreachable {
+        0 => locale.say(Word::Electing).to_owned(),
+        1 => locale.fill(Word::OneIsSilent, &[&glance.machines]),
+        many => locale.fill(Word::ManyAreSilent, &[&many, &glance.machines]),
+    }));
+    sentences.join(" ")
+}
+
+pub(super) fn headline(scene: &Scene<'_>) -> Markup {
+    let urgent = Vec::from_iter(scene.verdict.problems.iter().filter(|problem| problem.needs_a_person()));
+    let look = urgent.first().filter(|_| scene.home.quorum).map(|first| match &first.subject {
+        ProblemSubject::Radiator { name } | ProblemSubject::Service { name }
+            if urgent.iter().all(|it| it.subject == first.subject) =>
+        {
+            scene.locale.fill(Word::NeedsALook, &[&scene.title(name)])
+        }
+        _ => scene.say(Word::SomethingNeedsALook).to_owned(),
+    });
+    html! {
+        h1 #headline aria-live="polite" {
+            (first_sentence(&scene.view.glance(), scene.locale))
+            @if let Some(look) = look { " " a href="#problems" { (look) } }
+        }
+    }
+}
+
+/// What a family member can do, in their language.
+pub(super) fn for_family(scene: &Scene<'_>) -> Markup {
+    let silent = Vec::from_iter(scene.home.radiators.iter().filter(|line| is_unreachable(line)));
+    let names = Vec::from_iter(silent.iter().map(|line| scene.title(&line.name))).join(", ");
+    let rooms = silent.iter().filter(|line| line.heats != RadiatorUse::Witness);
+    let admin = scene.say(if scene.view.notifies { Word::AdminIsTold } else { Word::TellTheAdmin });
+    let card = |title: &str, lines: &[&str]| html! { section.card.warn { h2 { (icon("warn")) (title) } @for line in lines { p { (line) } } } };
+    html! {
+        @if !scene.home.quorum && !silent.is_empty() {
+            (card(scene.say(Word::TooFew), &[&scene.locale.fill(Word::SwitchOn, &[&names]), scene.say(Word::HeatingGoesOn)]))
+        } @else if rooms.clone().next().is_some() {
+            @for line in rooms { (card(&scene.locale.fill(Word::RoomIsSilent, &[&scene.title(&line.name)]), &[scene.say(Word::CheckCables), admin])) }
+        } @else if scene.home.quorum && scene.verdict.needs_a_person() {
+            (card(scene.say(Word::ForTheAdmin), &[admin]))
+        }
+    }
+}
+
+/// The button that may fix it.
+fn remedy(problem: &Problem) -> Option<(&'static str, Deed)> {
+    let (ProblemSubject::Radiator { name } | ProblemSubject::Service { name }) = &problem.subject else {
+        return (problem.code == ProblemCode::NotifyFails)
+            .then_some(("Send a test", Deed::TestNotifications));
+    };
+    Some(match problem.code {
+        ProblemCode::RadiatorUnreachable => {
+            ("It’s off on purpose", Deed::Off { radiator: name.parse().ok()?, power_off: true })
+        }
+        ProblemCode::Heat => ("Test its sensors", Deed::TestSensors { radiator: name.parse().ok()? }),
+        ProblemCode::ServiceSilent => ("Restart it", Deed::Restart { service: name.parse().ok()? }),
+        ProblemCode::BackupAtRisk => ("Back up now", Deed::BackUp { service: name.parse().ok() }),
+        _ => return None,
+    })
+}
+
+/// For an admin.
+pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Markup {
+    let service = problem.service().filter(|name| scene.view.apps.contains_key(*name));
+    let more = match (&problem.code, service) {
+        (ProblemCode::BackupAtRisk, _) => ("/backups".to_owned(), "Show the backups"),
+        (_, Some(name)) => (format!("/apps/{name}"), "Show its log"),
+        _ => ("/system#events".to_owned(), "What happened"),
+    };
+    let hint = match (&problem.hint, problem.needs_a_person()) {
+        (Some(hint), _) => hint,
+        (None, true) => "`thermidor doctor` checks the home, and says how to fix each fault",
+        (None, false) => "nothing needs to be done now",
+    };
+    html! {
+        section.card.problem.warn[problem.needs_a_person()] lang="en" data-problem=(problem.id()) {
+            h2 { (icon(if problem.needs_a_person() { "warn" } else { "info" })) span { (marked(&capitalized(&problem.text))) } }
+            @if problem.since_ms.is_some() || problem.meaning.is_some() {
+                p {
+                    @if problem.since_ms.is_some() { "Since " (scene.when(problem.since_ms)) ". " }
+                    (marked(problem.meaning.as_deref().unwrap_or_default()))
+                }
+            }
+            p.remedy { (sentence(hint)) }
+            .do {
+                a.button.first href=(more.0) { (more.1) }
+                @if let Some((label, deed)) = remedy(problem) { (action(scene, label, &deed)) }
+            }
+        }
+    }
+}
+
+/// What the home lacks although nothing has failed.
+pub(super) fn to_do(scene: &Scene<'_>) -> Markup {
+    html! {
+        @if !scene.verdict.to_do.is_empty() {
+            section #to-do .card lang="en" {
+                h2 { "To do" }
+                ul.rows.loose {
+                    @for item in &scene.verdict.to_do {
+                        li { span { (sentence(&item.text)) small { (sentence(item.hint.as_deref().unwrap_or("see `thermidor status`"))) } } }
+                    }
+                }
+            }
+        }
+    }
+}

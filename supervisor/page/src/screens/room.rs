@@ -1,0 +1,169 @@
+//! The screen of one room or tank.
+
+use super::house::{self, Setting};
+use super::scene::Scene;
+use super::span::ChartSpan;
+use super::widgets::{action, deed_field, facts, no_changes, unavailable};
+use super::words::Word;
+use super::{charts, problems};
+use maud::{Markup, html};
+use thermidor_api::page::deed::Deed;
+use thermidor_api::states::RadiatorState;
+use thermidor_api::status::RadiatorLine;
+use thermidor_model::heat::Air;
+use thermidor_model::spec::{ComfortSpec, DAY_MINUTES};
+use thermidor_model::{ProblemSubject, RadiatorName};
+
+pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) -> Markup {
+    let Some(line) = scene.home.radiators.iter().find(|line| line.name == name.as_str()) else {
+        return html! {};
+    };
+    let plan = scene.view.rooms.get(&line.name);
+    html! {
+        h1 { (scene.title(&line.name)) }
+        (no_changes(scene))
+        #first .column {
+            #now .rooms.single { (house::room(scene, line)) }
+            section #history .card {
+                .top {
+                    h2 { (scene.say(Word::History)) }
+                    p.tabs { @for (it, query, word) in ChartSpan::ALL { a href={ "?" (query) } aria-current=[(it == span).then_some("true")] { (scene.say(word)) } } }
+                }
+                @match &scene.extras.curve {
+                    Some(Ok(points)) => (charts::history(points, span, scene)),
+                    Some(Err(error)) => (unavailable(error)),
+                    None => {}
+                }
+            }
+            @if let Some(comfort) = plan.and_then(|plan| plan.comfort.as_ref()) { (schedule(scene, comfort)) }
+        }
+        #second .column {
+            @if scene.is_admin() {
+                #problems .stack {
+                    @for problem in scene.verdict.problems.iter().filter(|it| it.subject == ProblemSubject::from(name)) { (problems::card(scene, problem)) }
+                }
+            }
+            @if let Some(setting) = house::setting(scene, line).filter(|it| it.is_allowed) { (change(scene, name, &setting)) }
+            @if let Some(heat) = line.heat.as_ref().filter(|heat| heat.air != Air::default()) { (air(scene, heat.air)) }
+            @if scene.is_admin() {
+                @if !plan.is_some_and(|plan| plan.has_sensor) { (how_to_add_a_sensor(name)) }
+                (radiator(scene, name, line))
+            }
+        }
+    }
+}
+
+fn change(scene: &Scene<'_>, name: &RadiatorName, setting: &Setting) -> Markup {
+    let (locale, (lowest, highest)) = (scene.locale, setting.range_c);
+    html! {
+        section #change .card {
+            h2 { (scene.say(Word::ChangeFor)) }
+            @if let Some(mode) = setting.overruled_by { p.soft { (locale.fill(Word::ModeComesFirst, &[&scene.say(mode)])) } }
+            form.fields method="post" action="/do" {
+                (deed_field(&setting.deed))
+                label { (scene.say(Word::Target)) " (°C)" input type="number" name="celsius" required min=(lowest) max=(highest) step="any" value=(setting.celsius.clamp(lowest, highest)); }
+                label {
+                    (scene.say(Word::HowLong))
+                    select name="until" {
+                        @if setting.has_steps { option value="next" { (scene.say(Word::UntilNextStep)) } }
+                        option value="1h" { (scene.say(Word::ForAnHour)) }
+                        @for hours in [2, 4, 8, 24] { option value={ (hours) "h" } { (locale.fill(Word::ForHours, &[&hours])) } }
+                    }
+                }
+                button.first disabled[!scene.home.quorum] { (scene.say(Word::Set)) }
+            }
+            @if setting.is_held {
+                form #follow .action method="post" action="/do" {
+                    (deed_field(&Deed::FollowSchedule { radiator: name.clone() }))
+                    button disabled[!scene.home.quorum] { (scene.say(Word::BackToSchedule)) }
+                }
+            }
+        }
+    }
+}
+
+/// Days with the same steps share a row.
+fn schedule(scene: &Scene<'_>, comfort: &ComfortSpec) -> Markup {
+    let steps_of = |day: u16| {
+        let mut steps = Vec::from_iter(
+            (0..DAY_MINUTES).map(|minute| (minute, comfort.target_at(day * DAY_MINUTES + minute))),
+        );
+        steps.dedup_by(|later, earlier| later.1 == earlier.1);
+        (usize::from(day), steps)
+    };
+    let days = Vec::from_iter((0..7).map(steps_of));
+    html! {
+        section #schedule .card {
+            .top { h2 { (scene.say(Word::Schedule)) } @if scene.is_admin() { a href="/edit" lang="en" { "Edit home.yaml" } } }
+            dl.facts.week {
+                @for alike in days.chunk_by(|day, next| day.1 == next.1) {
+                    @let (first, steps) = &alike[0];
+                    div {
+                        dt { (scene.locale.weekday(*first)) @if alike.len() > 1 { " – " (scene.locale.weekday(first + alike.len() - 1)) } }
+                        dd {
+                            @for (minute, celsius) in steps {
+                                span.warm[steps.iter().any(|other| other.1 < *celsius)] {
+                                    b { (scene.locale.degrees(*celsius)) } " "
+                                    @if steps.len() == 1 { (scene.say(Word::AllDay)) } @else { (format!("{:02}:{:02}", minute / 60, minute % 60)) }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn air(scene: &Scene<'_>, air: Air) -> Markup {
+    html! {
+        section #air .card {
+            h2 { (scene.say(Word::Air)) }
+            (facts([
+                ("CO₂", air.co2_ppm.map(|ppm| format!("{ppm:.0} ppm"))),
+                (scene.say(Word::Humidity), air.humidity_percent.map(|percent| format!("{percent:.0} %"))),
+                (scene.say(Word::Window), air.window_open.map(|is| scene.say(if is { Word::Open } else { Word::Closed }).to_owned())),
+            ]))
+        }
+    }
+}
+
+fn how_to_add_a_sensor(name: &RadiatorName) -> Markup {
+    html! {
+        section #sensor .card lang="en" {
+            h2 { "Add a sensor" }
+            p { "With a thermometer and a target, the home runs its apps where heat is wanted. For one that reports by MQTT, add this to home.yaml:" }
+            pre { "radiators:\n  " (name) ":\n    sensor: { mqtt: zigbee2mqtt/" (name) " }\n    comfort: { target: 20 }" }
+            p.soft { "The broker under " code { "mqtt:" } ", and sensors that need a URL or a command, are set with " code { "thermidor edit" } "." }
+            .do { a.button.first href="/edit" { "Edit home.yaml" } }
+        }
+    }
+}
+
+fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Markup {
+    let (heat, radiator) = (line.heat.as_ref(), || name.clone());
+    let watts = |watts: Option<f64>| watts.map(|watts| format!("{watts:.0} W"));
+    let measured = |is: bool| if is { "measured" } else { "estimated" };
+    let element_w = scene.view.rooms.get(&line.name).map(|plan| plan.element_w).filter(|watts| *watts > 0.0);
+    let learned = heat.and_then(|heat| heat.loss_w_per_k.zip(heat.capacity_kj_per_k));
+    let is_heat_off = heat.is_some_and(|heat| heat.heat_off);
+    html! {
+        section #radiator .card lang="en" {
+            h2 { "The radiator" }
+            (facts([
+                ("State", Some(line.state.word())),
+                ("Heat wanted", watts(line.demand_w.map(|watts| watts.max(0.0)))),
+                ("Computer", line.power_w.map(|watts| format!("{watts:.0} W, {}", measured(heat.is_some_and(|it| it.is_metered))))),
+                ("Its limit now", watts(heat.map(|heat| heat.limit_w))),
+                ("Element", element_w.zip(heat).map(|(most, it)| format!("{:.0} of {most:.0} W, {}", it.given.element, measured(it.element_is_metered)))),
+                ("Learned", Some(learned.map_or("nothing yet".into(), |(loss, capacity)| format!("{loss:.1} W/K, {capacity:.0} kJ/K")))),
+            ]))
+            (action(scene, "Test the sensors", &Deed::TestSensors { radiator: radiator() }))
+            (action(scene, if is_heat_off { "Switch the heat on" } else { "Switch the heat off" }, &Deed::SetHeat { radiator: radiator(), on: is_heat_off }))
+            @match line.state {
+                RadiatorState::Off | RadiatorState::PoweredOff => (action(scene, "Switch it on", &Deed::On { radiator: radiator() })),
+                _ => (action(scene, "Switch it off", &Deed::Off { radiator: radiator(), power_off: false })),
+            }
+        }
+    }
+}

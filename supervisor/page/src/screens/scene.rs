@@ -1,0 +1,68 @@
+//! All that a screen is drawn from.
+
+use super::Extras;
+use super::locale::Locale;
+use super::words::Word;
+use thermidor_api::page::Right;
+use thermidor_api::page::view::{AppKind, HomeView};
+use thermidor_api::status::HomeStatus;
+use thermidor_api::verdict::Verdict;
+use thermidor_model::name::UnixMs;
+
+pub(super) struct Scene<'s> {
+    pub view: &'s HomeView,
+    pub home: &'s HomeStatus,
+    pub extras: &'s Extras,
+    pub locale: &'s Locale,
+    pub verdict: Verdict,
+}
+
+/// What `page.titles` calls it, or its name as a word: `living-room` is "Living room".
+pub(super) fn title(view: &HomeView, name: &str) -> String {
+    view.settings.titles.get(name).cloned().unwrap_or_else(|| capitalized(&name.replace(['-', '_'], " ")))
+}
+
+pub(super) fn capitalized(text: &str) -> String {
+    let mut letters = text.chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
+}
+
+impl<'s> Scene<'s> {
+    pub fn new(view: &'s HomeView, extras: &'s Extras, locale: &'s Locale) -> Self {
+        Self {
+            view,
+            home: &view.status,
+            extras,
+            locale,
+            verdict: Verdict::in_status(&view.status, view.now_ms),
+        }
+    }
+
+    pub fn say(&self, word: Word) -> &'static str {
+        self.locale.say(word)
+    }
+
+    pub fn title(&self, name: &str) -> String {
+        title(self.view, name)
+    }
+
+    pub fn is_admin(&self) -> bool {
+        self.view.viewer.has(Right::Manage)
+    }
+
+    pub fn kind(&self, service: &str) -> AppKind {
+        self.view.apps.get(service).map_or(AppKind::Other, |app| app.kind)
+    }
+
+    pub fn moment(&self, at_ms: UnixMs) -> String {
+        self.locale.moment(at_ms, self.view.now_ms)
+    }
+
+    /// The same in English, for what only an admin sees.
+    pub fn when(&self, at_ms: Option<UnixMs>) -> String {
+        at_ms.map_or_else(
+            || "never".to_owned(),
+            |at_ms| self.locale.in_english().moment(at_ms, self.view.now_ms),
+        )
+    }
+}

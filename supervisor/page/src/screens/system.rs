@@ -1,0 +1,128 @@
+//! The screen System.
+
+use super::problems;
+use super::scene::Scene;
+use super::widgets::{action, facts, icon, marked, no_changes, unavailable};
+use maud::{Markup, html};
+use thermidor_api::format::bytes;
+use thermidor_api::page::SiteFacts;
+use thermidor_api::page::deed::Deed;
+use thermidor_api::states::RadiatorState;
+use thermidor_api::verdict::is_unreachable;
+
+const EVENTS_MAX: usize = 60;
+
+pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Markup {
+    html! {
+        h1 { "System" }
+        (no_changes(scene))
+        #first .column {
+            #problems .stack { @for problem in &scene.verdict.problems { (problems::card(scene, problem)) } }
+            (radiators(scene)) (events(scene)) (energy(scene))
+        }
+        #second .column {
+            (people(scene))
+            section #settings .card {
+                h2 { "Settings" }
+                .action { a.button href="/edit" { "Edit home.yaml" } code { "thermidor edit" } }
+                (action(scene, "Send a test notification", &Deed::TestNotifications))
+            }
+            section #programs .card {
+                h2 { "For programs" }
+                (facts([
+                    ("A token", Some("`thermidor page token NAME`".to_owned())),
+                    ("Metrics", site.secure_url().map(|url| format!("`{url}/metrics`"))),
+                ]))
+                .do { a.button href="/api/v1/openapi.json" { "OpenAPI" } a.button href="/trust" { "Root certificate" } }
+            }
+            (problems::to_do(scene))
+        }
+    }
+}
+
+fn radiators(scene: &Scene<'_>) -> Markup {
+    html! {
+        section #radiators .card {
+            .top { h2 { "Radiators" } p { "Served by " (scene.view.here) ", version " (env!("CARGO_PKG_VERSION")) } }
+            ul.rows {
+                @for line in &scene.home.radiators {
+                    @let disk = line.disk_free_bytes.zip(line.disk_size_bytes).map(|(free, size)| format!("{} of {} free", bytes(free), bytes(size)));
+                    @let vote = (scene.home.leader.as_ref() == Some(&line.name)).then_some("leads").or(line.votes.then_some("votes"));
+                    @let (class, word) = match &line.state {
+                        _ if is_unreachable(line) => ("bad", "unreachable".to_owned()),
+                        RadiatorState::On => ("good", "on".to_owned()),
+                        other => ("idle", other.word()),
+                    };
+                    li #{ "radiator-" (line.name) } { a href={ "/rooms/" (line.name) } {
+                        span.tile { (icon("logo")) }
+                        span { b { (scene.title(&line.name)) } small { (Vec::from_iter([line.address.clone(), vote.map(str::to_owned), disk].into_iter().flatten()).join(" · ")) } }
+                        span.state.(class) { (super::scene::capitalized(&word)) }
+                    } }
+                }
+            }
+            (action(scene, "Check the home", &Deed::Doctor))
+        }
+    }
+}
+
+fn events(scene: &Scene<'_>) -> Markup {
+    html! {
+        section #events .card {
+            .top { h2 { "Events" } code { "thermidor events" } }
+            .scroll tabindex="0" role="region" aria-label="Events, the newest first" {
+                ol.events { @for event in scene.extras.events.iter().rev().take(EVENTS_MAX) { li { time { (scene.when(Some(event.at_ms))) } span { (marked(&event.text)) } } } }
+            }
+        }
+    }
+}
+
+fn energy(scene: &Scene<'_>) -> Markup {
+    html! {
+        section #energy .card {
+            .top { h2 { "Energy by month" } code { "thermidor energy" } }
+            @match &scene.extras.energy {
+                Some(Ok(report)) if !report.months.is_empty() => table {
+                    thead { tr { th { "Month" } th { "Given" } th { "Wasted" } th { "Cost" } } }
+                    tbody {
+                        @for month in report.months.iter().rev() {
+                            tr {
+                                td { (month.name) } td { (format!("{:.1} kWh", month.given_kwh)) } td { (format!("{:.1} kWh", month.wasted_kwh)) }
+                                td { (month.cost.map_or("no price".to_owned(), |euros| format!("{euros:.2} €"))) }
+                            }
+                        }
+                    }
+                },
+                Some(Err(error)) => (unavailable(error)),
+                _ => p.soft { "No heat was counted yet." },
+            }
+        }
+    }
+}
+
+fn people(scene: &Scene<'_>) -> Markup {
+    let list = &scene.extras.logins;
+    html! {
+        section #people .card {
+            h2 { "People and devices" }
+            ul.rows.loose {
+                @for login in &list.logins {
+                    li #{ "login-" (login.number) } {
+                        span {
+                            b { (login.person) } " · " (login.role)
+                            small { (login.device.as_deref().unwrap_or("Token")) @if !login.over_tls { ", without HTTPS" } ". Last used: " (scene.when(login.seen_ms)) "." }
+                        }
+                        (action(scene, "Revoke", &Deed::Revoke { who: login.number.to_string() }))
+                    }
+                }
+                @for link in &list.links {
+                    li { span { b { (link.person) } " · " (link.role) small { "An unused link, until " (scene.when(Some(link.expires_ms))) "." } } }
+                }
+            }
+            form #invite .action method="post" action="/invite" {
+                label { "Invite a family member" input name="person" required maxlength=(thermidor_model::page::LABEL_MAX) placeholder="marie"; }
+                button disabled[!scene.home.quorum] { "Make a link" }
+                code { "thermidor page invite NAME" }
+            }
+        }
+    }
+}

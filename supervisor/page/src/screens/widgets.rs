@@ -1,0 +1,106 @@
+//! Small parts that many screens have.
+
+use super::locale::Locale;
+use super::scene::{Scene, capitalized};
+use super::words::Word;
+use maud::{Markup, html};
+use qrcode::{Color, QrCode};
+use thermidor_api::CommandError;
+use thermidor_api::page::deed::Deed;
+use thermidor_api::page::view::AppKind;
+
+pub(super) fn icon(name: &str) -> Markup {
+    html! { svg.i aria-hidden="true" { use href={ "#i-" (name) } {} } }
+}
+
+pub(super) fn app_icon(scene: &Scene<'_>, service: &str) -> Markup {
+    icon(match scene.kind(service) {
+        AppKind::Mail => "mail",
+        AppKind::Search => "search",
+        AppKind::Background => "gear",
+        AppKind::Other => "cloud",
+    })
+}
+
+/// A sentence of the home, in which backticks mark commands.
+pub(super) fn marked(text: &str) -> Markup {
+    html! {
+        @for (at, piece) in text.split('`').enumerate() {
+            @if at % 2 == 1 { code { (piece) } } @else { (piece) }
+        }
+    }
+}
+
+/// The same with a capital and a full stop.
+pub(super) fn sentence(text: &str) -> Markup {
+    html! { (marked(&capitalized(text))) @if !text.ends_with(['.', '?']) { "." } }
+}
+
+/// What a form sends, so that its other fields can fill it in.
+pub(super) fn deed_field(deed: &Deed) -> Markup {
+    html! { input type="hidden" name="deed" value=(serde_json::json!(deed)); }
+}
+
+/// An admin's button, with its command.
+pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &Deed) -> Markup {
+    action_with(scene, label, deed, &deed.command(), html! {})
+}
+
+/// The same after fields that fill its deed in.
+pub(super) fn action_with(
+    scene: &Scene<'_>,
+    label: &str,
+    deed: &Deed,
+    command: &str,
+    fields: Markup,
+) -> Markup {
+    // Mail goes down for everybody, or data are replaced.
+    let is_drastic = matches!(
+        deed,
+        Deed::Stop { .. }
+            | Deed::Off { .. }
+            | Deed::Update { .. }
+            | Deed::UndoUpdate { .. }
+            | Deed::Restore { .. }
+            | Deed::UndoRestore { .. }
+            | Deed::Revoke { .. }
+    );
+    html! {
+        form.action method="post" action="/do" data-ask=[is_drastic.then(|| format!("{label}?\n\n{command}"))] {
+            (deed_field(deed))
+            (fields)
+            button disabled[deed.is_change() && !scene.home.quorum] { (label) }
+            code { (command) }
+        }
+    }
+}
+
+/// Why the buttons are disabled, if they are.
+pub(super) fn no_changes(scene: &Scene<'_>) -> Markup {
+    html! { @if !scene.home.quorum { p #frozen .card.warn.wide { (scene.say(Word::NoChangesNow)) } } }
+}
+
+pub(super) fn unavailable(error: &CommandError) -> Markup {
+    html! { p.soft lang="en" { "This can’t be shown now: " (marked(&error.text)) } }
+}
+
+/// Rows of a label and a value.
+pub(super) fn facts(rows: impl IntoIterator<Item = (&'static str, Option<String>)>) -> Markup {
+    html! { dl.facts { @for (label, value) in rows { @if let Some(value) = value { div { dt { (label) } dd { (marked(&value)) } } } } } }
+}
+
+/// The script shows the button.
+pub(super) fn copyable(text: &str, locale: &Locale) -> Markup {
+    html! { span.copy { code { (text) } button type="button" aria-label={ (locale.say(Word::Copy)) ": " (text) } { (locale.say(Word::Copy)) } } }
+}
+
+pub(super) fn qr_code(text: &str, locale: &Locale) -> Markup {
+    let Ok(code) = QrCode::new(text) else { return html! {} };
+    let (width, colors) = (code.width(), code.to_colors());
+    let dark = colors.iter().enumerate().filter(|(_, color)| **color == Color::Dark);
+    let path: String =
+        dark.map(|(at, _)| format!("M{} {}h1v1h-1z", at % width + 4, at / width + 4)).collect();
+    html! {
+        svg.qr viewBox={ "0 0 " (width + 8) " " (width + 8) } role="img" aria-label=(locale.say(Word::QrCode)) { path d=(path) {} }
+    }
+}

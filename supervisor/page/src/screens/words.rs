@@ -1,0 +1,237 @@
+//! Every text that the family sees, in English, French and German. `{}` stands for a value, in the same order in all three.
+
+macro_rules! words {
+    ($($word:ident: $english:literal, $french:literal, $german:literal;)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Word { $($word,)* }
+
+        impl Word {
+            #[cfg(test)]
+            const ALL: &[Self] = &[$(Self::$word,)*];
+
+            pub(super) fn texts(self) -> [&'static str; 3] {
+                match self { $(Self::$word => [$english, $french, $german],)* }
+            }
+        }
+    };
+}
+
+words! {
+    // The frame
+    Home: "Home", "Accueil", "Start";
+    Mail: "Mail", "Courrier", "E-Mail";
+    Apps: "Apps", "Applis", "Apps";
+    Backups: "Backups", "Sauvegardes", "Backups";
+    System: "System", "Système", "System";
+    ThisDevice: "This device", "Cet appareil", "Dieses Gerät";
+    Live: "Live · {}", "En direct · {}", "Live · {}";
+    NoContact: "No contact since {}", "Aucun contact depuis {}", "Kein Kontakt seit {}";
+    KeepsTrying: "The page keeps trying. These addresses may answer:", "La page réessaie. Ces adresses répondent peut-être :", "Die Seite versucht es weiter. Diese Adressen antworten vielleicht:";
+    NotSent: "The home did not answer. Check whether the change has arrived.", "La maison n’a pas répondu. Vérifiez si le changement est arrivé.", "Das Haus hat nicht geantwortet. Prüfe, ob die Änderung angekommen ist.";
+    Working: "Working on it …", "En cours…", "Wird ausgeführt …";
+    Close: "Close", "Fermer", "Schließen";
+    Back: "Back", "Retour", "Zurück";
+    Copy: "Copy", "Copier", "Kopieren";
+    Copied: "Copied", "Copié", "Kopiert";
+    Weekdays: "Mon Tue Wed Thu Fri Sat Sun", "lun. mar. mer. jeu. ven. sam. dim.", "Mo Di Mi Do Fr Sa So";
+    Months: "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec", "janv. févr. mars avr. mai juin juil. août sept. oct. nov. déc.", "Jan Feb Mär Apr Mai Jun Jul Aug Sep Okt Nov Dez";
+    Date: "{} {}", "{} {}", "{}. {}";
+
+    // The first sentence
+    AllRunning: "Mail and apps are running.", "Le courrier et les applis fonctionnent.", "E-Mail und Apps laufen.";
+    AllStopped: "Mail and apps are stopped.", "Le courrier et les applis sont arrêtés.", "E-Mail und Apps sind gestoppt.";
+    MailRunning: "Mail is running.", "Le courrier fonctionne.", "E-Mail läuft.";
+    MailChanging: "Mail is starting or moving.", "Le courrier démarre ou se déplace.", "E-Mail startet oder zieht um.";
+    MailFailing: "Mail is not working.", "Le courrier ne fonctionne pas.", "E-Mail funktioniert nicht.";
+    MailStopped: "Mail is stopped.", "Le courrier est arrêté.", "E-Mail ist gestoppt.";
+    MailUnknown: "The state of mail is unknown.", "L’état du courrier est inconnu.", "Der Zustand der E-Mail ist unbekannt.";
+    AppsRunning: "The apps are running.", "Les applis fonctionnent.", "Die Apps laufen.";
+    AppsChanging: "An app is starting or moving.", "Une appli démarre ou se déplace.", "Eine App startet oder zieht um.";
+    AppFailing: "One app is not working.", "Une appli ne fonctionne pas.", "Eine App funktioniert nicht.";
+    AppsFailing: "{} apps are not working.", "{} applis ne fonctionnent pas.", "{} Apps funktionieren nicht.";
+    AppsStopped: "The apps are stopped.", "Les applis sont arrêtées.", "Die Apps sind gestoppt.";
+    AppsUnknown: "The state of some apps is unknown.", "L’état de certaines applis est inconnu.", "Der Zustand einiger Apps ist unbekannt.";
+    HomeIsReady: "The home is ready.", "La maison est prête.", "Das Haus ist bereit.";
+    OneIsSilent: "One of {} computers does not answer.", "Un ordinateur sur {} ne répond pas.", "Einer von {} Computern antwortet nicht.";
+    ManyAreSilent: "{} of {} computers don’t answer.", "{} ordinateurs sur {} ne répondent pas.", "{} von {} Computern antworten nicht.";
+    Electing: "The computers are getting in touch again.", "Les ordinateurs reprennent contact.", "Die Computer nehmen wieder Kontakt auf.";
+    NeedsALook: "{} needs a look.", "À vérifier : {}.", "Bitte nachsehen: {}.";
+    SomethingNeedsALook: "Something needs a look.", "Quelque chose est à vérifier.", "Etwas muss geprüft werden.";
+
+    // Problems
+    RoomIsSilent: "{} does not answer", "{} ne répond pas", "{} antwortet nicht";
+    CheckCables: "The room may be without heat. Check the computer’s power and network cables.", "La pièce n’est peut-être plus chauffée. Vérifiez l’alimentation et le câble réseau de l’ordinateur.", "Der Raum wird vielleicht nicht geheizt. Prüfe Strom- und Netzwerkkabel des Computers.";
+    TooFew: "Too few computers answer", "Trop peu d’ordinateurs répondent", "Zu wenige Computer antworten";
+    SwitchOn: "Switch on what is off, and check the network: {}. Everything then starts by itself.", "Allumez ce qui est éteint et vérifiez le réseau : {}. Tout redémarre ensuite seul.", "Schalte ein, was aus ist, und prüfe das Netzwerk: {}. Danach startet alles von selbst.";
+    HeatingGoesOn: "Heating goes on where a computer is running.", "Le chauffage continue là où un ordinateur est allumé.", "Wo ein Computer läuft, wird weiter geheizt.";
+    ForTheAdmin: "There is a problem for the admin", "Un problème attend l’admin", "Ein Problem wartet auf den Admin";
+    AdminIsTold: "The home sends the admin a message if it lasts.", "La maison prévient l’admin si cela dure.", "Das Haus benachrichtigt den Admin, wenn es anhält.";
+    TellTheAdmin: "Please tell the admin.", "Merci de prévenir l’admin.", "Bitte sag dem Admin Bescheid.";
+    NoChangesNow: "Nothing can be changed until more computers answer.", "Rien ne peut être modifié tant que d’autres ordinateurs ne répondent pas.", "Änderungen gehen erst wieder, wenn mehr Computer antworten.";
+    Refused: "That did not work", "Cela n’a pas fonctionné", "Das hat nicht geklappt";
+    NotAllowed: "This device may not do that. Ask the admin.", "Cet appareil n’en a pas le droit. Demandez à l’admin.", "Dieses Gerät darf das nicht. Frag den Admin.";
+
+    // The house
+    Rooms: "Rooms", "Pièces", "Räume";
+    Outside: "outside", "dehors", "draußen";
+    HeatOfOne: "of heat, from 1 computer", "de chaleur, 1 ordinateur", "Wärme aus 1 Computer";
+    HeatOfMany: "of heat, from {} computers", "de chaleur, {} ordinateurs", "Wärme aus {} Computern";
+    ModeOfHome: "Mode of the home", "Mode de la maison", "Modus des Hauses";
+    AtHome: "At home", "Présent", "Zu Hause";
+    Away: "Away", "Absent", "Abwesend";
+    Holiday: "Holiday", "Vacances", "Urlaub";
+    Summer: "Summer", "Été", "Sommer";
+    Cooler: "{}: cooler", "{} : moins chaud", "{}: kühler";
+    Warmer: "{}: warmer", "{} : plus chaud", "{}: wärmer";
+    Until: "until {}", "jusqu’à {}", "bis {}";
+    AllDay: "all day", "toute la journée", "ganztägig";
+    ByHand: "set by hand", "réglé à la main", "von Hand";
+    RunsHere: "Runs here", "Tourne ici", "Läuft hier";
+    NoAnswer: "No answer", "Sans réponse", "Keine Antwort";
+    LastHeard: "Last heard at {}", "Dernier signe à {}", "Zuletzt gehört um {}";
+    NotKnownNow: "Not known at the moment", "Inconnu pour le moment", "Zurzeit unbekannt";
+    NotJoined: "Its computer has not joined yet", "Son ordinateur n’est pas encore ajouté", "Der Computer ist noch nicht verbunden";
+    SwitchedOff: "Switched off", "Éteint", "Ausgeschaltet";
+    HeatIsOff: "The heat is off", "Le chauffage est coupé", "Die Heizung ist aus";
+    NoSensor: "No thermometer yet", "Pas encore de thermomètre", "Noch kein Thermometer";
+    SensorSilent: "The thermometer is silent", "Le thermomètre ne répond pas", "Das Thermometer meldet sich nicht";
+    AddSensor: "Add a sensor", "Ajouter un capteur", "Sensor einrichten";
+    NoTarget: "It has no target", "Aucune consigne", "Kein Sollwert";
+    OnlyApps: "Only its apps give heat", "Seules ses applis chauffent", "Nur die Apps geben Wärme";
+    WarmEnough: "Warm enough", "Assez chaud", "Warm genug";
+    Keeping: "Keeping {}", "Maintien à {}", "Hält {}";
+    NotHeating: "Not heating at the moment", "Ne chauffe pas pour le moment", "Heizt gerade nicht";
+    HeatingTo: "Heating to {}", "Chauffe vers {}", "Heizt auf {}";
+    FullPower: "Heating at full power", "Chauffe à pleine puissance", "Heizt mit voller Leistung";
+    WarmAt: "{} at about {}", "{} vers {}", "{} gegen {}";
+    WillReach: "At full power, it will reach about {}", "À pleine puissance, environ {} au mieux", "Mit voller Leistung werden es etwa {}";
+    TooWeak: "At full power, but too weak for {}", "À pleine puissance, mais trop faible pour {}", "Volle Leistung, aber zu schwach für {}";
+    Preheating: "Heating ahead of the schedule", "Préchauffage en cours", "Heizt vor";
+    Storing: "Storing cheap heat", "Stocke de la chaleur bon marché", "Speichert günstige Wärme";
+    Disinfecting: "Disinfecting the water", "Désinfection de l’eau", "Desinfiziert das Wasser";
+    Frost: "Protecting against frost", "Mode hors gel", "Frostschutz";
+    WindowOpen: "A window is open", "Une fenêtre est ouverte", "Ein Fenster ist offen";
+    TooHot: "Too hot to heat more", "Trop chaud pour chauffer plus", "Zu heiß zum Weiterheizen";
+    OnBattery: "On battery", "Sur batterie", "Im Akkubetrieb";
+    LastDay: "Last 24 hours: {} to {}", "Dernières 24 heures : de {} à {}", "Letzte 24 Stunden: {} bis {}";
+    HeatToday: "Heat today", "Chaleur du jour", "Wärme heute";
+    Given: "given", "fournis", "abgegeben";
+    DidWork: "did useful work", "de calcul utile", "nützliche Arbeit";
+    PriceNow: "a kWh now", "le kWh en ce moment", "je kWh jetzt";
+    ByTheHour: "Heat by the hour; at most {}", "Chaleur par heure ; au plus {}", "Wärme je Stunde; höchstens {}";
+    YourApps: "Your apps", "Vos applis", "Eure Apps";
+    UsefulWork: "Search and science", "Recherche et science", "Suche und Forschung";
+    PlainLoad: "Plain load", "Charge simple", "Reine Last";
+    Element: "Heater", "Résistance", "Heizgerät";
+    NoAppsYet: "Nothing runs here yet.", "Rien ne tourne encore ici.", "Hier läuft noch nichts.";
+    Running: "Running", "En marche", "Läuft";
+    Changing: "One moment", "Un instant", "Einen Moment";
+    Failing: "Not working", "En panne", "Gestört";
+    Stopped: "Stopped", "Arrêté", "Gestoppt";
+    Unknown: "Unknown", "Inconnu", "Unbekannt";
+
+    // A room
+    Day: "Day", "Jour", "Tag";
+    Week: "Week", "Semaine", "Woche";
+    Year: "Year", "Année", "Jahr";
+    History: "History", "Historique", "Verlauf";
+    NoHistory: "There are no readings for this time yet.", "Il n’y a pas encore de mesures pour cette période.", "Für diese Zeit gibt es noch keine Messwerte.";
+    Temperature: "Temperature", "Température", "Temperatur";
+    Target: "Target", "Consigne", "Sollwert";
+    Heat: "Heat", "Chaleur", "Wärme";
+    FromTo: "{}: {} to {}", "{} : de {} à {}", "{}: {} bis {}";
+    ChangeFor: "Change it for a while", "Modifier pour un temps", "Für eine Weile ändern";
+    HowLong: "How long", "Durée", "Wie lange";
+    UntilNextStep: "Until the next step", "Jusqu’au prochain palier", "Bis zum nächsten Wechsel";
+    ForAnHour: "For 1 hour", "Pendant 1 heure", "Für 1 Stunde";
+    ForHours: "For {} hours", "Pendant {} heures", "Für {} Stunden";
+    Set: "Set", "Régler", "Einstellen";
+    BackToSchedule: "Back to schedule", "Revenir au programme", "Zurück zum Zeitplan";
+    ModeComesFirst: "The mode “{}” sets this room’s target now.", "Le mode « {} » fixe la consigne de cette pièce.", "Der Modus „{}“ bestimmt gerade den Sollwert.";
+    Schedule: "The week’s schedule", "Programme de la semaine", "Zeitplan der Woche";
+    Air: "Air", "Air", "Luft";
+    Humidity: "Humidity", "Humidité", "Luftfeuchte";
+    Window: "Window", "Fenêtre", "Fenster";
+    Open: "open", "ouverte", "offen";
+    Closed: "closed", "fermée", "geschlossen";
+
+    // Mail
+    NoMail: "This home has no mail service yet.", "Cette maison n’a pas encore de courrier.", "Dieses Haus hat noch keine E-Mail.";
+    SetUpDevice: "Set up this device", "Configurer cet appareil", "Dieses Gerät einrichten";
+    TypeThese: "Most mail programs need only your address and password. If yours asks for more:", "La plupart des logiciels demandent seulement votre adresse et votre mot de passe. Sinon :", "Den meisten Programmen genügen Adresse und Passwort. Falls deines mehr wissen will:";
+    TypeAll: "Enter these in your mail program:", "Saisissez ceci dans votre logiciel de courrier :", "Trage das in dein E-Mail-Programm ein:";
+    AppleProfile: "Get the profile for iPhone, iPad or Mac", "Obtenir le profil pour iPhone, iPad ou Mac", "Profil für iPhone, iPad oder Mac holen";
+    Server: "Server", "Serveur", "Server";
+    Incoming: "Incoming (IMAP)", "Réception (IMAP)", "Posteingang (IMAP)";
+    Outgoing: "Outgoing (SMTP)", "Envoi (SMTP)", "Postausgang (SMTP)";
+    Filters: "Filters (Sieve)", "Filtres (Sieve)", "Filter (Sieve)";
+    Port: "port {}, {}", "port {}, {}", "Port {}, {}";
+    Calendars: "Calendars and contacts", "Agendas et contacts", "Kalender und Kontakte";
+    Address: "Your address", "Votre adresse", "Deine Adresse";
+    AnotherDevice: "Set up another device", "Configurer un autre appareil", "Ein anderes Gerät einrichten";
+    ScanThis: "Scan this code with its camera.", "Scannez ce code avec son appareil photo.", "Scanne diesen Code mit seiner Kamera.";
+    QrCode: "QR code", "Code QR", "QR-Code";
+    SpaceUsed: "{} of {} used", "{} utilisés sur {}", "{} von {} belegt";
+    AppPasswords: "App passwords", "Mots de passe d’application", "App-Passwörter";
+    AppPasswordsAre: "Give each device its own, so that a lost one does not have your password.", "Donnez le sien à chaque appareil : s’il est perdu, il n’a pas votre mot de passe.", "Gib jedem Gerät ein eigenes, damit ein verlorenes dein Passwort nicht kennt.";
+    YouHave: "You have: {}", "Vous avez : {}", "Du hast: {}";
+    DeviceName: "Name of the device", "Nom de l’appareil", "Name des Geräts";
+    YourPassword: "Your password", "Votre mot de passe", "Dein Passwort";
+    MakeAppPassword: "Make an app password", "Créer un mot de passe", "App-Passwort erstellen";
+    ChangePassword: "Change the password", "Changer le mot de passe", "Passwort ändern";
+    NewPassword: "New password", "Nouveau mot de passe", "Neues Passwort";
+    NewPasswordAgain: "New password again", "Nouveau mot de passe, encore une fois", "Neues Passwort wiederholen";
+    PasswordsDiffer: "The two new passwords differ.", "Les deux nouveaux mots de passe sont différents.", "Die beiden neuen Passwörter sind verschieden.";
+    WrongPassword: "The address or the password is wrong. An app password does not work here.", "L’adresse ou le mot de passe est incorrect. Un mot de passe d’application ne convient pas ici.", "Adresse oder Passwort ist falsch. Ein App-Passwort gilt hier nicht.";
+    TooManyTries: "Too many wrong passwords came from this device. Try again in {} seconds.", "Trop de mots de passe incorrects. Réessayez dans {} secondes.", "Zu viele falsche Passwörter. Versuche es in {} Sekunden wieder.";
+    TryLater: "Try again in a few minutes.", "Réessayez dans quelques minutes.", "Versuche es in ein paar Minuten wieder.";
+    PasswordChanged: "Your password is changed", "Votre mot de passe est changé", "Dein Passwort ist geändert";
+    EnterItAgain: "Your mail programs are logged out in a few seconds, and your app passwords are deleted. Enter the new password on each device.", "Vos logiciels de courrier seront déconnectés dans quelques secondes, et vos mots de passe d’application supprimés. Saisissez le nouveau sur chaque appareil.", "Deine E-Mail-Programme werden gleich abgemeldet und deine App-Passwörter gelöscht. Gib das neue Passwort auf jedem Gerät ein.";
+    YourAppPassword: "Your app password", "Votre mot de passe d’application", "Dein App-Passwort";
+    ShownOnce: "Enter it on the device in place of your password. It is shown only now.", "Saisissez-le sur l’appareil à la place de votre mot de passe. Il ne s’affiche qu’une fois.", "Gib es auf dem Gerät statt deines Passworts ein. Es wird nur jetzt angezeigt.";
+
+    // Getting in
+    HowToGetIn: "To see the rooms, you need a link", "Pour voir les pièces, il vous faut un lien", "Für die Räume brauchst du einen Link";
+    AskForLink: "Ask whoever looks after the home’s computers for an invitation.", "Demandez une invitation à la personne qui s’occupe des ordinateurs.", "Bitte die Person um eine Einladung, die sich um die Computer kümmert.";
+    IfThatIsYou: "If that is you, run this on one of them:", "Si c’est vous, lancez ceci sur l’un d’eux :", "Wenn du das bist, führe dies auf einem davon aus:";
+    Welcome: "Welcome, {}", "Bienvenue, {}", "Willkommen, {}";
+    LinkWorksOnce: "This link works once. This device then stays logged in.", "Ce lien ne sert qu’une fois. Cet appareil reste ensuite connecté.", "Dieser Link gilt einmal. Dieses Gerät bleibt dann angemeldet.";
+    LogIn: "Log in on this device", "Se connecter sur cet appareil", "Auf diesem Gerät anmelden";
+    DeadLink: "This link was used already, or has expired", "Ce lien a déjà servi ou a expiré", "Dieser Link wurde schon benutzt oder ist abgelaufen";
+    RoomsOnly: "Without HTTPS, this device sees only the rooms.", "Sans HTTPS, cet appareil ne voit que les pièces.", "Ohne HTTPS sieht dieses Gerät nur die Räume.";
+    NeedsHttps: "For more, it must trust the home’s certificate and log in with a new link that begins with https.", "Pour le reste, il doit faire confiance au certificat de la maison et se connecter avec un nouveau lien en https.", "Für mehr muss es dem Zertifikat des Hauses vertrauen und sich mit einem neuen https-Link anmelden.";
+    Trust: "Trust this home", "Faire confiance à cette maison", "Diesem Haus vertrauen";
+    TrustMeans: "With this certificate, the browser opens the home’s pages without a warning. It is good for no name outside of the home.", "Avec ce certificat, le navigateur ouvre les pages de la maison sans avertissement. Il ne vaut pour aucun nom extérieur.", "Mit diesem Zertifikat öffnet der Browser die Seiten des Hauses ohne Warnung. Für Namen außerhalb des Hauses gilt es nicht.";
+    Download: "Download the certificate", "Télécharger le certificat", "Zertifikat herunterladen";
+    Compare: "Before you install it, compare its fingerprint on your device with the admin’s:", "Avant de l’installer, comparez son empreinte sur votre appareil avec celle de l’admin :", "Vergleiche vor der Installation den Fingerabdruck auf deinem Gerät mit dem des Admins:";
+    OnApple: "iPhone and iPad: install the profile in Settings, then turn it on under General, About, Certificate Trust Settings.", "iPhone et iPad : installez le profil dans Réglages, puis activez-le dans Général, Informations, Réglages des certificats.", "iPhone und iPad: Installiere das Profil in den Einstellungen und aktiviere es unter Allgemein, Info, Zertifikatsvertrauenseinstellungen.";
+    OnAndroid: "Android: search Settings for “CA certificate”, and choose the file.", "Android : cherchez « certificat CA » dans les paramètres, puis choisissez le fichier.", "Android: Suche in den Einstellungen nach „CA-Zertifikat“ und wähle die Datei.";
+    OnComputer: "A computer: import it as an authority in the browser’s or the system’s certificates.", "Ordinateur : importez-le comme autorité dans les certificats du navigateur ou du système.", "Computer: Importiere es als Zertifizierungsstelle im Browser oder im System.";
+    LoggedInAs: "This device is logged in as {}, with the role {}.", "Cet appareil est connecté en tant que {}, avec le rôle {}.", "Dieses Gerät ist als {} angemeldet, mit der Rolle {}.";
+    Language: "Language", "Langue", "Sprache";
+    LogOut: "Log out", "Se déconnecter", "Abmelden";
+    LogOutMeans: "To get in again, you need a new link.", "Pour revenir, il vous faudra un nouveau lien.", "Danach brauchst du einen neuen Link.";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_language_has_the_same_values_and_no_word_of_the_cluster() {
+        for word in Word::ALL {
+            let [english, others @ ..] = word.texts();
+            assert!(
+                others.iter().all(|text| text.matches("{}").count() == english.matches("{}").count()),
+                "{word:?}"
+            );
+            let jargon = ["quorum", "epoch", "replica", "lease", "generation"];
+            assert!(
+                english.to_lowercase().split(' ').all(|said| jargon.iter().all(|it| !said.starts_with(it))),
+                "{word:?}"
+            );
+        }
+        assert_eq!(Word::Weekdays.texts().map(|all| all.split(' ').count()), [7; 3]);
+        assert_eq!(Word::Months.texts().map(|all| all.split(' ').count()), [12; 3]);
+    }
+}

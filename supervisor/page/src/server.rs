@@ -1,0 +1,140 @@
+//! Accepts connections, with TLS or without by their first byte, until nobody has come for a while or the daemon ends.
+
+use crate::daemon::Daemon;
+use crate::guards::{self, Peer};
+use crate::rates::REQUEST_EVERY;
+use crate::visit::Shared;
+use crate::{routes, tls};
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use jiff::tz::TimeZone;
+use std::convert::Infallible;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
+use thermidor_api::page::{Changes, SiteFacts};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+use tracing::{debug, warn};
+
+const IDLE_MAX: Duration = Duration::from_secs(600);
+
+/// How long a client may take for its handshake or a request's head, or leave a connection unused.
+const SILENT_MAX: Duration = Duration::from_secs(10);
+
+/// A client that takes nothing of what is sent for so long is gone.
+const STALLED_MAX: Duration = Duration::from_secs(20);
+
+/// The most bytes of a request's head. Cookies of apps at the same address come with it.
+const HEAD_MAX: usize = 32 << 10;
+
+const TLS_HANDSHAKE: u8 = 22;
+
+fn facts(line: Option<String>) -> Result<Option<Arc<SiteFacts>>, CommandError> {
+    line.map(|line| serde_json::from_str(&line).map_err(|why| CommandError::new(why.to_string()))).transpose()
+}
+
+/// `socket` is the daemon's. Times are shown in `zone`.
+pub async fn serve(listener: std::net::TcpListener, socket: PathBuf, zone: TimeZone) -> io::Result<()> {
+    let daemon = Daemon::at(&socket);
+    let mut changes = daemon.follow(Changes).await.map_err(io::Error::other)?;
+    let Some(first) = changes.line().await.and_then(facts).map_err(io::Error::other)? else { return Ok(()) };
+    let (publish, site) = watch::channel(first);
+    let acceptor = tls::acceptor(daemon.clone(), site.clone()).map_err(io::Error::other)?;
+    let shared =
+        Arc::new(Shared { daemon, site, zone, rates: Default::default(), last_day: Default::default() });
+    listener.set_nonblocking(true)?;
+    let following = async {
+        while let Some(site) = changes.line().await.and_then(facts).map_err(io::Error::other)? {
+            publish.send_replace(site);
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = following => ended,
+        () = accept(TcpListener::from_std(listener)?, shared, acceptor) => Ok(()),
+    }
+}
+
+async fn accept(listener: TcpListener, shared: Arc<Shared>, acceptor: TlsAcceptor) {
+    let (router, mut connections) = (routes::router(), JoinSet::new());
+    loop {
+        let (stream, from) = tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok(accepted) => accepted,
+                Err(why) => {
+                    warn!("can't accept a connection to the page: {why}");
+                    sleep(Duration::from_millis(200)).await;
+                    continue;
+                }
+            },
+            Some(_) = connections.join_next() => continue,
+            () = sleep(IDLE_MAX), if connections.is_empty() => return,
+        };
+        let Some(place) = Place::take(&shared, from.ip().to_canonical()) else { continue };
+        let (router, acceptor) = (router.clone(), acceptor.clone());
+        connections.spawn(async move {
+            if let Err(why) = converse(stream, &place, router, acceptor).await {
+                debug!("a connection from {from} has failed: {why}");
+            }
+        });
+    }
+}
+
+/// A connection that counts against its client's limit.
+struct Place {
+    shared: Arc<Shared>,
+    client: std::net::IpAddr,
+}
+
+impl Place {
+    fn take(shared: &Arc<Shared>, client: std::net::IpAddr) -> Option<Self> {
+        let is_admitted = shared.rates.lock().connect(client);
+        is_admitted.then(|| Self { shared: shared.clone(), client })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.shared.rates.lock().disconnect(self.client);
+    }
+}
+
+async fn converse(stream: TcpStream, place: &Place, router: Router, acceptor: TlsAcceptor) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(STALLED_MAX))?;
+    let mut first = [0];
+    timeout(SILENT_MAX, stream.peek(&mut first)).await??;
+    let local = stream.local_addr()?.ip().to_canonical();
+    let peer = Peer { client: place.client, local, is_secure: first == [TLS_HANDSHAKE] };
+    if !peer.is_secure {
+        return answer(stream, peer, &place.shared, router).await;
+    }
+    // Each handshake is work for the daemon. One too many waits, so that its request can still be told why.
+    while !place.shared.rates.lock().admits(peer.client, 1, Instant::now()) {
+        sleep(REQUEST_EVERY).await;
+    }
+    answer(timeout(SILENT_MAX, acceptor.accept(stream)).await??, peer, &place.shared, router).await
+}
+
+async fn answer(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    peer: Peer,
+    shared: &Arc<Shared>,
+    router: Router,
+) -> io::Result<()> {
+    let service = hyper::service::service_fn(|request| {
+        let (shared, router) = (shared.clone(), router.clone());
+        async move { Ok::<_, Infallible>(guards::answer(shared, router, peer, request).await) }
+    });
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(SILENT_MAX).max_buf_size(HEAD_MAX);
+    http.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
+}

@@ -1,0 +1,104 @@
+//! One request that has passed the guards, and what all requests share.
+
+use crate::daemon::Daemon;
+use crate::rates::Rates;
+use crate::screens::{DayCurves, Language, Locale};
+use axum::body::Bytes;
+use axum::http::header::{ACCEPT_LANGUAGE, AUTHORIZATION, AsHeaderName, COOKIE};
+use axum::http::request::Parts;
+use jiff::tz::TimeZone;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Instant;
+use thermidor_api::page::SiteFacts;
+use thermidor_model::page::LOGIN_MS;
+use tokio::sync::watch;
+
+const LANGUAGE_COOKIE: &str = "thermidor-language";
+
+pub struct Shared {
+    pub daemon: Daemon,
+    /// It is also sent anew whenever the home's state has changed.
+    pub site: watch::Receiver<Arc<SiteFacts>>,
+    pub zone: TimeZone,
+    pub rates: parking_lot::Mutex<Rates>,
+    /// For all who may see Home.
+    pub last_day: tokio::sync::Mutex<Option<(Instant, Arc<DayCurves>)>>,
+}
+
+pub struct Visit {
+    pub shared: Arc<Shared>,
+    /// With the visitor's token.
+    pub daemon: Daemon,
+    pub head: Parts,
+    pub client: IpAddr,
+    pub is_secure: bool,
+    pub body: Bytes,
+}
+
+pub fn header(head: &Parts, name: impl AsHeaderName) -> Option<&str> {
+    head.headers.get(name)?.to_str().ok()
+}
+
+fn cookie<'h>(head: &'h Parts, name: &str) -> Option<&'h str> {
+    // Another app's cookie may be no ASCII.
+    let all =
+        head.headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    all.filter_map(|pair| str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('=')).next()
+}
+
+pub fn bearer(head: &Parts) -> Option<&str> {
+    let (scheme, token) = header(head, AUTHORIZATION)?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
+}
+
+/// A browser sends the one with `__Host-` only over TLS, and lets no plain page set it.
+fn login_cookie(is_secure: bool) -> &'static str {
+    if is_secure { "__Host-thermidor" } else { "thermidor" }
+}
+
+pub fn fields(encoded: &[u8]) -> BTreeMap<String, String> {
+    form_urlencoded::parse(encoded).into_owned().collect()
+}
+
+impl Visit {
+    pub fn new(shared: Arc<Shared>, head: Parts, client: IpAddr, is_secure: bool) -> Self {
+        let token = bearer(&head).or_else(|| cookie(&head, login_cookie(is_secure)));
+        let daemon = shared.daemon.for_visitor(token.map(str::to_owned), is_secure);
+        Self { shared, daemon, head, client, is_secure, body: Bytes::new() }
+    }
+
+    pub fn site(&self) -> Arc<SiteFacts> {
+        self.shared.site.borrow().clone()
+    }
+
+    pub fn query(&self) -> BTreeMap<String, String> {
+        fields(self.head.uri.query().unwrap_or_default().as_bytes())
+    }
+
+    /// Empty if the form lacks it.
+    pub fn field(&self, name: &str) -> String {
+        fields(&self.body).remove(name).unwrap_or_default()
+    }
+
+    pub fn locale(&self) -> Locale {
+        let wishes = cookie(&self.head, LANGUAGE_COOKIE).or(header(&self.head, ACCEPT_LANGUAGE));
+        Locale { language: Language::preferred(wishes.unwrap_or_default()), zone: self.shared.zone.clone() }
+    }
+
+    pub fn login_token(&self) -> Option<&str> {
+        cookie(&self.head, login_cookie(self.is_secure))
+    }
+
+    /// The value of `Set-Cookie`; an empty token deletes the cookie.
+    pub fn login_header(&self, token: &str) -> String {
+        let (name, secure) = (login_cookie(self.is_secure), if self.is_secure { "; Secure" } else { "" });
+        let age_s = if token.is_empty() { 0 } else { LOGIN_MS / 1000 };
+        format!("{name}={token}; Path=/; Max-Age={age_s}; HttpOnly; SameSite=Lax{secure}")
+    }
+}
+
+pub fn language_header(language: Language) -> String {
+    format!("{LANGUAGE_COOKIE}={}; Path=/; Max-Age={}; SameSite=Lax", language.code(), LOGIN_MS / 1000)
+}

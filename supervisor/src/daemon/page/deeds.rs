@@ -1,0 +1,171 @@
+//! Runs the command behind a button of the page, as a script would.
+
+use super::own_command;
+use anyhow::Context as _;
+use parking_lot::Mutex;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::page::deed::{Deed, DeedReport};
+use thermidor_api::page::{Right, Viewer};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::Heats;
+use thermidor_model::state::Weight;
+use thermidor_model::{Command, Problem, ProblemCode, State};
+use thermidor_radiator::command_support::propose_command;
+use thermidor_raft::Node;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::net::unix::pipe;
+use tokio::sync::OwnedSemaphorePermit;
+use tracing::{info, warn};
+
+pub(super) const RUNNING_MAX: usize = 12;
+
+/// A command that takes longer goes on without its caller.
+const WAIT_MAX: Duration = Duration::from_secs(25);
+
+const OUTPUT_MAX: usize = 64 << 10;
+
+/// How long a target holds in a room that has no schedule.
+const UNSCHEDULED: &str = "4h";
+
+pub(super) fn too_many() -> CommandError {
+    CommandError::new(format!("the page is running {RUNNING_MAX} commands already"))
+        .with_hint("try again later")
+}
+
+/// The deed with its end, if this viewer may do it.
+fn permitted(state: &State, viewer: &Viewer, mut deed: Deed) -> Result<Deed, CommandError> {
+    let refused = |text: String| {
+        Err(Problem::new(ProblemCode::NotAllowed, text).with_hint("ask the home's admin").into())
+    };
+    let (Deed::Target { radiator, .. } | Deed::FollowSchedule { radiator }) = &deed else { return Ok(deed) };
+    let found = state
+        .spec()
+        .and_then(|home| Some((home.page.clone().unwrap_or_default(), home.radiators.get(radiator)?)));
+    let (page, room) = found.ok_or_else(|| state.unknown_radiator(radiator))?;
+    let is_limited = !viewer.has(Right::Manage);
+    if is_limited && room.heats != Heats::Room {
+        return refused(format!("{radiator} heats water, which only an admin may set"));
+    }
+    if let Deed::Target { celsius, until, .. } = &mut deed {
+        let (lowest, highest) = page.family_range_c;
+        if is_limited && !(lowest..=highest).contains(celsius) {
+            return refused(format!("the family may set {lowest} to {highest} °C"));
+        }
+        let has_steps = room.comfort.as_ref().is_some_and(|comfort| comfort.next_step_in(0).is_some());
+        if until.as_deref().is_none_or(|until| until == "next") {
+            *until = Some(if has_steps { "next" } else { UNSCHEDULED }.to_owned());
+        }
+    }
+    Ok(deed)
+}
+
+pub(super) async fn run(
+    node: &Node,
+    paths: &Paths,
+    viewer: Viewer,
+    deed: Deed,
+    turn: OwnedSemaphorePermit,
+) -> Result<DeedReport, CommandError> {
+    let deed = permitted(&node.state().borrow(), &viewer, deed)?;
+    let (command, output) = (deed.command(), Arc::new(Mutex::new(Vec::new())));
+    let running = tokio::spawn({
+        let (node, paths, output) = (node.clone(), paths.clone(), output.clone());
+        async move {
+            let ended = execute(&paths, &deed, &output).await;
+            drop(turn);
+            let ended =
+                ended.unwrap_or_else(|why| Err(CommandError::new(format!("can't run the command: {why:#}"))));
+            if deed.is_change() && ended.is_ok() {
+                tokio::spawn(record(node, format!("{} ran `{}` on the page", viewer.person, deed.command())));
+            }
+            ended
+        }
+    });
+    let ended = tokio::time::timeout(WAIT_MAX, running).await.ok();
+    let ended =
+        ended.transpose().map_err(|why| CommandError::new(format!("can't run the command: {why}")))?;
+    let output = String::from_utf8_lossy(&output.lock()).trim_end().to_owned();
+    Ok(DeedReport { command, output, has_ended: ended.is_some(), error: ended.and_then(Result::err) })
+}
+
+async fn record(node: Node, text: String) {
+    info!("{text}");
+    if let Err(why) =
+        propose_command(&node, Command::Tell { weight: Weight::Note, key: "page/deed".into(), text }).await
+    {
+        warn!("can't record who has used the page: {why}");
+    }
+}
+
+/// The command reads its deed from standard input, which is a socket, and writes its result back there.
+async fn execute(
+    paths: &Paths,
+    deed: &Deed,
+    output: &Mutex<Vec<u8>>,
+) -> anyhow::Result<Result<(), CommandError>> {
+    let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+    let (printed, prints) = std::io::pipe()?;
+    let mut child = own_command(paths, "page-deed")
+        .stdin(OwnedFd::from(theirs))
+        .stdout(prints.try_clone()?)
+        .stderr(prints)
+        .spawn()?;
+    ours.set_nonblocking(true)?;
+    let (mut channel, mut printed) =
+        (UnixStream::from_std(ours)?, pipe::Receiver::from_owned_fd(printed.into())?);
+    channel.write_all(&serde_json::to_vec(deed)?).await?;
+    channel.shutdown().await?;
+    let mut result = Vec::new();
+    let collect = async {
+        let mut piece = vec![0; 4096];
+        while let length @ 1.. = printed.read(&mut piece).await? {
+            let mut output = output.lock();
+            let room = OUTPUT_MAX - output.len();
+            output.extend(&piece[..length.min(room)]);
+        }
+        Ok(())
+    };
+    let (_, (), status) = tokio::try_join!(channel.read_to_end(&mut result), collect, child.wait())?;
+    serde_json::from_slice(&result).with_context(|| format!("it has ended without a result ({status})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::page::PageRole;
+    use thermidor_model::spec::{ComfortSpan, ComfortSpec};
+    use thermidor_model::testing::home_of;
+
+    /// The salon has a schedule, the bureau is a tank, the cave has a constant target.
+    fn command(role: PageRole, is_secure: bool, radiator: &str, celsius: f64) -> Result<String, String> {
+        let mut state = home_of(3);
+        let radiators = &mut state.declared.as_mut().unwrap().spec.radiators;
+        let night = ComfortSpan { from_minute: 1320, until_minute: 360, target_c: 17.0, days: None };
+        radiators.get_mut("salon").unwrap().comfort =
+            Some(ComfortSpec { target_c: 20.0, schedule: vec![night] });
+        radiators.get_mut("bureau").unwrap().heats = Heats::Water { tank_l: 200.0 };
+        let deed = Deed::Target { radiator: radiator.parse().unwrap(), celsius, until: None };
+        let viewer = Viewer { person: "marie".into(), role, is_secure };
+        permitted(&state, &viewer, deed).map(|deed| deed.command()).map_err(|refused| refused.text)
+    }
+
+    #[test]
+    fn a_tap_always_ends() {
+        let tap = |room| command(PageRole::Family, false, room, 21.5).unwrap();
+        assert_eq!(tap("salon"), "thermidor target salon 21.5 --until next");
+        assert_eq!(tap("cave"), "thermidor target cave 21.5 --until 4h");
+    }
+
+    #[test]
+    fn only_an_admin_with_tls_leaves_the_range_or_sets_a_tank() {
+        for (radiator, celsius) in [("salon", 24.5), ("salon", 14.5), ("bureau", 22.0)] {
+            assert!(command(PageRole::Family, true, radiator, celsius).is_err());
+            assert!(command(PageRole::Admin, false, radiator, celsius).is_err());
+            assert!(command(PageRole::Admin, true, radiator, celsius).is_ok());
+        }
+    }
+}

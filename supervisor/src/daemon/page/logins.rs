@@ -1,0 +1,235 @@
+//! Makes, recognises and ends the page's links and logins. They are in the home's state. Without a majority this radiator
+//! keeps some of its own, in memory, which can only look.
+
+use super::site::Site;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::page::logins::{INVITATION_S, LoginList, PageInvitation};
+use thermidor_host::clock::unix_ms;
+use thermidor_model::page::{
+    PageChange, PageLink, PageLogin, PageRecords, PageRefusal, PageRole, secret_hash,
+};
+use thermidor_model::spec::{PAGE_PORT, unknown_name};
+use thermidor_model::state::Role;
+use thermidor_model::{Command, Feature, State};
+use thermidor_radiator::command_support::{older_member, propose_command};
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::web_config::{authority, ensure_authority};
+use thermidor_raft::Node;
+use tokio::sync::{Semaphore, watch};
+use tracing::debug;
+
+/// How long a change may take to arrive in this member's copy of the state.
+const ARRIVES_MAX: Duration = Duration::from_secs(3);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Logins {
+    node: Node,
+    leader: Leader,
+    pub(super) local: watch::Sender<PageRecords>,
+    pub(super) site: Arc<Site>,
+    noting_use: Arc<Semaphore>,
+}
+
+fn new_secret() -> String {
+    use base64::Engine as _;
+    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
+}
+
+fn refused(why: PageRefusal) -> CommandError {
+    CommandError::new(why.to_string())
+}
+
+impl Logins {
+    pub fn new(node: Node, leader: Leader) -> Self {
+        Self {
+            node,
+            leader,
+            local: Default::default(),
+            site: Arc::default(),
+            noting_use: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    pub(super) fn port(&self, state: &State) -> Option<u16> {
+        let is_declared = state.spec().is_some_and(|spec| spec.page.is_some());
+        state.page_port().or((!is_declared && self.local.borrow().was_opened).then_some(PAGE_PORT))
+    }
+
+    pub(super) fn login(&self, token: &str) -> Option<PageLogin> {
+        let (hash, now, state) = (secret_hash(token), unix_ms(), self.node.state().borrow());
+        let Some(login) = state.page.login(&hash, now) else {
+            return self.local.borrow().login(&hash, now).cloned();
+        };
+        if login.is_unseen_today(now)
+            && let Ok(turn) = self.noting_use.clone().try_acquire_owned()
+        {
+            let logins = self.clone();
+            tokio::spawn(async move {
+                if let Err(why) = logins.propose(PageChange::Seen { hash }).await {
+                    debug!("can't note the use of a login: {why}");
+                }
+                drop(turn);
+            });
+        }
+        Some(login.clone())
+    }
+
+    pub(super) fn link(&self, secret: &str) -> Result<PageLink, CommandError> {
+        let (hash, now, state) = (secret_hash(secret), unix_ms(), self.node.state().borrow());
+        let link =
+            state.page.link(&hash, now).cloned().or_else(|| self.local.borrow().link(&hash, now).cloned());
+        link.ok_or_else(|| refused(PageRefusal::NoLink))
+    }
+
+    /// Returns the device's token.
+    pub(super) async fn use_link(
+        &self,
+        secret: &str,
+        device: String,
+        over_tls: bool,
+    ) -> Result<String, CommandError> {
+        // A stranger must not write to the home's log.
+        self.link(secret)?;
+        let (link_hash, token) = (secret_hash(secret), new_secret());
+        let is_local = self.local.borrow().links.contains_key(&link_hash);
+        let change = PageChange::UseLink { link_hash, hash: secret_hash(&token), device, over_tls };
+        if is_local { self.change_here(&change) } else { self.propose(change).await }.map(|()| token)
+    }
+
+    pub async fn invite(
+        &self,
+        person: String,
+        role: PageRole,
+        ttl_s: u64,
+    ) -> Result<PageInvitation, CommandError> {
+        self.ensure_possible()?;
+        let is_local = self.leader.ask_view().await.is_none();
+        let role = if is_local { PageRole::Read } else { role };
+        let (secret, expires_ms) = (new_secret(), unix_ms() + 1000 * ttl_s.min(INVITATION_S));
+        let change =
+            PageChange::AddLink { hash: secret_hash(&secret), link: PageLink { person, role, expires_ms } };
+        if is_local { self.change_here(&change) } else { self.open_with(change).await }?;
+        let mut site = self.site.facts(&self.node, self)?;
+        if is_local {
+            site.addresses = vec![self.node.address().ip()];
+        }
+        Ok(PageInvitation { secret, role, expires_ms: Some(expires_ms), is_local, site })
+    }
+
+    pub async fn add_token(&self, name: String, role: PageRole) -> Result<PageInvitation, CommandError> {
+        self.ensure_possible()?;
+        let secret = new_secret();
+        self.open_with(PageChange::AddToken { hash: secret_hash(&secret), name, role }).await?;
+        Ok(PageInvitation {
+            secret,
+            role,
+            expires_ms: None,
+            is_local: false,
+            site: self.site.facts(&self.node, self)?,
+        })
+    }
+
+    fn ensure_possible(&self) -> Result<(), CommandError> {
+        let state = self.node.state().borrow();
+        if self.node.identity().own.role == Role::Witness {
+            return Err(CommandError::new("a witness serves no page").with_hint("run this on a radiator"));
+        }
+        if state.spec().and_then(|spec| spec.page.as_ref()).is_some_and(|page| page.is_closed) {
+            return Err(CommandError::new("home.yaml closes the page")
+                .with_hint("remove `page: false` with `thermidor edit`"));
+        }
+        state.has(Feature::Page).then_some(()).ok_or_else(older_member)
+    }
+
+    /// Makes the change, and the home's root certificate if there is none yet.
+    async fn open_with(&self, change: PageChange) -> Result<(), CommandError> {
+        self.propose(change).await?;
+        let state = self.node.state().borrow();
+        let made = match authority(&self.node, &state) {
+            Ok(None) => ensure_authority(&self.node, &state, &BTreeSet::new()).await,
+            present => present.map(drop),
+        };
+        made.map_err(|why| CommandError::new(format!("the page has no certificate: {why:#}")))
+    }
+
+    pub fn list(&self) -> LoginList {
+        let (state, local) = (self.node.state().borrow(), self.local.borrow().clone());
+        listed([&state.page, &local].map(|records| (records, hashes_of(records, |_, _| true))))
+    }
+
+    pub async fn revoke(&self, who: &str) -> Result<LoginList, CommandError> {
+        let (state, local) = (self.node.state().borrow(), self.local.borrow().clone());
+        let number = who.parse::<u64>().ok();
+        let is_meant = |person: &str, its: Option<u64>| person == who || (number.is_some() && its == number);
+        let meant = [&state.page, &local].map(|records| (records, hashes_of(records, is_meant)));
+        let ended = listed(meant.clone());
+        if ended.logins.is_empty() && ended.links.is_empty() {
+            let known = state.page.logins.values().map(|login| login.person.as_str());
+            let unknown = unknown_name("login", who, known).with_hint("`thermidor page ls` lists them");
+            return Err(unknown.into());
+        }
+        let [(_, of_home), (_, of_radiator)] = meant;
+        self.end(of_home, of_radiator).await.map(|()| ended)
+    }
+
+    pub(super) async fn log_out(&self, token: &str) -> Result<(), CommandError> {
+        let hash = secret_hash(token);
+        let is_local = self.local.borrow().logins.contains_key(&hash);
+        let (of_radiator, of_home) = [hash].into_iter().partition(|_| is_local);
+        self.end(of_home, of_radiator).await
+    }
+
+    async fn end(&self, of_home: Vec<String>, of_radiator: Vec<String>) -> Result<(), CommandError> {
+        if !of_radiator.is_empty() {
+            self.change_here(&PageChange::Revoke { hashes: of_radiator })?;
+        }
+        if of_home.is_empty() { Ok(()) } else { self.propose(PageChange::Revoke { hashes: of_home }).await }
+    }
+
+    fn change_here(&self, change: &PageChange) -> Result<(), CommandError> {
+        let (mut changed, made) = (Ok(None), self.node.state().borrow().page.logins_made);
+        self.local.send_modify(|records| {
+            // Far from the numbers of the home's own logins.
+            records.logins_made = records.logins_made.max(made + 1000);
+            changed = records.change(unix_ms(), change);
+        });
+        changed.map(drop).map_err(refused)
+    }
+
+    /// Returns once this radiator knows of the change, because the next request may come at once.
+    async fn propose(&self, change: PageChange) -> Result<(), CommandError> {
+        let mut applied = self.node.state();
+        let before = applied.borrow_and_update();
+        propose_command(&self.node, Command::Page { change: change.clone() }).await?;
+        let has_arrived = applied.wait_for(|state| match &change {
+            PageChange::UseLink { hash, .. } => state.page.logins.contains_key(hash),
+            _ => state.page != before.page,
+        });
+        if tokio::time::timeout(ARRIVES_MAX, has_arrived).await.is_err() {
+            debug!("this radiator does not show a change of the page's logins yet");
+        }
+        Ok(())
+    }
+}
+
+/// Of the logins and links for whose person and number `is_meant` holds.
+fn hashes_of(records: &PageRecords, is_meant: impl Fn(&str, Option<u64>) -> bool) -> Vec<String> {
+    let logins =
+        records.logins.iter().filter(|(_, it)| is_meant(&it.person, Some(it.number))).map(|(hash, _)| hash);
+    let links = records.links.iter().filter(|(_, it)| is_meant(&it.person, None)).map(|(hash, _)| hash);
+    logins.chain(links).cloned().collect()
+}
+
+fn listed(all: [(&PageRecords, Vec<String>); 2]) -> LoginList {
+    let mut list = LoginList::default();
+    for (records, hashes) in all {
+        list.logins.extend(hashes.iter().filter_map(|hash| records.logins.get(hash)).cloned());
+        list.links.extend(hashes.iter().filter_map(|hash| records.link(hash, unix_ms())).cloned());
+    }
+    list.logins.sort_by_key(|login| login.number);
+    list
+}

@@ -1,0 +1,67 @@
+//! What the page's screen for mail shows to one person.
+
+use crate::daemon::mail_accounts::mail_accounts;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_api::mail::people::{AppPasswords, PeopleRequest, UsedSpace};
+use thermidor_api::page::view::MailboxView;
+use thermidor_api::page::{Right, Viewer};
+use thermidor_api::{Ask, CommandError};
+use thermidor_mail::MailParts;
+use thermidor_model::{ServiceName, State};
+use thermidor_services::recipe::mail_pages::ProgramSettings;
+
+/// The used space is left out if mail takes longer to tell.
+const USED_MAX: Duration = Duration::from_secs(2);
+
+async fn ask<A: Ask<Table = PeopleRequest>>(
+    parts: &MailParts,
+    service: &ServiceName,
+    ask: A,
+) -> Result<A::Answer, CommandError> {
+    let answer = thermidor_mail::answer(parts, service.clone(), ask.into_table().into()).await?;
+    answer.decode::<A>().map_err(|why| CommandError::new(why.to_string()))
+}
+
+pub(super) async fn of_viewer(
+    parts: &MailParts,
+    state: &State,
+    viewer: &Viewer,
+) -> Result<Vec<MailboxView>, CommandError> {
+    let (Some(home), mut views) = (state.spec(), Vec::new()) else { return Ok(Vec::new()) };
+    for (service, settings) in state.mail_services() {
+        let (programs, mut accounts) =
+            (ProgramSettings::of(home, service, settings), mail_accounts(state, service)?);
+        let mut used = BTreeMap::new();
+        if accounts.iter().any(|account| account.quota_bytes.is_some()) {
+            let told = tokio::time::timeout(USED_MAX, ask(parts, service, UsedSpace)).await;
+            used = told.ok().and_then(Result::ok).unwrap_or_default();
+        }
+        for account in &mut accounts {
+            account.used_bytes =
+                settings.account_in(&account.address).and_then(|name| used.get(name)).copied();
+        }
+        let person = viewer.person.to_lowercase();
+        let name = settings.account_in(&person);
+        let own = accounts
+            .iter()
+            .find(|account| name.is_some() && settings.account_in(&account.address) == name)
+            .cloned();
+        let labels = ask(parts, service, AppPasswords)
+            .await?
+            .into_iter()
+            .filter(|it| Some(it.account.as_str()) == name);
+        let query = own.as_ref().map(|own| format!("?address={}", own.address)).unwrap_or_default();
+        views.push(MailboxView {
+            service: service.clone(),
+            host: settings.hostname.clone(),
+            servers: programs.servers().into_iter().map(|(port, tls)| (port, tls.to_owned())).collect(),
+            calendars_url: programs.calendars_url(),
+            profile_url: settings.features.pages.then(|| programs.url(&format!("/{query}"))),
+            own,
+            app_passwords: labels.map(|line| line.label).collect(),
+            accounts: if viewer.has(Right::Manage) { accounts } else { Vec::new() },
+        });
+    }
+    Ok(views)
+}

@@ -1,0 +1,128 @@
+//! The daemon's side of the web page. It holds the port, starts the page's process at the first connection, and answers
+//! that process. While nobody looks there is no process, and nothing here has a timer.
+
+mod calls;
+mod deeds;
+mod local_name;
+mod logins;
+mod mailboxes;
+mod site;
+
+pub use logins::Logins;
+
+use super::home_watch::HomeWatch;
+use anyhow::Context as _;
+use futures::future::BoxFuture;
+use std::convert::Infallible;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_api::Request;
+use thermidor_host::owned_descriptor::watch_readable;
+use thermidor_host::paths::Paths;
+use thermidor_mail::MailParts;
+use thermidor_model::spec::web_types::published;
+use thermidor_model::{ProblemCode, State};
+use thermidor_radiator::command_support::ApiConnection;
+use thermidor_radiator::container_specs::ContainerSpecs;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::listening_ip;
+use tokio::process::Command;
+
+/// The pause after a failure.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// Answers a request as the command line's socket does.
+pub type Respond = dyn Fn(ApiConnection, Request) -> BoxFuture<'static, anyhow::Result<()>> + Send + Sync;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct PageParts {
+    pub paths: Paths,
+    pub shared: SharedObserved,
+    pub watch: HomeWatch,
+    pub specs: ContainerSpecs,
+    pub mail: MailParts,
+    pub logins: Logins,
+    pub respond: Arc<Respond>,
+}
+
+/// The port, and a service that publishes it. That one had it before there was a page, and keeps it.
+fn wanted(state: &State, logins: &Logins) -> Option<(u16, Option<String>)> {
+    let port = logins.port(state)?;
+    let mut services = state.spec().into_iter().flat_map(|spec| &spec.services);
+    let user = services.find(|(_, it)| published(it).iter().any(|(_, at)| at.published == port && !at.udp));
+    Some((port, user.map(|(name, _)| name.to_string())))
+}
+
+pub async fn run(parts: PageParts) {
+    let (mut applied, mut local) = (parts.watch.node.state(), parts.logins.local.subscribe());
+    loop {
+        let now = wanted(&applied.borrow_and_update(), &parts.logins);
+        parts.shared.lock().set_troubles(ProblemCode::Page, None);
+        let serving = async {
+            match &now {
+                Some((port, None)) => {
+                    tokio::join!(keep_serving(&parts, *port), local_name::run(&parts.watch.node));
+                }
+                Some((port, Some(user))) => report(&parts, &format!("{user} has its port {port}")),
+                None => {}
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            changed = applied.wait_for(|state| wanted(state, &parts.logins) != now) => if changed.is_err() { return },
+            _ = local.changed(), if now.is_none() => {}
+            () = serving => {}
+        }
+    }
+}
+
+fn report(parts: &PageParts, why: &str) {
+    let text =
+        format!("can't serve the web page: {why}. Another port can be set with `page: {{ port: 8472 }}`");
+    parts.shared.lock().set_troubles(ProblemCode::Page, [text]);
+}
+
+async fn keep_serving(parts: &PageParts, port: u16) {
+    loop {
+        let Err(why) = serve(parts, port).await;
+        report(parts, &format!("{why:#}"));
+        tokio::time::sleep(AGAIN).await;
+    }
+}
+
+async fn serve(parts: &PageParts, port: u16) -> anyhow::Result<Infallible> {
+    let address = SocketAddr::new(listening_ip(parts.watch.node.identity().own.advertise_ip), port);
+    let listener = tokio::net::TcpListener::bind(address).await.and_then(|bound| bound.into_std());
+    let listener = listener.with_context(|| format!("port {port}"))?;
+    let door = calls::Door::open(parts).context("the socket for its process")?;
+    parts.shared.lock().set_troubles(ProblemCode::Page, None);
+    tokio::select! {
+        failed = start_on_demand(&parts.paths, &listener) => failed,
+        failed = door.answer_calls() => failed,
+    }
+}
+
+async fn start_on_demand(paths: &Paths, listener: &TcpListener) -> anyhow::Result<Infallible> {
+    loop {
+        watch_readable(listener.try_clone()?)?.readable().await?.retain_ready();
+        let port = OwnedFd::from(listener.try_clone()?);
+        let mut process = own_command(paths, "page-process");
+        let ended = process.stdin(port).kill_on_drop(true).status().await.context("its process")?;
+        anyhow::ensure!(
+            ended.success(),
+            "its process has failed ({ended}); `journalctl -u thermidor` shows why"
+        );
+    }
+}
+
+/// This very program, also after an upgrade has replaced its file. It gets none of the variables that home.yaml could use.
+fn own_command(paths: &Paths, verb: &str) -> Command {
+    let is_needed = |name: &str| name.starts_with("THERMIDOR_") || ["PATH", "TZ", "TZDIR"].contains(&name);
+    let needed = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_needed));
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("thermidor").arg("--data").arg(&paths.data).arg(verb).env_clear().envs(needed);
+    command
+}
