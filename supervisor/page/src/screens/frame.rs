@@ -11,7 +11,7 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::page::PageRole;
 
 /// Each with its path and its media type.
-pub(crate) const ASSETS: [(&str, &str, &str); 3] = [
+pub const ASSETS: [(&str, &str, &str); 3] = [
     ("/page.css", "text/css; charset=utf-8", include_str!("../../assets/page.css")),
     ("/page.js", "text/javascript; charset=utf-8", include_str!("../../assets/page.js")),
     ("/icon.svg", "image/svg+xml", include_str!("../../assets/icon.svg")),

@@ -3,7 +3,7 @@
 mod apps;
 mod backups;
 mod charts;
-pub(crate) mod editor;
+pub mod editor;
 pub mod entry;
 mod forecast;
 mod frame;
@@ -11,7 +11,7 @@ mod home;
 mod house;
 mod locale;
 mod mail;
-pub(crate) mod outcome;
+pub mod outcome;
 mod problems;
 mod room;
 mod scene;
@@ -20,7 +20,8 @@ mod system;
 mod widgets;
 mod words;
 
-pub(crate) use frame::{ASSETS, live_label};
+pub use frame::ASSETS;
+pub(crate) use frame::live_label;
 pub use locale::{Language, Locale};
 pub use span::ChartSpan;
 

@@ -1,0 +1,235 @@
+//! Every screen of every stored state, for each role and in each language.
+
+mod states;
+
+use states::HOSTILE;
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::sync::LazyLock;
+use thermidor_api::page::Right;
+use thermidor_api::page::deed::Deed;
+use thermidor_model::page::PageRole::{self, Admin, Family, Read};
+use thermidor_page::screens::ASSETS;
+use thermidor_page::screens::Language::{self, English};
+
+struct Page {
+    home: &'static str,
+    role: Option<PageRole>,
+    language: Language,
+    path: String,
+    html: String,
+}
+
+impl std::fmt::Display for Page {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} of {} for {:?} in {:?}", self.path, self.home, self.role, self.language)
+    }
+}
+
+static PAGES: LazyLock<Vec<Page>> = LazyLock::new(|| {
+    let mut all = Vec::new();
+    for home in states::all() {
+        for role in [None, Some(Read), Some(Family), Some(Admin)] {
+            for language in Language::ALL {
+                let page = |(path, html)| Page { home: home.name, role, language, path, html };
+                all.extend(home.pages(role, language).into_iter().map(page));
+            }
+        }
+    }
+    all
+});
+
+fn page(home: &str, role: Option<PageRole>, language: Language, path: &str) -> &'static str {
+    let is_it =
+        |it: &&Page| (it.home, it.role, it.language, it.path.as_str()) == (home, role, language, path);
+    &PAGES.iter().find(is_it).unwrap().html
+}
+
+/// Each stretch from a `begin` to the next `end`, without them.
+fn between<'h>(html: &'h str, begin: &'h str, end: &'h str) -> impl Iterator<Item = &'h str> {
+    html.split(begin).skip(1).map(move |rest| rest.split(end).next().unwrap())
+}
+
+fn unescaped(text: &str) -> String {
+    text.replace("&quot;", "\"").replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&")
+}
+
+/// What a person reads or hears, piece by piece, but for commands and what is marked as another language.
+fn texts(html: &str, language: Language) -> Vec<String> {
+    let (mut found, mut open) = (Vec::new(), Vec::new());
+    for (tag, text) in html.split('<').skip(2).map(|piece| piece.split_once('>').unwrap()) {
+        let own = between(tag, " lang=\"", "\"").next().map(|code| code == language.code());
+        let is_read = own.or(open.last().copied()).unwrap_or(true) && tag != "code";
+        if tag.starts_with('/') {
+            open.pop();
+        } else if !tag.ends_with('/') && !["meta ", "link ", "input "].iter().any(|it| tag.starts_with(it)) {
+            open.push(is_read);
+        }
+        found.extend(between(tag, "aria-label=\"", "\"").filter(|_| is_read).map(unescaped));
+        found.extend((open.last() == Some(&true) && !text.trim().is_empty()).then(|| unescaped(text)));
+    }
+    assert!(open.is_empty(), "an element is not closed");
+    found
+}
+
+/// Each form that does something to the home.
+fn deeds(html: &str) -> impl Iterator<Item = (Deed, &str)> {
+    between(html, "<form", "</form>").filter_map(|form| {
+        let deed = between(form, "name=\"deed\" value=\"", "\"").next()?;
+        Some((serde_json::from_str(&unescaped(deed)).unwrap(), form))
+    })
+}
+
+#[test]
+fn every_page_is_whole_and_has_no_inline_style_or_script() {
+    for page in PAGES.iter() {
+        let html = &page.html;
+        assert_eq!((html.matches("<h1").count(), html.matches("<script").count()), (1, 1), "{page}");
+        for tag in between(html, "<", ">") {
+            let names = tag.split('"').step_by(2).flat_map(str::split_whitespace);
+            assert!(
+                names.into_iter().all(|it| !it.starts_with("style") && !it.starts_with("on")),
+                "{page}: {tag}"
+            );
+            assert!(!tag.contains("NaN"), "{page}: {tag}");
+        }
+        let ids = Vec::from_iter(between(html, " id=\"", "\""));
+        assert_eq!(BTreeSet::from_iter(&ids).len(), ids.len(), "{page} has an id twice: {ids:?}");
+        for target in between(html, "href=\"#", "\"") {
+            assert!(ids.contains(&target), "{page} has no #{target}");
+        }
+        let words = texts(html, page.language).join(" ");
+        assert!(!["{}", "`", "NaN"].iter().any(|it| words.contains(it)), "{page}: {words}");
+    }
+}
+
+#[test]
+fn names_and_messages_stay_text() {
+    for page in PAGES.iter().filter(|page| page.home == "hostile") {
+        assert!(!page.html.contains("<script>") && !page.html.contains("\"'"), "{page}");
+        let main = between(&page.html, "<main", "</main>").next().unwrap();
+        let has_only_our_words = page.role.is_none() && ["/", "/trust"].contains(&page.path.as_str());
+        assert!(has_only_our_words || unescaped(main).contains(HOSTILE), "{page} does not show it");
+    }
+}
+
+#[test]
+fn home_has_no_word_of_the_cluster() {
+    for page in PAGES.iter().filter(|page| page.path == "/" && page.language == English) {
+        let words = texts(&page.html, English).join(" ").to_lowercase();
+        for jargon in ["quorum", "epoch", "replica", "lease", "generation"] {
+            assert!(!words.split(' ').any(|word| word.starts_with(jargon)), "{page}: {words}");
+        }
+    }
+}
+
+#[test]
+fn each_of_the_admins_problems_has_a_remedy_and_at_most_two_buttons() {
+    let cards =
+        |page: &'static Page| between(&page.html, " data-problem=", "</section>").map(move |it| (page, it));
+    assert!(PAGES.iter().flat_map(cards).count() > 20);
+    for (page, card) in PAGES.iter().flat_map(cards) {
+        assert_eq!(page.role, Some(Admin), "{page}");
+        assert!(between(card, "class=\"remedy\">", "</p>").any(|remedy| remedy.len() > 15), "{page}: {card}");
+        assert!(card.matches("<button").count() + card.matches("class=\"button").count() <= 2, "{page}");
+    }
+}
+
+#[test]
+fn only_the_admin_has_the_admins_buttons_and_each_shows_its_command() {
+    for page in PAGES.iter() {
+        for (deed, form) in deeds(&page.html).filter(|(deed, _)| deed.needs() != Right::Heat) {
+            assert_eq!(page.role, Some(Admin), "{page}: {form}");
+            let shown = unescaped(between(form, "<code>", "</code>").next().unwrap_or_default());
+            let (command, has_fields) = (deed.command(), form.contains("<select"));
+            let verb = |command: &str| command.split(' ').take(2).collect::<String>();
+            assert!(shown == command || (has_fields && verb(&shown) == verb(&command)), "{page}: {form}");
+        }
+        for place in ["/apps", "/backups", "/system", "/edit"] {
+            assert!(page.role == Some(Admin) || !page.html.contains(&format!("href=\"{place}")), "{page}");
+        }
+    }
+}
+
+#[test]
+fn a_room_has_minus_and_plus_only_if_they_would_change_its_heat() {
+    let rooms = |home, role| {
+        let radiator = |(deed, _)| {
+            if let Deed::Target { radiator, .. } = deed { Some(radiator.to_string()) } else { None }
+        };
+        Vec::from_iter(deeds(page(home, Some(role), English, "/")).filter_map(radiator))
+    };
+    assert_eq!(rooms("lived-in", Admin), ["salon", "chambre", "ballon"], "the study is silent");
+    assert_eq!(rooms("lived-in", Family), ["salon", "chambre"], "the tank is the admin's");
+    assert_eq!(rooms("lived-in", Read), [""; 0]);
+    for home in ["undeclared", "new", "one-without-filler"] {
+        assert_eq!(rooms(home, Admin), [""; 0], "{home}");
+    }
+}
+
+#[test]
+fn without_a_majority_nothing_can_be_changed_and_the_page_says_why() {
+    for page in PAGES.iter().filter(|page| page.home == "no-majority") {
+        for (_, form) in deeds(&page.html).filter(|(deed, _)| deed.is_change()) {
+            assert!(between(form, "<button", ">").all(|it| it.contains(" disabled")), "{page}: {form}");
+            assert!(page.html.contains("id=\"frozen\""), "{page}");
+        }
+    }
+    let words = texts(page("no-majority", Some(Family), English, "/"), English).concat();
+    for said in ["Mail and apps are stopped. 2 of 4 computers don’t answer.", "Study, Bedroom", "20.3°"] {
+        assert!(words.contains(said), "{words}");
+    }
+}
+
+#[test]
+fn a_new_home_shows_its_watts_and_the_next_steps() {
+    for home in ["undeclared", "new"] {
+        let words = texts(page(home, Some(Admin), English, "/"), English).concat();
+        for said in [
+            "The home is ready.",
+            "41\u{a0}Wof heat, from 2 computers",
+            "Add a sensor",
+            "Mail for the family",
+        ] {
+            assert!(words.contains(said) && !words.contains('°'), "{home}: {words}");
+        }
+    }
+}
+
+#[test]
+fn the_familys_screens_have_no_english_left_in_french_or_german() {
+    // Names, units, and words that these languages share with English.
+    let shared = "maison local salon bureau living room study bedroom hot water mail nextcloud photos wiki app apps marie paul \
+                  example org https english kwh sha server port tls start jan feb apr jun jul aug sep nov";
+    let is_shared = |word: &str| word.len() < 3 || shared.split(' ').any(|it| it == word);
+    let is_translated = |it: &&Page| it.role != Some(Admin) && it.language != English;
+    for it in PAGES.iter().filter(is_translated).filter(|it| !["hostile", "long-names"].contains(&it.home)) {
+        let english = texts(page(it.home, it.role, English, &it.path), English);
+        for text in texts(&it.html, it.language).iter().filter(|text| english.contains(text)) {
+            assert!(text.to_lowercase().split(|c: char| !c.is_alphabetic()).all(is_shared), "{it}: {text}");
+        }
+    }
+}
+
+#[test]
+fn a_visitor_learns_no_temperature_room_or_mode() {
+    for page in PAGES.iter().filter(|page| page.role.is_none()) {
+        for secret in ["°", "salon", "Salon", "Living room", "Study", "At home", "Away", "name=\"deed\""] {
+            assert!(!page.html.contains(secret), "{page}: {secret}");
+        }
+    }
+}
+
+#[test]
+fn home_loads_in_25_kb() {
+    let packed_bytes = |text: &str| {
+        let mut packer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+        packer.write_all(text.as_bytes()).unwrap();
+        packer.finish().unwrap().len()
+    };
+    let assets: usize = ASSETS.iter().map(|(.., text)| packed_bytes(text)).sum();
+    for page in PAGES.iter().filter(|page| page.path == "/") {
+        let bytes = assets + packed_bytes(&page.html);
+        assert!(bytes <= 25_000, "{page} has {bytes} bytes");
+    }
+}
