@@ -2,7 +2,7 @@
 
 use super::problems;
 use super::scene::{Scene, capitalized};
-use super::widgets::{action, action_with, app_icon, facts, no_changes, sentence};
+use super::widgets::{action, action_with, app_icon, facts, icon, no_changes, sentence};
 use super::words::Word;
 use maud::{Markup, html};
 use thermidor_api::format::bytes;
@@ -18,6 +18,8 @@ fn state(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
     let (class, word) = match Health::from(condition) {
         Health::Running => ("good", Word::Running),
         Health::Changing => ("idle", Word::Changing),
+        // As the first sentence says it.
+        Health::Failing if !scene.home.quorum => ("bad", Word::Stopped),
         Health::Failing => ("bad", Word::Failing),
         Health::Stopped => ("idle", Word::Stopped),
         Health::Unknown => ("idle", Word::Unknown),
@@ -49,9 +51,12 @@ pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
 
 pub(super) fn how_to_add() -> Markup {
     html! {
-        dl.facts.steps lang="en" {
-            div { dt { "Mail for the family" } dd { code { "thermidor add mail" } } }
-            div { dt { "A Compose project, under " code { "apps:" } } dd { code { "thermidor edit" } } }
+        ul.rows lang="en" {
+            li { div { span.tile { (icon("mail")) } span { b { "Mail for the family" } small { code { "thermidor add mail" } } } } }
+            li { div {
+                span.tile { (icon("apps")) }
+                span { b { "Any Compose project" } small { "Under " code { "apps:" } ", with " code { "thermidor edit" } } }
+            } }
         }
     }
 }
@@ -65,7 +70,7 @@ pub(super) fn list(scene: &Scene<'_>) -> Markup {
                 @else { ul.rows.alone { @for line in &scene.home.services { (row(scene, line)) } } }
             }
         }
-        #second .column { section.card { h2 { "Add an app" } p.soft { "Run one of these on a radiator." } (how_to_add()) } }
+        #second .column { section #add .card { h2 { "Add an app" } p.soft { "Run one of these on a radiator." } (how_to_add()) } }
     }
 }
 
@@ -112,7 +117,7 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Markup 
     let others = Vec::from_iter(scene.home.radiators.iter().filter(is_elsewhere));
     let update = scene.home.updates.iter().find(|update| update.service == line.name);
     html! {
-        section #actions .card {
+        section #actions .card.deeds {
             h2 { "Actions" }
             @if line.down_on_purpose == Some(true) {
                 (action(scene, "Start", &Deed::Start { service: service() }))

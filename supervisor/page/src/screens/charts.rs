@@ -135,7 +135,7 @@ pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_
     }
 }
 
-/// The heat of all radiators since midnight.
+/// The heat of all radiators since midnight; nothing before the first reading.
 pub(super) fn today(scene: &Scene<'_>) -> Markup {
     let (locale, now_ms) = (scene.locale, scene.view.now_ms);
     let (midnight_ms, mut hours_wh) = (locale.midnight_before(now_ms), [[0.0; 4]; 24]);
@@ -150,8 +150,11 @@ pub(super) fn today(scene: &Scene<'_>) -> Markup {
     let class_wh: [f64; 4] = std::array::from_fn(|class| hours_wh.iter().map(|hour| hour[class]).sum());
     let (all_wh, most_wh) =
         (class_wh.iter().sum::<f64>(), hours_wh.iter().map(|hour| hour.iter().sum()).fold(0.0, f64::max));
+    if all_wh <= 0.0 {
+        return html! {};
+    }
     let bars = |class: usize| -> String {
-        let top = |hour: &[f64; 4]| (640.0 * hour[..=class].iter().sum::<f64>() / most_wh.max(1e-9)).round();
+        let top = |hour: &[f64; 4]| (640.0 * hour[..=class].iter().sum::<f64>() / most_wh).round();
         let shown = hours_wh.iter().enumerate().filter(|(_, hour)| hour[class] > 0.0);
         shown.map(|(at, hour)| format!("M{} 640v-{}h17V640z", 20 * at, top(hour))).collect()
     };
@@ -167,9 +170,7 @@ pub(super) fn today(scene: &Scene<'_>) -> Markup {
                         small { (scene.say(Word::Given)) }
                     }
                     @if let Some(price) = price { p { b { (locale.number(price, 2)) "\u{a0}€" } small { (scene.say(Word::PriceNow)) } } }
-                    @if all_wh > 0.0 {
-                        p { b { (locale.number(100.0 * (class_wh[0] + class_wh[1]) / all_wh, 0)) "\u{202f}%" } small { (scene.say(Word::DidWork)) } }
-                    }
+                    p { b { (locale.number(100.0 * (class_wh[0] + class_wh[1]) / all_wh, 0)) "\u{202f}%" } small { (scene.say(Word::DidWork)) } }
                 }
             }
             div {

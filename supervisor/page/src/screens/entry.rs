@@ -1,10 +1,12 @@
 //! The pages of getting in and out.
 
 use super::frame::plain;
+use super::house::from_outside;
 use super::locale::{Language, Locale};
 use super::outcome::of_error;
 use super::problems::first_sentence;
 use super::scene::Scene;
+use super::widgets::sentence;
 use super::words::Word;
 use maud::{Markup, html};
 use thermidor_api::CommandError;
@@ -15,7 +17,7 @@ use thermidor_model::ProblemCode;
 use thermidor_model::page::{PageLink, PageRole};
 
 fn how_to_get_in(locale: &Locale) -> Markup {
-    html! { p { (locale.say(Word::AskForLink)) } p.soft { (locale.say(Word::IfThatIsYou)) " " code { "sudo thermidor page" } } }
+    html! { p { (locale.say(Word::AskForLink)) } p.soft { (locale.say(Word::IfThatIsYou)) } pre { code { "sudo thermidor page" } } }
 }
 
 fn without_https(locale: &Locale) -> Markup {
@@ -32,6 +34,7 @@ pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Markup
         locale,
         html! {
             h1 { (first_sentence(glance, locale)) @if glance.level == Level::Attention { " " (locale.say(Word::SomethingNeedsALook)) } }
+            (from_outside())
             section.card { h2 { (locale.say(Word::HowToGetIn)) } (how_to_get_in(locale)) }
         },
     )
@@ -44,6 +47,7 @@ pub fn link(link: &PageLink, is_secure: bool, site: &SiteFacts, locale: &Locale)
         locale,
         html! {
             h1 { (locale.fill(Word::Welcome, &[&link.person])) }
+            (from_outside())
             form.card.fields method="post" {
                 p { (locale.say(Word::LinkWorksOnce)) @if !is_secure && link.role == PageRole::Admin { " " b { (locale.say(Word::RoomsOnly)) } } }
                 button.first { (locale.say(Word::LogIn)) }
@@ -59,7 +63,7 @@ pub fn dead_link(error: &CommandError, site: &SiteFacts, locale: &Locale) -> Mar
         locale,
         html! {
             h1 { (locale.say(Word::DeadLink)) }
-            section.card { (how_to_get_in(locale)) small lang="en" { (error.text) } .do { a.button href="/" { (locale.say(Word::Home)) } } }
+            section.card { (how_to_get_in(locale)) p lang="en" { small { (sentence(&error.text)) } } .do { a.button href="/" { (locale.say(Word::Home)) } } }
         },
     )
 }

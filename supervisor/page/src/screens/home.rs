@@ -17,7 +17,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
     html! {
         (problems::headline(scene))
         (no_changes(scene))
-        #first .column { (house::house(scene)) (charts::today(scene)) }
+        #first .column { (house::house(scene)) (charts::today(scene)) @if scene.is_admin() { (problems::to_do(scene)) } }
         #second .column {
             #problems .stack {
                 @if scene.is_admin() {
@@ -28,7 +28,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
                 }
             }
             (app_list(scene))
-            @if scene.is_admin() { (backups::summary(scene)) (problems::to_do(scene)) }
+            @if scene.is_admin() { (backups::summary(scene)) }
         }
     }
 }
@@ -46,6 +46,7 @@ fn app_list(scene: &Scene<'_>) -> Markup {
             .top {
                 h2 { (scene.say(Word::Apps)) }
                 @if lines.len() > shown { a href="/apps" lang="en" { "All " (lines.len()) } }
+                @else if scene.is_admin() && !lines.is_empty() { a href="/apps#add" lang="en" { "Add an app" } }
             }
             @if lines.is_empty() {
                 p.soft { (scene.say(Word::NoAppsYet)) }

@@ -206,6 +206,23 @@ fn modes(scene: &Scene<'_>) -> Markup {
     }
 }
 
+fn trees() -> Markup {
+    html! { @for side in ["west", "east"] { svg.trees.(side) viewBox="0 0 84 150" aria-hidden="true" { use href="#i-firs" {} } } }
+}
+
+fn roof() -> Markup {
+    html! {
+        svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" {
+            path.chimney d="M75 22h6v48h-6z" {} path.attic d="M0 101 50 2l50 99z" {} path.tiles d="M-2 105 50 2l52 103" {}
+        }
+    }
+}
+
+/// For those who are not logged in. It always looks the same, so it tells nothing.
+pub(super) fn from_outside() -> Markup {
+    html! { .scene.front aria-hidden="true" { (trees()) .house { .roof { (roof()) } .wall { i {} b {} i {} } } .ground {} } }
+}
+
 pub(super) fn house(scene: &Scene<'_>) -> Markup {
     let (locale, radiators) = (scene.locale, &scene.home.radiators);
     let rooms = Vec::from_iter(radiators.iter().filter(|line| line.heats != RadiatorUse::Witness));
@@ -217,12 +234,10 @@ pub(super) fn house(scene: &Scene<'_>) -> Markup {
             @if let Some(celsius) = outdoor_c {
                 p.outside { (icon("thermometer")) b { (locale.degrees(celsius.round())) } " " (scene.say(Word::Outside)) }
             }
-            @for side in ["west", "east"] { svg.trees.(side) viewBox="0 0 84 150" aria-hidden="true" { use href="#i-firs" {} } }
+            (trees())
             .house {
                 .roof {
-                    svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" {
-                        path.chimney d="M75 22h6v48h-6z" {} path.attic d="M0 101 50 2l50 99z" {} path.tiles d="M-2 105 50 2l52 103" {}
-                    }
+                    (roof())
                     @if !heats_w.is_empty() {
                         p {
                             b { (locale.watts(heats_w.iter().sum())) }

@@ -129,7 +129,7 @@ fn delivery(scene: &Scene<'_>, mailbox: &MailboxView, queue: &Loaded<MailQueue>)
                             } }
                         }
                     }
-                    (action(scene, &format!("Retry all {}", queue.messages.len()), &Deed::RetryQueue { service: service() }))
+                    (action(scene, &format!("Retry now ({} waiting)", queue.messages.len()), &Deed::RetryQueue { service: service() }))
                 }
                 Err(error) => (unavailable(error)),
             }

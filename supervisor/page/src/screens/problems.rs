@@ -115,19 +115,35 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Markup {
         (None, true) => "`thermidor doctor` checks the home, and says how to fix each fault",
         (None, false) => "nothing needs to be done now",
     };
+    // The room is called as on its card.
+    let text = match &problem.subject {
+        ProblemSubject::Radiator { name } | ProblemSubject::Service { name } => problem
+            .text
+            .strip_prefix(&format!("{name} "))
+            .map(|rest| (scene.title(name) + " ", rest.to_owned())),
+        _ => None,
+    };
+    let (subject, text) = text.unwrap_or_else(|| (String::new(), capitalized(&problem.text)));
+    let remedy = remedy(problem);
+    // The button shows that command.
+    let said_twice = remedy.as_ref().map(|(_, deed)| format!("`{}`", deed.command()));
+    let hint = match hint.rsplit_once(". ").zip(said_twice) {
+        Some(((before, last), command)) if last.ends_with(&command) => before,
+        _ => hint,
+    };
     html! {
         section.card.problem.warn[problem.needs_a_person()] lang="en" data-problem=(problem.id()) {
-            h2 { (icon(if problem.needs_a_person() { "warn" } else { "info" })) span { (marked(&capitalized(&problem.text))) } }
+            h2 { (icon(if problem.needs_a_person() { "warn" } else { "info" })) span { (subject) (marked(&text)) } }
             @if problem.since_ms.is_some() || problem.meaning.is_some() {
                 p {
                     @if problem.since_ms.is_some() { "Since " (scene.when(problem.since_ms)) ". " }
-                    (marked(problem.meaning.as_deref().unwrap_or_default()))
+                    (marked(&capitalized(problem.meaning.as_deref().unwrap_or_default())))
                 }
             }
             p.remedy { (sentence(hint)) }
             .do {
                 a.button.first href=(more.0) { (more.1) }
-                @if let Some((label, deed)) = remedy(problem) { (action(scene, label, &deed)) }
+                @if let Some((label, deed)) = remedy { (action(scene, label, &deed)) }
             }
         }
     }
@@ -139,9 +155,12 @@ pub(super) fn to_do(scene: &Scene<'_>) -> Markup {
         @if !scene.verdict.to_do.is_empty() {
             section #to-do .card lang="en" {
                 h2 { "To do" }
-                ul.rows.loose {
+                ul.rows {
                     @for item in &scene.verdict.to_do {
-                        li { span { (sentence(&item.text)) small { (sentence(item.hint.as_deref().unwrap_or("see `thermidor status`"))) } } }
+                        li { div {
+                            span.tile { (icon("info")) }
+                            span { (sentence(&item.text)) small { (sentence(item.hint.as_deref().unwrap_or("see `thermidor status`"))) } }
+                        } }
                     }
                 }
             }

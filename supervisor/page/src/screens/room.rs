@@ -133,7 +133,7 @@ fn how_to_add_a_sensor(name: &RadiatorName) -> Markup {
         section #sensor .card lang="en" {
             h2 { "Add a sensor" }
             p { "With a thermometer and a target, the home runs its apps where heat is wanted. For one that reports by MQTT, add this to home.yaml:" }
-            pre { "radiators:\n  " (name) ":\n    sensor: { mqtt: zigbee2mqtt/" (name) " }\n    comfort: { target: 20 }" }
+            pre tabindex="0" { "radiators:\n  " (name) ":\n    sensor: { mqtt: zigbee2mqtt/" (name) " }\n    comfort: { target: 20 }" }
             p.soft { "The broker under " code { "mqtt:" } ", and sensors that need a URL or a command, are set with " code { "thermidor edit" } "." }
             .do { a.button.first href="/edit" { "Edit home.yaml" } }
         }
@@ -148,7 +148,7 @@ fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Mark
     let learned = heat.and_then(|heat| heat.loss_w_per_k.zip(heat.capacity_kj_per_k));
     let is_heat_off = heat.is_some_and(|heat| heat.heat_off);
     html! {
-        section #radiator .card lang="en" {
+        section #radiator .card.deeds lang="en" {
             h2 { "The radiator" }
             (facts([
                 ("State", Some(line.state.word())),

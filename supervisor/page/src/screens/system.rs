@@ -22,7 +22,7 @@ pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Markup {
         }
         #second .column {
             (people(scene))
-            section #settings .card {
+            section #settings .card.deeds {
                 h2 { "Settings" }
                 .action { a.button href="/edit" { "Edit home.yaml" } code { "thermidor edit" } }
                 (action(scene, "Send a test notification", &Deed::TestNotifications))
@@ -47,6 +47,7 @@ fn radiators(scene: &Scene<'_>) -> Markup {
             ul.rows {
                 @for line in &scene.home.radiators {
                     @let disk = line.disk_free_bytes.zip(line.disk_size_bytes).map(|(free, size)| format!("{} of {} free", bytes(free), bytes(size)));
+                    @let ip = line.address.as_deref().and_then(|it| it.rsplit_once(':')).map(|(ip, _)| ip.to_owned());
                     @let vote = (scene.home.leader.as_ref() == Some(&line.name)).then_some("leads").or(line.votes.then_some("votes"));
                     @let (class, word) = match &line.state {
                         _ if is_unreachable(line) => ("bad", "unreachable".to_owned()),
@@ -55,7 +56,7 @@ fn radiators(scene: &Scene<'_>) -> Markup {
                     };
                     li #{ "radiator-" (line.name) } { a href={ "/rooms/" (line.name) } {
                         span.tile { (icon("logo")) }
-                        span { b { (scene.title(&line.name)) } small { (Vec::from_iter([line.address.clone(), vote.map(str::to_owned), disk].into_iter().flatten()).join(" · ")) } }
+                        span { b { (scene.title(&line.name)) } small { (Vec::from_iter([ip, vote.map(str::to_owned), disk].into_iter().flatten()).join(" · ")) } }
                         span.state.(class) { (super::scene::capitalized(&word)) }
                     } }
                 }

@@ -9,6 +9,13 @@ use thermidor_api::CommandError;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::AppKind;
 
+/// An icon, and the parts of an app's name that suggest it.
+const ICONS_BY_NAME: [(&str, &str); 3] = [
+    ("picture", "photo foto immich"),
+    ("film", "film movie video jellyfin plex"),
+    ("paper", "wiki paper book note"),
+];
+
 pub(super) fn icon(name: &str) -> Markup {
     html! { svg.i aria-hidden="true" { use href={ "#i-" (name) } {} } }
 }
@@ -18,7 +25,10 @@ pub(super) fn app_icon(scene: &Scene<'_>, service: &str) -> Markup {
         AppKind::Mail => "mail",
         AppKind::Search => "search",
         AppKind::Background => "gear",
-        AppKind::Other => "cloud",
+        AppKind::Other => {
+            let is_named = |signs: &str| signs.split(' ').any(|sign| service.contains(sign));
+            ICONS_BY_NAME.iter().find(|(_, signs)| is_named(signs)).map_or("cloud", |(icon, _)| icon)
+        }
     })
 }
 

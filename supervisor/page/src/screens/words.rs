@@ -117,7 +117,7 @@ words! {
     HeatToday: "Heat today", "Chaleur du jour", "Wärme heute";
     Given: "given", "fournis", "abgegeben";
     DidWork: "did useful work", "de calcul utile", "nützliche Arbeit";
-    PriceNow: "a kWh now", "le kWh en ce moment", "je kWh jetzt";
+    PriceNow: "a kWh now", "le kWh actuel", "je kWh jetzt";
     ByTheHour: "Heat by the hour; at most {}", "Chaleur par heure ; au plus {}", "Wärme je Stunde; höchstens {}";
     YourApps: "Your apps", "Vos applis", "Eure Apps";
     UsefulWork: "Search and science", "Recherche et science", "Suche und Forschung";
