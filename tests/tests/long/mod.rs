@@ -17,6 +17,7 @@ mod mail_tls;
 pub mod mail_upkeep;
 mod new_image;
 mod package_upgrade;
+mod page_browser;
 mod search;
 mod shrinking_home;
 mod superseded_home;

@@ -1,0 +1,95 @@
+//! The web page of a real home, in Chromium. The steps are in tests/page/. Those scripts run in the lab's client
+//! network, and ask this side for what only the lab can do.
+
+use anyhow::{Result, bail};
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Write};
+use std::process::Stdio;
+use thermidor_lab::command::output;
+use thermidor_lab::home::Home;
+use thermidor_lab::home_images;
+use thermidor_tests::lab;
+use thermidor_tests::programs::pinned_program;
+
+const ROOMS: [(&str, f64); 3] = [("salon", 19.3), ("bureau", 18.1), ("cave", 16.4)];
+
+const TALKER: &str = r#"
+  talker:
+    image: thermidor/record:1
+    command: [sh, -c, "while :; do date +'tick %s <script>alert(1)</script>'; echo tock; sleep 1; done"]
+    stop_grace_period: 1s
+"#;
+
+const MAIL: &str = r#"
+  mail:
+    recipe: mail
+    settings: { domain: example.org, accounts: { marie: { password: "secret:mail/marie" } } }
+    volumes: ["mail:/srv/mail"]
+volumes:
+  mail: { size: 256m, replicas: 3 }
+"#;
+
+fn heated_home(test: &str, more_services: &str) -> Result<Home> {
+    let home = Home::new(lab(test, &ROOMS.map(|(name, _)| name), &home_images())?, "salon");
+    home.form()?;
+    home.set_secret("mail/marie", "a password of marie")?;
+    let radiators = ROOMS.map(|(name, celsius)| {
+        format!(
+            "  {name}:\n    heats: room\n    power: 50\n    sensor: {{ command: [echo, \"{celsius}\"] }}\n    \
+             element: {{ power: 500, command: {{ on: [\"true\"], off: [\"true\", off] }} }}\n    \
+             comfort: {{ target: 20 }}\n"
+        )
+    });
+    let (address, radiators) = (home.lab.floating(), radiators.concat());
+    home.apply(&format!(
+        "home: maison\naddress: {address}/24\nradiators:\n{radiators}services:{TALKER}{more_services}"
+    ))?;
+    home.wait(120, "a service and the floating address", |status| {
+        status.runs_on("talker").is_some() && status.address_holder().is_some() && status.voters() == 3
+    })?;
+    Ok(home)
+}
+
+/// A request is a verb, a radiator and arguments.
+fn answer(home: &Home, request: &str) -> Result<String> {
+    let words: Vec<String> = serde_json::from_str(request)?;
+    match Vec::from_iter(words.iter().map(String::as_str))[..] {
+        ["thermidor", radiator, ref arguments @ ..] => {
+            Ok(output(&mut home.lab.radiator(radiator)?.thermidor_command(arguments, 60)?)?)
+        }
+        ["address", "floating"] => Ok(home.lab.floating().to_string()),
+        ["address", radiator] => Ok(home.lab.radiator(radiator)?.address().to_string()),
+        ["power-off", radiator] => Ok(home.lab.radiator(radiator)?.power_off().map(|()| String::new())?),
+        _ => bail!("the lab can't do {request}"),
+    }
+}
+
+fn run_script(home: &Home, name: &str) {
+    let mut node = home.lab.client("node");
+    node.arg(format!("{}/page/{name}.js", env!("CARGO_MANIFEST_DIR")));
+    node.env("NODE_PATH", pinned_program("node_modules").unwrap());
+    let mut node =
+        node.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap();
+    let mut answers = node.stdin.take().unwrap();
+    for request in BufReader::new(node.stdout.take().unwrap()).lines() {
+        let answer: Value = match answer(home, &request.unwrap()) {
+            Ok(text) => json!({ "text": text }),
+            Err(why) => json!({ "error": format!("{why:#}") }),
+        };
+        writeln!(answers, "{answer}").unwrap();
+    }
+    assert!(node.wait().unwrap().success(), "tests/page/{name}.js has failed: see above");
+    home.lab.ensure_no_panic().unwrap();
+}
+
+#[test]
+fn a_family_and_its_admin_use_the_page_and_it_outlives_radiators() {
+    let home = heated_home("page-use", "").unwrap();
+    run_script(&home, "daily");
+    run_script(&home, "faults");
+}
+
+#[test]
+fn every_screen_is_accessible() {
+    run_script(&heated_home("page-access", MAIL).unwrap(), "accessible");
+}
