@@ -1,7 +1,6 @@
 //! Who may use the home's web page. Of each link and login the home keeps only a hash.
 
 use crate::name::UnixMs;
-use crate::state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -192,16 +191,6 @@ impl PageRecords {
         }
         *self = Self { was_opened: true, ..new };
         Ok(made.map(|(_, login)| login))
-    }
-}
-
-impl State {
-    /// The port on which the radiators serve the page; `None`: nobody has asked for it, or home.yaml closes it.
-    pub fn page_port(&self) -> Option<u16> {
-        match self.spec().and_then(|spec| spec.page.as_ref()) {
-            Some(page) => (!page.is_closed).then_some(page.port),
-            None => self.page.was_opened.then_some(crate::spec::PAGE_PORT),
-        }
     }
 }
 

@@ -8,6 +8,14 @@ use crate::page::{PageChange, PageLogin, PageRole};
 use crate::state::{State, Weight};
 
 impl State {
+    /// The port on which the radiators serve the page; `None`: nobody has asked for it, or home.yaml closes it.
+    pub fn page_port(&self) -> Option<u16> {
+        match self.spec().and_then(|spec| spec.page.as_ref()) {
+            Some(page) => (!page.is_closed).then_some(page.port),
+            None => self.page.was_opened.then_some(crate::spec::PAGE_PORT),
+        }
+    }
+
     pub(super) fn change_page(&mut self, at: UnixMs, change: &PageChange) -> Applied {
         if !self.has(Feature::Page) {
             return invalid("a radiator with an older version does not know this yet: upgrade it first");

@@ -241,7 +241,7 @@ notify: { ntfy: 'https://ntfy.example/sesame4' }
             edited("image: notes", "image: notes\n    privileged: true"),
             edited("image: notes", "image: other"),
             edited("image: notes", "image: notes\n    env_file: /etc/shadow"),
-            edited("wiki: ./wiki", "wiki: /root/other"),
+            edited("wiki: ./wiki", "wiki: /srv/other"),
             edited("wiki: ./wiki", "wiki: { compose: ./wiki, host: / }"),
             edited("wiki: ./wiki", "wiki: { compose: ./wiki, docker_socket: root-on-every-radiator }"),
             edited("  wiki: ./wiki\n", ""),
@@ -252,6 +252,24 @@ notify: { ntfy: 'https://ntfy.example/sesame4' }
             edited("apps:", "page: { names: evil.example }\napps:"),
         ] {
             assert!(matches!(refused, Err(EditRefusal::Keys(_))), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn a_password_behind_an_anchor_or_on_several_lines_is_not_shown() {
+        for environment in [
+            "*shared",
+            "{ <<: *shared, B: sesame }",
+            "{ A: *one }",
+            "\n      A: |\n        sesame\n        sesame",
+        ] {
+            let text = format!(
+                "home: maison\nx-shared: &shared {{ A: &one sesame }}\nservices:\n  notes:\n    environment: {environment}\n"
+            );
+            let text = if environment.contains('*') { text } else { text.replacen("sesame", "1", 1) };
+            let shown = text_for_page(&text);
+            assert!(!shown.as_ref().is_ok_and(|shown| shown.contains("sesame")), "{shown:?}");
+            println!("{shown:?}");
         }
     }
 

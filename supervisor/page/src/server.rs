@@ -45,7 +45,8 @@ fn facts(line: Option<String>) -> Result<Option<Arc<SiteFacts>>, CommandError> {
 pub async fn serve(listener: std::net::TcpListener, socket: PathBuf, zone: TimeZone) -> io::Result<()> {
     let daemon = Daemon::at(&socket);
     let mut changes = daemon.follow(Changes).await.map_err(io::Error::other)?;
-    let Some(first) = changes.line().await.and_then(facts).map_err(io::Error::other)? else { return Ok(()) };
+    let first = changes.line().await.and_then(facts).map_err(io::Error::other)?;
+    let first = first.ok_or_else(|| io::Error::other("the daemon does not say what to serve"))?;
     let (publish, site) = watch::channel(first);
     let acceptor = tls::acceptor(daemon.clone(), site.clone()).map_err(io::Error::other)?;
     let shared =

@@ -19,6 +19,9 @@ const EMPTY_WORDS: [&str; 12] =
 /// that it uses.
 const COMPOSITION: [&str; 4] = ["api_server.rs", "commands.rs", "context.rs", "mod.rs"];
 
+/// People write these requests, and a misspelt field must not be ignored.
+const API_BODIES: &str = "supervisor/page/src/api/table.rs";
+
 /// Its types are published in the schema of home.yaml under these names.
 const PUBLISHED: &str = "model/yaml/src/schema";
 
@@ -180,6 +183,7 @@ fn every_lock_outlives_a_panic() {
 fn a_record_of_the_next_version_can_be_read() {
     let strict: Vec<_> = rust()
         .filter(|(path, _)| !path.starts_with("model/yaml") && path != Path::new(SIMULATED_ROOM))
+        .filter(|(path, _)| path != Path::new(API_BODIES))
         .filter(|(_, text)| {
             text.lines().any(|l| l.starts_with("#[serde(") && l.contains("deny_unknown_fields"))
         })

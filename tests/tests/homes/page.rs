@@ -19,7 +19,7 @@ radiators:
     heats: room
     power: 50
     sensor: { command: [echo, \"19.3\"] }
-    element: { power: 500, command: { on: [\"true\"], off: [\"true\"] } }
+    element: { power: 500, command: { on: [\"true\"], off: [\"true\", off] } }
     comfort: { target: 20 }
   bureau: { heats: room, power: 50 }
   cave: { heats: room, power: 50 }
@@ -120,14 +120,12 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
     ];
     let home = three_radiators("page-roles");
     let mut clients = Vec::new();
-    for (letter, role) in [('n', None), ('r', Some("read")), ('f', Some("family")), ('a', Some("admin"))] {
+    for (letter, role) in [('r', Some("read")), ('n', None), ('f', Some("family")), ('a', Some("admin"))] {
         let [one, other] = [(); 2].map(|()| role.map_or("none".to_owned(), |role| token(&home, role)));
         let at = address(&home, if letter == 'a' { "bureau" } else { "salon" });
         let secure = || PageClient::secure(&home, address(&home, "cave"));
         clients.push((letter, PageClient::plain(&home, at), one));
-        soon("the page's port", || {
-            clients.last().unwrap().1.get("/").is_ok() && secure().is_ok_and(|it| it.get("/").is_ok())
-        });
+        soon("the page's port", || clients.last().unwrap().1.get("/").is_ok() && secure().is_ok());
         clients.push((letter.to_ascii_uppercase(), secure().unwrap(), other));
     }
     let described = clients[0].1.get("/api/v1/openapi.json").unwrap().json().unwrap();
@@ -231,6 +229,8 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
         .unwrap();
     promtool.stdin.take().unwrap().write_all(metrics.as_bytes()).unwrap();
     assert!(promtool.wait().unwrap().success());
+    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/prometheus/alerts.yml");
+    output(std::process::Command::new("promtool").args(["check", "rules", rules])).unwrap();
 
     let mut stream =
         family.curl("/stream?screen=/").args(["-m", "80"]).stdout(Stdio::piped()).spawn().unwrap();

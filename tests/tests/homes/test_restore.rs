@@ -2,6 +2,8 @@
 //! IMAP shows all messages, while mail itself keeps running. A backup with which mail can't start is reported, and a
 //! daemon that is killed during a test restore leaves nothing behind.
 
+mod page;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -113,6 +115,8 @@ fn a_restore_is_tried_with_the_service_on_it_and_leaves_nothing_whatever_happens
     cannot_start(&home).unwrap();
     shows_less(&home).unwrap();
     is_killed(&home).unwrap();
+    page::backs_up_restores_and_undoes(&home).unwrap();
+    page::changes_passwords(&home, ACCOUNTS[1]).unwrap();
 }
 
 fn form(home: &mut Home) -> Result<()> {

@@ -16,6 +16,7 @@ mod mail_many;
 mod mail_tls;
 pub mod mail_upkeep;
 mod new_image;
+mod openapi;
 mod package_upgrade;
 mod search;
 mod shrinking_home;

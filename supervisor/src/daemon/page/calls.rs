@@ -55,6 +55,8 @@ struct Answers {
     parts: PageParts,
     status: Mutex<Option<(Instant, Arc<State>, HomeStatus)>>,
     commands: Arc<Semaphore>,
+    /// A year of points takes a while to read, and consensus must not wait behind many of them.
+    one_curve: Mutex<()>,
 }
 
 impl Door {
@@ -70,7 +72,12 @@ impl Door {
         let commands = Arc::new(Semaphore::new(deeds::RUNNING_MAX));
         Ok(Self {
             listener,
-            answers: Arc::new(Answers { parts: parts.clone(), status: Mutex::default(), commands }),
+            answers: Arc::new(Answers {
+                parts: parts.clone(),
+                status: Mutex::default(),
+                commands,
+                one_curve: Mutex::default(),
+            }),
         })
     }
 
@@ -203,6 +210,7 @@ impl Answers {
                     );
                     return Err(Problem::new(ProblemCode::Usage, text).into());
                 }
+                let _turn = self.one_curve.lock().await;
                 reply.with(curve(node, history, radiator, from_ms..until_ms, step_ms).await?)
             }
             PageRequest::LastDay(reply) => {

@@ -33,6 +33,8 @@ use tokio::process::Command;
 /// The pause after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
 
+const OTHER_PORT: &str = "give the page another one, as in `page: { port: 8472 }`";
+
 /// Answers a request as the command line's socket does.
 pub type Respond = dyn Fn(ApiConnection, Request) -> BoxFuture<'static, anyhow::Result<()>> + Send + Sync;
 
@@ -60,13 +62,15 @@ pub async fn run(parts: PageParts) {
     let (mut applied, mut local) = (parts.watch.node.state(), parts.logins.local.subscribe());
     loop {
         let now = wanted(&applied.borrow_and_update(), &parts.logins);
-        parts.shared.lock().set_troubles(ProblemCode::Page, None);
+        report(&parts, None);
         let serving = async {
             match &now {
                 Some((port, None)) => {
                     tokio::join!(keep_serving(&parts, *port), local_name::run(&parts.watch.node));
                 }
-                Some((port, Some(user))) => report(&parts, &format!("{user} has its port {port}")),
+                Some((port, Some(user))) => {
+                    report(&parts, Some(format!("{user} has port {port}; {OTHER_PORT}")))
+                }
                 None => {}
             }
             std::future::pending().await
@@ -79,16 +83,15 @@ pub async fn run(parts: PageParts) {
     }
 }
 
-fn report(parts: &PageParts, why: &str) {
-    let text =
-        format!("can't serve the web page: {why}. Another port can be set with `page: {{ port: 8472 }}`");
-    parts.shared.lock().set_troubles(ProblemCode::Page, [text]);
+fn report(parts: &PageParts, why_not: Option<String>) {
+    let text = why_not.map(|why| format!("can't serve the web page: {why}"));
+    parts.shared.lock().set_troubles(ProblemCode::Page, text);
 }
 
 async fn keep_serving(parts: &PageParts, port: u16) {
     loop {
         let Err(why) = serve(parts, port).await;
-        report(parts, &format!("{why:#}"));
+        report(parts, Some(format!("{why:#}")));
         tokio::time::sleep(AGAIN).await;
     }
 }
@@ -96,25 +99,31 @@ async fn keep_serving(parts: &PageParts, port: u16) {
 async fn serve(parts: &PageParts, port: u16) -> anyhow::Result<Infallible> {
     let address = SocketAddr::new(listening_ip(parts.watch.node.identity().own.advertise_ip), port);
     let listener = tokio::net::TcpListener::bind(address).await.and_then(|bound| bound.into_std());
-    let listener = listener.with_context(|| format!("port {port}"))?;
+    let listener = listener.map_err(|why| anyhow::anyhow!("can't open port {port}: {why}; {OTHER_PORT}"))?;
     let door = calls::Door::open(parts).context("the socket for its process")?;
-    parts.shared.lock().set_troubles(ProblemCode::Page, None);
+    report(parts, None);
     tokio::select! {
-        failed = start_on_demand(&parts.paths, &listener) => failed,
+        failed = start_on_demand(parts, &listener) => failed,
         failed = door.answer_calls() => failed,
     }
 }
 
-async fn start_on_demand(paths: &Paths, listener: &TcpListener) -> anyhow::Result<Infallible> {
+async fn start_on_demand(parts: &PageParts, listener: &TcpListener) -> anyhow::Result<Infallible> {
     loop {
         watch_readable(listener.try_clone()?)?.readable().await?.retain_ready();
         let port = OwnedFd::from(listener.try_clone()?);
-        let mut process = own_command(paths, "page-process");
-        let ended = process.stdin(port).kill_on_drop(true).status().await.context("its process")?;
-        anyhow::ensure!(
-            ended.success(),
-            "its process has failed ({ended}); `journalctl -u thermidor` shows why"
-        );
+        let mut process = own_command(&parts.paths, "page-process").stdin(port).kill_on_drop(true).spawn()?;
+        if tokio::time::timeout(AGAIN, process.wait()).await.is_err() {
+            report(parts, None);
+        }
+        let ended = process.wait().await?;
+        if !ended.success() {
+            report(
+                parts,
+                Some(format!("its process has failed ({ended}); `journalctl -u thermidor` shows why")),
+            );
+            tokio::time::sleep(AGAIN).await;
+        }
     }
 }
 
@@ -123,6 +132,6 @@ fn own_command(paths: &Paths, verb: &str) -> Command {
     let is_needed = |name: &str| name.starts_with("THERMIDOR_") || ["PATH", "TZ", "TZDIR"].contains(&name);
     let needed = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_needed));
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("thermidor").arg("--data").arg(&paths.data).arg(verb).env_clear().envs(needed);
+    command.arg0("thermidor").arg(verb).arg("--data").arg(&paths.data).env_clear().envs(needed);
     command
 }
