@@ -19,10 +19,28 @@ pub(super) struct ColdRoom {
     /// While the room is reported as cooling: its lowest temperature, °C.
     lowest_c: Option<f64>,
     is_freezing: bool,
+    last_c: f64,
+    /// The reading in the first test of the sensor since the room has last warmed or been warm enough, °C.
+    tested_c: Option<f64>,
 }
 
 impl ColdRoom {
-    pub fn observe(&mut self, temperature_c: f64, target_c: Option<f64>, has_full_heat: bool, seconds: f64) {
+    /// A test of the sensor holds heat back until the reading falls, so that fall says nothing against the heater. A room
+    /// that falls from test to test does.
+    pub fn excuses(&mut self, temperature_c: f64, target_c: Option<f64>, is_tested: bool) -> bool {
+        let has_warmed = temperature_c > std::mem::replace(&mut self.last_c, temperature_c);
+        self.tested_c.take_if(|_| has_warmed || target_c.is_none_or(|target_c| temperature_c > target_c));
+        is_tested && *self.tested_c.get_or_insert(temperature_c) - temperature_c < COLD_K
+    }
+
+    /// `is_fresh`: the sensor has just reported. An older reading has not seen the heat since.
+    pub fn observe(
+        &mut self,
+        (temperature_c, is_fresh): (f64, bool),
+        target_c: Option<f64>,
+        has_full_heat: bool,
+        seconds: f64,
+    ) {
         self.is_freezing = temperature_c < FROST_C - if self.is_freezing { 0.0 } else { FROST_MARGIN_K };
         let is_cold = target_c.is_some_and(|target_c| temperature_c < target_c - COLD_K);
         self.began = has_full_heat.then_some(match self.began {
@@ -40,7 +58,7 @@ impl ColdRoom {
                 None
             }
             Some(lowest_c) => Some(lowest_c.min(temperature_c)),
-            None => has_fallen.then_some(temperature_c),
+            None => (has_fallen && is_fresh).then_some(temperature_c),
         };
     }
 

@@ -237,13 +237,18 @@ impl Plausibility {
     /// Whether there should be less heat until the reading changes. What is held well reads the same for hours,
     /// like a sensor that is stuck; but it answers to less heat.
     pub fn wants_test(&self, room: Option<&Reckoning>) -> bool {
-        self.is_unchanged_for([3.0, 8.0, 12.0])
-            || (room.is_some_and(Reckoning::was_full) && self.unchanged_s >= SLOW_S)
+        self.is_unchanged_for([3.0, 8.0, 12.0]) || (self.owes_answer(room) && self.unchanged_s >= SLOW_S)
+    }
+
+    fn owes_answer(&self, room: Option<&Reckoning>) -> bool {
+        room.is_some_and(|room| room.is_unanswered(self.step_k))
     }
 
     /// The share of its usual heat that a room or a tank gets in a test. In mild weather half may still be too much.
-    pub fn test_share(&self) -> f64 {
-        if !self.is_tank && self.is_unchanged_for([5.0, 12.0, 18.0]) { 0.0 } else { 0.5 }
+    pub fn test_share(&self, room: Option<&Reckoning>) -> f64 {
+        // Whole degrees have let the most heat into the walls, which leaves the least room for the sun.
+        let hours = if self.owes_answer(room) { [3.0, 5.0, 4.0] } else { [5.0, 12.0, 18.0] };
+        if !self.is_tank && self.is_unchanged_for(hours) { 0.0 } else { 0.5 }
     }
 
     /// Whether the reading has been the same for so long that nothing should be learned from it.

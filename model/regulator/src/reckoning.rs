@@ -10,6 +10,10 @@ const WALLS_MAX_K: f64 = 0.9;
 const DOUBT_K: f64 = 1.2;
 /// The heat fades over this last part of that, K.
 const FADE_K: f64 = 0.4;
+/// A reading that falls by more at once may be the last of a sensor that is failing, K.
+pub(super) const DROP_K: f64 = 0.7;
+/// A room that should have swung by this much more than a step of its sensor has shown that, K.
+const SWING_K: f64 = 1.2;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reckoning {
@@ -21,6 +25,10 @@ pub(super) struct Reckoning {
     walls_k: f64,
     /// How far the room was from its reading at that time, K: it had just crossed the edge of a step.
     edge_k: f64,
+    /// How far the heat may have lifted the air at that time without the reading showing it, K.
+    lifted_k: f64,
+    /// The lowest and the highest rise since, K.
+    range_k: [f64; 2],
     rise_max_k: f64,
     walls_max_k: f64,
     /// The heat that keeps the room where it should be now, W.
@@ -42,11 +50,22 @@ impl Reckoning {
             recent_w: [recent_w; 2],
             walls_k: 0.0,
             edge_k: -change_k.clamp(-step_k, step_k) / 2.0,
+            lifted_k: 0.0,
+            range_k: [0.0; 2],
             rise_max_k: RISE_MAX_K - (-0.7 * change_k - 0.2).clamp(0.0, DOUBT_K),
             walls_max_k: WALLS_MAX_K + step_k,
             holding_w: room.holding_w,
             was_full: false,
         }
+    }
+
+    /// Heat lifts the air. A reading that has dropped in spite of it gives no right to lift it as far again.
+    pub fn after(mut self, before: &Self) -> Self {
+        if self.reading_c() < before.reading_c() - DROP_K {
+            let shown_w = before.recent_w[0].min(self.holding_w);
+            self.lifted_k = self.room.air_k_per_w * (self.recent_w[0] - shown_w).max(0.0);
+        }
+        self
     }
 
     pub fn knows_weather(&self) -> bool {
@@ -63,6 +82,7 @@ impl Reckoning {
         let settling_j_per_k = self.room.capacity_j_per_k + self.room.loss_w_per_k * seconds;
         self.walls_k += (heat_w - self.holding_w) * seconds / settling_j_per_k;
         self.recent_w[1] += (heat_w - self.recent_w[1]) * air_share(seconds);
+        self.range_k = [self.range_k[0].min(self.rise_k()), self.range_k[1].max(self.rise_k())];
         self.was_full |= self.left_k() <= FADE_K;
     }
 
@@ -71,14 +91,29 @@ impl Reckoning {
         self.walls_k + self.room.air_k_per_w * (self.recent_w[1] - self.recent_w[0])
     }
 
-    /// The air cools again within minutes, but heat in the walls stays, and the sun may add to it.
-    fn left_k(&self) -> f64 {
-        (self.rise_max_k - self.rise_k()).min(self.walls_max_k - self.walls_k)
+    /// How far the room may be above its reading, K.
+    pub fn above_k(&self) -> f64 {
+        self.lifted_k + self.rise_k()
     }
 
-    /// The likely temperature, °C. A sensor with steps of `step_k` would have shown a much lower one.
-    pub fn likely_c(&self, step_k: f64) -> f64 {
-        self.reading_c() + (self.edge_k + self.rise_k()).max(-step_k / 2.0 - 0.3)
+    /// The warmest that the room should have been, °C.
+    pub fn highest_c(&self) -> f64 {
+        self.reading_c() + self.range_k[1]
+    }
+
+    /// Whether a sensor with steps of `step_k` should have answered to the heat.
+    pub fn is_unanswered(&self, step_k: f64) -> bool {
+        self.was_full || self.range_k[1] - self.range_k[0] >= step_k + SWING_K
+    }
+
+    /// The air cools again within minutes, but heat in the walls stays, and the sun may add to it.
+    fn left_k(&self) -> f64 {
+        (self.rise_max_k - self.above_k()).min(self.walls_max_k - self.walls_k)
+    }
+
+    /// The likely temperature, °C. The sensor would have shown one that is more than `hidden_k` below its reading.
+    pub fn likely_c(&self, hidden_k: f64) -> f64 {
+        self.reading_c() + (self.edge_k + self.rise_k()).max(-hidden_k)
     }
 
     /// Whether the room has had about all the heat that it gets until its reading moves.

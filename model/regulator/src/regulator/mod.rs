@@ -191,15 +191,16 @@ impl Regulator {
         let allowance = self.overheating.check(&self.spec, inputs, may_be_hot);
         self.limit_w = allowance.computer_w;
         let order = self.order(inputs, &mut decision);
+        let is_tested = self.tests_sensor(&order);
         self.supply(inputs, order, allowance, &mut decision);
         if self.tank.is_none() {
-            self.judge_room(inputs, &mut decision);
+            self.judge_room(inputs, is_tested, &mut decision);
         }
         decision
     }
 
     /// What was reported stays so while the temperature is unknown.
-    fn judge_room(&mut self, inputs: &Inputs<'_>, decision: &mut Decision) {
+    fn judge_room(&mut self, inputs: &Inputs<'_>, is_tested: bool, decision: &mut Decision) {
         let has_element = self.spec.heating.element.is_some();
         if let Some(temperature_c) = decision.temperature_c {
             let is_heating = matches!(
@@ -216,7 +217,10 @@ impl Regulator {
                 }
                 false => self.makes_heat && decision.computer_w >= inputs.reachable_w.min(decision.limit_w),
             };
-            self.cold_room.observe(temperature_c, decision.target_c, is_heating && gives_all, inputs.seconds);
+            let is_excused = self.cold_room.excuses(temperature_c, decision.target_c, is_tested);
+            let has_full_heat = is_heating && gives_all && !is_excused;
+            let reading = (temperature_c, self.plausibility.cadence.is_fresh());
+            self.cold_room.observe(reading, decision.target_c, has_full_heat, inputs.seconds);
         }
         decision.troubles.extend(self.cold_room.troubles(has_element));
     }
@@ -225,7 +229,7 @@ impl Regulator {
     fn has_had_its_fill(&self, inputs: &Inputs<'_>) -> bool {
         let heat_w = self.room.recent_w().max(inputs.element_w);
         self.reckoning.is_some_and(|room| {
-            room.rise_k() > -BELOW_K || heat_w > 2.0 * room.holding_w().max(inputs.reachable_w)
+            room.above_k() > -BELOW_K || heat_w > 2.0 * room.holding_w().max(inputs.reachable_w)
         })
     }
 

@@ -11,7 +11,7 @@ const LARGE: f64 = 5.0;
 /// A large element goes on this far below the aim, and off this far above it, K.
 const ON_K: f64 = 0.145;
 const OFF_K: f64 = 0.5;
-/// A room that is to be this much warmer than it reads is heated up, not held, K.
+/// A room that is to be this much warmer than it should have been yet is heated up, not held, K.
 const RAISED_K: f64 = 0.45;
 
 impl Regulator {
@@ -79,7 +79,7 @@ impl Regulator {
         if both_w < LARGE * alone_w.max(1.0) {
             return;
         }
-        let likely_c = room.likely_c(self.plausibility.step_k());
+        let likely_c = room.likely_c(self.hidden_k());
         let losing_w = self.room.holding_w(aim_c) - self.room.sun_w();
         let is_short = losing_w.max(order.heat_w) > alone_w;
         let is_on = match self.element.is_on() {
@@ -96,6 +96,17 @@ impl Regulator {
         }
     }
 
+    /// Whether there is less heat until the reading moves.
+    pub(super) fn tests_sensor(&self, order: &HeatOrder) -> bool {
+        let room = self.reckoning.as_ref();
+        let is_held = match room {
+            // Until the room has had its fill, more heat is the test.
+            Some(room) => room.was_full() || order.held_c.is_some_and(|c| c - room.highest_c() < RAISED_K),
+            None => matches!(order.activity, Activity::Heating | Activity::Storing | Activity::Disinfecting),
+        };
+        is_held && !self.is_simulated() && self.plausibility.wants_test(room)
+    }
+
     /// Holds heat back while the reading stays the same: what could overheat a room, and half of it as a test. Returns
     /// whether the element must go off at once.
     fn doubt_sensor(&self, both_w: f64, order: &mut HeatOrder) -> bool {
@@ -104,14 +115,9 @@ impl Regulator {
         }
         let room = self.reckoning.as_ref();
         let mut most_w = room.map_or(f64::INFINITY, |room| room.most_w(both_w));
-        let is_tested = match room {
-            // Until the room has had its fill, more heat is the test.
-            Some(room) => room.was_full() || order.held_c.is_some_and(|c| c - room.reading_c() < RAISED_K),
-            None => matches!(order.activity, Activity::Heating | Activity::Storing | Activity::Disinfecting),
-        };
-        if is_tested && self.plausibility.wants_test(room) {
+        if self.tests_sensor(order) {
             let usual_w = order.heat_w.min(both_w).min(room.map_or(both_w, |room| room.holding_w().max(0.0)));
-            most_w = most_w.min(usual_w * self.plausibility.test_share());
+            most_w = most_w.min(usual_w * self.plausibility.test_share(room));
         }
         (order.heat_w, order.with_element_w) = (order.heat_w.min(most_w), order.with_element_w.min(most_w));
         self.reckoning.is_some_and(|room| room.most_w(both_w) == 0.0)

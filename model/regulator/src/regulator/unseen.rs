@@ -2,7 +2,7 @@
 
 use super::demand::FROST_MARGIN_K;
 use super::{Regulator, TIME_CONSTANT_S};
-use crate::reckoning::Reckoning;
+use crate::reckoning::{DROP_K, Reckoning};
 use crate::simulation::Room;
 use crate::store::HeatStore;
 use crate::targets::FROST_C;
@@ -20,6 +20,9 @@ const AIR_MAX_K_PER_W: f64 = 0.006;
 const HEAVIEST: f64 = 1.6;
 /// A sensor whose reports are further apart is slow, s.
 const SELDOM_S: f64 = 1800.0;
+/// How far a room may cool unseen, beyond the sensor's rounding, between quick reports and between slow ones, K.
+const QUICK_HIDES_K: f64 = 0.3;
+const SLOW_HIDES_K: f64 = 3.0;
 /// A fall from one report to the next that is more than a room's usual swing, K.
 const FALL_K: f64 = 1.05;
 /// After such a fall in its first days, a room is taken to need only this share of the heat that it has got.
@@ -52,14 +55,21 @@ impl Regulator {
     /// one takes days to show how little heat the room needs.
     fn warier_after(&self, change_k: f64, mut room: HeatStore) -> HeatStore {
         let (is_young, has_fallen) = (self.balance.is_young(), change_k < -FALL_K);
-        if self.plausibility.cadence.every_s() > SELDOM_S && (has_fallen || is_young) {
-            let share = if has_fallen { 1.0 } else { 0.5 };
+        let has_dropped = change_k < -DROP_K.max(FALL_K * self.plausibility.step_k());
+        if self.plausibility.cadence.every_s() > SELDOM_S && (has_dropped || is_young) {
+            let share = if has_dropped { 1.0 } else { 0.5 };
             room.air_k_per_w = room.air_k_per_w.max(share * self.usual_air_k_per_w(room.loss_w_per_k));
         }
         if is_young && has_fallen {
             room.holding_w *= YOUNG_SHARE;
         }
         room
+    }
+
+    /// How far the room can be below its reading, K. Only a learned room is heated for a fall that no report has shown yet.
+    pub(super) fn hidden_k(&self) -> f64 {
+        let is_reckoned = self.plausibility.cadence.every_s() > SELDOM_S && self.room.learned().is_some();
+        self.plausibility.step_k() / 2.0 + if is_reckoned { SLOW_HIDES_K } else { QUICK_HIDES_K }
     }
 
     /// The room by what is certain. The estimator's best guess may be far off, and the assumption from the power too.
@@ -100,7 +110,8 @@ impl Regulator {
         if let Some(reading_c) = changed_c {
             let change = (before_c.map_or(0.0, |c| reading_c - c), self.plausibility.step_k());
             let room = self.warier_after(change.0, self.wary_room(reading_c, inputs.outdoor_c));
-            self.reckoning = Some(Reckoning::new(room, inputs.outdoor_c, self.room.recent_w(), change));
+            let now = Reckoning::new(room, inputs.outdoor_c, self.room.recent_w(), change);
+            self.reckoning = Some(self.reckoning.map_or(now, |before| now.after(&before)));
         }
         // As if it had neither sun nor people.
         let reckoned = || {

@@ -8,10 +8,18 @@ fn mannheim() -> Vec<(f64, f64)> {
     WeatherYear::parse(include_str!("../../../../examples/weather/mannheim.csv")).unwrap().hours().to_vec()
 }
 
-/// With one heat capacity and with air and walls; the second has a setback, and no outdoor sensor.
-fn rooms() -> [RoomTrial; 3] {
+/// Nine days of February with cold nights and much sun.
+fn piedmont() -> Vec<(f64, f64)> {
+    let rows =
+        include_str!("data/piedmont_february.csv").lines().skip(1).map(|row| row.split_once(',').unwrap());
+    rows.map(|(outdoor_c, sun)| (outdoor_c.parse().unwrap(), sun.parse().unwrap())).collect()
+}
+
+/// With one heat capacity and with air and walls; the second has a setback, and no outdoor sensor, and the last lacks only that.
+fn rooms() -> [RoomTrial; 4] {
     let (plain, massive) = (RoomTrial::default(), RoomTrial { massive: true, ..RoomTrial::default() });
-    [plain, RoomTrial { night_setback: true, without_outdoor_sensor: true, ..massive }, massive]
+    let blind = RoomTrial { without_outdoor_sensor: true, ..massive };
+    [plain, RoomTrial { night_setback: true, ..blind }, massive, blind]
 }
 
 #[test]
@@ -42,8 +50,9 @@ fn slow_and_coarse_sensors_cause_no_alarm_in_a_year() {
         for thermometer in
             [Thermometer::HOURLY, Thermometer::SLEEPY, Thermometer::HALVES, Thermometer::WHOLES]
         {
-            let trial = DeviceTrial::workstation(room, thermometer);
-            assert_eq!(trial.regulated(&weather).troubles, [], "{trial:?}");
+            for trial in [DeviceTrial::mini_pc, DeviceTrial::workstation].map(|of| of(room, thermometer)) {
+                assert_eq!(trial.regulated(&weather).troubles, [], "{trial:?}");
+            }
         }
     }
 }
@@ -67,6 +76,37 @@ fn a_stuck_sensor_overheats_no_room_by_more_than_3_k_and_is_found() {
             }
         }
     }
+}
+
+#[test]
+fn a_sensor_that_sticks_at_the_worst_moment_overheats_no_room_by_more_than_3_k() {
+    let (mannheim, piedmont) = (mannheim(), piedmont());
+    let from_day = |day: usize| &mannheim[day * 24..(day + 9) * 24];
+    let [plain, _, massive, blind] = rooms();
+    let blind_plain = RoomTrial { without_outdoor_sensor: true, ..plain };
+    let overheated: Vec<_> = [
+        ("before sunny days", &piedmont[..], blind, Thermometer::WHOLES, 30, 0.0),
+        ("from the start, in mild weather", from_day(80), blind, Thermometer::USUAL, 0, -1.0),
+        ("while the element lifts the air", from_day(0), blind, Thermometer::USUAL, 130, -1.0),
+        ("a step below the target", from_day(320), blind_plain, Thermometer::HALVES, 130, -1.0),
+        ("before the air is learned", from_day(80), massive, Thermometer::HOURLY, 75, -1.0),
+    ]
+    .into_iter()
+    .map(|(when, weather, room, thermometer, hour, by_k)| {
+        let fault = Some((hour, SensorFault::Stuck(by_k)));
+        (when, DeviceTrial { fault, ..DeviceTrial::mini_pc(room, thermometer) }.overheated_k(weather))
+    })
+    .filter(|(_, overheated_k)| *overheated_k > 3.0)
+    .collect();
+    assert_eq!(overheated, []);
+}
+
+#[test]
+fn a_large_element_keeps_a_room_warm_between_hourly_reports() {
+    let (weather, [.., massive, _]) = (mannheim(), rooms());
+    let trial = DeviceTrial::mini_pc(massive, Thermometer::HOURLY);
+    let [ours, theirs] = [trial.regulated(&weather), trial.with_hysteresis(&weather)].map(|it| it.under_kh);
+    assert!(ours <= theirs, "{ours} K·h against {theirs}");
 }
 
 #[test]
