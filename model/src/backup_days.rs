@@ -9,25 +9,27 @@ pub const DAYS_SHOWN: usize = 14;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// By `FRIEND/SUBJECT`, the numbers of the days since 1970, in UTC.
+/// By `FRIEND/SUBJECT`, numbers of days since 1970, in UTC: the first that was noted, and the recent ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupDays(BTreeMap<String, BTreeSet<u64>>);
 
 impl BackupDays {
     pub(crate) fn note(&mut self, subject: &Subject, friend: &HomeName, at: UnixMs) {
-        let today = at / DAY_MS;
-        self.0.entry(format!("{friend}/{subject}")).or_default().insert(today);
-        self.0.retain(|_, days| {
-            days.retain(|day| day.abs_diff(today) < DAYS_SHOWN as u64);
-            !days.is_empty()
-        });
+        let (today, days) = (at / DAY_MS, self.0.entry(format!("{friend}/{subject}")).or_default());
+        days.insert(today);
+        let first = days.first().copied();
+        days.retain(|day| Some(*day) == first || day.abs_diff(today) < DAYS_SHOWN as u64);
     }
 
-    /// Today is the last.
-    pub fn of(&self, subject: &Subject, friend: &HomeName, now: UnixMs) -> [bool; DAYS_SHOWN] {
+    /// Today is the last. Of the days before the first that was noted nothing is known.
+    pub fn of(&self, subject: &Subject, friend: &HomeName, now: UnixMs) -> [Option<bool>; DAYS_SHOWN] {
         let days = self.0.get(&format!("{friend}/{subject}"));
-        let first = (now / DAY_MS + 1).saturating_sub(DAYS_SHOWN as u64);
-        std::array::from_fn(|later| days.is_some_and(|days| days.contains(&(first + later as u64))))
+        let oldest = (now / DAY_MS + 1).saturating_sub(DAYS_SHOWN as u64);
+        std::array::from_fn(|later| {
+            let day = oldest + later as u64;
+            days.filter(|days| days.first().is_some_and(|first| *first <= day))
+                .map(|days| days.contains(&day))
+        })
     }
 }
 
@@ -40,7 +42,8 @@ mod tests {
         let (subject, friend) = (Subject::Service(crate::testing::mail()), "alpes".parse().unwrap());
         let mut days = BackupDays::default();
         (100..=130).filter(|day| *day != 128).for_each(|day| days.note(&subject, &friend, day * DAY_MS + 5));
-        assert_eq!(days.of(&subject, &friend, 131 * DAY_MS)[9..], [true, false, true, true, false]);
-        assert_eq!(days.0["alpes/mail"].len(), DAYS_SHOWN - 1);
+        assert_eq!(days.of(&subject, &friend, 131 * DAY_MS)[9..], [true, false, true, true, false].map(Some));
+        assert_eq!(days.of(&subject, &friend, 101 * DAY_MS)[..12], [None; 12]);
+        assert_eq!(days.0["alpes/mail"].len(), DAYS_SHOWN);
     }
 }

@@ -141,7 +141,7 @@ impl PageRecords {
     }
 
     /// For a home that goes on from an older state, which may have logins that were revoked since, and after a theft.
-    pub(crate) fn end_all(&mut self) {
+    pub fn end_all(&mut self) {
         self.links.clear();
         self.logins.clear();
     }
@@ -185,6 +185,10 @@ impl PageRecords {
         if let Some((hash, login)) = &made {
             new.logins.insert((*hash).clone(), login.clone());
             new.logins_made = login.number;
+        }
+        // Only when there is no room, so that a clock which is far ahead for a moment logs nobody out.
+        if new.logins.len() > LOGINS_MAX {
+            new.logins.retain(|_, login| login.is_valid(at));
         }
         if new.links.len().max(new.logins.len()) > LOGINS_MAX {
             return Err(PageRefusal::TooMany);

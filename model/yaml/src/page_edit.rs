@@ -3,7 +3,7 @@
 //! before a reader opens any file that they name.
 
 use super::diagnostics::{Findings, Place};
-use super::sealed_text::{HIDDEN, spelled_out};
+use super::sealed_text::{HIDDEN, is_reference, spelled_out};
 use super::yaml_tree::{self, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::masks::with_bare_urls;
@@ -15,9 +15,9 @@ const FREE: [&str; 9] = [
     "placement|silence|backup",
     "page.titles|family_range",
     "energy.co2|feed_in|limit|shed",
-    "energy.price.usual|add|factor|mqtt",
+    "energy.price.usual",
     "apps|services.*.heat|place|backup",
-    "apps|volumes.*.size|replicas|durability",
+    "apps|volumes.*.size",
     "services.*.cpus|mem_limit",
 ];
 
@@ -26,11 +26,18 @@ const SENSORS: [&str; 4] = [
     "radiators.*.sensor|case|meter",
     "radiators.*.air.co2|humidity|presence|window",
     "outdoor|presence",
-    "energy.surplus",
+    "energy.surplus|price",
 ];
 
 /// The keys of a sensor that neither run a program, nor read any file, nor call a URL.
-const OF_SENSOR: &str = "mqtt|hwmon|thermal|simulated|offset|factor|unit";
+const OF_SENSOR: &str = "mqtt|hwmon|thermal|offset|factor|unit|add";
+
+/// All that the page may change of a radiator with an element. The other keys are what stops a real heater.
+const BESIDE_ELEMENT: &str = "radiators.*.comfort|room|limit|quiet|air|idle";
+
+/// Any text below one of these keys may be a password.
+const PRIVATE: [&str; 8] =
+    ["environment", "command", "entrypoint", "headers", "body", "ntfy", "webhook", "heartbeat"];
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EditRefusal {
@@ -79,14 +86,28 @@ fn tree(text: &str) -> Result<Node, EditRefusal> {
 
 /// The places of what may be a password, each with the beginning that may be shown.
 fn private_values(text: &str) -> Result<BTreeMap<Place, String>, EditRefusal> {
-    let root = tree(text)?;
     let mut private = spelled_out(text).ok_or(EditRefusal::Unmaskable)?;
-    for (path, node) in leaves(&root) {
-        let Value::Text(value) = &node.value else { continue };
-        let is_address = matches!(path[..], ["notify", "ntfy" | "webhook" | "heartbeat", ..]);
-        if value != HIDDEN && !value.starts_with("secret:") && (is_address || with_bare_urls(value) != *value)
-        {
-            private.entry(node.place).or_default();
+    let root = tree(text)?;
+    let mut open = vec![(&root, false)];
+    while let Some((node, is_private)) = open.pop() {
+        match &node.value {
+            Value::Map(entries) => {
+                open.extend(
+                    entries
+                        .iter()
+                        .map(|(key, node)| (node, is_private || PRIVATE.contains(&key.text.as_str()))),
+                );
+            }
+            Value::List(items) => open.extend(items.iter().map(|item| (item, is_private))),
+            Value::Text(value) if is_private || with_bare_urls(value) != *value => {
+                let assigned = value
+                    .split_once('=')
+                    .filter(|(name, _)| name.chars().all(|c| c.is_alphanumeric() || c == '_'));
+                if !is_reference(assigned.map_or(value, |(_, value)| value)) {
+                    private.entry(node.place).or_default();
+                }
+            }
+            _ => {}
         }
     }
     Ok(private)
@@ -145,9 +166,24 @@ fn ensure_safe(old: &str, new: &str) -> Result<(), EditRefusal> {
     let [old, new]: [BTreeSet<(Vec<&str>, String)>; 2] = [&old, &new].map(|root| {
         leaves(root).into_iter().map(|(path, node)| (path, super::addition::plain(node))).collect()
     });
+    // The plan shows a changed sensor whole, with the values of its variables.
+    let is_of_closed_sensor = |path: &[&str]| {
+        let mut lengths = SENSORS.into_iter().filter(|at| is_below(path, at)).map(|at| at.split('.').count());
+        lengths.any(|length| {
+            old.iter().any(|(other, value)| other.starts_with(&path[..length]) && !is_free(other, value))
+        })
+    };
+    let guards_element = |path: &[&str]| match path {
+        ["radiators", name, ..] if !is_below(path, BESIDE_ELEMENT) => {
+            old.iter().any(|(other, _)| other.starts_with(&["radiators", name, "element"]))
+        }
+        _ => false,
+    };
     let is_unsafe = |leaf @ (path, value): &&(Vec<&str>, String)| {
-        let refers = |text: &str| text.contains(['$']) || text.contains("secret:") || text.contains(HIDDEN);
+        let refers = |text: &str| text.contains('$') || text.contains("secret:") || text.contains(HIDDEN);
         !is_free(path, value)
+            || is_of_closed_sensor(path)
+            || guards_element(path)
             || (new.contains(*leaf) && (refers(value) || path.iter().any(|key| refers(key))))
     };
     let refused = old.symmetric_difference(&new).filter(is_unsafe);
@@ -155,12 +191,13 @@ fn ensure_safe(old: &str, new: &str) -> Result<(), EditRefusal> {
     if refused.is_empty() { Ok(()) } else { Err(EditRefusal::Keys(refused.into_iter().take(8).collect())) }
 }
 
+fn is_below(path: &[&str], pattern: &str) -> bool {
+    let steps: Vec<&str> = pattern.split('.').collect();
+    let fits = |(step, key): (&&str, &&str)| *step == "*" || step.split('|').any(|choice| choice == *key);
+    path.len() >= steps.len() && steps.iter().zip(path).all(fits)
+}
+
 fn is_free(path: &[&str], value: &str) -> bool {
-    let is_below = |pattern: &str| {
-        let steps: Vec<&str> = pattern.split('.').collect();
-        let fits = |(step, key): (&&str, &&str)| *step == "*" || step.split('|').any(|choice| choice == *key);
-        path.len() >= steps.len() && steps.iter().zip(path).all(fits)
-    };
     let is_number = value.trim_matches('"').parse::<f64>().is_ok();
     match path {
         // A merge puts its keys a level higher than their paths say.
@@ -170,7 +207,8 @@ fn is_free(path: &[&str], value: &str) -> bool {
         ["energy", "price"] => is_number,
         ["energy", "price", hours] if hours.starts_with(|c: char| c.is_ascii_digit()) => is_number,
         _ => {
-            FREE.into_iter().any(is_below) || SENSORS.iter().any(|at| is_below(&format!("{at}.{OF_SENSOR}")))
+            FREE.iter().any(|pattern| is_below(path, pattern))
+                || SENSORS.iter().any(|at| is_below(path, &format!("{at}.{OF_SENSOR}")))
         }
     }
 }
@@ -187,6 +225,10 @@ radiators:
     power: 35
     comfort: { target: 20 }
   cave: { heats: room, power: 35, sensor: { http: 'http://admin:sesame1@plug.lan/t' } }
+  attic:
+    power: 50
+    sensor: { mqtt: attic }
+    element: { power: 500, command: { on: [ plug, sesame7 ], off: [ plug ] } }
 apps:
   wiki: ./wiki
 services:
@@ -197,6 +239,8 @@ services:
       TOKEN: secret:token
     command: [ notes, --key, 'sesame3' ]
 notify: { ntfy: 'https://ntfy.example/sesame4' }
+filler: [ { name: folding, image: folding, environment: [ PASSKEY=sesame5, 'TEAM=${TEAM}' ] } ]
+outdoor: { http: { url: 'http://ha.lan/t', headers: { X-Api-Key: sesame6 } } }
 ";
 
     fn edited(from: &str, to: &str) -> Result<String, EditRefusal> {
@@ -228,6 +272,10 @@ notify: { ntfy: 'https://ntfy.example/sesame4' }
     fn nothing_that_runs_reads_or_calls_something_can_be_changed() {
         let salon = |line: &str| edited("    power: 35\n", &format!("    power: 35\n    {line}\n"));
         for refused in [
+            edited("mqtt: attic", "mqtt: garden"),
+            edited("outdoor: { http", "outdoor: { offset: 1, http"),
+            edited("wiki: ./wiki", "wiki: { compose: ./wiki, replicas: 1 }"),
+            salon("sensor: { simulated: { start: 10 } }"),
             salon("sensor: { command: id }"),
             salon("sensor: { file: /etc/shadow }"),
             salon("sensor: { http: 'http://localhost:2375' }"),
@@ -269,7 +317,6 @@ notify: { ntfy: 'https://ntfy.example/sesame4' }
             let text = if environment.contains('*') { text } else { text.replacen("sesame", "1", 1) };
             let shown = text_for_page(&text);
             assert!(!shown.as_ref().is_ok_and(|shown| shown.contains("sesame")), "{shown:?}");
-            println!("{shown:?}");
         }
     }
 

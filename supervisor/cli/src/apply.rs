@@ -14,6 +14,7 @@ use crate::output::confirmed;
 use apps::{AppFolders, PendingCopies};
 use changed_images::{ChangedImageArgs, ChangedImages};
 use clap::Args;
+pub(crate) use old_copy::note_applied;
 use reader::{HomeReader, ParsedHome};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;

@@ -14,7 +14,7 @@ use std::process::Command;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
-use thermidor_yaml::{EditRefusal, edited_on_page};
+use thermidor_yaml::{Change, EditRefusal, Kind, edited_on_page};
 
 #[derive(Debug, Args)]
 pub struct EditArgs {
@@ -122,17 +122,30 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
         return Err(elsewhere("the home's copy of its files would change more than your text does"));
     }
     apply::without_excerpts(&file, &text)?;
-    let copy =
-        own_file(paths, &state)?.filter(|_| is_final).map(|file| Draft::of(&file, &text)).transpose()?;
-    let mut proposal = apply::Proposal::of(paths, &file, text, true)?;
+    let own = own_file(paths, &state)?.filter(|_| is_final);
+    let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
+    let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
     if proposal.revision() != revision {
         return Err(stale());
+    }
+    if let Some(change) = proposal.difference.changes.iter().find(|change| takes_something_away(change)) {
+        return Err(elsewhere(&format!("the page may not make this change: {change}")));
     }
     proposal.keep_folder();
     let consent = Consent { dry_run: !is_final, yes: true, keep_overrides: true };
     apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || {
-        copy.map_or(Ok(()), Draft::save)
+        copy.map_or(Ok(()), Draft::save)?;
+        own.iter().for_each(|file| apply::note_applied(paths, file, &text));
+        Ok(())
     })
+}
+
+/// Whether it loses data, or removes a radiator, a volume or a service's backups.
+fn takes_something_away(change: &Change) -> bool {
+    let steps: Vec<&str> = change.what.split('.').collect();
+    change.loses
+        || (change.kind == Kind::Removed
+            && matches!(steps[..], ["radiators" | "volumes", _] | [_, _, "backup"]))
 }
 
 /// As with git, the variable may have arguments.

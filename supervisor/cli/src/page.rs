@@ -140,7 +140,7 @@ fn invite(paths: &Paths, person: String, is_admin: bool, format: Format) -> Resu
     let first = first.as_ref().ok_or_else(|| CommandError::new("the page has no address yet"))?;
     if made.is_local {
         eprintln!(
-            "warning: the home has no majority, so this link only shows the rooms, and only until this radiator restarts"
+            "warning: the home has no majority, so this link can change nothing, and works only at this radiator, until it restarts"
         );
     }
     let until = made.expires_ms.map(local_time).unwrap_or_default();

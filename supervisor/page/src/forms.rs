@@ -10,14 +10,12 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use serde_json::Value;
 use std::sync::Arc;
+use thermidor_api::CommandError;
 use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
 use thermidor_api::page::deed::{Deed, DeedReport};
-use thermidor_api::page::logins::INVITATION_S;
 use thermidor_api::page::{
-    Act, HomeYaml, LogOut, OwnMailbox, PeekLink, Relayed, Right, UseLink, View, WhoAmI, YamlDraft,
+    Act, HomeYaml, Invite, LogOut, OwnMailbox, PeekLink, Right, UseLink, View, WhoAmI, YamlDraft,
 };
-use thermidor_api::{CommandError, request};
-use thermidor_model::page::PageRole;
 use thermidor_model::{Problem, ProblemCode};
 
 type Visited = Extension<Arc<Visit>>;
@@ -182,8 +180,7 @@ pub async fn edit(Extension(visit): Visited) -> Response {
 pub async fn invite(Extension(visit): Visited) -> Response {
     let done = async {
         let person = visit.field("person").trim().to_owned();
-        let ask = request::PageInvite { person: person.clone(), role: PageRole::Family, ttl_s: INVITATION_S };
-        let made = visit.daemon.ask(Relayed(ask)).await?;
+        let made = visit.daemon.ask(Invite { person: person.clone() }).await?;
         let said = outcome::of_invitation(&person, &made, &visit.locale());
         Ok(html(StatusCode::OK, outcome::page(said, "/system", &visit.site(), &visit.locale())))
     };

@@ -65,6 +65,7 @@ pub async fn answer(
 }
 
 async fn admit(visit: &mut Visit, peer: Peer, body: Incoming) -> Result<(), Rejection> {
+    check(&visit.site(), peer, &visit.head)?;
     let count = if is_change(&visit.head) { CHANGE_COUNTS } else { 1 };
     if !visit.shared.rates.lock().admits(peer.client, count, Instant::now()) {
         return Err((
@@ -73,7 +74,6 @@ async fn admit(visit: &mut Visit, peer: Peer, body: Incoming) -> Result<(), Reje
             "too many requests came from your address".into(),
         ));
     }
-    check(&visit.site(), peer, &visit.head)?;
     let is_yaml = visit.head.uri.path() == "/edit"
         && is_change(&visit.head)
         && visit.daemon.ask(WhoAmI).await.is_ok_and(|viewer| viewer.has(Right::Manage));
@@ -121,7 +121,7 @@ fn check(site: &SiteFacts, peer: Peer, head: &Parts) -> Result<(), Rejection> {
 }
 
 /// Private addresses, Tailscale's, and the public IPv6 networks that this radiator is in.
-fn is_in_lan(site: &SiteFacts, client: IpAddr) -> bool {
+pub fn is_in_lan(site: &SiteFacts, client: IpAddr) -> bool {
     client.is_loopback()
         || match client {
             IpAddr::V4(ip) => {

@@ -11,6 +11,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::tz::TimeZone;
 use std::convert::Infallible;
 use std::io;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -92,19 +93,26 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, acceptor: TlsAccepto
 /// A connection that counts against its client's limit.
 struct Place {
     shared: Arc<Shared>,
-    client: std::net::IpAddr,
+    client: IpAddr,
+    counted_as: IpAddr,
 }
 
 impl Place {
-    fn take(shared: &Arc<Shared>, client: std::net::IpAddr) -> Option<Self> {
-        let is_admitted = shared.rates.lock().connect(client);
-        is_admitted.then(|| Self { shared: shared.clone(), client })
+    fn take(shared: &Arc<Shared>, client: IpAddr) -> Option<Self> {
+        // All who are outside of the LAN share one client's limits, so that they can't keep the family out.
+        let counted_as = if guards::is_in_lan(&shared.site.borrow(), client) {
+            client
+        } else {
+            Ipv4Addr::UNSPECIFIED.into()
+        };
+        let is_admitted = shared.rates.lock().connect(counted_as);
+        is_admitted.then(|| Self { shared: shared.clone(), client, counted_as })
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.shared.rates.lock().disconnect(self.client);
+        self.shared.rates.lock().disconnect(self.counted_as);
     }
 }
 
@@ -119,7 +127,7 @@ async fn converse(stream: TcpStream, place: &Place, router: Router, acceptor: Tl
         return answer(stream, peer, &place.shared, router).await;
     }
     // Each handshake is work for the daemon. One too many waits, so that its request can still be told why.
-    while !place.shared.rates.lock().admits(peer.client, 1, Instant::now()) {
+    while !place.shared.rates.lock().admits(place.counted_as, 1, Instant::now()) {
         sleep(REQUEST_EVERY).await;
     }
     answer(timeout(SILENT_MAX, acceptor.accept(stream)).await??, peer, &place.shared, router).await

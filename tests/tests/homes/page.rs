@@ -259,8 +259,13 @@ fn edits_as_the_command_does(home: &Home, admin: &PageClient<'_>) {
     };
 
     let marker = home.lab.dir().join("was-root");
-    let rooted = send(&shown.replace("[echo, \"19.3\"]", &format!("[touch, {marker:?}]")), "");
-    assert!(rooted.status == 409 && rooted.body.contains("radiators.salon.sensor.command"), "{rooted:?}");
+    let rooted = send(
+        &shown.replace("bureau: {", &format!("bureau: {{ sensor: {{ command: [touch, {marker:?}] }},")),
+        "",
+    );
+    assert!(rooted.status == 409 && rooted.body.contains("radiators.bureau.sensor.command"), "{rooted:?}");
+    let smaller = send(&shown.replace("  cave: { heats: room, power: 50 }\n", ""), "");
+    assert!(smaller.status == 409 && smaller.body.contains("may not make this change"), "{smaller:?}");
     let too_hot = send(&shown.replace("target: 20", "target: 68"), "");
     assert!(too_hot.body.contains("home.yaml:8:24: ") && !too_hot.body.contains("sesame"), "{too_hot:?}");
 

@@ -59,6 +59,8 @@ requests! {
         LastDay -> BTreeMap<String, Vec<HistoryPoint>>,
         Mailboxes -> Vec<MailboxView>,
         OwnMailbox { form: MailboxForm } -> MailboxOutcome,
+        /// Makes a link for a family member.
+        Invite { person: String } -> logins::PageInvitation,
         HomeYaml -> YamlDraft,
         Act { deed: Deed } -> DeedReport,
         /// One of the command line's requests.
@@ -188,14 +190,13 @@ impl PageRequest {
                 Right::Look
             }
             Self::Mailboxes(_) | Self::OwnMailbox { .. } => Right::Mail,
-            Self::HomeYaml(_) => Right::Manage,
+            Self::HomeYaml(_) | Self::Invite { .. } => Right::Manage,
             Self::Act { deed, .. } => deed.needs(),
             Self::Relay { request } => match &**request {
                 Request::Status(_) | Request::Energy { .. } => Right::Look,
                 Request::Events { .. } | Request::Backups(_) | Request::Explain { .. } => Right::Inspect,
                 Request::Logs { .. }
                 | Request::PageLogins(_)
-                | Request::PageInvite { role: PageRole::Family, .. }
                 | Request::Mail {
                     ask:
                         MailRequest::People(PeopleRequest::Aliases(_)) | MailRequest::Queue(QueueRequest::List(_)),

@@ -62,8 +62,8 @@ pub struct AppFacts {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct BackupRow {
     pub line: BackupLine,
-    /// Whether one was made on each of the last days.
-    pub days: [bool; DAYS_SHOWN],
+    /// Whether one was made on each of the last days; `None` before the first that the home has noted.
+    pub days: [Option<bool>; DAYS_SHOWN],
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -10,10 +10,15 @@ use thermidor_api::page::view::BackupRow;
 use thermidor_model::backup_days::DAYS_SHOWN;
 use thermidor_model::{ProblemCode, ProblemSubject};
 
-fn bars(days: [bool; DAYS_SHOWN]) -> Markup {
-    let label =
-        format!("Backed up on {} of the last {DAYS_SHOWN} days", days.iter().filter(|it| **it).count());
-    html! { span.days role="img" aria-label=(label) { @for was_made in days { i.no[!was_made] {} } } }
+fn bars(days: [Option<bool>; DAYS_SHOWN]) -> Markup {
+    let (known, made) = (days.iter().flatten().count(), days.iter().flatten().filter(|it| **it).count());
+    html! {
+        @if known > 0 {
+            span.days role="img" aria-label={ "Backed up on " (made) " of the last " (known) " days" } {
+                @for was_made in days.into_iter().flatten() { i.no[!was_made] {} }
+            }
+        }
+    }
 }
 
 fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Markup {
@@ -49,7 +54,7 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
                                     @else { "Last complete: " (scene.when(rows.iter().map(|row| row.line.made_ms).min().flatten())) }
                                 }
                             }
-                            (bars(std::array::from_fn(|day| rows.iter().all(|row| row.days[day]))))
+                            (bars(std::array::from_fn(|day| rows.iter().filter_map(|row| row.days[day]).min())))
                         } }
                     }
                 }
@@ -126,7 +131,7 @@ fn restores(scene: &Scene<'_>) -> Markup {
         @if let Some(Ok(service)) = saved.first().map(|name| name.parse()) {
             section #restore .card {
                 h2 { "Restore a file or folder" }
-                p.soft { "The service stops for a moment. What is replaced is set aside, so you can undo it." }
+                p.soft { "The service keeps running, and nothing is overwritten. What is missing comes back, and a file that differs is put beside the present one, as " code { "NAME.restored-DATE" } "." }
                 (action_with(scene, "Restore", &Deed::Restore { service, path: String::new(), as_of: None }, "thermidor restore SERVICE PATH", html! {
                     label { "Service" select name="service" { @for name in &saved { option value=(name) { (scene.title(name)) } } } }
                     label { "Path, or mail account and folder" input name="path" required placeholder="/data/photos"; }

@@ -11,6 +11,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::history::STEP_MS;
+use thermidor_api::page::logins::INVITATION_S;
 use thermidor_api::page::view::{AppFacts, HomeGlance, HomeView};
 use thermidor_api::page::{
     CALL_MAX, POINTS_MAX, PageCall, PageRequest, Right, SOCKET, Viewer, YamlDraft, no_login,
@@ -54,7 +55,8 @@ pub(super) struct Door {
 struct Answers {
     parts: PageParts,
     status: Mutex<Option<(Instant, Arc<State>, HomeStatus)>>,
-    commands: Arc<Semaphore>,
+    /// For the others, and for the family.
+    commands: [Arc<Semaphore>; 2],
     /// A year of points takes a while to read, and consensus must not wait behind many of them.
     one_curve: Mutex<()>,
 }
@@ -69,7 +71,7 @@ impl Door {
         let listener = UnixListener::bind(&socket)?;
         fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
         chown(&socket, Some(NOBODY), None)?;
-        let commands = Arc::new(Semaphore::new(deeds::RUNNING_MAX));
+        let commands = [(); 2].map(|()| Arc::new(Semaphore::new(deeds::RUNNING_MAX)));
         Ok(Self {
             listener,
             answers: Arc::new(Answers {
@@ -227,6 +229,11 @@ impl Answers {
             PageRequest::OwnMailbox { form, reply } => {
                 reply.with(thermidor_mail::change_own_mailbox(mail, form).await)
             }
+            PageRequest::Invite { person, reply } => {
+                let made = logins.invite(person.clone(), PageRole::Family, INVITATION_S).await?;
+                deeds::record(node, &viewer, &format!("thermidor page invite {person}"));
+                reply.with(made)
+            }
             PageRequest::HomeYaml(reply) => {
                 let declared = specs.sealed.opened_state(&state).declared;
                 let (revision, text) = declared.map(|it| (it.revision, it.text)).unwrap_or_default();
@@ -237,7 +244,8 @@ impl Answers {
                 })
             }
             PageRequest::Act { deed, reply } => {
-                let turn = self.commands.clone().try_acquire_owned().map_err(|_| deeds::too_many())?;
+                let turns = &self.commands[usize::from(deed.needs() == Right::Heat)];
+                let turn = turns.clone().try_acquire_owned().map_err(|_| deeds::too_many())?;
                 reply.with(deeds::run(node, paths, viewer, deed, turn).await?)
             }
             PageRequest::Changes(_) | PageRequest::Relay { .. } => {

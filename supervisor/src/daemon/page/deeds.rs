@@ -21,10 +21,14 @@ use tokio::net::unix::pipe;
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::{info, warn};
 
+/// Of the family's commands, and as many of the others, which may take hours.
 pub(super) const RUNNING_MAX: usize = 12;
 
 /// A command that takes longer goes on without its caller.
 const WAIT_MAX: Duration = Duration::from_secs(25);
+
+/// A command that is refused ends sooner.
+const REFUSES_WITHIN: Duration = Duration::from_secs(2);
 
 const OUTPUT_MAX: usize = 64 << 10;
 
@@ -75,14 +79,18 @@ pub(super) async fn run(
     let running = tokio::spawn({
         let (node, paths, output) = (node.clone(), paths.clone(), output.clone());
         async move {
-            let ended = execute(&paths, &deed, &output).await;
-            drop(turn);
-            let ended =
-                ended.unwrap_or_else(|why| Err(CommandError::new(format!("can't run the command: {why:#}"))));
-            if deed.is_change() && ended.is_ok() {
-                tokio::spawn(record(node, format!("{} ran `{}` on the page", viewer.person, deed.command())));
+            let mut running = std::pin::pin!(execute(&paths, &deed, &output));
+            // A command that fails late, or never ends, may have changed something too.
+            let soon = tokio::time::timeout(REFUSES_WITHIN, &mut running).await.ok();
+            if deed.is_change() && matches!(soon, None | Some(Ok(Ok(())))) {
+                record(&node, &viewer, &deed.command());
             }
-            ended
+            let ended = match soon {
+                Some(ended) => ended,
+                None => running.await,
+            };
+            drop(turn);
+            ended.unwrap_or_else(|why| Err(CommandError::new(format!("can't run the command: {why:#}"))))
         }
     });
     let ended = tokio::time::timeout(WAIT_MAX, running).await.ok();
@@ -92,13 +100,16 @@ pub(super) async fn run(
     Ok(DeedReport { command, output, has_ended: ended.is_some(), error: ended.and_then(Result::err) })
 }
 
-async fn record(node: Node, text: String) {
+/// Lets the events say who has run a command.
+pub(super) fn record(node: &Node, viewer: &Viewer, command: &str) {
+    let (node, text) = (node.clone(), format!("{} ran `{command}` on the page", viewer.person));
     info!("{text}");
-    if let Err(why) =
-        propose_command(&node, Command::Tell { weight: Weight::Note, key: "page/deed".into(), text }).await
-    {
-        warn!("can't record who has used the page: {why}");
-    }
+    tokio::spawn(async move {
+        let tell = Command::Tell { weight: Weight::Note, key: "page/deed".into(), text };
+        if let Err(why) = propose_command(&node, tell).await {
+            warn!("can't record who has used the page: {why}");
+        }
+    });
 }
 
 /// The command reads its deed from standard input, which is a socket, and writes its result back there.

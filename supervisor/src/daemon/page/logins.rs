@@ -59,6 +59,16 @@ impl Logins {
         state.page_port().or((!is_declared && self.local.borrow().was_opened).then_some(PAGE_PORT))
     }
 
+    /// A theft ends this radiator's own logins as it ends the home's.
+    pub(super) async fn end_own_after_thefts(&self) {
+        let mut applied = self.node.state();
+        let mut keys = applied.borrow_and_update().keys.number;
+        while let Ok(state) = applied.wait_for(|state| state.keys.number != keys).await {
+            keys = state.keys.number;
+            self.local.send_modify(PageRecords::end_all);
+        }
+    }
+
     pub(super) fn login(&self, token: &str) -> Option<PageLogin> {
         let (hash, now, state) = (secret_hash(token), unix_ms(), self.node.state().borrow());
         let Some(login) = state.page.login(&hash, now) else {
@@ -227,7 +237,7 @@ fn hashes_of(records: &PageRecords, is_meant: impl Fn(&str, Option<u64>) -> bool
 fn listed(all: [(&PageRecords, Vec<String>); 2]) -> LoginList {
     let mut list = LoginList::default();
     for (records, hashes) in all {
-        list.logins.extend(hashes.iter().filter_map(|hash| records.logins.get(hash)).cloned());
+        list.logins.extend(hashes.iter().filter_map(|hash| records.login(hash, unix_ms())).cloned());
         list.links.extend(hashes.iter().filter_map(|hash| records.link(hash, unix_ms())).cloned());
     }
     list.logins.sort_by_key(|login| login.number);

@@ -59,17 +59,21 @@ fn wanted(state: &State, logins: &Logins) -> Option<(u16, Option<String>)> {
 }
 
 pub async fn run(parts: PageParts) {
+    tokio::join!(follow_port(&parts), parts.logins.end_own_after_thefts());
+}
+
+async fn follow_port(parts: &PageParts) {
     let (mut applied, mut local) = (parts.watch.node.state(), parts.logins.local.subscribe());
     loop {
         let now = wanted(&applied.borrow_and_update(), &parts.logins);
-        report(&parts, None);
+        report(parts, None);
         let serving = async {
             match &now {
                 Some((port, None)) => {
-                    tokio::join!(keep_serving(&parts, *port), local_name::run(&parts.watch.node));
+                    tokio::join!(keep_serving(parts, *port), local_name::run(&parts.watch.node));
                 }
                 Some((port, Some(user))) => {
-                    report(&parts, Some(format!("{user} has port {port}; {OTHER_PORT}")))
+                    report(parts, Some(format!("{user} has port {port}; {OTHER_PORT}")))
                 }
                 None => {}
             }

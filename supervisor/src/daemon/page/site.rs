@@ -16,12 +16,13 @@ use thermidor_raft::Node;
 use thermidor_services::recipe::web_authority::AUTHORITY_SECRET;
 use tracing::warn;
 
-const DAY_MS: u64 = 86_400_000;
+/// A browser that was told to accept a certificate asks again for each new one.
+const RENEW_EVERY_MS: u64 = 30 * 86_400_000;
 
 /// What a server signs in a handshake begins with 64 spaces and this (RFC 8446, 4.4.3).
 const HANDSHAKE_CONTEXT: &[u8] = b"TLS 1.3, server CertificateVerify\0";
 
-/// The authority, the names and the day for which a certificate was made.
+/// The authority, the names and the period for which a certificate was made.
 type CertifiedFor = (Option<Sealed>, Vec<String>, u64);
 
 #[derive(Default)]
@@ -74,7 +75,7 @@ impl Site {
     }
 
     fn certificates(&self, node: &Node, state: &State, names: Vec<String>) -> Option<SiteCertificates> {
-        let wanted = (state.secrets.get(AUTHORITY_SECRET).cloned(), names, unix_ms() / DAY_MS);
+        let wanted = (state.secrets.get(AUTHORITY_SECRET).cloned(), names, unix_ms() / RENEW_EVERY_MS);
         let mut certified = self.certified.lock();
         if certified.as_ref().is_none_or(|(made_for, _)| *made_for != wanted) {
             let made = self.certify(node, state, wanted.1.clone());

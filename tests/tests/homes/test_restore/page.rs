@@ -36,10 +36,14 @@ pub fn backs_up_restores_and_undoes(home: &Home) -> Result<()> {
     let before = super::listed(home, "notes")?["snapshot"].clone();
     ensure!(press(json!({ "do": "back-up", "service": "notes" }))?.contains("thermidor backup run notes"));
     soon("the backup", || super::listed(home, "notes").is_ok_and(|line| line["snapshot"] != before))?;
-    ensure!(shows("Test restore of mail") && !shows("Backed up on 0 of"), "{:?}", admin.get("/backups"));
+    ensure!(shows("Test restore of mail") && shows("Backed up on "), "{:?}", admin.get("/backups"));
 
     in_notes("echo new >/data/list; sync /data/list")?;
     press(json!({ "do": "restore", "service": "notes", "path": "/data/list" }))?;
+    soon("the old file beside the new one", || {
+        in_notes("cat /data/list /data/list.restored-*").is_ok_and(|both| both == "new\nold")
+    })?;
+    soon("a whole restore to begin", || home.run_here(&["restore", "notes", "--yes", "--no-wait"]).is_ok())?;
     soon("the old file, and the button", || has("old") && shows("Undo the restore"))?;
     press(json!({ "do": "undo-restore", "service": "notes" }))?;
     soon("the new file again", || has("new"))
