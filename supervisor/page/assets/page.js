@@ -167,6 +167,8 @@ function step(form, button) {
   form.dataset.celsius = wanted;
   form.dataset.keep = "";
   form.querySelector("b").textContent = `${wanted.toLocaleString(document.documentElement.lang)}°`;
+  // The home says when the change ends.
+  form.querySelector("small").textContent = "…";
   const fields = new URLSearchParams(new FormData(form));
   fields.set("celsius", wanted);
   const tap = setTimeout(async () => {

@@ -22,7 +22,7 @@ pub fn page(
     locale: &Locale,
 ) -> Markup {
     let english = locale.in_english();
-    let output = |report: &DeedReport| html! { @if !report.output.is_empty() { pre tabindex="0" { (report.output) } } };
+    let output = |report: &DeedReport| html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } };
     let content = match done {
         Some((report, true)) if report.error.is_none() => html! {
             section.card {
