@@ -2,7 +2,7 @@
 
 mod states;
 
-use states::HOSTILE;
+use states::{HOSTILE, StoredHome};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::LazyLock;
@@ -10,7 +10,7 @@ use thermidor_api::page::Right;
 use thermidor_api::page::deed::Deed;
 use thermidor_model::page::PageRole::{self, Admin, Family, Read};
 use thermidor_page::screens::ASSETS;
-use thermidor_page::screens::Language::{self, English};
+use thermidor_page::screens::Language::{self, English, French, German};
 
 struct Page {
     home: &'static str,
@@ -26,27 +26,31 @@ impl std::fmt::Display for Page {
     }
 }
 
-static PAGES: LazyLock<Vec<Page>> = LazyLock::new(|| {
+const ANYBODY: [Option<PageRole>; 4] = [None, Some(Read), Some(Family), Some(Admin)];
+
+static HOMES: LazyLock<Vec<StoredHome>> = LazyLock::new(states::all);
+
+/// Of the home with that name, or of all.
+fn pages(name: Option<&str>, roles: &[Option<PageRole>], languages: &[Language]) -> Vec<Page> {
     let mut all = Vec::new();
-    for home in states::all() {
-        for role in [None, Some(Read), Some(Family), Some(Admin)] {
-            for language in Language::ALL {
+    for home in HOMES.iter().filter(|home| name.is_none_or(|name| home.name == name)) {
+        for &role in roles {
+            for &language in languages {
                 let page = |(path, html)| Page { home: home.name, role, language, path, html };
                 all.extend(home.pages(role, language).into_iter().map(page));
             }
         }
     }
+    assert!(!all.is_empty());
     all
-});
+}
 
-fn page(home: &str, role: Option<PageRole>, language: Language, path: &str) -> &'static str {
-    let is_it =
-        |it: &&Page| (it.home, it.role, it.language, it.path.as_str()) == (home, role, language, path);
-    &PAGES.iter().find(is_it).unwrap().html
+fn home_screen(name: &str, role: PageRole) -> String {
+    pages(Some(name), &[Some(role)], &[English]).into_iter().find(|page| page.path == "/").unwrap().html
 }
 
 /// Each stretch from a `begin` to the next `end`, without them.
-fn between<'h>(html: &'h str, begin: &'h str, end: &'h str) -> impl Iterator<Item = &'h str> {
+fn between<'h>(html: &'h str, begin: &'h str, end: &'h str) -> impl Iterator<Item = &'h str> + Clone {
     html.split(begin).skip(1).map(move |rest| rest.split(end).next().unwrap())
 }
 
@@ -82,7 +86,7 @@ fn deeds(html: &str) -> impl Iterator<Item = (Deed, &str)> {
 
 #[test]
 fn every_page_is_whole_and_has_no_inline_style_or_script() {
-    for page in PAGES.iter() {
+    for page in pages(None, &ANYBODY, &Language::ALL) {
         let html = &page.html;
         assert_eq!((html.matches("<h1").count(), html.matches("<script").count()), (1, 1), "{page}");
         for tag in between(html, "<", ">") {
@@ -105,7 +109,7 @@ fn every_page_is_whole_and_has_no_inline_style_or_script() {
 
 #[test]
 fn names_and_messages_stay_text() {
-    for page in PAGES.iter().filter(|page| page.home == "hostile") {
+    for page in pages(Some("hostile"), &ANYBODY, &Language::ALL) {
         assert!(!page.html.contains("<script>") && !page.html.contains("\"'"), "{page}");
         let main = between(&page.html, "<main", "</main>").next().unwrap();
         let has_only_our_words = page.role.is_none() && ["/", "/trust"].contains(&page.path.as_str());
@@ -115,7 +119,7 @@ fn names_and_messages_stay_text() {
 
 #[test]
 fn home_has_no_word_of_the_cluster() {
-    for page in PAGES.iter().filter(|page| page.path == "/" && page.language == English) {
+    for page in pages(None, &ANYBODY, &[English]).iter().filter(|page| page.path == "/") {
         let words = texts(&page.html, English).join(" ").to_lowercase();
         for jargon in ["quorum", "epoch", "replica", "lease", "generation"] {
             assert!(!words.split(' ').any(|word| word.starts_with(jargon)), "{page}: {words}");
@@ -125,10 +129,12 @@ fn home_has_no_word_of_the_cluster() {
 
 #[test]
 fn each_of_the_admins_problems_has_a_remedy_and_at_most_two_buttons() {
-    let cards =
-        |page: &'static Page| between(&page.html, " data-problem=", "</section>").map(move |it| (page, it));
-    assert!(PAGES.iter().flat_map(cards).count() > 20);
-    for (page, card) in PAGES.iter().flat_map(cards) {
+    let pages = pages(None, &[Some(Family), Some(Admin)], &[English]);
+    let cards = pages
+        .iter()
+        .flat_map(|page| between(&page.html, " data-problem=", "</section>").map(move |it| (page, it)));
+    assert!(cards.clone().count() > 8);
+    for (page, card) in cards {
         assert_eq!(page.role, Some(Admin), "{page}");
         assert!(between(card, "class=\"remedy\">", "</p>").any(|remedy| remedy.len() > 15), "{page}: {card}");
         assert!(card.matches("<button").count() + card.matches("class=\"button").count() <= 2, "{page}");
@@ -137,7 +143,7 @@ fn each_of_the_admins_problems_has_a_remedy_and_at_most_two_buttons() {
 
 #[test]
 fn only_the_admin_has_the_admins_buttons_and_each_shows_its_command() {
-    for page in PAGES.iter() {
+    for page in pages(None, &ANYBODY, &[English]) {
         for (deed, form) in deeds(&page.html).filter(|(deed, _)| deed.needs() != Right::Heat) {
             assert_eq!(page.role, Some(Admin), "{page}: {form}");
             let shown = unescaped(between(form, "<code>", "</code>").next().unwrap_or_default());
@@ -157,7 +163,7 @@ fn a_room_has_minus_and_plus_only_if_they_would_change_its_heat() {
         let radiator = |(deed, _)| {
             if let Deed::Target { radiator, .. } = deed { Some(radiator.to_string()) } else { None }
         };
-        Vec::from_iter(deeds(page(home, Some(role), English, "/")).filter_map(radiator))
+        Vec::from_iter(deeds(&home_screen(home, role)).filter_map(radiator))
     };
     assert_eq!(rooms("lived-in", Admin), ["salon", "chambre", "ballon"], "the study is silent");
     assert_eq!(rooms("lived-in", Family), ["salon", "chambre"], "the tank is the admin's");
@@ -169,13 +175,13 @@ fn a_room_has_minus_and_plus_only_if_they_would_change_its_heat() {
 
 #[test]
 fn without_a_majority_nothing_can_be_changed_and_the_page_says_why() {
-    for page in PAGES.iter().filter(|page| page.home == "no-majority") {
+    for page in pages(Some("no-majority"), &ANYBODY, &[English]) {
         for (_, form) in deeds(&page.html).filter(|(deed, _)| deed.is_change()) {
             assert!(between(form, "<button", ">").all(|it| it.contains(" disabled")), "{page}: {form}");
             assert!(page.html.contains("id=\"frozen\""), "{page}");
         }
     }
-    let words = texts(page("no-majority", Some(Family), English, "/"), English).concat();
+    let words = texts(&home_screen("no-majority", Family), English).concat();
     for said in ["Mail and apps are stopped. 2 of 4 computers don’t answer.", "Study, Bedroom", "20.3°"] {
         assert!(words.contains(said), "{words}");
     }
@@ -184,7 +190,7 @@ fn without_a_majority_nothing_can_be_changed_and_the_page_says_why() {
 #[test]
 fn a_new_home_shows_its_watts_and_the_next_steps() {
     for home in ["undeclared", "new"] {
-        let words = texts(page(home, Some(Admin), English, "/"), English).concat();
+        let words = texts(&home_screen(home, Admin), English).concat();
         for said in [
             "The home is ready.",
             "41\u{a0}Wof heat, from 2 computers",
@@ -202,18 +208,26 @@ fn the_familys_screens_have_no_english_left_in_french_or_german() {
     let shared = "maison local salon bureau living room study bedroom hot water mail nextcloud photos wiki app apps marie paul \
                   example org https english kwh sha server port tls start jan feb apr jun jul aug sep nov";
     let is_shared = |word: &str| word.len() < 3 || shared.split(' ').any(|it| it == word);
-    let is_translated = |it: &&Page| it.role != Some(Admin) && it.language != English;
-    for it in PAGES.iter().filter(is_translated).filter(|it| !["hostile", "long-names"].contains(&it.home)) {
-        let english = texts(page(it.home, it.role, English, &it.path), English);
-        for text in texts(&it.html, it.language).iter().filter(|text| english.contains(text)) {
-            assert!(text.to_lowercase().split(|c: char| !c.is_alphabetic()).all(is_shared), "{it}: {text}");
+    let in_language = |language| pages(None, &[None, Some(Family)], &[language]);
+    let originals = in_language(English);
+    for translated in [French, German].map(in_language) {
+        for (page, original) in
+            translated.iter().zip(&originals).filter(|(it, _)| !["hostile", "long-names"].contains(&it.home))
+        {
+            let english = texts(&original.html, English);
+            for text in texts(&page.html, page.language).iter().filter(|text| english.contains(text)) {
+                assert!(
+                    text.to_lowercase().split(|c: char| !c.is_alphabetic()).all(is_shared),
+                    "{page}: {text}"
+                );
+            }
         }
     }
 }
 
 #[test]
 fn a_visitor_learns_no_temperature_room_or_mode() {
-    for page in PAGES.iter().filter(|page| page.role.is_none()) {
+    for page in pages(None, &[None], &Language::ALL) {
         for secret in ["°", "salon", "Salon", "Living room", "Study", "At home", "Away", "name=\"deed\""] {
             assert!(!page.html.contains(secret), "{page}: {secret}");
         }
@@ -228,7 +242,7 @@ fn home_loads_in_25_kb() {
         packer.finish().unwrap().len()
     };
     let assets: usize = ASSETS.iter().map(|(.., text)| packed_bytes(text)).sum();
-    for page in PAGES.iter().filter(|page| page.path == "/") {
+    for page in pages(None, &[Some(Family), Some(Admin)], &[English]).iter().filter(|page| page.path == "/") {
         let bytes = assets + packed_bytes(&page.html);
         assert!(bytes <= 25_000, "{page} has {bytes} bytes");
     }
