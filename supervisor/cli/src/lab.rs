@@ -16,9 +16,12 @@ pub const PROGRAM: &str = "thermidor-lab";
 pub enum LabCommand {
     /// Run a demo home of three radiators on this machine.
     Demo {
-        /// Leave running what remains at the end: the recovered radiator and two friends.
+        /// Leave a home of four radiators running at the end, and print links to its web page.
         #[arg(long)]
         keep: bool,
+        /// Start only the home that --keep leaves.
+        #[arg(long, requires = "keep")]
+        skip_story: bool,
     },
     /// Run a client of the home.
     #[command(hide = true)]
