@@ -10,7 +10,7 @@ use thermidor_host::paths::this_program;
 /// Runs a command. `thermidor` is the program for the radiators; the one beside this program if `None`.
 pub fn run(command: LabCommand, thermidor: Option<PathBuf>) -> Result<ExitCode> {
     match command {
-        LabCommand::Demo { keep } => demo::run(options(thermidor)?, keep)?,
+        LabCommand::Demo { keep, skip_story } => demo::run(options(thermidor)?, keep, skip_story)?,
         LabCommand::DemoClient { command } => println!("{}", client::run(command)?),
         LabCommand::LabReap { name } => registry::reap(&name)?,
         LabCommand::LabSweep { name: Some(name) } => registry::sweep_one(&name)?,

@@ -61,6 +61,8 @@ pub struct Member {
     pub address: Option<String>,
     /// °C
     pub temperature_c: Option<f64>,
+    /// °C
+    pub target_c: Option<f64>,
     /// W
     pub demand_w: Option<f64>,
     /// How it heats.

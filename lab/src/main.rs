@@ -42,6 +42,7 @@ mod tests {
             "demo",
             "--data x demo --keep",
             "demo --data=x --keep",
+            "demo --keep --skip-story",
             "lab-sweep",
             "lab-sweep demo --data x",
             "lab-reap demo",

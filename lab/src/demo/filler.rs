@@ -41,6 +41,7 @@ impl Demo {
         println!("    {FILLER}");
         self.home.apply(&format!("{}{FILLER}\n", self.with_cold_room(&room)))?;
         self.warm_up(&room)?;
+        self.tap_on_page(&room)?;
         self.give_way(&room)?;
         self.home.run_here(&["target", &room, "yaml"])?;
         self.home.apply(&self.yaml())?;

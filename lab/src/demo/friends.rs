@@ -40,7 +40,7 @@ impl Demo {
         self.recover(&words)
     }
 
-    fn pair(&mut self, seat: &str) -> Result<()> {
+    pub(super) fn pair(&mut self, seat: &str) -> Result<()> {
         title("Two other homes lend space for backups: they pair by a code and four words");
         // Both engines start in parallel.
         for (_, radiator) in FRIENDS {
@@ -112,7 +112,7 @@ impl Demo {
         Ok(())
     }
 
-    fn print_the_kit(&mut self, seat: &str) -> Result<String> {
+    pub(super) fn print_the_kit(&mut self, seat: &str) -> Result<String> {
         title("The recovery kit is printed");
         let said = self.home.lab.radiator(seat)?.thermidor(&["kit", "print", "-o", "words"], 30)?;
         let said = String::from_utf8(said.stdout).context("the words")?;

@@ -5,7 +5,10 @@ mod claims;
 mod filler;
 mod friends;
 mod job;
+mod kept_home;
 mod older_disk;
+mod page;
+mod relay;
 mod rollback_attack;
 mod steps;
 
@@ -23,13 +26,16 @@ const LAB: &str = "demo";
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Runs the demo; an error if anything failed.
-pub fn run(options: Options, keep: bool) -> Result<()> {
+pub fn run(options: Options, keep: bool, skip_story: bool) -> Result<()> {
     end_on_interrupt()?;
     let began = Instant::now();
     let options = options.with_images(&crate::images::demo_images(), &|text| println!("  {text}"))?;
-    let lab = Lab::new(LAB, &steps::RADIATORS, options)?;
-    let mut demo = Demo::new(Home::new(lab, steps::RADIATORS[0]));
-    let told = demo.play();
+    let radiators = if skip_story { &steps::RADIATORS[..1] } else { &steps::RADIATORS };
+    let mut demo = Demo::new(Home::new(Lab::new(LAB, radiators, options)?, radiators[0]));
+    let mut told = if skip_story { demo.found_without_story() } else { demo.play() };
+    if keep {
+        told = told.and_then(|()| demo.furnish());
+    }
     halt_if_interrupted();
     if let Err(error) = &told {
         demo.ledger.claim("the demo ran to its end", false, format!("{error:#}"));
@@ -44,7 +50,7 @@ pub fn run(options: Options, keep: bool) -> Result<()> {
     }
     println!("\nWhat was shown\n{}", demo.ledger);
     if keep {
-        play_on(&demo);
+        keep_running(&demo);
     }
     finish(&demo.ledger)
 }
@@ -61,7 +67,7 @@ fn finish(ledger: &Claims) -> Result<()> {
 }
 
 /// Leaves the home running until Ctrl-C.
-fn play_on(demo: &Demo) {
+fn keep_running(demo: &Demo) -> ! {
     println!(
         "\nThe home keeps running. To get a shell on a radiator, run its line in another terminal, as root:"
     );
@@ -71,6 +77,10 @@ fn play_on(demo: &Demo) {
         }
     }
     println!("`thermidor status` and all other commands work there. Press Ctrl-C here to remove the home.");
+    if let Err(error) = page::offer_links(&demo.home) {
+        halt_if_interrupted();
+        eprintln!("can't offer the web page: {error:#}");
+    }
     loop {
         std::thread::park();
     }

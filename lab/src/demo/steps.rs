@@ -20,11 +20,11 @@ pub const RADIATORS: [&str; 3] = ["salon", "bureau", "chambre"];
 const WITNESS: &str = "grenier";
 pub(super) const SERVICE: &str = "mail";
 const USER: &str = "marie@maison.example";
-const SECRET: &str = "mail/marie";
+pub(super) const SECRET: &str = "mail/marie";
 /// Not a real secret: the home exists for minutes, in a network without access to any other.
-const PASSWORD: &str = "lavande-et-thym-7";
+pub(super) const PASSWORD: &str = "lavande-et-thym-7";
 /// The simulated rooms are this many times faster than real ones.
-const SPEED: u32 = 20;
+pub(super) const SPEED: u32 = 20;
 const MINIMUM_STAY_S: u32 = 15;
 const MOVE_GAIN_W: u32 = 60;
 
