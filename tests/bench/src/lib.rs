@@ -18,6 +18,7 @@ pub mod ingress;
 pub mod install;
 pub mod jobs;
 pub mod mail;
+pub mod page;
 pub mod processes;
 pub mod scale;
 pub mod spread;
@@ -49,6 +50,7 @@ pub const GROUPS: &[Group] = &[
     footprint::GROUP,
     scale::GROUP,
     ingress::GROUP,
+    page::GROUP,
     heat::GROUP,
     jobs::GROUP,
     install::GROUP,

@@ -48,7 +48,7 @@ const TOOLS: [(&str, &[&str]); 6] = [
     ("lab", &["cli"]),
     ("tests", &["lab", "testing"]),
     ("rooms", &["planner"]),
-    ("bench", &["tests", "heat", "rooms"]),
+    ("bench", &["tests", "heat", "rooms", "page"]),
     ("libraries", &[]),
 ];
 

@@ -77,12 +77,13 @@ pub enum Victim {
 
 pub struct PowerCutHome {
     pub home: Home,
+    /// When the active radiator last lost its power.
+    pub last_cut: Option<Instant>,
     services: Vec<Probed>,
 }
 
-fn yaml(address: &str, services: &[Probed]) -> String {
-    let radiators: String =
-        RADIATORS.iter().map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).collect();
+fn yaml(address: &str, services: &[Probed], room: &str) -> String {
+    let radiators: String = RADIATORS.iter().map(|name| format!("  {name}: {room}\n")).collect();
     let volumes: String = services
         .iter()
         .filter(|s| s.volume)
@@ -98,6 +99,11 @@ fn yaml(address: &str, services: &[Probed]) -> String {
 impl PowerCutHome {
     /// Forms the home and waits until all services run.
     pub fn form(name: &str, services: &[Probed]) -> Result<Self> {
+        Self::form_with(name, services, "{ heats: room, power: 250 }", "")
+    }
+
+    /// The same with this declaration of each radiator, and more lines for home.yaml.
+    pub fn form_with(name: &str, services: &[Probed], room: &str, more: &str) -> Result<Self> {
         let name = format!("{name}-{}", std::process::id());
         let mail = services.iter().any(|s| s.name == MAIL.name);
         let home = Home::new(Lab::new(&name, &RADIATORS, options(&home_images())?)?, RADIATORS[0]);
@@ -105,8 +111,8 @@ impl PowerCutHome {
         if mail {
             home.set_secret("mail/marie", "lavande-et-thym-7")?;
         }
-        home.apply(&yaml(&home.lab.floating().to_string(), services))?;
-        let plugs = Self { home, services: services.to_vec() };
+        home.apply(&(yaml(&home.lab.floating().to_string(), services, room) + more))?;
+        let plugs = Self { home, last_cut: None, services: services.to_vec() };
         plugs.wait_until_healed()?;
         Ok(plugs)
     }
@@ -168,6 +174,7 @@ impl PowerCutHome {
         // At any moment between two renewals of the lease, and between two reports.
         let phase_ms = rand::rng().random_range(0..Timing::default().report_ms);
         std::thread::sleep(Duration::from_millis(phase_ms));
+        self.last_cut = Some(Instant::now());
         self.radiator(&dead)?.power_off()?;
         self.home.wait(PATIENCE_S, "the services to run elsewhere", |s| {
             self.services.iter().all(|p| s.runs_on(p.name).is_some_and(|on| on != dead))

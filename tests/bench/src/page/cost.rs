@@ -1,0 +1,63 @@
+//! What open pages cost: memory on the radiator that serves them, and processor time on all.
+
+use crate::footprint::threads::ThreadCounts;
+use crate::footprint::usage::field;
+use anyhow::{Context, Result};
+use std::time::{Duration, Instant};
+use thermidor_lab::Radiator;
+
+pub fn page_processes(radiator: &Radiator) -> Vec<u32> {
+    radiator.pids_where(|words| words.iter().any(|word| word == "page-process"))
+}
+
+fn daemon_and_page(radiator: &Radiator) -> Vec<u32> {
+    [radiator.pids_of("run"), page_processes(radiator)].concat()
+}
+
+/// Of a radiator's daemon and its page's process together, MiB.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Memory {
+    /// Each shared page is divided among the processes that map it.
+    pub proportional: f64,
+    pub anonymous: f64,
+}
+
+pub fn memory(radiator: &Radiator) -> Result<Memory> {
+    let mut sum = Memory::default();
+    for pid in daemon_and_page(radiator) {
+        let path = format!("/proc/{pid}/smaps_rollup");
+        let text = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
+        sum.proportional += field(&text, "Pss")? as f64 / 1024.0;
+        sum.anonymous += field(&text, "Anonymous")? as f64 / 1024.0;
+    }
+    Ok(sum)
+}
+
+/// Processor time, % of a core.
+#[derive(Debug, Clone, Copy)]
+pub struct Processor {
+    pub daemons: f64,
+    pub pages: f64,
+}
+
+pub fn processor(radiators: &[Radiator], window: Duration) -> Result<Processor> {
+    let watched = |pids: fn(&Radiator) -> Vec<u32>| {
+        Vec::from_iter(radiators.iter().flat_map(pids).map(|pid| (pid, ThreadCounts::default())))
+    };
+    let (mut daemons, mut pages) = (watched(|radiator| radiator.pids_of("run")), watched(page_processes));
+    let mut look = || anyhow::Ok([used_ns(&mut daemons)?, used_ns(&mut pages)?]);
+    let (before, began) = (look()?, Instant::now());
+    let mut after = before;
+    // Each look also counts threads that will have ended by the last one.
+    while began.elapsed() < window {
+        std::thread::sleep(Duration::from_secs(1));
+        after = look()?;
+    }
+    let percent =
+        |at: usize| 100.0 * after[at].saturating_sub(before[at]) as f64 / began.elapsed().as_nanos() as f64;
+    Ok(Processor { daemons: percent(0), pages: percent(1) })
+}
+
+fn used_ns(processes: &mut [(u32, ThreadCounts)]) -> Result<u64> {
+    processes.iter_mut().map(|(pid, threads)| Ok(threads.read(*pid)?.cpu_ns)).sum()
+}
