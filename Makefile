@@ -28,7 +28,8 @@ fix:
 	cargo fmt
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-# A home of three radiators on this machine; ARGS=--keep leaves the recovered one and two friends running.
+# A home of three radiators on this machine. ARGS=--keep leaves a home running and prints links to its web page;
+# ARGS="--keep --skip-story" starts only that home.
 demo:
 	scripts/setup
 	scripts/with-images "mail jobs" $(MAKE) all

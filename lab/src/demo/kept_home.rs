@@ -68,7 +68,7 @@ impl Room {
         let Self { radiator, start_c, comfort, loss_w_per_k, capacity_kj_per_k, .. } = self;
         let element = |watts| {
             format!(
-                "    element: {{ power: {watts}, timer: true, command: {{ on: [\"true\"], off: [\"true\"] }} }}\n"
+                "    element: {{ power: {watts}, timer: true, command: {{ on: [\"true\", \"on\"], off: [\"true\", \"off\"] }} }}\n"
             )
         };
         format!(
@@ -132,7 +132,10 @@ impl Demo {
                 && ROOMS.iter().all(has_room)
         };
         self.home.wait(180, "four temperatures, and mail with three replicas", is_ready)?;
-        self.ledger.time("until the home has four radiators, and mail three replicas", ms(began));
+        // Until the first backup the page would show three warnings.
+        self.home.run_here(&["backup", "run"])?;
+        self.ledger
+            .time("until the home has four radiators, and mail three replicas and a backup", ms(began));
         self.home.run_here(&["status"])?;
         self.ledger.claim("the home that keeps running has four rooms, and runs mail", true, "");
         Ok(())
