@@ -14,6 +14,8 @@ use thermidor_tests::options;
 const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 /// How long steps that are not measured may take, s.
 const PATIENCE_S: u64 = 120;
+/// With this `move_gain_w` no service moves for heat.
+const NEVER_W: u32 = 20_000;
 /// How long lines are written before a standby fails; three times as long afterwards.
 const WATCH: Duration = Duration::from_secs(1);
 
@@ -92,7 +94,7 @@ fn yaml(address: &str, services: &[Probed], room: &str) -> String {
     let services: String = services.iter().map(|s| s.yaml).collect();
     format!(
         "home: maison\naddress: {address}/24\nradiators:\n{radiators}\
-         placement: {{ minimum_stay: 1s, moves_per_day: 1000 }}\nservices:\n{services}volumes:\n{volumes}"
+         placement: {{ minimum_stay: 1s, moves_per_day: 1000, move_gain_w: {NEVER_W} }}\nservices:\n{services}volumes:\n{volumes}"
     )
 }
 

@@ -6,15 +6,15 @@ use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
 use thermidor_lab::Radiator;
 
+pub fn daemon(radiator: &Radiator) -> Vec<u32> {
+    radiator.pids_of("run")
+}
+
 pub fn page_processes(radiator: &Radiator) -> Vec<u32> {
     radiator.pids_where(|words| words.iter().any(|word| word == "page-process"))
 }
 
-fn daemon_and_page(radiator: &Radiator) -> Vec<u32> {
-    [radiator.pids_of("run"), page_processes(radiator)].concat()
-}
-
-/// Of a radiator's daemon and its page's process together, MiB.
+/// MiB.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Memory {
     /// Each shared page is divided among the processes that map it.
@@ -22,9 +22,9 @@ pub struct Memory {
     pub anonymous: f64,
 }
 
-pub fn memory(radiator: &Radiator) -> Result<Memory> {
+pub fn memory(pids: &[u32]) -> Result<Memory> {
     let mut sum = Memory::default();
-    for pid in daemon_and_page(radiator) {
+    for pid in pids {
         let path = format!("/proc/{pid}/smaps_rollup");
         let text = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
         sum.proportional += field(&text, "Pss")? as f64 / 1024.0;
@@ -44,7 +44,7 @@ pub fn processor(radiators: &[Radiator], window: Duration) -> Result<Processor> 
     let watched = |pids: fn(&Radiator) -> Vec<u32>| {
         Vec::from_iter(radiators.iter().flat_map(pids).map(|pid| (pid, ThreadCounts::default())))
     };
-    let (mut daemons, mut pages) = (watched(|radiator| radiator.pids_of("run")), watched(page_processes));
+    let (mut daemons, mut pages) = (watched(daemon), watched(page_processes));
     let mut look = || anyhow::Ok([used_ns(&mut daemons)?, used_ns(&mut pages)?]);
     let (before, began) = (look()?, Instant::now());
     let mut after = before;

@@ -62,7 +62,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     std::thread::sleep(WINDOW);
     // `thermidor page` tries the port, which starts the process. So these come before it.
     let idle = home.lab.radiators().iter().flat_map(cost::page_processes).count() as f64;
-    let unused = cost::memory(home.lab.radiator(&serving)?)?;
+    let unused = cost::memory(&cost::daemon(home.lab.radiator(&serving)?))?;
     let mut figures =
         vec![Figure::new("page_idle_processes", "", idle, vec![idle]).with_requirement(Bound::AtMost(0.0))];
     let link = link_path(&page_command(home, &["invite", "marie"])?, "http")?;
@@ -98,7 +98,7 @@ fn open_pages(home: &Home, cookie: &str) -> Result<Vec<OpenPage>> {
     (0..PAGES).map(|_| OpenPage::open(&home.lab, cookie)).collect()
 }
 
-/// `unused` is the memory of the serving radiator before the first visit.
+/// `unused` is the memory of the serving radiator's daemon before the first visit.
 fn costs(
     ground: &BenchEnvironment,
     home: &Home,
@@ -115,17 +115,21 @@ fn costs(
         let (bytes_before, began) = (pages[0].bytes(), Instant::now());
         let with = cost::processor(home.lab.radiators(), WINDOW)?;
         stream_kb_s.push((pages[0].bytes() - bytes_before) as f64 / 1000.0 / began.elapsed().as_secs_f64());
-        let used = cost::memory(home.lab.radiator(serving)?)?;
-        let more_mib = used.proportional - unused.proportional;
+        let radiator = home.lab.radiator(serving)?;
+        let (daemon, page) =
+            (cost::memory(&cost::daemon(radiator))?, cost::memory(&cost::page_processes(radiator))?);
+        let grown_mib = daemon.proportional - unused.proportional;
         ground.log(format!(
-            "round {round}: {more_mib:.1} MiB more, of which {:.1} anonymous; the daemons take {:.2} % of a core with \
-             pages and {:.2} % without, the page's process {:.2} %",
-            used.anonymous - unused.anonymous,
-            with.daemons,
-            without.daemons,
-            with.pages
+            "round {round}: the page's process has {:.1} MiB ({:.1} anonymous), the daemon {grown_mib:.1} more ({:.1})",
+            page.proportional,
+            page.anonymous,
+            daemon.anonymous - unused.anonymous
         ));
-        memory_mib.push(more_mib);
+        ground.log(format!(
+            "round {round}: the page's process takes {:.2} % of a core, the daemons {:.2} % with pages and {:.2} % without",
+            with.pages, with.daemons, without.daemons
+        ));
+        memory_mib.push(page.proportional + grown_mib);
         cpu_percent.push(with.pages + with.daemons - without.daemons);
     }
     Ok([
