@@ -18,6 +18,7 @@ pub mod mail_upkeep;
 mod new_image;
 mod openapi;
 mod package_upgrade;
+mod page_browser;
 mod search;
 mod shrinking_home;
 mod superseded_home;
