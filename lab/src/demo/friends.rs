@@ -15,7 +15,7 @@ pub(super) const ALPES: &str = "alpes";
 const CHALET: &str = "chalet";
 pub(super) const PLAINE: &str = "plaine";
 pub(super) const FERME: &str = "ferme";
-const FRIENDS: [(&str, &str); 2] = [(ALPES, CHALET), (PLAINE, FERME)];
+pub(super) const FRIENDS: [(&str, &str); 2] = [(ALPES, CHALET), (PLAINE, FERME)];
 /// The new machine after the fire.
 const BARE: &str = "neuf";
 /// The subject of a message from the first half.

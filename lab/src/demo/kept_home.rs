@@ -1,11 +1,11 @@
 //! The home that `--keep` leaves running: the recovered radiator and three new ones, with warm and cold rooms.
 
-use super::friends::{ALPES, PLAINE};
+use super::friends::{ALPES, FRIENDS, PLAINE};
 use super::steps::{Demo, PASSWORD, RADIATORS, SECRET, SERVICE, SPEED, ms, title};
 use crate::home::Status;
 use anyhow::Result;
 use std::net::Ipv4Addr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use thermidor_api::states::RadiatorState;
 
 const NEW_RADIATORS: [&str; 3] = ["atelier", "cuisine", "mansarde"];
@@ -94,17 +94,29 @@ fn yaml(address: Ipv4Addr) -> String {
 }
 
 impl Demo {
-    /// Makes what the story leaves: a home of one radiator, with two friends and a kit.
+    /// Makes what the story leaves: a home of one radiator, with two friends.
     pub(super) fn found_without_story(&mut self) -> Result<()> {
         title("A radiator founds a home");
         self.home.form()?;
         self.home.set_secret(SECRET, PASSWORD)?;
-        self.pair(RADIATORS[0])?;
-        self.print_the_kit(RADIATORS[0]).map(drop)
+        self.pair(RADIATORS[0])
+    }
+
+    /// Until then the friends take no backup of the recovered home.
+    pub(super) fn confirm_recovery(&self) -> Result<()> {
+        title("Both friends confirm that the home was recovered");
+        for (_, radiator) in FRIENDS {
+            self.home.run_on(radiator, &["friend", "confirm", "maison", "--yes"])?;
+        }
+        // A vault reads its list of friends once a second.
+        std::thread::sleep(Duration::from_secs(2));
+        Ok(())
     }
 
     /// Lets the new radiators join, and gives each one a room.
     pub(super) fn furnish(&mut self) -> Result<()> {
+        let seat = self.home.current_radiator().to_owned();
+        self.print_the_kit(&seat)?;
         title("Three new radiators join, and the home gets warm and cold rooms");
         let began = Instant::now();
         // Their engines start in parallel.

@@ -32,10 +32,11 @@ pub fn run(options: Options, keep: bool, skip_story: bool) -> Result<()> {
     let options = options.with_images(&crate::images::demo_images(), &|text| println!("  {text}"))?;
     let radiators = if skip_story { &steps::RADIATORS[..1] } else { &steps::RADIATORS };
     let mut demo = Demo::new(Home::new(Lab::new(LAB, radiators, options)?, radiators[0]));
-    let mut told = if skip_story { demo.found_without_story() } else { demo.play() };
-    if keep {
-        told = told.and_then(|()| demo.furnish());
-    }
+    let told = match (keep, skip_story) {
+        (false, _) => demo.play(),
+        (true, false) => demo.play().and_then(|()| demo.confirm_recovery()).and_then(|()| demo.furnish()),
+        (true, true) => demo.found_without_story().and_then(|()| demo.furnish()),
+    };
     halt_if_interrupted();
     if let Err(error) = &told {
         demo.ledger.claim("the demo ran to its end", false, format!("{error:#}"));
