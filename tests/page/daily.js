@@ -61,6 +61,15 @@ lab.run({
     await isTheSame();
   },
 
+  async "a tap is sent although the page is left at once"() {
+    const page = await loggedIn(await plainAt("floating"), "marie");
+    await isLive(page);
+    const before = await targetOf("bureau");
+    await button(page, "Bureau: cooler").evaluate((it) => (it.click(), location.assign("/me")));
+    await hasTarget("bureau", before - 0.5);
+    await thermidor("target", "bureau", String(before));
+  },
+
   async "scrolling over a room changes nothing"() {
     const page = await loggedIn(await plainAt("floating"), "marie", { hasTouch: true, viewport: { width: 390, height: 500 } });
     const [sent, touch] = [changesSentBy(page), await page.context().newCDPSession(page)];

@@ -7,6 +7,7 @@ use crate::checks::is_witness;
 use crate::home_yaml;
 use crate::outcome::Wait;
 use crate::output::confirmed;
+use crate::standard_streams::quietly;
 use clap::Args;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -115,9 +116,11 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
         _ => elsewhere(&why.to_string()),
     })?;
     let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
-    let file = home_yaml::write_tree(paths, &state, &scratch.path().join("home"))?;
-    let unchanged = apply::without_excerpts(&file, &declared.text)
-        .and_then(|()| apply::Proposal::of(paths, &file, declared.text.clone(), true));
+    let written = home_yaml::write_tree(paths, &state, &scratch.path().join("home"))?;
+    // So messages name the file without its scratch folder.
+    std::env::set_current_dir(written.parent().unwrap_or(scratch.path())).map_err(refused)?;
+    let file = PathBuf::from(written.file_name().unwrap_or_default());
+    let unchanged = quietly(|| apply::Proposal::of(paths, &file, declared.text.clone(), true));
     if !unchanged.is_ok_and(|proposal| proposal.difference.is_empty()) {
         return Err(elsewhere("the home's copy of its files would change more than your text does"));
     }

@@ -2,10 +2,23 @@
 //! would end a command between two of its steps. Those here replace them in this crate, except in its unit tests, whose
 //! output the test runner collects.
 
+use std::cell::Cell;
 use std::io::{self, Write};
 use std::sync::OnceLock;
 
 static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
+
+thread_local! {
+    pub static IS_QUIET: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Prints nothing to standard error meanwhile.
+pub fn quietly<T>(work: impl FnOnce() -> T) -> T {
+    let was_quiet = IS_QUIET.replace(true);
+    let result = work();
+    IS_QUIET.set(was_quiet);
+    result
+}
 
 /// Writes to standard output.
 pub fn write_output(bytes: &[u8]) {
@@ -35,7 +48,9 @@ macro_rules! println {
 #[cfg(not(test))]
 macro_rules! eprint {
     ($($words:tt)*) => {{
-        let _nowhere_to_report = ::std::io::Write::write_fmt(&mut ::std::io::stderr(), format_args!($($words)*));
+        if !$crate::standard_streams::IS_QUIET.get() {
+            let _nowhere_to_report = ::std::io::Write::write_fmt(&mut ::std::io::stderr(), format_args!($($words)*));
+        }
     }};
 }
 

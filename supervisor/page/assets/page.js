@@ -72,11 +72,19 @@ function disconnect() {
   clearTimeout(retry);
 }
 
+// What the page shows may be hours old when it is seen again.
+function fallAsleep() {
+  sendTapsNow();
+  body.classList.remove("live");
+  body.classList.add("asleep");
+  live.textContent = "";
+}
+
 // A radiator that loses its power closes no connection, so silence counts as a failure too.
 function connect() {
   disconnect();
   // A browser has only six connections for a site.
-  if (document.hidden) return;
+  if (document.hidden) return fallAsleep();
   const expectWithin = (ms) => {
     clearTimeout(silence);
     silence = setTimeout(() => {
@@ -95,6 +103,7 @@ function connect() {
     pieces = Object.assign(pieces, changed).slice(0, count);
     heardAt = new Date();
     draw();
+    body.classList.remove("asleep");
     showContact(time);
   });
   on("log", addToLog);
@@ -159,11 +168,13 @@ async function send(fields) {
   }
 }
 
+const unsentTaps = new Map();
+
 // Shows a tap at once, and sends only the last of several.
 function step(form, button) {
   const { celsius, lowest, highest } = form.dataset;
   const wanted = Math.min(Math.max(Number(celsius) + Number(button.dataset.by), lowest), highest);
-  if ((wanted - celsius) * button.dataset.by <= 0) return;
+  if ((wanted - celsius) * button.dataset.by <= 0 || body.classList.contains("asleep")) return;
   form.dataset.celsius = wanted;
   form.dataset.keep = "";
   form.querySelector("b").textContent = `${wanted.toLocaleString(document.documentElement.lang)}°`;
@@ -172,6 +183,7 @@ function step(form, button) {
   const fields = new URLSearchParams(new FormData(form));
   fields.set("celsius", wanted);
   const tap = setTimeout(async () => {
+    unsentTaps.delete(form);
     // One after the other, so that the last tap counts.
     form.sending = (form.sending ?? Promise.resolve()).then(() => send(fields));
     // The new target needs a moment to come back.
@@ -182,8 +194,20 @@ function step(form, button) {
   }, TAP_WAIT_MS);
   clearTimeout(form.tap);
   form.tap = tap;
+  unsentTaps.set(form, fields);
 }
 
+// A page that is left or hidden may never run its timers.
+function sendTapsNow() {
+  for (const [form, fields] of unsentTaps) {
+    clearTimeout(form.tap);
+    delete form.dataset.keep;
+    send(fields);
+  }
+  unsentTaps.clear();
+}
+
+addEventListener("pagehide", sendTapsNow);
 addEventListener("submit", async (event) => {
   const { target: form, submitter } = event;
   if (form.getAttribute("action") !== "/do") return;

@@ -109,9 +109,7 @@ impl<'a> HomeReader<'a> {
         match self.parse_in(text, &self.shell, &|path| self.beside(path)) {
             Ok(_) => Ok(()),
             Err(UnreadableHome::EnvFile(_)) => Err(CommandError::new("can't read .env")),
-            Err(UnreadableHome::Spec(errors)) => {
-                Err(CommandError::new(errors.to_string().replace(&format!("{}/", self.folder.display()), "")))
-            }
+            Err(UnreadableHome::Spec(errors)) => Err(CommandError::new(errors.to_string())),
         }
     }
 

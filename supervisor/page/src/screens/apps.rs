@@ -2,8 +2,8 @@
 
 use super::problems;
 use super::scene::{Scene, capitalized};
+use super::translations::Word;
 use super::widgets::{action, action_with, app_icon, facts, icon, no_changes, sentence};
-use super::words::Word;
 use maud::{Markup, html};
 use thermidor_api::format::bytes;
 use thermidor_api::page::deed::Deed;

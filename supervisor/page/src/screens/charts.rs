@@ -3,7 +3,7 @@
 use super::locale::Locale;
 use super::scene::Scene;
 use super::span::ChartSpan;
-use super::words::Word;
+use super::translations::Word;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 use std::ops::Range;

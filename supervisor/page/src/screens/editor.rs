@@ -3,7 +3,7 @@
 use super::frame;
 use super::locale::Locale;
 use super::outcome::of_error;
-use super::words::Word;
+use super::translations::Word;
 use maud::{Markup, html};
 use thermidor_api::page::YamlDraft;
 use thermidor_api::page::deed::DeedReport;

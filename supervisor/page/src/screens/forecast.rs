@@ -1,7 +1,7 @@
 //! What a room's card says about its heat. It promises nothing that the radiator can't do.
 
 use super::locale::Locale;
-use super::words::Word;
+use super::translations::Word;
 use thermidor_api::status::RadiatorLine;
 use thermidor_model::heat::{Activity, HeatReport};
 use thermidor_model::name::UnixMs;

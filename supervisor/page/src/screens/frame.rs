@@ -1,8 +1,8 @@
 //! What is around every screen, and the files that it loads.
 
 use super::locale::Locale;
+use super::translations::Word;
 use super::widgets::icon;
-use super::words::Word;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::sync::LazyLock;
 use thermidor_api::page::view::{AppKind, HomeView};

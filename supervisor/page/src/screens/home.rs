@@ -1,8 +1,8 @@
 //! The screen Home.
 
 use super::scene::Scene;
+use super::translations::Word;
 use super::widgets::no_changes;
-use super::words::Word;
 use super::{apps, backups, charts, house, problems};
 use maud::{Markup, html};
 use thermidor_api::page::view::{AppKind, Health};

@@ -1,8 +1,8 @@
 //! The house with its rooms, and the buttons for a room's target and the home's mode.
 
 use super::scene::Scene;
+use super::translations::Word;
 use super::widgets::{app_icon, deed_field, icon};
-use super::words::Word;
 use super::{charts, forecast};
 use maud::{Markup, html};
 use thermidor_api::history::HistoryPoint;

@@ -1,6 +1,6 @@
 //! Words, numbers and times as one reader has them.
 
-use super::words::Word;
+use super::translations::Word;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use thermidor_model::name::UnixMs;

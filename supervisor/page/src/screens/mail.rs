@@ -2,8 +2,8 @@
 
 use super::Loaded;
 use super::scene::Scene;
+use super::translations::Word;
 use super::widgets::{action, action_with, copyable, facts, no_changes, qr_code, unavailable};
-use super::words::Word;
 use maud::{Markup, html};
 use thermidor_api::format::bytes;
 use thermidor_api::mail::people::AliasLine;

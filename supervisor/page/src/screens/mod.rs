@@ -17,8 +17,8 @@ mod room;
 mod scene;
 mod span;
 mod system;
+mod translations;
 mod widgets;
-mod words;
 
 pub use frame::ASSETS;
 pub(crate) use frame::live_label;
@@ -39,7 +39,7 @@ use thermidor_api::page::view::{HomeView, MailboxView};
 use thermidor_api::page::{Right, SiteFacts};
 use thermidor_api::status::EventLine;
 use thermidor_model::{RadiatorName, ServiceName};
-use words::Word;
+use translations::Word;
 
 /// By radiator.
 pub type DayCurves = BTreeMap<String, Vec<HistoryPoint>>;

@@ -2,8 +2,8 @@
 
 use super::frame::plain;
 use super::locale::Locale;
+use super::translations::Word;
 use super::widgets::{copyable, marked, qr_code, sentence};
-use super::words::Word;
 use maud::{Markup, html};
 use thermidor_api::CommandError;
 use thermidor_api::mail::people::MailboxOutcome;

@@ -2,8 +2,8 @@
 
 use super::locale::Locale;
 use super::scene::{Scene, capitalized};
+use super::translations::Word;
 use super::widgets::{action, icon, marked, sentence};
-use super::words::Word;
 use maud::{Markup, html};
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{Health, HomeGlance};

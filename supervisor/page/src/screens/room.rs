@@ -3,8 +3,8 @@
 use super::house::{self, Setting};
 use super::scene::Scene;
 use super::span::ChartSpan;
+use super::translations::Word;
 use super::widgets::{action, deed_field, facts, no_changes, unavailable};
-use super::words::Word;
 use super::{charts, problems};
 use maud::{Markup, html};
 use thermidor_api::page::deed::Deed;

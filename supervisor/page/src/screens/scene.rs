@@ -2,7 +2,7 @@
 
 use super::Extras;
 use super::locale::Locale;
-use super::words::Word;
+use super::translations::Word;
 use thermidor_api::page::Right;
 use thermidor_api::page::view::{AppKind, HomeView};
 use thermidor_api::status::HomeStatus;

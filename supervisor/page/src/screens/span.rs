@@ -1,7 +1,7 @@
 //! The time that a room's chart covers.
 
 use super::locale::Locale;
-use super::words::Word;
+use super::translations::Word;
 use std::ops::Range;
 use thermidor_api::history::STEP_MS;
 use thermidor_model::name::UnixMs;

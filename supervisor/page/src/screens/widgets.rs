@@ -2,7 +2,7 @@
 
 use super::locale::Locale;
 use super::scene::{Scene, capitalized};
-use super::words::Word;
+use super::translations::Word;
 use maud::{Markup, html};
 use qrcode::{Color, QrCode};
 use thermidor_api::CommandError;
