@@ -133,7 +133,6 @@ const REFUSED: &[(&str, &str)] = &[
 /// Top-level keys that are read.
 pub(super) const READ_TOP_KEYS: &[&str] = &[
     "home",
-    "page",
     "address",
     "radiators",
     "placement",
@@ -151,6 +150,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "filler",
     "jobs",
     "registries",
+    "page",
 ];
 
 const TOP_IGNORED: &[(&str, &str)] =

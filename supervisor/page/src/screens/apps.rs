@@ -24,7 +24,7 @@ fn state(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
         Health::Stopped => ("idle", Word::Stopped),
         Health::Unknown => ("idle", Word::Unknown),
     };
-    let is_exact = scene.is_admin() && scene.locale.language == super::Language::English;
+    let is_exact = scene.is_admin() && scene.locale.language == super::locale::Language::English;
     html! { span.state.(class) { @if is_exact { (capitalized(condition.word())) } @else { (scene.say(word)) } } }
 }
 

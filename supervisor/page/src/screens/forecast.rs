@@ -75,7 +75,7 @@ fn outlook(heat: &HeatReport, given_w: f64, now_c: f64, target_c: f64) -> Option
 
 #[cfg(test)]
 mod tests {
-    use super::super::Language;
+    use super::super::locale::Language;
     use super::*;
     use thermidor_api::status::HomeStatus;
     use thermidor_model::heat::ByClass;

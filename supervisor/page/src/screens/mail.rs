@@ -1,6 +1,6 @@
 //! The screen Mail: one's own devices and passwords, and for an admin the accounts and the queue.
 
-use super::Loaded;
+use super::extras::Loaded;
 use super::scene::Scene;
 use super::translations::Word;
 use super::widgets::{action, action_with, copyable, facts, no_changes, qr_code, unavailable};

@@ -5,6 +5,7 @@ mod backups;
 mod charts;
 pub mod editor;
 pub mod entry;
+mod extras;
 mod forecast;
 mod frame;
 mod home;
@@ -20,6 +21,7 @@ mod system;
 mod translations;
 mod widgets;
 
+pub use extras::{DayCurves, Extras};
 pub use frame::ASSETS;
 pub(crate) use frame::live_label;
 pub use locale::{Language, Locale};
@@ -27,24 +29,10 @@ pub use span::ChartSpan;
 
 use maud::Markup;
 use scene::Scene;
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use thermidor_api::CommandError;
-use thermidor_api::energy::EnergyReport;
-use thermidor_api::history::HistoryPoint;
-use thermidor_api::mail::people::AliasLine;
-use thermidor_api::mail::queue::MailQueue;
-use thermidor_api::page::logins::LoginList;
-use thermidor_api::page::view::{HomeView, MailboxView};
+use thermidor_api::page::view::HomeView;
 use thermidor_api::page::{Right, SiteFacts};
-use thermidor_api::status::EventLine;
 use thermidor_model::{RadiatorName, ServiceName};
 use translations::Word;
-
-/// By radiator.
-pub type DayCurves = BTreeMap<String, Vec<HistoryPoint>>;
-
-type Loaded<T> = Result<T, CommandError>;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Screen {
@@ -56,19 +44,6 @@ pub enum Screen {
     Backups,
     System,
     Me,
-}
-
-/// What some screens show besides the view.
-#[derive(Debug, Default)]
-pub struct Extras {
-    pub last_day: Arc<DayCurves>,
-    pub curve: Option<Loaded<Vec<HistoryPoint>>>,
-    pub mailboxes: Vec<MailboxView>,
-    /// For an admin, of each of `mailboxes`.
-    pub aliases_and_queues: Vec<(Loaded<Vec<AliasLine>>, Loaded<MailQueue>)>,
-    pub energy: Option<Loaded<EnergyReport>>,
-    pub logins: LoginList,
-    pub events: Vec<EventLine>,
 }
 
 impl Screen {

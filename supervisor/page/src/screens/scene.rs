@@ -1,6 +1,6 @@
 //! All that a screen is drawn from.
 
-use super::Extras;
+use super::extras::Extras;
 use super::locale::Locale;
 use super::translations::Word;
 use thermidor_api::page::Right;
