@@ -139,9 +139,10 @@ pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_
 pub(super) fn today(scene: &Scene<'_>) -> Markup {
     let (locale, now_ms) = (scene.locale, scene.view.now_ms);
     let (midnight_ms, mut hours_wh) = (locale.midnight_before(now_ms), [[0.0; 4]; 24]);
-    for point in
-        scene.extras.last_day.values().flatten().filter(|point| (midnight_ms..now_ms).contains(&point.at_ms))
-    {
+    // The first point after a gap may stand for only a few seconds of its step.
+    let pairs = scene.extras.last_day.values().flat_map(|points| points.windows(2));
+    let whole = pairs.filter(|pair| pair[1].at_ms - pair[0].at_ms <= STEP_MS).map(|pair| &pair[1]);
+    for point in whole.filter(|point| (midnight_ms..now_ms).contains(&point.at_ms)) {
         let (given, hours) = (point.given_w, STEP_MS.min(now_ms - point.at_ms) as f64 / HOUR_MS as f64);
         let sums = hours_wh[locale.local(point.at_ms).hour() as usize].iter_mut();
         sums.zip([given.services, given.useful_work, given.plain_load, given.element])

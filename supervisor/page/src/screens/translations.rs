@@ -74,8 +74,8 @@ words! {
     // The house
     Rooms: "Rooms", "Pièces", "Räume";
     Outside: "outside", "dehors", "draußen";
-    HeatOfOne: "of heat, from 1 computer", "de chaleur, 1 ordinateur", "Wärme aus 1 Computer";
-    HeatOfMany: "of heat, from {} computers", "de chaleur, {} ordinateurs", "Wärme aus {} Computern";
+    HeatOfOne: "of heat, from 1 radiator", "de chaleur, 1 radiateur", "Wärme aus 1 Heizkörper";
+    HeatOfMany: "of heat, from {} radiators", "de chaleur, {} radiateurs", "Wärme aus {} Heizkörpern";
     ModeOfHome: "Mode of the home", "Mode de la maison", "Modus des Hauses";
     AtHome: "At home", "Présent", "Zu Hause";
     Away: "Away", "Absent", "Abwesend";

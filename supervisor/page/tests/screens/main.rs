@@ -193,7 +193,7 @@ fn a_new_home_shows_its_watts_and_the_next_steps() {
         let words = texts(&home_screen(home, Admin), English).concat();
         for said in [
             "The home is ready.",
-            "41\u{a0}Wof heat, from 2 computers",
+            "41\u{a0}Wof heat, from 2 radiators",
             "Add a sensor",
             "Mail for the family",
         ] {
