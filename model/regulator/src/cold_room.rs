@@ -7,6 +7,8 @@ const FALL_K: f64 = 0.4;
 const WINDOW_S: f64 = 2.0 * 3600.0;
 /// It must also be this far below its target, K.
 const COLD_K: f64 = 0.7;
+/// A room that has cooled although it had its fill of heat counts as fully heated from this far below its target, K.
+const SINKING_K: f64 = 1.5;
 /// The report ends when the room has gained this much, K.
 const RISE_K: f64 = 0.3;
 /// A room counts as below frost protection from this far below it until it is back there, K.
@@ -22,9 +24,20 @@ pub(super) struct ColdRoom {
     last_c: f64,
     /// The reading in the first test of the sensor since the room has last warmed or been warm enough, °C.
     tested_c: Option<f64>,
+    /// The reading at which the room first had its fill since it has last warmed or got another target, and that target, °C.
+    filled_c: Option<(f64, f64)>,
 }
 
 impl ColdRoom {
+    /// Whether the room has had its fill of heat at a higher reading and again at this one, and never warmed. A coarse
+    /// reading falls only hours later, when the heat is long held back. To be asked before [`Self::excuses`].
+    pub fn is_sinking(&mut self, temperature_c: f64, target_c: Option<f64>, was_full: bool) -> bool {
+        self.filled_c.take_if(|(_, then_c)| temperature_c > self.last_c || target_c != Some(*then_c));
+        let Some(target_c) = target_c.filter(|_| was_full) else { return false };
+        let (filled_c, _) = *self.filled_c.get_or_insert((temperature_c, target_c));
+        temperature_c < filled_c && temperature_c < target_c - SINKING_K
+    }
+
     /// A test of the sensor holds heat back until the reading falls, so that fall says nothing against the heater. A room
     /// that falls from test to test does.
     pub fn excuses(&mut self, temperature_c: f64, target_c: Option<f64>, is_tested: bool) -> bool {

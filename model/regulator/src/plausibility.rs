@@ -247,7 +247,11 @@ impl Plausibility {
     /// The share of its usual heat that a room or a tank gets in a test. In mild weather half may still be too much.
     pub fn test_share(&self, room: Option<&Reckoning>) -> f64 {
         // Whole degrees have let the most heat into the walls, which leaves the least room for the sun.
-        let hours = if self.owes_answer(room) { [3.0, 5.0, 4.0] } else { [5.0, 12.0, 18.0] };
+        let hours = match room {
+            Some(room) if room.was_curbed() && !room.knows_weather() => [3.0; 3],
+            _ if self.owes_answer(room) => [3.0, 5.0, 4.0],
+            _ => [5.0, 12.0, 18.0],
+        };
         if !self.is_tank && self.is_unchanged_for(hours) { 0.0 } else { 0.5 }
     }
 

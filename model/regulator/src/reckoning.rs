@@ -1,5 +1,6 @@
 //! What a room should have done since its reading last changed. A sensor that is stuck, slow or coarse shows none of it.
 
+use super::glitch::NEXT_REPORT_S;
 use super::store::{HeatStore, air_share};
 
 /// No room is heated by more than this while its reading stays the same, K.
@@ -11,9 +12,23 @@ const DOUBT_K: f64 = 1.2;
 /// The heat fades over this last part of that, K.
 const FADE_K: f64 = 0.4;
 /// A reading that falls by more at once may be the last of a sensor that is failing, K.
-pub(super) const DROP_K: f64 = 0.7;
+const DROP_K: f64 = 0.7;
 /// A room that should have swung by this much more than a step of its sensor has shown that, K.
 const SWING_K: f64 = 1.2;
+/// An element leaves this much of the rise to sun and milder weather once a report should have come: without `outdoor:`
+/// and with it, K.
+const RESERVE_K: [f64; 2] = [1.2, 0.6];
+/// Until then, it leaves this much after a drop, K.
+pub(super) const DROP_RESERVE_K: f64 = 0.4;
+/// The reserve is this much smaller for each kelvin that the room lacks, or a cold room would stay cold, K/K.
+const RESERVE_PER_LACK: f64 = 1.5;
+/// Unless the reading has dropped, the reserve leaves this much of the rise, K.
+const RISE_MIN_K: f64 = 0.5;
+
+/// Whether a reading has fallen by more than the sensor's rounding and the room's cooling explain.
+pub(super) fn is_drop(change_k: f64, step_k: f64) -> bool {
+    change_k < -DROP_K.max(1.05 * step_k)
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reckoning {
@@ -34,6 +49,11 @@ pub(super) struct Reckoning {
     /// The heat that keeps the room where it should be now, W.
     holding_w: f64,
     was_full: bool,
+    /// The higher of this reading and the one before, °C.
+    warmer_c: f64,
+    has_dropped: bool,
+    was_curbed: bool,
+    age_s: f64,
 }
 
 impl Reckoning {
@@ -56,6 +76,10 @@ impl Reckoning {
             walls_max_k: WALLS_MAX_K + step_k,
             holding_w: room.holding_w,
             was_full: false,
+            warmer_c: room.temperature_c - change_k.min(0.0),
+            has_dropped: is_drop(change_k, step_k),
+            was_curbed: false,
+            age_s: 0.0,
         }
     }
 
@@ -77,6 +101,7 @@ impl Reckoning {
     }
 
     pub fn follow(&mut self, heat_w: f64, outdoor_c: Option<f64>, seconds: f64) {
+        self.age_s += seconds;
         let warmer_k = outdoor_c.zip(self.outdoor_c).map_or(0.0, |(now_c, then_c)| now_c - then_c);
         self.holding_w = self.room.holding_at_w(self.reading_c() + self.rise_k() - warmer_k);
         let settling_j_per_k = self.room.capacity_j_per_k + self.room.loss_w_per_k * seconds;
@@ -103,7 +128,9 @@ impl Reckoning {
 
     /// Whether a sensor with steps of `step_k` should have answered to the heat.
     pub fn is_unanswered(&self, step_k: f64) -> bool {
-        self.was_full || self.range_k[1] - self.range_k[0] >= step_k + SWING_K
+        self.was_full
+            || (self.was_curbed && !self.knows_weather())
+            || self.range_k[1] - self.range_k[0] >= step_k + SWING_K
     }
 
     /// The air cools again within minutes, but heat in the walls stays, and the sun may add to it.
@@ -125,8 +152,30 @@ impl Reckoning {
         self.holding_w
     }
 
+    /// The part of the rise that an element must not use, K. Its bursts come on top of what the weather has added unseen.
+    pub fn reserve_k(&self, target_c: f64) -> f64 {
+        let reserve_k = match (self.age_s > NEXT_REPORT_S, self.has_dropped) {
+            (true, _) => RESERVE_K[usize::from(self.knows_weather())],
+            (false, true) => DROP_RESERVE_K,
+            (false, false) => 0.0,
+        };
+        let most_k = self.rise_max_k - if self.has_dropped { 0.0 } else { RISE_MIN_K };
+        (reserve_k - RESERVE_PER_LACK * (target_c - self.warmer_c).max(0.0)).min(most_k).max(0.0)
+    }
+
+    /// Notes whether the heat has come up to a full reserve. It may then never reach the room's fill.
+    pub fn meet_reserve(&mut self, reserve_k: f64) {
+        self.was_curbed |=
+            reserve_k > DROP_RESERVE_K && self.rise_max_k - reserve_k - self.above_k() <= FADE_K;
+    }
+
+    pub fn was_curbed(&self) -> bool {
+        self.was_curbed
+    }
+
     /// The most heat that a radiator of `power_w` may give now, W.
-    pub fn most_w(&self, power_w: f64) -> f64 {
-        (self.holding_w.min(power_w) + power_w * self.left_k() / FADE_K).max(0.0)
+    pub fn most_w(&self, power_w: f64, reserve_k: f64) -> f64 {
+        let left_k = self.left_k().min(self.rise_max_k - reserve_k - self.above_k());
+        (self.holding_w.min(power_w) + power_w * left_k / FADE_K).max(0.0)
     }
 }

@@ -46,6 +46,8 @@ pub struct DeviceTrial {
     pub thermometer: Thermometer,
     /// From this hour on.
     pub fault: Option<(usize, SensorFault)>,
+    /// From this hour on the element gives no heat, though its plug obeys.
+    pub unplugged: Option<usize>,
 }
 
 /// With a fault, only the time from then on counts.
@@ -65,12 +67,12 @@ pub struct DeviceFigures {
 impl DeviceTrial {
     /// 35 W and 1,500 W.
     pub fn mini_pc(room: RoomTrial, thermometer: Thermometer) -> Self {
-        Self { room, computer_w: 35.0, element_w: 1500.0, thermometer, fault: None }
+        Self { room, computer_w: 35.0, element_w: 1500.0, thermometer, fault: None, unplugged: None }
     }
 
     /// 500 W, and no element.
     pub fn workstation(room: RoomTrial, thermometer: Thermometer) -> Self {
-        Self { room, computer_w: 500.0, element_w: 0.0, thermometer, fault: None }
+        Self { room, computer_w: 500.0, element_w: 0.0, thermometer, fault: None, unplugged: None }
     }
 
     /// Under Thermidor's regulator, which is told nothing about the room.
@@ -142,7 +144,9 @@ impl DeviceTrial {
                 ..without_readings(second / 60, STEP_S as f64, self.computer_w)
             };
             let decision = decide(&inputs);
-            let (heat_w, hours) = (decision.computer_w + element_w(&decision), STEP_S as f64 / 3600.0);
+            let given_w =
+                if self.unplugged.is_some_and(|from| hour >= from) { 0.0 } else { element_w(&decision) };
+            let (heat_w, hours) = (decision.computer_w + given_w, STEP_S as f64 / 3600.0);
             room = room.after_s(GAINS_W + SUN_M2 * sun_w_per_m2 + heat_w, outdoor_c, STEP_S as f64);
             figures.hourly_c[hour] = figures.hourly_c[hour].max(air_c);
             if fault.is_some() == self.fault.is_some() {

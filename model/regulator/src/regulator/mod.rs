@@ -18,7 +18,7 @@ use super::open_window::OpenWindow;
 use super::outlook::Outlook;
 use super::plausibility::{Disbelief, Plausibility, SensorDoubts};
 use super::preheating::{Preheating, RampLessons};
-use super::reckoning::Reckoning;
+use super::reckoning::{DROP_RESERVE_K, Reckoning};
 use super::store::HeatStore;
 use super::targets::FROST_C;
 use super::tariff::PriceComparison;
@@ -40,6 +40,8 @@ const ABSENT_S: f64 = 900.0;
 const FULL_SHARE: f64 = 0.7;
 /// A room that reads this far below its target is one that the element should warm, K.
 const BELOW_K: f64 = 0.15;
+/// The same where heat is held back by a guess, which may itself let the room cool, K.
+const GUESSED_BELOW_K: f64 = 1.5;
 /// A warmer room is more likely a cold one in °F, °C.
 const LIKELY_MAX_C: f64 = 40.0;
 const FREEZING_F: f64 = 32.0;
@@ -191,7 +193,8 @@ impl Regulator {
         let allowance = self.overheating.check(&self.spec, inputs, may_be_hot);
         self.limit_w = allowance.computer_w;
         let order = self.order(inputs, &mut decision);
-        let is_tested = self.tests_sensor(&order);
+        // A full reserve holds heat back until the reading moves, as a test does.
+        let is_tested = self.tests_sensor(&order) || self.reserve_k(decision.target_c) > DROP_RESERVE_K;
         self.supply(inputs, order, allowance, &mut decision);
         if self.tank.is_none() {
             self.judge_room(inputs, is_tested, &mut decision);
@@ -207,13 +210,16 @@ impl Regulator {
                 decision.activity,
                 Activity::Heating | Activity::Preheating | Activity::FrostProtection
             );
+            let was_full = self.reckoning.is_some_and(|room| room.was_full() && !room.knows_weather());
+            let is_sinking = self.cold_room.is_sinking(temperature_c, decision.target_c, was_full);
             let gives_all = match has_element {
                 true if inputs.element_fault.is_some() || self.element_waits => false,
                 // Heat that is held back for want of a new reading should have warmed the room already.
                 true => {
                     (inputs.element_w > 0.0 && self.element.share() >= FULL_SHARE)
-                        || (decision.target_c > Some(temperature_c + BELOW_K)
+                        || (decision.target_c > Some(temperature_c + self.below_k(inputs))
                             && self.has_had_its_fill(inputs))
+                        || is_sinking
                 }
                 false => self.makes_heat && decision.computer_w >= inputs.reachable_w.min(decision.limit_w),
             };
@@ -223,6 +229,12 @@ impl Regulator {
             self.cold_room.observe(reading, decision.target_c, has_full_heat, inputs.seconds);
         }
         decision.troubles.extend(self.cold_room.troubles(has_element));
+    }
+
+    /// How far below its target a room must be before heat that is held back counts as full heat, K.
+    fn below_k(&self, inputs: &Inputs<'_>) -> f64 {
+        let is_new = self.balance.is_young() && (inputs.outdoor_c.is_none() || self.is_slow());
+        if is_new || self.is_blind(inputs.outdoor_c) { GUESSED_BELOW_K } else { BELOW_K }
     }
 
     /// Whether the heat has been far above what holds the room, or the room should be warmer than it reads.

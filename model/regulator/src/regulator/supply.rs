@@ -32,7 +32,11 @@ impl Regulator {
         let alone_w = computing_w(inputs, allowance.computer_w);
         let both_w = strongest_w(&self.spec, inputs, allowance.computer_w);
         self.lengthen_cycles(alone_w, both_w, &mut order, decision);
-        let is_full = decision.temperature_c.is_some() && self.doubt_sensor(both_w, &mut order);
+        let reserve_k = self.reserve_k(decision.target_c);
+        if let Some(room) = &mut self.reckoning {
+            room.meet_reserve(reserve_k);
+        }
+        let is_full = decision.temperature_c.is_some() && self.doubt_sensor(both_w, reserve_k, &mut order);
         let wants_element = order.with_element_w > alone_w;
         let element_may = both_w > alone_w
             && allowance.stop.is_none()
@@ -101,7 +105,11 @@ impl Regulator {
         let room = self.reckoning.as_ref();
         let is_held = match room {
             // Until the room has had its fill, more heat is the test.
-            Some(room) => room.was_full() || order.held_c.is_some_and(|c| c - room.highest_c() < RAISED_K),
+            Some(room) => {
+                room.was_full()
+                    || room.was_curbed()
+                    || order.held_c.is_some_and(|c| c - room.highest_c() < RAISED_K)
+            }
             None => matches!(order.activity, Activity::Heating | Activity::Storing | Activity::Disinfecting),
         };
         is_held && !self.is_simulated() && self.plausibility.wants_test(room)
@@ -109,17 +117,17 @@ impl Regulator {
 
     /// Holds heat back while the reading stays the same: what could overheat a room, and half of it as a test. Returns
     /// whether the element must go off at once.
-    fn doubt_sensor(&self, both_w: f64, order: &mut HeatOrder) -> bool {
+    fn doubt_sensor(&self, both_w: f64, reserve_k: f64, order: &mut HeatOrder) -> bool {
         if self.is_simulated() {
             return false;
         }
         let room = self.reckoning.as_ref();
-        let mut most_w = room.map_or(f64::INFINITY, |room| room.most_w(both_w));
+        let mut most_w = room.map_or(f64::INFINITY, |room| room.most_w(both_w, reserve_k));
         if self.tests_sensor(order) {
             let usual_w = order.heat_w.min(both_w).min(room.map_or(both_w, |room| room.holding_w().max(0.0)));
             most_w = most_w.min(usual_w * self.plausibility.test_share(room));
         }
         (order.heat_w, order.with_element_w) = (order.heat_w.min(most_w), order.with_element_w.min(most_w));
-        self.reckoning.is_some_and(|room| room.most_w(both_w) == 0.0)
+        self.reckoning.is_some_and(|room| room.most_w(both_w, reserve_k) == 0.0)
     }
 }

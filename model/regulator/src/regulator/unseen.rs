@@ -2,7 +2,7 @@
 
 use super::demand::FROST_MARGIN_K;
 use super::{Regulator, TIME_CONSTANT_S};
-use crate::reckoning::{DROP_K, Reckoning};
+use crate::reckoning::{Reckoning, is_drop};
 use crate::simulation::Room;
 use crate::store::HeatStore;
 use crate::targets::FROST_C;
@@ -20,6 +20,8 @@ const AIR_MAX_K_PER_W: f64 = 0.006;
 const HEAVIEST: f64 = 1.6;
 /// A sensor whose reports are further apart is slow, s.
 const SELDOM_S: f64 = 1800.0;
+/// A sensor with larger steps may keep its reading for long although it reports often, K.
+const FINE_K: f64 = 0.45;
 /// How far a room may cool unseen, beyond the sensor's rounding, between quick reports and between slow ones, K.
 const QUICK_HIDES_K: f64 = 0.3;
 const SLOW_HIDES_K: f64 = 3.0;
@@ -51,12 +53,31 @@ impl Regulator {
         share * (1.0 / (AIR_TO_WALLS * loss_w_per_k)).min(AIR_MAX_K_PER_W)
     }
 
+    /// Whether the reading has lately changed only seldom.
+    pub(super) fn is_slow(&self) -> bool {
+        self.plausibility.cadence.every_s() > SELDOM_S
+    }
+
+    /// Whether an element heats by a slow sensor alone. What is learned from that may lack the air's lift altogether.
+    pub(super) fn is_blind(&self, outdoor_c: Option<f64>) -> bool {
+        self.spec.heating.element.is_some()
+            && outdoor_c.is_none()
+            && self.is_slow()
+            && self.plausibility.step_k() < FINE_K
+    }
+
+    /// The part of the unseen rise that is left to the weather, K.
+    pub(super) fn reserve_k(&self, target_c: Option<f64>) -> f64 {
+        let room = self.reckoning.filter(|_| self.spec.heating.element.is_some() && !self.is_simulated());
+        room.zip(target_c).map_or(0.0, |(room, target_c)| room.reserve_k(target_c))
+    }
+
     /// A fall of the reading calls for much heat. A slow sensor has not shown how fast the air follows that, and a coarse
     /// one takes days to show how little heat the room needs.
-    fn warier_after(&self, change_k: f64, mut room: HeatStore) -> HeatStore {
+    fn warier_after(&self, change_k: f64, outdoor_c: Option<f64>, mut room: HeatStore) -> HeatStore {
         let (is_young, has_fallen) = (self.balance.is_young(), change_k < -FALL_K);
-        let has_dropped = change_k < -DROP_K.max(FALL_K * self.plausibility.step_k());
-        if self.plausibility.cadence.every_s() > SELDOM_S && (has_dropped || is_young) {
+        let has_dropped = is_drop(change_k, self.plausibility.step_k());
+        if self.is_slow() && (has_dropped || is_young || self.is_blind(outdoor_c)) {
             let share = if has_dropped { 1.0 } else { 0.5 };
             room.air_k_per_w = room.air_k_per_w.max(share * self.usual_air_k_per_w(room.loss_w_per_k));
         }
@@ -68,14 +89,17 @@ impl Regulator {
 
     /// How far the room can be below its reading, K. Only a learned room is heated for a fall that no report has shown yet.
     pub(super) fn hidden_k(&self) -> f64 {
-        let is_reckoned = self.plausibility.cadence.every_s() > SELDOM_S && self.room.learned().is_some();
+        let is_reckoned = self.is_slow() && self.room.learned().is_some();
         self.plausibility.step_k() / 2.0 + if is_reckoned { SLOW_HIDES_K } else { QUICK_HIDES_K }
     }
 
     /// The room by what is certain. The estimator's best guess may be far off, and the assumption from the power too.
     pub(super) fn wary_room(&self, temperature_c: f64, outdoor_c: Option<f64>) -> HeatStore {
         let by_heat = self.balance.mean_w().unwrap_or(0.0) / USUAL_ABOVE_K;
-        let loss_w_per_k = self.known_loss_w_per_k().unwrap_or(by_heat.max(SMALL_LOSS_W_PER_K));
+        // After a day that needed no heat, the balance says that the room loses nothing, and so could take none.
+        let least = self.stated_loss_w_per_k().unwrap_or(SMALL_LOSS_W_PER_K / 2.0);
+        let loss_w_per_k =
+            self.known_loss_w_per_k().map_or(by_heat.max(SMALL_LOSS_W_PER_K), |loss| loss.max(least));
         let above_k = outdoor_c.map(|outdoor_c| temperature_c - outdoor_c);
         let holding_w = match (self.balance.mean_w(), above_k.zip(self.balance.above_k())) {
             (Some(mean_w), weather) => {
@@ -109,7 +133,8 @@ impl Regulator {
         }
         if let Some(reading_c) = changed_c {
             let change = (before_c.map_or(0.0, |c| reading_c - c), self.plausibility.step_k());
-            let room = self.warier_after(change.0, self.wary_room(reading_c, inputs.outdoor_c));
+            let room =
+                self.warier_after(change.0, inputs.outdoor_c, self.wary_room(reading_c, inputs.outdoor_c));
             let now = Reckoning::new(room, inputs.outdoor_c, self.room.recent_w(), change);
             self.reckoning = Some(self.reckoning.map_or(now, |before| now.after(&before)));
         }

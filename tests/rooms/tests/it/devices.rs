@@ -82,7 +82,7 @@ fn a_stuck_sensor_overheats_no_room_by_more_than_3_k_and_is_found() {
 fn a_sensor_that_sticks_at_the_worst_moment_overheats_no_room_by_more_than_3_k() {
     let (mannheim, piedmont) = (mannheim(), piedmont());
     let from_day = |day: usize| &mannheim[day * 24..(day + 9) * 24];
-    let [plain, _, massive, blind] = rooms();
+    let [plain, setback, massive, blind] = rooms();
     let blind_plain = RoomTrial { without_outdoor_sensor: true, ..plain };
     let overheated: Vec<_> = [
         ("before sunny days", &piedmont[..], blind, Thermometer::WHOLES, 30, 0.0),
@@ -90,6 +90,13 @@ fn a_sensor_that_sticks_at_the_worst_moment_overheats_no_room_by_more_than_3_k()
         ("while the element lifts the air", from_day(0), blind, Thermometer::USUAL, 130, -1.0),
         ("a step below the target", from_day(320), blind_plain, Thermometer::HALVES, 130, -1.0),
         ("before the air is learned", from_day(80), massive, Thermometer::HOURLY, 75, -1.0),
+        ("at the night's target", from_day(307), setback, Thermometer::WHOLES, 118, -2.0),
+        ("at the day's target", from_day(53), setback, Thermometer::WHOLES, 82, 0.0),
+        ("on a sunny morning", from_day(10), blind, Thermometer::HOURLY, 130, -1.0),
+        ("as a spring day warms", from_day(60), blind, Thermometer::HOURLY, 56, -1.0),
+        ("on the first morning, in halves", from_day(290), blind, Thermometer::HALVES, 8, -1.0),
+        ("on the first morning, in wholes", from_day(290), blind, Thermometer::WHOLES, 8, -1.0),
+        ("before sun that `outdoor:` does not show", from_day(10), massive, Thermometer::HALVES, 128, -1.0),
     ]
     .into_iter()
     .map(|(when, weather, room, thermometer, hour, by_k)| {
@@ -99,6 +106,34 @@ fn a_sensor_that_sticks_at_the_worst_moment_overheats_no_room_by_more_than_3_k()
     .filter(|(_, overheated_k)| *overheated_k > 3.0)
     .collect();
     assert_eq!(overheated, []);
+}
+
+#[test]
+fn a_slow_or_coarse_sensor_causes_no_alarm_in_the_first_days() {
+    let weather = mannheim();
+    for without_outdoor_sensor in [false, true] {
+        for thermometer in [Thermometer::HOURLY, Thermometer::SLEEPY, Thermometer::WHOLES] {
+            let trial = DeviceTrial::mini_pc(
+                RoomTrial { without_outdoor_sensor, ..RoomTrial::default() },
+                thermometer,
+            );
+            for day in [12, 17, 42, 67, 77] {
+                assert_eq!(trial.regulated(&weather[day * 24..][..120]).troubles, [], "day {day}: {trial:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_unplugged_heater_is_reported_within_two_days_by_whole_degrees_alone() {
+    let (weather, room) = (mannheim(), RoomTrial { without_outdoor_sensor: true, ..RoomTrial::default() });
+    let trial = DeviceTrial { unplugged: Some(100), ..DeviceTrial::mini_pc(room, Thermometer::WHOLES) };
+    for day in [0, 10, 20, 30, 40, 320, 330, 340, 350] {
+        let troubles = trial.regulated(&weather[day * 24..][..148]).troubles;
+        let is_reported =
+            troubles.first().is_some_and(|(hour, words)| *hour >= 100 && words.contains("keeps cooling"));
+        assert!(is_reported, "day {day}: {troubles:?}");
+    }
 }
 
 #[test]
