@@ -228,9 +228,13 @@ impl Plausibility {
         }
         let should_have_moved =
             room.is_some_and(|room| room.was_full() || room.rise_k() <= -1.5 - 3.0 * self.step_k);
-        // Milder weather may have made up for the test, if nobody measures it.
-        let hours =
-            if room.is_some_and(Reckoning::knows_weather) { [8.0, 18.0, 30.0] } else { [12.0, 30.0, 48.0] };
+        let hours = match room.is_some_and(Reckoning::knows_weather) {
+            // A few seldom reports may be the same by chance.
+            true if self.cadence.every_s() > HOUR_S / 2.0 => [12.0, 18.0, 30.0],
+            true => [8.0, 18.0, 30.0],
+            // Milder weather may have made up for the test, if nobody measures it.
+            false => [12.0, 30.0, 48.0],
+        };
         (should_have_moved && self.is_unchanged_for(hours)) || self.is_unchanged_for([24.0, 72.0, 168.0])
     }
 

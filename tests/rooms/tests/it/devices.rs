@@ -117,7 +117,7 @@ fn a_slow_or_coarse_sensor_causes_no_alarm_in_the_first_days() {
                 RoomTrial { without_outdoor_sensor, ..RoomTrial::default() },
                 thermometer,
             );
-            for day in [12, 17, 42, 67, 77] {
+            for day in [12, 17, 24, 42, 67, 77, 108] {
                 assert_eq!(trial.regulated(&weather[day * 24..][..120]).troubles, [], "day {day}: {trial:?}");
             }
         }
