@@ -213,7 +213,10 @@ addEventListener("submit", async (event) => {
   if (form.getAttribute("action") !== "/do") return;
   event.preventDefault();
   if (submitter?.dataset.by) return step(form, submitter);
-  if (form.isSending || (form.dataset.ask && !confirm(form.dataset.ask))) return;
+  const question = submitter?.dataset.ask ?? form.dataset.ask;
+  const typed = [...form.querySelectorAll("label > :is(input, select)")].filter(({ value }) => value);
+  const answers = typed.map((field) => `\n${field.parentNode.firstChild.textContent}: ${field.value}`);
+  if (form.isSending || (question && !confirm(question + answers.join("")))) return;
   const fields = new URLSearchParams(new FormData(form));
   if (submitter?.name) fields.set(submitter.name, submitter.value);
   form.isSending = true;

@@ -186,6 +186,13 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
     let files = fs::read_dir(format!("/proc/{pid}/root")).unwrap().map(|entry| entry.unwrap().file_name());
     assert_eq!(Vec::from_iter(files), ["daemon.sock"]);
 
+    // The next visitor starts it again.
+    std::thread::sleep(Duration::from_secs(2));
+    output(std::process::Command::new("kill").args(["-9", &pid.to_string()])).unwrap();
+    soon("its end", || bureau.pids_of("page-process").is_empty());
+    std::thread::sleep(Duration::from_secs(3));
+    assert!(!home.run_on("bureau", &["status"]).unwrap().contains("web page"));
+
     for _preview in 0..2 {
         assert!(plain.get(&invitation).unwrap().body.contains("Welcome, &lt;b&gt;Zoé"));
     }

@@ -123,7 +123,7 @@ fn words(
     let word = match (&line.state, heat_w(line), heard_ms) {
         (RadiatorState::Expected, ..) => Word::NotJoined,
         (RadiatorState::PoweredOff | RadiatorState::Off, ..) => Word::SwitchedOff,
-        (_, None, Some(at_ms)) if is_unreachable(line) => {
+        (_, None, Some(at_ms)) => {
             return scene.locale.fill(Word::LastHeard, &[&scene.moment(at_ms)]);
         }
         (_, None, _) => Word::NotKnownNow,
@@ -199,7 +199,7 @@ fn modes(scene: &Scene<'_>) -> Markup {
         form.modes method="post" action="/do" aria-label=(scene.say(Word::ModeOfHome)) {
             (deed_field(&Deed::SetMode { mode: Mode::Home, until: None }))
             @for (it, word) in MODES.into_iter().filter(is_offered) {
-                button name="mode" value=(it.word()) aria-pressed=(it == mode(scene)) disabled[!is_enabled] { (scene.say(word)) }
+                button name="mode" value=(it.word()) data-ask=[matches!(it, Mode::Holiday | Mode::Summer).then(|| scene.say(Word::OnlyFrost))] aria-pressed=(it == mode(scene)) disabled[!is_enabled] { (scene.say(word)) }
             }
         }
         @if let Some(at_ms) = scene.home.mode.and_then(|set| set.until_ms) { p.until { (scene.locale.fill(Word::Until, &[&scene.moment(at_ms)])) } }

@@ -11,6 +11,7 @@ use thermidor_api::mail::queue::MailQueue;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::MailboxView;
 use thermidor_api::status::AccountLine;
+use thermidor_model::mail::people::PASSWORD_MIN;
 
 const QUEUED_MAX: usize = 20;
 
@@ -61,7 +62,7 @@ fn set_up(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
 }
 
 fn passwords(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
-    let password = |word, name, kind| html! { label { (scene.say(word)) input type="password" name=(name) required autocomplete=(kind); } };
+    let password = |word, name, kind| html! { label { (scene.say(word)) input type="password" name=(name) required minlength=[(kind == "new-password").then_some(PASSWORD_MIN)] autocomplete=(kind); } };
     let form = |fields: Markup, button| {
         html! {
             form.fields method="post" action="/mailbox" {

@@ -81,6 +81,7 @@ words! {
     Away: "Away", "Absent", "Abwesend";
     Holiday: "Holiday", "Vacances", "Urlaub";
     Summer: "Summer", "Été", "Sommer";
+    OnlyFrost: "The rooms are then only kept from freezing, until somebody chooses “At home”.", "Les pièces seront seulement maintenues hors gel, jusqu’à ce que quelqu’un choisisse « Présent ».", "Die Räume werden dann nur frostfrei gehalten, bis jemand „Zu Hause“ wählt.";
     Cooler: "{}: cooler", "{} : moins chaud", "{}: kühler";
     Warmer: "{}: warmer", "{} : plus chaud", "{}: wärmer";
     Until: "until {}", "jusqu’à {}", "bis {}";
@@ -174,7 +175,7 @@ words! {
     SpaceUsed: "{} of {} used", "{} utilisés sur {}", "{} von {} belegt";
     AppPasswords: "App passwords", "Mots de passe d’application", "App-Passwörter";
     AppPasswordsAre: "Give each device its own, so that a lost one does not have your password.", "Donnez le sien à chaque appareil : s’il est perdu, il n’a pas votre mot de passe.", "Gib jedem Gerät ein eigenes, damit ein verlorenes dein Passwort nicht kennt.";
-    YouHave: "You have: {}", "Vous avez : {}", "Du hast: {}";
+    YouHave: "You have: {}. If a device is lost, the admin can remove its password.", "Vous avez : {}. Si un appareil est perdu, l’admin peut supprimer son mot de passe.", "Du hast: {}. Geht ein Gerät verloren, kann der Admin sein Passwort löschen.";
     DeviceName: "Name of the device", "Nom de l’appareil", "Name des Geräts";
     YourPassword: "Your password", "Votre mot de passe", "Dein Passwort";
     MakeAppPassword: "Make an app password", "Créer un mot de passe", "App-Passwort erstellen";

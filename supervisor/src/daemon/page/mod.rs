@@ -117,16 +117,17 @@ async fn start_on_demand(parts: &PageParts, listener: &TcpListener) -> anyhow::R
         watch_readable(listener.try_clone()?)?.readable().await?.retain_ready();
         let port = OwnedFd::from(listener.try_clone()?);
         let mut process = own_command(&parts.paths, "page-process").stdin(port).kill_on_drop(true).spawn()?;
-        if tokio::time::timeout(AGAIN, process.wait()).await.is_err() {
-            report(parts, None);
+        // One that has run and then fails is simply started again for the next visitor.
+        if let Ok(ended) = tokio::time::timeout(AGAIN, process.wait()).await {
+            let why = format!("its process ends at once ({}); `journalctl -u thermidor` shows why", ended?);
+            report(parts, Some(why));
+            tokio::time::sleep(AGAIN).await;
+            continue;
         }
+        report(parts, None);
         let ended = process.wait().await?;
         if !ended.success() {
-            report(
-                parts,
-                Some(format!("its process has failed ({ended}); `journalctl -u thermidor` shows why")),
-            );
-            tokio::time::sleep(AGAIN).await;
+            tracing::warn!("the page's process has failed: {ended}");
         }
     }
 }
