@@ -113,8 +113,11 @@ fn private_values(text: &str) -> Result<BTreeMap<Place, String>, EditRefusal> {
     Ok(private)
 }
 
-/// The text with a marker for each private value, and each marker with what it replaces.
-fn masked(text: &str) -> Result<(String, Vec<(String, &str)>), EditRefusal> {
+/// Each marker with what it replaces.
+type Replacements<'t> = Vec<(String, &'t str)>;
+
+/// The text with a marker for each private value.
+fn masked(text: &str) -> Result<(String, Replacements<'_>), EditRefusal> {
     let (mut shown, mut replaced, mut done) = (String::new(), Vec::new(), 0);
     for (place, name) in private_values(text)? {
         let end = place.offset + place.len;
