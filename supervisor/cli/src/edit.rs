@@ -125,7 +125,7 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
         return Err(elsewhere("the home's copy of its files would change more than your text does"));
     }
     apply::without_excerpts(&file, &text)?;
-    let own = own_file(paths, &state)?.filter(|_| is_final);
+    let own = if is_final { own_file(paths, &state)? } else { None };
     let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
     let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
     if proposal.revision() != revision {

@@ -79,7 +79,8 @@ impl Visit {
 
     /// Empty if the form lacks it.
     pub fn field(&self, name: &str) -> String {
-        fields(&self.body).remove(name).unwrap_or_default()
+        let values = form_urlencoded::parse(&self.body).filter(|(key, _)| key == name);
+        values.last().map(|(_, value)| value.into_owned()).unwrap_or_default()
     }
 
     pub fn locale(&self) -> Locale {

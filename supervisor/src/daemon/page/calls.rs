@@ -45,7 +45,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// The LAN's prefixes and the certificate also change without the state.
 const FACTS_EVERY: Duration = Duration::from_secs(60);
 
-const DAY_MS: u64 = 25 * 3_600_000;
+/// Home's curves show a day, and the hour that it begins in.
+const CURVE_MS: u64 = 25 * 3_600_000;
 
 pub(super) struct Door {
     listener: UnixListener,
@@ -219,7 +220,7 @@ impl Answers {
                 let until_ms = (unix_ms() / STEP_MS + 1) * STEP_MS;
                 let radiators = state.members.values().filter(|member| member.role == Role::Radiator);
                 let curves = radiators.map(|member| async move {
-                    let span = until_ms.saturating_sub(DAY_MS)..until_ms;
+                    let span = until_ms.saturating_sub(CURVE_MS)..until_ms;
                     let points = curve(node, history, member.name.clone(), span, STEP_MS).await;
                     points.map(|points| (member.name.to_string(), points))
                 });
