@@ -18,6 +18,7 @@ mod gateway;
 pub mod held_mounts;
 pub mod home;
 pub mod images;
+pub mod internet;
 pub mod jobs;
 pub mod namespaces;
 pub mod promise;
@@ -117,7 +118,7 @@ impl Options {
 pub struct Lab {
     // Fields are dropped in this order: processes end first, and the registration removes the rest at last.
     radiators: Vec<Radiator>,
-    client: Machine,
+    client: Arc<Machine>,
     switch: Arc<Switch>,
     group: Cgroup,
     name: String,
@@ -176,7 +177,7 @@ impl Lab {
         let group = Cgroup::of_lab(name)?;
         let switch = Arc::new(Switch::start(group.child("switch"))?);
         let own = if options.routed { OwnNamespaces::NetworkAndMounts } else { OwnNamespaces::Network };
-        let client = Machine::start(group.child("client"), own)?;
+        let client = Arc::new(Machine::start(group.child("client"), own)?);
         if options.routed {
             client.script(&gateway::client_script())?;
         }

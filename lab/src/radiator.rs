@@ -67,6 +67,8 @@ pub struct Radiator {
     units: Mutex<BTreeMap<String, Unit>>,
     /// Units that start when the power returns.
     enabled: Mutex<Vec<String>>,
+    /// Scripts that run when the power returns, before the units.
+    boot_scripts: Mutex<Vec<String>>,
 }
 
 impl Parts {
@@ -139,7 +141,12 @@ impl Radiator {
         let engine = plan.engine;
         let binary = Mutex::new(plan.binary.clone());
         let parts = Arc::new(Parts { plan, binary, switch, machine: Mutex::new(None) });
-        let radiator = Self { parts, units: Mutex::default(), enabled: Mutex::default() };
+        let radiator = Self {
+            parts,
+            units: Mutex::default(),
+            enabled: Mutex::default(),
+            boot_scripts: Mutex::default(),
+        };
         radiator.machine_on()?;
         if engine {
             let parts = radiator.parts.clone();
@@ -167,6 +174,13 @@ impl Radiator {
     pub fn change_address(&self, old: Ipv4Addr, new: Ipv4Addr) -> Result<(), LabError> {
         let change = format!("ip addr del {old}/{PREFIX} dev eth0\nip addr add {new}/{PREFIX} dev eth0");
         self.parts.with_machine(|machine| machine.script(&change)).map(drop)
+    }
+
+    /// Runs a script now, and whenever the power returns.
+    pub(super) fn run_at_each_boot(&self, script: String) -> Result<(), LabError> {
+        self.parts.with_machine(|machine| machine.script(&script))?;
+        self.boot_scripts.lock().push(script);
+        Ok(())
     }
 
     /// Its port on the switch.
@@ -384,6 +398,9 @@ impl Radiator {
         self.parts.switch.plug(plan.port, &machine)?;
         if plan.routed {
             machine.script(&gateway::radiator_script(address(crate::CLIENT)))?;
+        }
+        for script in self.boot_scripts.lock().iter() {
+            machine.script(script)?;
         }
         *self.parts.machine.lock() = Some(machine);
         Ok(())

@@ -2,21 +2,22 @@
 # Makes the lab's client the router of two homes and the internet behind it. What it starts ends with the lab.
 #
 #   internet.sh HOME_ADDRESS FRIEND_ADDRESS [CLOCK_LIBRARY]
+#   internet.sh                 only the servers, on the host of the lab's `Internet`
 #
 # The routers forward all ports to these addresses in the lab. With the lab's library the name server's clock is as far
 # ahead as /run/clock says: it refuses an update that was signed at another time.
 set -euo pipefail
 here=$(dirname "$0")
-home=$1 friend=$2
+home=${1:-} friend=${2:-}
 net=203.0.113
 mkdir -p /run/internet
 cd /run/internet
 
 # .10 is the home and .11 its friend; root.zone names the others.
 for host in 20 21 22 23 24 25 30 40 53; do ip addr add "$net.$host/32" dev lo; done
-ip route add "$net.10/31" dev eth0 src "$net.20"
+[ -z "$home" ] || ip route add "$net.10/31" dev eth0 src "$net.20"
 echo 1 >/proc/sys/net/ipv4/ip_forward
-nft -f - <<RULES
+[ -z "$home" ] || nft -f - <<RULES
 table ip router {
   map forwarded { type ipv4_addr : ipv4_addr; elements = { $net.10 : $home, $net.11 : $friend } }
   chain arriving { type nat hook prerouting priority -100; dnat to ip daddr map @forwarded; }

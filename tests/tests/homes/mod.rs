@@ -21,6 +21,7 @@ mod join_again;
 mod join_by_code;
 mod kit_rotation;
 mod lab;
+mod lab_internet;
 mod late_address;
 mod lost_image_home;
 mod mail_evening;
