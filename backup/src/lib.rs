@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod gateway;
 pub mod generation_claim;
 pub mod home_export;
 pub mod job;

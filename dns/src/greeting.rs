@@ -4,7 +4,7 @@ use crate::error::{printable, within};
 use crate::{DnsError, Kind, Resolver};
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 pub const SMTP_PORT: u16 = 25;
@@ -15,8 +15,16 @@ const LINE_MAX_BYTES: u64 = 512;
 const LARGE_DOMAINS: [&str; 2] = ["gmail.com", "outlook.com"];
 
 pub async fn of(server: SocketAddr) -> Result<String, DnsError> {
+    over(server, TcpStream::connect(server)).await
+}
+
+/// The same over a connection that takes another way to the server.
+pub async fn over<S: AsyncRead + AsyncWrite + Unpin>(
+    server: SocketAddr,
+    connecting: impl Future<Output = std::io::Result<S>>,
+) -> Result<String, DnsError> {
     let talk = async {
-        let mut stream = TcpStream::connect(server).await?;
+        let mut stream = connecting.await?;
         let mut line = Vec::new();
         BufReader::new((&mut stream).take(LINE_MAX_BYTES)).read_until(b'\n', &mut line).await?;
         if line.is_empty() {
@@ -29,7 +37,11 @@ pub async fn of(server: SocketAddr) -> Result<String, DnsError> {
 }
 
 /// The name of a large provider's server that greets on this port. The outer error: none could be looked up.
-pub async fn of_large_provider(resolver: &Resolver, port: u16) -> Result<Result<String, DnsError>, DnsError> {
+pub async fn of_large_provider<F: Future<Output = Result<String, DnsError>>>(
+    resolver: &Resolver,
+    port: u16,
+    greeting: impl Fn(SocketAddr) -> F,
+) -> Result<Result<String, DnsError>, DnsError> {
     let mut result = Err(DnsError::new("no server was tried"));
     for domain in LARGE_DOMAINS {
         let found = async {
@@ -39,7 +51,7 @@ pub async fn of_large_provider(resolver: &Resolver, port: u16) -> Result<Result<
             Ok((host.to_owned(), resolver.address(host).await?))
         };
         match found.await {
-            Ok((host, address)) => match of(SocketAddr::new(address, port)).await {
+            Ok((host, address)) => match greeting(SocketAddr::new(address, port)).await {
                 Ok(_) => return Ok(Ok(host)),
                 Err(e) => result = Ok(Err(e)),
             },
@@ -65,9 +77,12 @@ mod tests {
         });
         assert_eq!(of(server).await.unwrap(), "220 mx [0m ESMTP");
         let knot = Knot::start(&[("outlook.com", "@ MX 5 ns")]).await;
-        assert_eq!(of_large_provider(&knot.resolver(), server.port()).await, Ok(Ok("ns.outlook.com".into())));
-        assert!(matches!(of_large_provider(&knot.resolver(), server.port()).await, Ok(Err(_))));
+        assert_eq!(
+            of_large_provider(&knot.resolver(), server.port(), of).await,
+            Ok(Ok("ns.outlook.com".into()))
+        );
+        assert!(matches!(of_large_provider(&knot.resolver(), server.port(), of).await, Ok(Err(_))));
         let knot = Knot::start(&[("example.org", "")]).await;
-        assert!(of_large_provider(&knot.resolver(), server.port()).await.is_err());
+        assert!(of_large_provider(&knot.resolver(), server.port(), of).await.is_err());
     }
 }

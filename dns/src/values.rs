@@ -1,7 +1,7 @@
 //! The values of records as text, from and to the types of the libraries.
 
 use crate::DnsError;
-use dns_update::{CAARecord, DnsRecord, MXRecord, SRVRecord};
+use dns_update::{CAARecord, DnsRecord, KeyValue, MXRecord, SRVRecord};
 use hickory_proto::rr::{Name, RData};
 
 /// The type of a record.
@@ -27,6 +27,8 @@ pub(crate) fn of_answer(data: &RData) -> String {
         RData::MX(mx) => format!("{} {}", mx.preference, of_name(&mx.exchange)),
         RData::SRV(srv) => format!("{} {} {} {}", srv.priority, srv.weight, srv.port, of_name(&srv.target)),
         RData::TXT(txt) => String::from_utf8_lossy(&txt.txt_data.concat()).into_owned(),
+        // As the providers' library writes it, without spaces between the parameters.
+        RData::CAA(caa) => caa.to_string().replace("; ", ";"),
         other => other.to_string(),
     }
 }
@@ -77,11 +79,15 @@ pub(crate) fn to_record(kind: Kind, value: &str) -> Result<DnsRecord, DnsError> 
                 port: port.parse().ok()?,
                 target: (*host).into(),
             }),
-            (Kind::CAA, ["0", "issue", name]) => DnsRecord::CAA(CAARecord::Issue {
-                issuer_critical: false,
-                name: Some(name.trim_matches('"').into()),
-                options: Vec::new(),
-            }),
+            (Kind::CAA, ["0", "issue", text]) => {
+                let mut parts = text.trim_matches('"').split(';');
+                let name = parts.next().map(String::from);
+                let option = |part: &str| {
+                    part.split_once('=').map(|(key, value)| KeyValue { key: key.into(), value: value.into() })
+                };
+                let options = parts.map(option).collect::<Option<_>>()?;
+                DnsRecord::CAA(CAARecord::Issue { issuer_critical: false, name, options })
+            }
             _ => return None,
         })
     };

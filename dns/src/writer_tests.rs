@@ -38,6 +38,13 @@ async fn knot_takes_each_kind_of_record_and_keeps_what_is_not_named() {
             None,
             Some("0 iodef \"mailto:marie@example.org\""),
         ),
+        (
+            host,
+            Kind::CAA,
+            Some("0 issue \"letsencrypt.org;accounturi=https://ca.example/acct/1\""),
+            Some("0 issue \"letsencrypt.org\""),
+            Some("0 iodef \"mailto:marie@example.org\""),
+        ),
         (ZONE, Kind::TXT, Some(spf[1]), Some(spf[0]), Some("site-verification=1")),
         (ZONE, Kind::MX, Some("10 mail.example.org"), Some("1 mx.old.example.net"), None),
         ("null.example.org", Kind::MX, Some("10 mail.example.org"), Some("0 ."), None),

@@ -5,6 +5,7 @@ use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
 };
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -12,6 +13,14 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 /// How many descriptors are sent in one message; Linux allows 253.
 const BATCH: usize = 250;
 const SPACE: usize = rustix::cmsg_space!(ScmRights(BATCH));
+
+/// For a process that passes connections on: each needs two descriptors.
+pub fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(e) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::warn!(error = %e, "can't raise the limit of open files: fewer connections can be served");
+    }
+}
 
 /// A socket from which [`unpack`] takes the files.
 pub fn pack(files: &[impl AsFd]) -> io::Result<OwnedFd> {

@@ -16,6 +16,9 @@ pub const HOME_PORT: u16 = 7470;
 /// TCP port of the ingress' tunnel.
 pub const TUNNEL_PORT: u16 = 7471;
 
+/// The name of [`Paths::gateway`] in the run folder.
+pub const GATEWAY_FILE: &str = "gateway.json";
+
 /// The folders of one radiator on this machine.
 #[derive(Debug, Clone)]
 pub struct Paths {
@@ -67,6 +70,11 @@ impl Paths {
     /// The ingress' routing table.
     pub fn routes(&self) -> PathBuf {
         self.run.join("routes.json")
+    }
+
+    /// What the ingress needs to use the home's gateway, with a secret key.
+    pub fn gateway(&self) -> PathBuf {
+        self.run.join(GATEWAY_FILE)
     }
 
     /// A volume's folder: image, header, mountpoint.

@@ -381,6 +381,14 @@ pub enum Command {
         /// Host and port, the best first.
         addresses: Vec<String>,
     },
+    /// The URL of the web server's ACME account. From `Feature::Gateway` on.
+    NoteAcmeAccount {
+        url: String,
+    },
+    /// The home's gateway says what it does for it. From `Feature::Gateway` on.
+    HearGateway {
+        offer: crate::gateway::GatewayOffer,
+    },
     /// A friend reports a higher generation than the known one.
     HearGeneration {
         home: HomeName,

@@ -80,6 +80,8 @@ pub enum Feature {
     Work,
     /// The web page: its key in home.yaml, its logins, and the days of backups.
     Page,
+    /// `gateway:`, a vault's `passes:`, and what a gateway offers.
+    Gateway,
 }
 
 impl Feature {
@@ -112,7 +114,13 @@ impl Feature {
             Self::LogFile => 7,
             Self::Heating => 8,
             Self::Apps | Self::MailFeatures => 9,
-            Self::Safeguards | Self::Memory | Self::Problems | Self::Verdict | Self::Work | Self::Page => 10,
+            Self::Safeguards
+            | Self::Memory
+            | Self::Problems
+            | Self::Verdict
+            | Self::Work
+            | Self::Page
+            | Self::Gateway => 10,
         }
     }
 }

@@ -20,6 +20,7 @@ mod event;
 mod feature;
 pub mod folder_look;
 pub mod friends;
+pub mod gateway;
 pub mod heat;
 pub mod host_needs;
 pub mod image_name;

@@ -88,6 +88,9 @@ pub struct State {
     /// Each service's update that is under way, or its last one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub updates: BTreeMap<ServiceName, Update>,
+    /// The URL of the web server's ACME account, once the home has had a gateway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acme_account: Option<String>,
     /// The security updates of the web server. Those of mail are in its records.
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub web_auto_update: AutoUpdateRecord,
@@ -134,6 +137,9 @@ pub struct State {
     /// Former friends whose backups the vault deletes, and since when.
     #[serde(default)]
     pub parted: BTreeMap<HomeName, UnixMs>,
+    /// It stays while the gateway is away, so that mail waits for it and DNS records go on naming it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway_offer: Option<crate::gateway::GatewayOffer>,
     /// The last pairing code.
     #[serde(default)]
     pub pairing: Option<PairingInvitation>,
@@ -210,6 +216,8 @@ impl Default for State {
             mail: BTreeMap::new(),
             friends: BTreeMap::new(),
             parted: BTreeMap::new(),
+            acme_account: None,
+            gateway_offer: None,
             pairing: None,
             kit: None,
             kit_change: None,

@@ -133,6 +133,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         backup_up: Vec::new(),
         registries: Default::default(),
         page: None,
+        gateway: None,
         heating: Default::default(),
         formerly: None,
     }

@@ -318,6 +318,7 @@ fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
 
 /// Runs the vault, inside its container.
 fn vault() -> Result<(), CommandError> {
+    descriptors::raise_file_limit();
     runtime(2)?.block_on(async {
         vault_process::run(vault_process::ProcessPaths::in_container(), ending().cancelled_owned())
             .await

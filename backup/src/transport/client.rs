@@ -1,17 +1,18 @@
-//! The caller's side of a connection. It tries a friend's addresses in turn and reports for each why it
-//! failed.
+//! The caller's side of a connection. It tries all addresses of a friend, and reports for each why it failed.
 
+use super::address::{self, WithPort};
 use super::certificate::{OwnCertificate, generation_of};
 use super::greeting::{Refused, Welcome};
-use super::key::{NAME, TransportKey};
+use super::key::TransportKey;
 use super::pins::Pin;
-use super::protocol::{PORT, WORK, set_socket_options};
+use super::protocol::{GATEWAY, VAULT, WORK, set_socket_options};
 use super::{greeting, tls};
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -24,8 +25,11 @@ use tokio_rustls::client::TlsStream;
 const ATTEMPTS_MAX: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long an address has to itself. A dead one, as of a radiator that is off, then costs no more than this.
-const HEAD_START: Duration = Duration::from_secs(2);
+/// How long the address that worked last has to itself. If it is dead now, it costs no more than this.
+const HEAD_START: Duration = Duration::from_millis(500);
+
+/// For each list of addresses that this process has dialled, the one that worked last. Only people add such lists.
+static WORKED: Mutex<BTreeMap<Vec<String>, usize>> = Mutex::new(BTreeMap::new());
 
 /// Why an address failed.
 #[derive(Debug, thiserror::Error)]
@@ -46,6 +50,8 @@ pub enum ConnectError {
     /// The vault has just stopped or moved, or another program has the port.
     #[error("has closed the connection without an answer, as a vault does that is stopping")]
     Closed,
+    #[error("leads nowhere: that home is offline, or the gateway passes nothing on to a home of that name")]
+    NotPassed,
     #[error("is not a vault of a home")]
     NoVault(#[source] io::Error),
 }
@@ -103,30 +109,14 @@ pub struct VaultStream {
     pub address: String,
 }
 
-/// Displays an address with the vault's port if it has none.
-pub struct WithPort<'a>(pub &'a str);
-
-impl fmt::Display for WithPort<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let given = self.0;
-        let bare_v6 = given.parse::<std::net::Ipv6Addr>().is_ok();
-        let named = given.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        match (bare_v6, named) {
-            (true, _) => write!(f, "[{given}]:{PORT}"),
-            (false, true) => f.write_str(given),
-            (false, false) => write!(f, "{given}:{PORT}"),
-        }
-    }
-}
-
-/// Connects to a friend's vault. Tries each address in turn, for `patience` at most.
+/// Connects to a friend's vault. Each address may take as long as `patience`.
 pub async fn dial_vault(
     addresses: &[String],
     own: &OwnCertificate,
     pin: Pin,
     patience: Duration,
 ) -> Result<VaultStream, DialError> {
-    dial_friend(addresses, config(addresses, tls::client(Some(own), pin))?, pin, patience).await
+    dial_friend(VAULT, addresses, own, pin, patience).await
 }
 
 /// The same, to work on the friend's jobs.
@@ -136,24 +126,31 @@ pub async fn dial_work(
     pin: Pin,
     patience: Duration,
 ) -> Result<VaultStream, DialError> {
-    let mut config = config(addresses, tls::client(Some(own), pin))?;
-    Arc::make_mut(&mut config).alpn_protocols = vec![WORK.to_vec()];
-    dial_friend(addresses, config, pin, patience).await
+    dial_friend(WORK, addresses, own, pin, patience).await
 }
 
-async fn dial_friend(
+/// The same, for a line to this home's gateway.
+pub(crate) async fn dial_gateway(
     addresses: &[String],
-    config: Arc<ClientConfig>,
+    own: &OwnCertificate,
     pin: Pin,
     patience: Duration,
 ) -> Result<VaultStream, DialError> {
-    let name = match pin {
-        Pin::Key(key) => key.name(),
-        Pin::Anybody => NAME.to_owned(),
-    };
+    dial_friend(GATEWAY, addresses, own, pin, patience).await
+}
+
+async fn dial_friend(
+    protocol: &[u8],
+    addresses: &[String],
+    own: &OwnCertificate,
+    pin: Pin,
+    patience: Duration,
+) -> Result<VaultStream, DialError> {
+    let mut config = config(addresses, tls::client(Some(own), pin))?;
+    Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
     first_of(addresses, |at| {
-        let (name, config) = (&name, &config);
-        within(patience, move || vault_at(&addresses[at], name, config.clone()))
+        let config = &config;
+        within(patience, move || vault_at(&addresses[at], pin, config.clone()))
     })
     .await
 }
@@ -166,41 +163,41 @@ pub async fn dial_pairing(
     let config = config(addresses, tls::client(None, Pin::Anybody))?;
     first_of(addresses, |at| {
         let config = &config;
-        within(patience, move || shake_hands(&addresses[at], NAME, config.clone()))
+        within(patience, move || shake_hands(&addresses[at], Pin::Anybody, config.clone()))
     })
     .await
 }
 
-/// The first connection that succeeds. The next address is tried when one has failed, or after its [`HEAD_START`].
+/// The first connection that succeeds. All addresses are tried at once, unless one has worked last time: the others then
+/// wait until it has failed, or for its [`HEAD_START`].
 async fn first_of<T, F>(addresses: &[String], connect: impl Fn(usize) -> F) -> Result<T, DialError>
 where
     F: Future<Output = Result<T, ConnectError>>,
 {
-    let (mut untried, mut trying, mut failed) = (0..addresses.len(), FuturesUnordered::new(), Vec::new());
+    let attempt = |at: usize| connect(at).map(move |outcome| (at, outcome));
+    let worked = WORKED.lock().get(addresses).copied();
+    let (mut trying, mut failed) = (FuturesUnordered::from_iter(worked.map(attempt)), Vec::new());
+    let mut ended = timeout(HEAD_START, trying.next()).await.ok().flatten();
+    if !matches!(ended, Some((_, Ok(_)))) {
+        trying.extend((0..addresses.len()).filter(|at| Some(*at) != worked).map(attempt));
+    }
     loop {
-        if let Some(at) = untried.next() {
-            let connecting = connect(at);
-            trying.push(async move { (at, connecting.await) });
+        if ended.is_none() {
+            ended = trying.next().await;
         }
-        match timeout(HEAD_START, trying.next()).await {
-            Ok(Some((_, Ok(connection)))) => return Ok(connection),
-            Ok(Some((at, Err(why)))) => failed.push((at, why)),
-            Ok(None) => break,
-            Err(_slow) => {}
+        match ended.take() {
+            Some((at, Ok(connection))) => {
+                if addresses.len() > 1 {
+                    WORKED.lock().insert(addresses.to_vec(), at);
+                }
+                return Ok(connection);
+            }
+            Some((at, Err(why))) => failed.push((at, why)),
+            None => break,
         }
     }
     failed.sort_by_key(|(at, _)| *at);
     Err(DialError(failed.into_iter().map(|(at, why)| (addresses[at].clone(), why)).collect()))
-}
-
-/// Whether all these are addresses of a local network, which the internet does not reach.
-pub fn are_private(addresses: &[String]) -> bool {
-    let is_private = |address: &String| match WithPort(address).to_string().parse() {
-        Ok(SocketAddr::V4(at)) => at.ip().is_private() || at.ip().is_link_local(),
-        Ok(SocketAddr::V6(at)) => at.ip().is_unique_local() || at.ip().is_unicast_link_local(),
-        Err(_name) => false,
-    };
-    !addresses.is_empty() && addresses.iter().all(is_private)
 }
 
 fn config(
@@ -233,19 +230,22 @@ where
 
 async fn shake_hands(
     address: &str,
-    name: &str,
+    pin: Pin,
     config: Arc<ClientConfig>,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
     let stream =
         TcpStream::connect(WithPort(address).to_string()).await.map_err(ConnectError::Unreachable)?;
     set_socket_options(&stream).map_err(ConnectError::Unreachable)?;
     let name =
-        ServerName::try_from(name.to_owned()).map_err(|e| ConnectError::NoVault(io::Error::other(e)))?;
-    TlsConnector::from(config).connect(name, stream).await.map_err(why)
+        ServerName::try_from(address::server_name(address, pin)).map_err(|_| ConnectError::NotPassed)?;
+    TlsConnector::from(config).connect(name, stream).await.map_err(|error| match why(error) {
+        ConnectError::Closed if address::parts(address).1.is_some() => ConnectError::NotPassed,
+        other => other,
+    })
 }
 
-async fn vault_at(address: &str, name: &str, config: Arc<ClientConfig>) -> Result<VaultStream, ConnectError> {
-    let mut stream = shake_hands(address, name, config).await?;
+async fn vault_at(address: &str, pin: Pin, config: Arc<ClientConfig>) -> Result<VaultStream, ConnectError> {
+    let mut stream = shake_hands(address, pin, config).await?;
     // In TLS 1.3 the caller's handshake is complete before the server has checked the caller's key: only the greeting
     // shows whether it was accepted.
     let welcome = greeting::read_greeting(&mut stream).await.map_err(why)??;
@@ -292,14 +292,20 @@ mod tests {
         assert!(said.ends_with("without an answer, as a vault does that is stopping"), "{said}");
     }
 
-    #[test]
-    fn an_address_without_a_port_gets_the_vault_port() {
-        let with = |given: &str| WithPort(given).to_string();
-        assert_eq!(with("alice.example"), "alice.example:7746");
-        assert_eq!(with("alice.example:99"), "alice.example:99");
-        assert_eq!(with("10.0.0.1"), "10.0.0.1:7746");
-        assert_eq!(with("2001:db8::1"), "[2001:db8::1]:7746");
-        assert_eq!(with("[2001:db8::1]:99"), "[2001:db8::1]:99");
-        assert_eq!(with("[2001:db8::1]"), "[2001:db8::1]:7746");
+    #[tokio::test]
+    async fn all_addresses_are_tried_at_once_and_the_one_that_worked_is_tried_first() {
+        let (addresses, tried) = (["a.test", "b.test", "c.test"].map(String::from), Mutex::new(Vec::new()));
+        let dial = async |living: usize| {
+            let connect = |at| {
+                tried.lock().push(at);
+                async move { if at == living { Ok(at) } else { std::future::pending().await } }
+            };
+            assert_eq!(first_of(&addresses, connect).await.unwrap(), living);
+            std::mem::take(&mut *tried.lock())
+        };
+        assert_eq!(dial(2).now_or_never(), Some(vec![0, 1, 2]), "none has to wait");
+        assert_eq!(dial(2).await, [2]);
+        assert_eq!(dial(1).await, [2, 0, 1]);
+        assert_eq!(dial(1).await, [1]);
     }
 }

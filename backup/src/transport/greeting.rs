@@ -41,10 +41,15 @@ enum Greeting {
     Refused(String),
 }
 
-async fn send(io: &mut (impl AsyncWrite + Unpin), first: &impl Serialize) -> io::Result<()> {
-    let text = serde_json::to_vec(first)?;
+/// A message as [`read_text`] expects it.
+pub(crate) fn framed(message: &impl Serialize) -> io::Result<Vec<u8>> {
+    let text = serde_json::to_vec(message)?;
     let length = u16::try_from(text.len()).map_err(io::Error::other)?;
-    io.write_all(&[&length.to_be_bytes()[..], &text].concat()).await?;
+    Ok([&length.to_be_bytes()[..], &text].concat())
+}
+
+async fn send(io: &mut (impl AsyncWrite + Unpin), first: &impl Serialize) -> io::Result<()> {
+    io.write_all(&framed(first)?).await?;
     io.flush().await
 }
 
@@ -79,7 +84,7 @@ pub(super) async fn read_greeting(io: &mut (impl AsyncRead + Unpin)) -> io::Resu
     })
 }
 
-async fn read_text(io: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+pub(crate) async fn read_text(io: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let length = io.read_u16().await? as usize;
     if length > GREETING_MAX {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the vault's greeting is too long"));

@@ -56,7 +56,7 @@ impl TryFrom<String> for TransportKey {
 impl TransportKey {
     /// The server name (SNI) that asks for this key, since a home may have two. An eavesdropper learns from it only
     /// that the same key is expected as before.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let hash = blake3::derive_key("thermidor 2026 name of an expected transport key", &self.0);
         let digits: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
         format!("{digits}.{NAME}")
@@ -69,6 +69,7 @@ impl TransportKey {
     }
 }
 
+/// It is serialized as its seed in base64, which only files for the vault and the ingress may contain.
 #[derive(Clone)]
 pub struct TransportKeyPair {
     seed: Zeroizing<[u8; 32]>,
@@ -81,12 +82,37 @@ impl fmt::Debug for TransportKeyPair {
     }
 }
 
+impl PartialEq for TransportKeyPair {
+    fn eq(&self, other: &Self) -> bool {
+        self.public == other.public
+    }
+}
+
+impl Serialize for TransportKeyPair {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&Zeroizing::new(BASE64_STANDARD.encode(&self.seed[..])))
+    }
+}
+
+impl<'de> Deserialize<'de> for TransportKeyPair {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let text = Zeroizing::new(String::deserialize(from)?);
+        Self::from_base64(&text).ok_or_else(|| serde::de::Error::custom(InvalidTransportKey))
+    }
+}
+
 impl TransportKeyPair {
     /// `None` if the seed is invalid.
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Option<Self> {
         let pair = Ed25519KeyPair::from_seed_unchecked(&seed[..]).ok()?;
         let public = TransportKey(pair.public_key().as_ref().try_into().ok()?);
         Some(Self { seed, public })
+    }
+
+    /// `None` if this is not a seed.
+    pub(crate) fn from_base64(seed: &str) -> Option<Self> {
+        let bytes = Zeroizing::new(BASE64_STANDARD.decode(seed.as_bytes()).ok()?);
+        Self::from_seed(Zeroizing::new(bytes.as_slice().try_into().ok()?))
     }
 
     pub fn public(&self) -> TransportKey {

@@ -33,8 +33,6 @@ const SEGMENT: u32 = 1400;
 struct ForwarderStatus {
     trouble: Option<String>,
     welcome: Option<Welcome>,
-    /// The address that worked last. Without it each connection would wait for an address that is down.
-    led_there: Option<String>,
 }
 
 /// Dropping it closes the port and its connections.
@@ -62,8 +60,7 @@ struct VaultRoute {
 }
 
 impl Forwarder {
-    /// Opens a port on 127.0.0.1. For each connection the addresses are tried in turn, each for `patience` at most; the
-    /// one that worked last comes first.
+    /// Opens a port on 127.0.0.1. For each connection, each address may take as long as `patience`.
     pub async fn open(
         addresses: Vec<String>,
         own: OwnCertificate,
@@ -139,8 +136,8 @@ impl Forwarder {
 
 impl VaultRoute {
     async fn forward(&self, client: TcpStream) {
-        let VaultStream { stream, welcome, address, .. } =
-            match dial_vault(&self.ordered_addresses(), &self.own, self.pin, self.patience).await {
+        let VaultStream { stream, welcome, .. } =
+            match dial_vault(&self.addresses, &self.own, self.pin, self.patience).await {
                 Ok(to) => to,
                 Err(error) => {
                     let reason = error.to_string();
@@ -151,9 +148,7 @@ impl VaultRoute {
                     return;
                 }
             };
-        self.update(|status| {
-            *status = ForwarderStatus { trouble: None, welcome: Some(welcome), led_there: Some(address) }
-        });
+        self.update(|status| *status = ForwarderStatus { trouble: None, welcome: Some(welcome) });
         let carried = carry(client, stream, &self.throttle).await;
         if let Err(error) = carried {
             // restic closes connections that it no longer needs, which is no error.
@@ -164,12 +159,6 @@ impl VaultRoute {
                 });
             }
         }
-    }
-
-    fn ordered_addresses(&self) -> Vec<String> {
-        let mut addresses = self.addresses.clone();
-        self.update(|status| addresses.sort_by_key(|address| status.led_there.as_ref() != Some(address)));
-        addresses
     }
 
     fn update(&self, change: impl FnOnce(&mut ForwarderStatus)) {

@@ -2,6 +2,7 @@
 //! its transport key. The other side checks the key against the pinned one and reads the generation; nothing else in
 //! the certificate counts. A vault starts with a `Welcome` or a refusal in text, before HTTP.
 
+mod address;
 mod certificate;
 mod client;
 mod greeting;
@@ -14,15 +15,18 @@ mod server;
 mod tls;
 mod uplink;
 
+pub(crate) use address::home_asked_for;
+pub use address::{WithPort, are_private};
 pub use certificate::{OwnCertificate, OwnCertificateError};
-pub use client::{
-    ConnectError, DialError, VaultStream, WithPort, are_private, dial_pairing, dial_vault, dial_work,
-};
+pub(crate) use client::dial_gateway;
+pub use client::{ConnectError, DialError, VaultStream, dial_pairing, dial_vault, dial_work};
 pub use greeting::{GREETING_MAX, Refused, Welcome, refuse, welcome};
+pub(crate) use greeting::{framed, read_text};
 pub use key::{TransportKey, TransportKeyPair};
 pub use local_forwarder::Forwarder;
 pub use pins::{Pin, Pins};
-pub use protocol::{PAIRING, PORT, VAULT, WORK};
-pub(crate) use server::serve_connections;
+pub(crate) use protocol::set_socket_options;
+pub use protocol::{GATEWAY, PAIRING, PORT, VAULT, WORK};
 pub use server::{AcceptError, AcceptedConnection, Acceptor};
+pub(crate) use server::{peek_server_name, serve_connections};
 pub use uplink::{Throttle, Uplink};

@@ -11,13 +11,15 @@ pub const PORT: u16 = 7746;
 pub const VAULT: &[u8] = b"thermidor-vault/1";
 /// ALPN of a friend that works on the jobs of this home.
 pub const WORK: &[u8] = b"thermidor-work/1";
+/// ALPN of a closed home that opens a line to its gateway.
+pub const GATEWAY: &[u8] = b"thermidor-gateway/1";
 /// ALPN of a home that wants to pair.
 pub const PAIRING: &[u8] = b"thermidor-pairing/1";
 /// A connection breaks if the peer acknowledges nothing for this long.
 const USER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Notices a pulled cable, and sends small requests at once.
-pub(super) fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
+pub(crate) fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;

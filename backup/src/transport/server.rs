@@ -4,7 +4,7 @@
 use super::certificate::{OwnCertificate, generation_of};
 use super::key::TransportKey;
 use super::pins::Pins;
-use super::protocol::{PAIRING, VAULT, WORK, set_socket_options};
+use super::protocol::{GATEWAY, PAIRING, VAULT, WORK, set_socket_options};
 use super::tls;
 use rustls::ServerConfig;
 use rustls::server::Acceptor as Reading;
@@ -17,6 +17,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
+
+/// The bytes in which a server name is looked for, and the pause while they are incomplete.
+const HELLO_MAX: usize = 4096;
+const HELLO_AGAIN: Duration = Duration::from_millis(50);
 
 /// Accepts connections and serves up to `most` of them at the same time; more wait in the kernel's queue. Dropping the
 /// future closes all of them.
@@ -42,6 +46,21 @@ pub(crate) async fn serve_connections<F>(
                 tracing::warn!(%error, "can't accept a connection: trying again");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
+        }
+    }
+}
+
+/// The server name (SNI) that a caller asks for; empty if it names none. What it has sent stays unread.
+pub(crate) async fn peek_server_name(caller: &TcpStream) -> io::Result<String> {
+    let mut seen = vec![0; HELLO_MAX];
+    loop {
+        let (count, mut reading) = (caller.peek(&mut seen).await?, Reading::default());
+        reading.read_tls(&mut &seen[..count])?;
+        match reading.accept() {
+            Ok(Some(begun)) => return Ok(begun.client_hello().server_name().unwrap_or_default().to_owned()),
+            // Nothing reports that more has arrived behind bytes that are unread.
+            Ok(None) if (1..HELLO_MAX).contains(&count) => tokio::time::sleep(HELLO_AGAIN).await,
+            Ok(None) | Err(_) => return Ok(String::new()),
         }
     }
 }
@@ -98,7 +117,7 @@ impl Acceptor {
         let protocols: Vec<Vec<u8>> =
             begun.client_hello().alpn().into_iter().flatten().map(<[u8]>::to_vec).collect();
         let config = match protocols.as_slice() {
-            [only] if only == VAULT || only == WORK => self.friends.clone(),
+            [only] if [VAULT, WORK, GATEWAY].contains(&only.as_slice()) => self.friends.clone(),
             [only] if only == PAIRING => self.guests.clone(),
             _ => return Err(AcceptError::Alpn),
         };

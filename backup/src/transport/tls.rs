@@ -3,7 +3,7 @@
 use super::certificate::OwnCertificate;
 use super::key::TransportKey;
 use super::pins::{Pin, Pins};
-use super::protocol::{PAIRING, VAULT, WORK};
+use super::protocol::{GATEWAY, PAIRING, VAULT, WORK};
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -15,7 +15,7 @@ use thermidor_tls::Trust;
 /// Settings of a vault: for friends, whose key must be in the pins, or for pairing, without client certificates. It
 /// shows the certificate that the caller expects, or the first one.
 pub(super) fn server(own: &[OwnCertificate], friends: Option<Pins>) -> Result<Arc<ServerConfig>, Error> {
-    let protocols: &[&[u8]] = if friends.is_some() { &[VAULT, WORK] } else { &[PAIRING] };
+    let protocols: &[&[u8]] = if friends.is_some() { &[VAULT, WORK, GATEWAY] } else { &[PAIRING] };
     let trust = friends.map(|pins| Arc::new(TrustedPeers::These(pins)) as Arc<dyn Trust>);
     let mut config = thermidor_tls::server(trust, Arc::new(CertificateResolver::new(own)))?;
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
@@ -48,7 +48,7 @@ impl CertificateResolver {
 impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let expected = hello.server_name();
-        let meant = self.0.iter().find(|(name, _)| expected == Some(name.as_str()));
+        let meant = self.0.iter().find(|(name, _)| expected.is_some_and(|asked| asked.starts_with(name)));
         meant.or(self.0.first()).map(|(_, certified)| certified.clone())
     }
 }

@@ -181,6 +181,17 @@ impl Vault {
         Ok(())
     }
 
+    /// How long bytes from a friend must wait that are passed on for it. They count towards its `up`.
+    pub(crate) fn delay_from(&self, friend: &HomeName, bytes: usize) -> Duration {
+        let space = self.space(friend.as_str());
+        Duration::from_micros(space.map_or(0, |space| space.upload_delay(bytes, self.minute())))
+    }
+
+    /// The same for bytes to it, and its `down`.
+    pub(crate) fn delay_to(&self, friend: &HomeName, bytes: usize) -> Duration {
+        Duration::from_micros(self.space(friend.as_str()).map_or(0, |space| space.download_delay(bytes)))
+    }
+
     /// Refuses a friend's requests from now on. Its data stay on disk.
     pub fn close(&self, friend: &HomeName) {
         self.0.spaces.write().remove(friend);

@@ -1,6 +1,7 @@
 //! The configuration that the daemon writes for the vault: this home, its friends, and what was agreed with each. One
 //! file that only root can read, replaced by a rename.
 
+use crate::gateway::PassedTerms;
 use crate::transport::{TransportKey, TransportKeyPair};
 use crate::vault::{HomeKey, Terms, TransferLimits, Window};
 use base64::Engine;
@@ -14,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_host::durable_file::write_if_changed;
 use thermidor_model::backup::UploadLimit;
+use thermidor_model::gateway::Passage;
 use thermidor_model::mail::holding::HoldOffer;
 use thermidor_model::name::HomeName;
 use zeroize::Zeroizing;
@@ -41,6 +43,9 @@ pub struct VaultConfig {
     /// For the friends whose mail this home has agreed to hold.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hold_offers: BTreeMap<HomeName, HoldOffer>,
+    /// The homes whose gateway this one is. Only those among `friends` count.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub passes: BTreeMap<HomeName, Passage>,
 }
 
 impl std::fmt::Debug for VaultConfig {
@@ -128,6 +133,7 @@ impl VaultConfig {
             friends,
             gone: BTreeSet::new(),
             hold_offers: BTreeMap::new(),
+            passes: BTreeMap::new(),
         }
     }
 
@@ -142,6 +148,14 @@ impl VaultConfig {
         Self { gone, ..self }
     }
 
+    pub(super) fn passed_terms(&self) -> BTreeMap<HomeName, PassedTerms> {
+        let terms = |(name, passage): (&HomeName, &Passage)| {
+            let FriendConfig { transport: key, generation, .. } = *self.friends.get(name)?;
+            Some((name.clone(), PassedTerms { key, generation, passage: passage.clone() }))
+        };
+        self.passes.iter().filter_map(terms).collect()
+    }
+
     /// The name by which a friend knows this home.
     pub(super) fn name_at(&self, friend: &HomeName) -> &HomeName {
         self.friends.get(friend).and_then(|agreed| agreed.calls_us.as_ref()).unwrap_or(&self.home)
@@ -149,12 +163,12 @@ impl VaultConfig {
 
     /// `None` if the seed is invalid.
     pub fn transport(&self) -> Option<TransportKeyPair> {
-        transport(&self.seed)
+        TransportKeyPair::from_base64(&self.seed)
     }
 
     /// All keys that friends may expect; the first is shown to callers that ask for none. `None` if a seed is invalid.
     pub(super) fn transports(&self) -> Option<Vec<TransportKeyPair>> {
-        self.seed_before.iter().chain([&self.seed]).map(|seed| transport(seed)).collect()
+        self.seed_before.iter().chain([&self.seed]).map(|seed| TransportKeyPair::from_base64(seed)).collect()
     }
 
     /// Writes the file into a folder unless it is unchanged; returns whether it has changed.
@@ -163,16 +177,6 @@ impl VaultConfig {
         let text = serde_json::to_vec(self).map_err(|e| ConfigError::Unreadable(path.clone(), e))?;
         write_if_changed(&path, &Zeroizing::new(text)).map_err(|e| ConfigError::Io(path, e))
     }
-}
-
-fn transport(seed: &str) -> Option<TransportKeyPair> {
-    let bytes = Zeroizing::new(BASE64_STANDARD.decode(seed.as_bytes()).ok()?);
-    let mut seed = Zeroizing::new([0; 32]);
-    if bytes.len() != seed.len() {
-        return None;
-    }
-    seed.copy_from_slice(&bytes);
-    TransportKeyPair::from_seed(seed)
 }
 
 /// Copies the radiator's time zone, if it has one.

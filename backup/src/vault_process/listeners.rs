@@ -1,11 +1,15 @@
-//! The vault's listeners: the one for friends, the one for the daemon's questions, and the way to the daemon for homes
-//! that pair or ask for work.
+//! The vault's listeners: for friends, for the clients of closed homes, and for the daemon's questions; and the way to
+//! the daemon for homes that pair or ask for work.
 
 use super::authorization::{Access, authorize, friend_of_earlier_generation};
 use super::purge::RemovedData;
 use super::status::{AnnouncedStatus, FriendStatus, Status};
-use super::{ActiveConfig, PAIRING_SOCKET, WORK_SOCKET};
-use crate::transport::{AcceptedConnection, TransportKey, WORK, Welcome, refuse, serve_connections, welcome};
+use super::{ActiveConfig, PAIRING_SOCKET, PATIENCE, WORK_SOCKET};
+use crate::gateway::Gateway;
+use crate::transport::{
+    AcceptedConnection, GATEWAY, TransportKey, WORK, Welcome, peek_server_name, refuse, serve_connections,
+    welcome,
+};
 use crate::vault::{DeletionList, SignedStatement, Vault};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -23,9 +27,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
-/// Connections of all callers at the same time; more wait in the kernel's queue. Unfinished handshakes
-/// take half of them at most.
-const CONNECTIONS_MAX: usize = 512;
+/// Connections of all callers at the same time, with the idle lines of closed homes; more wait in the kernel's queue.
+/// Unfinished handshakes take a quarter of them at most.
+const CONNECTIONS_MAX: usize = 1024;
 /// Connections of one friend at the same time, with those that wait to be served; more are closed.
 const FRIEND_CONNECTIONS_MAX: u32 = 128;
 /// Pairings at the same time; more are refused.
@@ -45,6 +49,7 @@ struct ConnectionStats {
 
 pub(super) struct Listeners {
     vault: Vault,
+    gateway: Arc<Gateway>,
     present: watch::Receiver<Option<Arc<ActiveConfig>>>,
     run: PathBuf,
     visits: Mutex<BTreeMap<HomeName, ConnectionStats>>,
@@ -74,12 +79,13 @@ pub(super) fn bind(path: &Path) -> io::Result<UnixListener> {
 impl Listeners {
     pub(super) fn new(
         vault: Vault,
+        gateway: Arc<Gateway>,
         present: watch::Receiver<Option<Arc<ActiveConfig>>>,
         left: RemovedData,
         run: PathBuf,
     ) -> Self {
         let (guests, handshakes) = (Semaphore::new(GUESTS_MAX), UnfinishedHandshakes::default());
-        Self { vault, present, run, visits: Mutex::default(), left, guests, handshakes }
+        Self { vault, gateway, present, run, visits: Mutex::default(), left, guests, handshakes }
     }
 
     fn visits(&self) -> MutexGuard<'_, BTreeMap<HomeName, ConnectionStats>> {
@@ -99,11 +105,27 @@ impl Listeners {
         .await;
     }
 
+    /// The same for the clients of the ports that are passed on to closed homes.
+    pub(super) async fn serve_passed(self: Arc<Self>, listener: TcpListener) {
+        serve_connections(listener, CONNECTIONS_MAX, move |stream, _| {
+            let gateway = self.gateway.clone();
+            async move {
+                if let Err(error) = gateway.pass_client(stream).await {
+                    tracing::debug!(%error, "closed a client's connection");
+                }
+            }
+        })
+        .await;
+    }
+
     async fn receive(&self, stream: TcpStream) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        const CROWDED: &str = "too many newer handshakes are under way";
         let acceptor = self.present.borrow().as_ref().map(|present| present.acceptor.clone());
         let Some(acceptor) = acceptor else { return Ok(()) };
-        let accepted = self.handshakes.run(acceptor.accept(stream)).await;
-        match accepted.ok_or("too many newer handshakes are under way")?? {
+        let asked =
+            self.handshakes.run(timeout(PATIENCE, peek_server_name(&stream))).await.ok_or(CROWDED)???;
+        let Some(stream) = self.gateway.pass_caller(&asked, stream)? else { return Ok(()) };
+        match self.handshakes.run(acceptor.accept(stream)).await.ok_or(CROWDED)?? {
             AcceptedConnection::Friend { key, generation, mut stream } => {
                 let access = self.authorize(key, generation);
                 self.note_generation(key, generation);
@@ -164,9 +186,9 @@ impl Listeners {
         generation: u64,
         mut io: Box<TlsStream<TcpStream>>,
     ) -> io::Result<()> {
-        let wants_work = io.get_ref().1.alpn_protocol() == Some(WORK);
+        let [wants_work, wants_line] = [WORK, GATEWAY].map(|it| io.get_ref().1.alpn_protocol() == Some(it));
         // A home that was recovered may be a thief's, until a person has confirmed it.
-        if wants_work && access.read_only {
+        if (wants_work || wants_line) && access.read_only {
             let refused = refuse(&mut io, "its recovery is not confirmed here yet", None);
             return timeout(FIRST_MAX, refused).await.map_err(io::Error::other)?;
         }
@@ -176,6 +198,15 @@ impl Listeners {
         let friend = access.friend.clone();
         let first =
             Welcome { vault, home: friend.clone(), generation: access.believed, read_only: access.read_only };
+        if wants_line {
+            let Some(passed) = self.gateway.home_with(key, generation) else {
+                let why = format!("{friend} is not under passes: in the settings of its vault");
+                return timeout(FIRST_MAX, refuse(&mut io, &why, None)).await?;
+            };
+            self.visits().entry(friend).or_default().last = unix_ms();
+            timeout(FIRST_MAX, welcome(&mut io, first)).await??;
+            return self.gateway.serve_line(&passed, io).await;
+        }
         {
             let mut visits = self.visits();
             let visit = visits.entry(friend.clone()).or_default();

@@ -12,9 +12,11 @@ pub use authorization::{Access, RECOVERING_GENERATION, authorize};
 pub use config::{ConfigError, FriendConfig, VaultConfig, write_local_time};
 pub use status::{AnnouncedStatus, FriendStatus, Status, StatusError};
 
+use crate::gateway::Gateway;
 use crate::transport::{Acceptor, OwnCertificate, OwnCertificateError, Pins};
 use crate::vault::{OpenError, Terms, Vault, VaultSettings};
 use config::ConfigWatcher;
+use futures::future::OptionFuture;
 use listeners::Listeners;
 use purge::RemovedData;
 use std::collections::BTreeSet;
@@ -24,6 +26,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::error_chain::chain;
+use thermidor_model::gateway::PASSED_PORT;
 use thermidor_model::name::HomeName;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -51,6 +54,8 @@ pub struct ProcessPaths {
     pub run: PathBuf,
     /// Address for friends.
     pub listen: SocketAddr,
+    /// Address for the clients of closed homes; `None`: no ports are passed on.
+    pub passed: Option<SocketAddr>,
 }
 
 impl ProcessPaths {
@@ -61,6 +66,7 @@ impl ProcessPaths {
             data: "/srv/vault".into(),
             run: "/run/thermidor".into(),
             listen: (Ipv4Addr::UNSPECIFIED, crate::transport::PORT).into(),
+            passed: Some((Ipv4Addr::UNSPECIFIED, PASSED_PORT).into()),
         }
     }
 }
@@ -111,12 +117,18 @@ pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Resu
     let mut settings = VaultSettings::new(first.home.clone());
     settings.zone = config::zone(&places.config);
     let listener = TcpListener::bind(places.listen).await.map_err(listening(places.listen.to_string()))?;
+    let passed = match places.passed {
+        Some(at) => Some(TcpListener::bind(at).await.map_err(listening(at.to_string()))?),
+        None => None,
+    };
     let vault = Vault::open(&places.data, settings)?;
+    let gateway = Arc::new(Gateway::new(vault.clone(), &places.data));
     let pins = Pins::default();
     let (present, watching) = watch::channel(None);
     let left = RemovedData::default();
-    let listeners = Arc::new(Listeners::new(vault.clone(), watching, left.clone(), places.run.clone()));
-    apply_config(&vault, &pins, &present, first).await;
+    let listeners =
+        Arc::new(Listeners::new(vault.clone(), gateway.clone(), watching, left.clone(), places.run.clone()));
+    apply_config(&vault, &gateway, &pins, &present, first).await;
     left.request_purge();
     tracing::info!(at = %places.listen, "the vault accepts connections");
     let mut tending = tokio::time::interval(TEND);
@@ -124,16 +136,18 @@ pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Resu
     let serving = listeners.clone().serve(listener);
     let telling = listeners.clone().serve_status(status);
     let leaving = left.clone().run(vault.clone());
-    tokio::pin!(serving, telling, leaving);
+    let passing = OptionFuture::from(passed.map(|passed| listeners.clone().serve_passed(passed)));
+    tokio::pin!(serving, telling, leaving, passing);
     loop {
         tokio::select! {
             () = &mut ending => break,
             () = &mut serving => {}
+            Some(()) = &mut passing => {}
             () = &mut telling => {}
             () = &mut leaving => {}
             _ = looking.tick() => match seen.read_if_changed(&places.config) {
                 Ok(Some(config)) => {
-                    apply_config(&vault, &pins, &present, config).await;
+                    apply_config(&vault, &gateway, &pins, &present, config).await;
                     left.request_purge();
                 }
                 Ok(None) => {}
@@ -166,6 +180,7 @@ async fn run_due_deletions(vault: &Vault) {
 /// longer in it are closed by `Listeners`, which watches `present`.
 async fn apply_config(
     vault: &Vault,
+    gateway: &Gateway,
     pins: &Pins,
     present: &watch::Sender<Option<Arc<ActiveConfig>>>,
     config: VaultConfig,
@@ -197,6 +212,7 @@ async fn apply_config(
             Err(error) => tracing::error!(%friend, %error, "can't open this friend's space"),
         }
     }
+    gateway.set_terms(config.passed_terms());
     let gone = config.gone.clone();
     present.send_replace(Some(Arc::new(ActiveConfig { config, acceptor })));
     tracing::info!("the vault uses its new configuration");

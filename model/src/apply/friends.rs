@@ -7,6 +7,7 @@ use crate::command::Outcome;
 use crate::friends::{
     ADDRESSES_MAX, Friend, FriendIdentity, KIT_SECRET, KitRecord, KitSplit, PairingInvitation,
 };
+use crate::gateway::{GatewayOffer, PORTS_MAX};
 use crate::name::{HomeName, UnixMs};
 use crate::state::{Sealed, State, Weight};
 
@@ -141,6 +142,7 @@ impl State {
             records.remove(home);
         }
         self.backups.retain(|_, records| !records.is_empty());
+        self.gateway_offer.take_if(|offer| offer.via == *home);
         self.record_event(
             at,
             Weight::Mail,
@@ -157,6 +159,28 @@ impl State {
         }
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
         friend.identity.addresses = addresses.to_vec();
+        Ok(Outcome::Done)
+    }
+
+    /// The gateway alone decides about its offer, so a change is told to the household.
+    pub(super) fn record_gateway_offer(&mut self, at: UnixMs, offer: &GatewayOffer) -> Applied {
+        let GatewayOffer { via, passage } = offer;
+        if !self.has(crate::Feature::Gateway) || passage.ports.len() > PORTS_MAX {
+            return invalid(format!("the home can't record the offer of {via}"));
+        }
+        if !self.friends.contains_key(via) {
+            return unknown_friend(via);
+        }
+        let before = self.gateway_offer.replace(offer.clone());
+        if before.as_ref() != Some(offer) {
+            let weight = if before.is_some_and(|it| it.via == *via) { Weight::Mail } else { Weight::Note };
+            self.record_event(
+                at,
+                weight,
+                &format!("gateway/{via}"),
+                format!("the gateway {via} now passes on {passage}"),
+            );
+        }
         Ok(Outcome::Done)
     }
 

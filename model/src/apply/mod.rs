@@ -197,6 +197,11 @@ impl State {
             Command::ConfirmFriend { home, words } => self.confirm_friend(at, home, words),
             Command::RemoveFriend { home, delete_data } => self.remove_friend(at, home, *delete_data),
             Command::ReaddressFriend { home, addresses } => self.readdress_friend(home, addresses),
+            Command::NoteAcmeAccount { url } => {
+                self.acme_account = Some(url.clone());
+                Ok(Outcome::Done)
+            }
+            Command::HearGateway { offer } => self.record_gateway_offer(at, offer),
             Command::HearGeneration { home, generation } => {
                 self.record_friend_generation(at, home, *generation)
             }

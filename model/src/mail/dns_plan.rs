@@ -1,7 +1,8 @@
 //! Compares the wanted records with those that are there, and decides what may be changed without harm.
 
+use super::caa;
 use super::dns_records::{
-    DMARC_LENIENT, FRIENDS_LATER, MX_PRIORITY, RecordKind, RecordPurpose, WantedRecord,
+    AUTHORITIES, DMARC_LENIENT, FRIENDS_LATER, MX_PRIORITY, RecordKind, RecordPurpose, WantedRecord,
 };
 use super::spf;
 use super::unseen::Unseen;
@@ -54,6 +55,15 @@ impl PlannedRecord {
         match self.record.purpose {
             RecordPurpose::Address | RecordPurpose::Dkim => self.is_to_write(),
             RecordPurpose::Mx | RecordPurpose::MtaSts => self.standing == RecordStanding::Differs,
+            // It narrows what the home itself has written. A person decides about another account or authority.
+            RecordPurpose::Caa => {
+                let mut removed =
+                    self.edits.iter().flat_map(|edit| &edit.remove).filter_map(|it| caa::issuer(it));
+                self.is_to_write()
+                    && self.edits.iter().flat_map(|edit| &edit.add).any(|value| account_in(value).is_some())
+                    && removed
+                        .all(|(authority, account)| account.is_none() && AUTHORITIES.contains(&authority))
+            }
             _ => false,
         }
     }
@@ -65,6 +75,10 @@ impl PlannedRecord {
     fn waits_if(self, is_so: bool, why: impl Into<String>) -> Self {
         if is_so { self.held_back(RecordStanding::Waits, why) } else { self }
     }
+}
+
+fn account_in(caa: &str) -> Option<&str> {
+    caa::issuer(caa)?.1
 }
 
 pub struct ZoneSurvey {
@@ -82,7 +96,7 @@ pub fn questions(hostname: &str, wanted: &[WantedRecord]) -> BTreeSet<(String, R
     let mut all = BTreeSet::from(addresses.map(|kind| (hostname.to_owned(), kind)));
     for record in wanted {
         all.extend([record.kind, RecordKind::Cname].map(|kind| (record.name.clone(), kind)));
-        if record.kind == RecordKind::Cname {
+        if matches!(record.kind, RecordKind::Cname | RecordKind::Caa) {
             all.extend(addresses.map(|kind| (record.name.clone(), kind)));
         }
     }
@@ -171,6 +185,13 @@ impl ZonePlanner<'_> {
             {
                 replacing(record, Vec::new(), &[], &[])
             }
+            Some(target) if record.purpose == RecordPurpose::Caa && *target == self.survey.hostname => {
+                replacing(record, Vec::new(), &[], &[])
+            }
+            Some(target) if record.purpose == RecordPurpose::Caa => planned.held_back(
+                RecordStanding::ByHand,
+                format!("the name is an alias of {target}, which needs the record"),
+            ),
             Some(target) => planned.held_back(
                 RecordStanding::ByHand,
                 format!("the name is an alias of {target}: delete that first"),
@@ -408,8 +429,35 @@ impl ZonePlanner<'_> {
         })
     }
 
-    /// It only adds, and so forbids nothing that a record at this name allows.
+    /// A record that names the home's account replaces all that allow others.
+    fn bound_caa(&self, record: &WantedRecord, bound: &String) -> Result<PlannedRecord, Unseen> {
+        let there = self.values(&record.name, RecordKind::Caa)?;
+        let is_ours = |value: &String| caa::issuer(value) == caa::issuer(bound);
+        let mut goal =
+            Vec::from_iter(there.iter().filter(|it| is_ours(it) || caa::issuer(it).is_none()).cloned());
+        goal.extend((!there.iter().any(is_ours)).then(|| bound.clone()));
+        let planned = replacing(record, Vec::new(), there, &goal);
+        if self.is_domain(&record.name) {
+            let why =
+                "it would apply to all names of the domain that have none, also to those of other servers";
+            return Ok(planned.held_back(RecordStanding::ByHand, why));
+        }
+        if record.name == self.survey.hostname {
+            return self.needing_host(planned);
+        }
+        // Besides, a name that only a wildcard answers for would lose its address by getting a record.
+        Ok(match self.leads(&record.name)? {
+            (true, false) => planned,
+            _ => planned
+                .held_back(RecordStanding::ByHand, "the name needs an address of its own that leads here"),
+        })
+    }
+
+    /// Otherwise it only adds, and so forbids nothing that a record at this name allows.
     fn caa(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
+        if let Some(bound) = record.values.first().filter(|value| account_in(value).is_some()) {
+            return self.bound_caa(record, bound);
+        }
         let there = self.values(&record.name, RecordKind::Caa)?;
         let is_allowed =
             |value: &String| there.iter().any(|known| known.starts_with(value.trim_end_matches('"')));

@@ -37,6 +37,7 @@ impl TestZone {
             backup_hosts: vec!["mail.friend.net".into()],
             policy_id: "1".into(),
             has_usual_authorities: true,
+            ..RecordInputs::default()
         };
         let records =
             records.iter().map(|(name, kind, value)| (name.to_string(), *kind, value.to_string())).collect();
@@ -289,4 +290,46 @@ fn records_that_have_a_former_host_name_do_not_wait_for_the_turn() {
     zone.write(false, PlannedRecord::is_to_write);
     assert_eq!(zone.at("mta-sts.example.org", Cname), [HOST]);
     assert!(zone.is_right(), "{}", zone.text());
+}
+
+#[test]
+fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
+    const OURS: &str = "0 issue \"letsencrypt.org;accounturi=https://ca/1\"";
+    let (report, other) = ("0 iodef \"mailto:a@b\"", "0 issue \"letsencrypt.org; accounturi=https://ca/2\"");
+    let [photos, wiki, shop, nowhere] =
+        ["photos", "wiki", "shop", "nowhere"].map(|it| format!("{it}.{DOMAIN}"));
+    let mut zone = TestZone::with(&[
+        (HOST, Caa, report),
+        (DOMAIN, A, "192.0.2.1"),
+        (&photos, A, "192.0.2.1"),
+        (&wiki, Cname, HOST),
+        (&shop, A, "192.0.2.1"),
+        (&shop, Caa, other),
+    ]);
+    zone.write(false, PlannedRecord::is_to_write);
+    assert_eq!(zone.at(HOST, Caa).len(), 3);
+    let names = [HOST, DOMAIN, &photos, &wiki, &shop, &nowhere, "mta-sts.example.org", "example.net"];
+    zone.inputs.binding = Some(crate::mail::caa::CaaBinding {
+        account: "https://ca/1".into(),
+        authority: Some("letsencrypt.org"),
+        names: names.map(String::from).into(),
+    });
+    zone.write(false, PlannedRecord::is_automatic);
+    for name in [HOST, &wiki, "mta-sts.example.org"] {
+        assert_eq!(zone.at(name, Caa), [report, OURS], "{name}");
+    }
+    assert_eq!((zone.at(&photos, Caa), zone.at(&shop, Caa)), (vec![OURS.to_owned()], vec![other.to_owned()]));
+    zone.write(false, PlannedRecord::is_to_write);
+    assert_eq!(zone.at(&shop, Caa), [OURS]);
+    let standings = [HOST, &wiki, DOMAIN, &nowhere].map(|name| zone.standing(name, Caa, false));
+    assert_eq!(standings, [Right, Right, ByHand, ByHand]);
+    assert!(zone.plan(false).iter().all(|planned| planned.record.name != "example.net"));
+}
+
+#[test]
+fn a_gateway_that_only_sends_is_named_in_spf() {
+    let mut zone = TestZone::with(&[]);
+    zone.inputs.sending_addresses = vec![[198, 51, 100, 7].into()];
+    zone.write(false, PlannedRecord::is_to_write);
+    assert_eq!(zone.at(DOMAIN, Txt), ["v=spf1 a:mail.example.org ip4:198.51.100.7 ~all"]);
 }

@@ -1,6 +1,8 @@
 //! The DNS records that a mail service wants. Names have no final dot, and a text is whole and has no quotes.
 
+use super::caa::CaaBinding;
 use super::spf;
+use crate::gateway::MailGateway;
 use crate::spec::MailSpec;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -11,7 +13,7 @@ pub(super) const FRIENDS_LATER: u16 = 10;
 pub(super) const DMARC_LENIENT: &str = "v=DMARC1; p=none";
 
 /// The two that the web server asks for a certificate: Let's Encrypt and ZeroSSL.
-const AUTHORITIES: [&str; 2] = ["letsencrypt.org", "sectigo.com"];
+pub(super) const AUTHORITIES: [&str; 2] = ["letsencrypt.org", "sectigo.com"];
 
 /// The longest piece of a text.
 const PIECE_MAX_BYTES: usize = 255;
@@ -94,7 +96,7 @@ impl RecordPurpose {
             Self::MtaStsHost => "MTA-STS: where the policy is",
             Self::MtaSts => "MTA-STS: senders use TLS",
             Self::TlsReports => "TLS-RPT: where senders report",
-            Self::Caa => "CAA: who may sign the mail server's certificate",
+            Self::Caa => "CAA: who may sign the certificate",
         }
     }
 }
@@ -122,6 +124,10 @@ pub struct RecordInputs {
     pub policy_id: String,
     /// Whether the web server asks the usual authorities.
     pub has_usual_authorities: bool,
+    pub gateway: Option<MailGateway>,
+    /// Those of a gateway that sends mail, which arrives elsewhere.
+    pub sending_addresses: Vec<IpAddr>,
+    pub binding: Option<CaaBinding>,
 }
 
 /// The mail domain that has a name.
@@ -144,7 +150,10 @@ pub fn wanted(settings: &MailSpec, inputs: &RecordInputs) -> Vec<WantedRecord> {
         let of_kind = inputs.addresses.iter().filter(|address| address.is_ipv4() == (kind == Kind::A));
         add(For::Address, host, kind, of_kind.map(IpAddr::to_string).collect());
     }
-    let senders = spf::record(host, features.relays.iter().filter_map(|relay| relay.spf.as_deref()));
+    let of_gateway = Vec::from_iter(inputs.sending_addresses.iter().map(|address| format!("ip4:{address}")));
+    let of_relays = features.relays.iter().filter_map(|relay| relay.spf.as_deref());
+    let senders = spf::record(host, of_relays.chain(of_gateway.iter().map(String::as_str)));
+    let binding = inputs.binding.as_ref().filter(|binding| binding.authority.is_some());
     let services = [
         ("imaps", 993, true),
         ("submissions", 465, true),
@@ -203,8 +212,24 @@ pub fn wanted(settings: &MailSpec, inputs: &RecordInputs) -> Vec<WantedRecord> {
     if settings.all_domains().any(is_below) && !settings.all_domains().any(is_above) {
         // Bounces are checked by the server's name.
         add(For::Spf, host, Kind::Txt, vec![senders]);
-        if features.acme && inputs.has_usual_authorities {
+        if features.acme && inputs.has_usual_authorities && binding.is_none() {
             add(For::Caa, host, Kind::Caa, AUTHORITIES.map(|name| format!("0 issue \"{name}\"")).into());
+        }
+    }
+    if let Some(binding) = binding {
+        // An alias of the host has the host's record. Names outside the mail domains are not the home's to write.
+        let aliases =
+            Vec::from_iter(all.iter().filter(|it| it.kind == Kind::Cname).map(|it| it.name.clone()));
+        for name in binding.names.iter().filter(|name| !aliases.contains(name)) {
+            let domain = domain_of(settings, name).map(String::from);
+            let record = WantedRecord {
+                purpose: For::Caa,
+                domain,
+                name: name.clone(),
+                kind: Kind::Caa,
+                values: vec![binding.value()],
+            };
+            all.extend(record.domain.is_some().then_some(record));
         }
     }
     all

@@ -3,6 +3,7 @@
 use super::dns_plan::{PlannedRecord, RecordStanding};
 use super::sts;
 use super::unseen::Unseen;
+use crate::name::HomeName;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -17,6 +18,9 @@ pub const ADDRESS_FINDING: &str = "address";
 pub const GIVE_ADDRESS: &str = "give it in mail's settings, as in `dns: { addresses: [ 203.0.113.7 ] }`";
 
 const USE_RELAY: &str = "send through your provider's mail server with `relay:` in home.yaml";
+
+const USE_GATEWAY: &str =
+    "let a friend or a small rented server with a public address be the home's `gateway:`";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -76,6 +80,28 @@ pub struct LineFacts {
     pub outgoing: Result<Result<String, Unseen>, Unseen>,
     pub ipv4: Result<AddressFacts, Unseen>,
     pub ipv6: Option<(IpAddr, ReverseName)>,
+    /// With it, `outgoing` and `ipv4` are about the way that mail takes.
+    pub gateway: Option<GatewayFacts>,
+}
+
+pub struct GatewayFacts {
+    pub name: HomeName,
+    pub receives: bool,
+    pub sends: bool,
+    /// Its address, if it sends mail that arrives elsewhere.
+    pub sender: Option<Result<AddressFacts, Unseen>>,
+    /// Where the greeting on port 25 was asked for.
+    pub seen_from: Vantage,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Vantage {
+    /// Across the internet, from a line that lets port 25 out.
+    Outside,
+    /// The gateway has connected to its own public address.
+    GatewayItself,
+    /// From a line that blocks port 25, or from behind the router itself: a failure says nothing.
+    Home,
 }
 
 pub struct AddressFacts {
@@ -93,16 +119,27 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
     let mut all = Vec::new();
     match &line.ipv4 {
         Ok(facts) => {
-            all.push(good(
-                ADDRESS_FINDING,
-                format!("the home's address in the internet is {}", facts.address),
-            ));
+            let gateway = line.gateway.as_ref();
+            let whose =
+                gateway.filter(|it| it.receives).map(|it| format!(", that of its gateway {}", it.name));
+            let text = format!("the home's address in the internet is {}", facts.address);
+            all.push(good(ADDRESS_FINDING, text + &whose.unwrap_or_default()));
             all.extend(facts.router.iter().map(|router| carrier_nat(facts.address, router)));
-            all.extend(
-                facts.incoming.iter().map(|greeting| incoming(&line.hostname, facts.address, greeting)),
-            );
-            let mut sending = vec![reverse_name(&line.hostname, facts), fixed_address(facts)];
-            sending.extend(facts.lists.iter().map(|(list, entry)| listed(list, facts.address, entry)));
+            all.extend(facts.incoming.iter().map(|greeting| incoming(line, facts.address, greeting)));
+            let mut sending = match gateway {
+                Some(GatewayFacts { sender: Some(Ok(sender)), .. }) => of_sender(&line.hostname, sender),
+                Some(GatewayFacts { sender: Some(Err(why)), .. }) => {
+                    vec![unchecked("reverse-name", "the gateway's reverse name", why)]
+                }
+                Some(GatewayFacts { name, receives: true, sends: false, .. }) => vec![problem(
+                    "port-25-sender",
+                    format!(
+                        "mail arrives through {name} but leaves from the home's own line, which the DNS records don't \
+                         name, so it lands in junk. Ask {name} for `sends: true`, or {USE_RELAY}"
+                    ),
+                )],
+                _ => of_sender(&line.hostname, facts),
+            };
             if line.relayed == Relayed::All {
                 sending = vec![good(
                     "relay",
@@ -134,6 +171,11 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
     all
 }
 
+fn of_sender(hostname: &str, facts: &AddressFacts) -> Vec<CheckFinding> {
+    let lists = facts.lists.iter().map(|(list, entry)| listed(list, facts.address, entry));
+    [reverse_name(hostname, facts), fixed_address(facts)].into_iter().chain(lists).collect()
+}
+
 fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> CheckFinding {
     let (key, what) = ("carrier-nat", "whether the address is shared with other customers");
     let compare = format!("See whether the router's own page shows {address}");
@@ -144,7 +186,7 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> Chec
             format!(
                 "the router's outer address is {outer}, not {address}: there is another router before it. If that is \
                  yours, forward the ports there too. If it is the provider's (carrier NAT), no mail can arrive: ask the \
-                 provider for a public IPv4 address"
+                 provider for a public IPv4 address, or {USE_GATEWAY}"
             ),
         ),
         Ok((outer, false)) => problem(
@@ -158,18 +200,37 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> Chec
     }
 }
 
-fn incoming(hostname: &str, address: IpAddr, greeting: &Result<String, Unseen>) -> CheckFinding {
-    let key = "port-25-in";
+fn incoming(line: &LineFacts, address: IpAddr, greeting: &Result<String, Unseen>) -> CheckFinding {
+    let (key, hostname) = ("port-25-in", &line.hostname);
+    let seen_from = line.gateway.as_ref().map_or(Vantage::Home, |gateway| gateway.seen_from);
+    let receiver = line.gateway.as_ref().filter(|gateway| gateway.receives).map(|gateway| &gateway.name);
+    let fix = match receiver {
+        Some(name) => format!(
+            "Ask {name} to open that port in its firewall and router; `thermidor status` shows whether {name} is reached"
+        ),
+        None => "Let the router forward that port to the home's floating address".to_owned(),
+    };
     match greeting {
         Ok(line) if line.split([' ', '\t']).any(|word| word.trim_start_matches("220-") == hostname) => {
-            good(key, format!("port 25 of {address} leads to this mail server, seen from the home"))
+            let from = match seen_from {
+                Vantage::Outside => "outside",
+                Vantage::GatewayItself => {
+                    "the gateway itself, which a firewall of its provider does not affect"
+                }
+                Vantage::Home => "the home",
+            };
+            good(key, format!("port 25 of {address} leads to this mail server, seen from {from}"))
         }
-        Ok(line) => problem(
-            key,
-            format!(
-                "another server answers on port 25 of {address}: \"{line}\". Let the router forward that port to the home's floating address"
-            ),
-        ),
+        Err(why) if seen_from == Vantage::Outside => {
+            problem(key, format!("port 25 of {address} does not lead to this mail server ({why}). {fix}"))
+        }
+        Err(why) if receiver.is_some() => {
+            let why = format!("{why}. Send yourself a message from elsewhere. {fix}");
+            unchecked(key, "port 25 from the internet", why)
+        }
+        Ok(line) => {
+            problem(key, format!("another server answers on port 25 of {address}: \"{line}\". {fix}"))
+        }
         Err(why) => {
             let why = format!(
                 "{why}. Many routers do not let the home reach its own outer address. Send yourself a message from \
@@ -183,16 +244,25 @@ fn incoming(hostname: &str, address: IpAddr, greeting: &Result<String, Unseen>) 
 
 fn outgoing(line: &LineFacts) -> CheckFinding {
     let key = "port-25-out";
+    let sender = line.gateway.as_ref().filter(|gateway| gateway.sends).map(|gateway| &gateway.name);
+    let through = sender.map(|name| format!(" through {name}")).unwrap_or_default();
     match &line.outgoing {
-        Ok(Ok(host)) => good(key, format!("port 25 to the internet is open: {host} answers")),
+        Ok(Ok(host)) => good(key, format!("port 25 to the internet is open{through}: {host} answers")),
         Ok(Err(_)) if line.relayed != Relayed::Nothing => {
             good(key, "port 25 to the internet is blocked, and the relay takes the mail")
         }
+        Ok(Err(why)) if sender.is_some() => problem(
+            key,
+            format!(
+                "no mail can be sent{through} ({why}). Many hosters block port 25 until their customer asks them to open \
+                 it; otherwise {USE_RELAY}"
+            ),
+        ),
         Ok(Err(why)) => problem(
             key,
             format!(
                 "port 25 to the internet is blocked ({why}), so no mail can be sent. Some routers and providers have a \
-                 switch for it; otherwise {USE_RELAY}"
+                 switch for it; otherwise {USE_RELAY}, or {USE_GATEWAY}"
             ),
         ),
         Err(why) => unchecked(key, "port 25 to the internet", why),

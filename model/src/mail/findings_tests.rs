@@ -8,6 +8,7 @@ fn business_line() -> LineFacts {
     LineFacts {
         hostname: "mail.example.org".into(),
         relayed: Relayed::Nothing,
+        gateway: None,
         outgoing: Ok(Ok("mx.example.com".into())),
         ipv4: Ok(AddressFacts {
             address,
@@ -118,4 +119,18 @@ fn a_tlsa_record_is_a_problem_unless_it_may_be_for_a_persons_own_certificate() {
     let cases = [(false, &Ok(Vec::new())), (false, &there), (true, &there)];
     let found = cases.map(|(is_own, found)| marks(&[of_tlsa("mail.a.org", is_own, found)]));
     assert_eq!(found, ["", "!old-tlsa", "?old-tlsa"]);
+}
+
+#[test]
+fn through_a_gateway_a_closed_port_25_is_a_problem_and_no_guess() {
+    let found = |sends, seen_from| {
+        let gateway =
+            GatewayFacts { name: "porte".parse().unwrap(), receives: true, sends, sender: None, seen_from };
+        let mut line = LineFacts { gateway: Some(gateway), ..business_line() };
+        line.ipv4.as_mut().unwrap().incoming = Some(Err(Unseen::failed("no answer")));
+        marks(&of_line(&line))
+    };
+    assert_eq!(found(true, Vantage::Outside), "!port-25-in");
+    assert_eq!(found(true, Vantage::GatewayItself), "?port-25-in");
+    assert_eq!(found(false, Vantage::Home), "?port-25-in !port-25-sender");
 }

@@ -2,6 +2,7 @@
 
 pub mod acme;
 pub mod addresses;
+pub mod caa;
 mod certificates;
 pub mod checks;
 pub mod dkim;

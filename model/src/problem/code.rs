@@ -48,6 +48,10 @@ crate::open_enum! {
         FriendFull = "friend-full",
         FriendKit = "friend-kit",
         FriendQuiet = "friend-quiet",
+        /// The home's gateway is out of reach, or does not do what home.yaml asks for.
+        Gateway = "gateway",
+        /// The CAA records of a home with a gateway allow another ACME account than its own.
+        Caa = "caa",
         Overlent = "overlent",
         HeaterUnwatched = "heater-unwatched",
         AddressMissing = "address-missing",

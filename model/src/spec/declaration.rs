@@ -44,6 +44,9 @@ pub struct HomeSpec {
     /// `page:`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page: Option<super::PageSpec>,
+    /// `gateway:`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<crate::gateway::GatewaySpec>,
 }
 
 /// What is as it was before its key existed is not stored, so that older versions store the same.
@@ -269,13 +272,16 @@ pub enum RecipeSpec {
     Jobs,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VaultSpec {
-    /// Where friends reach this home: host, or host and port, the best first. Empty: the home's own address.
+    /// Where friends reach this home: host, or host and port. Empty: the home's own address.
     pub addresses: Vec<String>,
     /// Space for each friend without terms of its own, bytes.
     pub lend_bytes: u64,
     pub friends: BTreeMap<HomeName, VaultTermsSpec>,
+    /// The friends whose gateway this home is.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub passes: BTreeMap<HomeName, crate::gateway::Passage>,
 }
 
 /// Terms for the backups of one friend.

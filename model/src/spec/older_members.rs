@@ -128,6 +128,7 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     });
     let limit = new.heating.energy.limit.as_ref().map(|_| "energy.limit".to_owned());
     let path = url.or(of_radiator).or(limit).or_else(|| new.silence.first().map(|_| "silence".to_owned()));
+    let path = path.or_else(|| new.first_key_of_gateways());
     let path =
         path.or_else(|| new.first_key_of_work()).or_else(|| new.page.as_ref().map(|_| "page".to_owned()))?;
     Some(format!(

@@ -151,6 +151,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "jobs",
     "registries",
     "page",
+    "gateway",
 ];
 
 const TOP_IGNORED: &[(&str, &str)] =

@@ -4,6 +4,7 @@ use super::diagnostics::{Findings, Place};
 use super::home::Drafts;
 use super::service::Draft;
 use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::gateway::PASSED_PORT;
 use thermidor_model::spec::nearest;
 use thermidor_model::{ServiceName, VolumeName};
 
@@ -106,7 +107,13 @@ pub(super) fn ports(services: &BTreeMap<ServiceName, Draft>, findings: &mut Find
         let is_app = |name: &ServiceName| services[name].spec.app.is_some();
         let app = [*other, *one].into_iter().find(|name| is_app(name));
         if port == again && (app.is_none() || reported.insert((*first, *second))) {
+            let is_passed = |name: &ServiceName| {
+                services[name].spec.ports.iter().any(|it| it.published == *port && it.target == PASSED_PORT)
+            };
             let help = match app {
+                _ if is_passed(one) || is_passed(other) => {
+                    "a gateway can't pass on a port that its own home uses: take it out of `passes:`".into()
+                }
                 Some(app) if one != other => format!(
                     "all share the home's address: give `apps.{app}` another with `ports: {{ {port}: OTHER }}`, or a \
                      name with `web:` and `ports: {{ {port}: none }}`"

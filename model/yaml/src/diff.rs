@@ -1,6 +1,7 @@
 //! What `apply` would change, shown before it is done.
 
 mod apps;
+mod gateway;
 pub(crate) mod heating;
 mod mail;
 mod mail_refusals;
@@ -184,6 +185,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     sites::sites(old, new, &mut out);
     volumes::of_home(old, new, state, &mut out);
     notify(old, new, &mut out);
+    gateway::compare(old, new, state, &mut out);
     registries::compare(old, new, &mut out);
     page::compare(old.and_then(|old| old.page.as_ref()), new.page.as_ref(), &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
@@ -447,7 +449,14 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
         out.field(what(key), from, to, RESTARTS);
     }
     lan_field(name, was, now, out);
-    set(what("ports"), &was.ports, &now.ports, port_text, "", out);
+    // A gateway's ports are shown with `passes`.
+    let is_own = |s: &ServiceSpec, port: &PortSpec| {
+        !(matches!(s.recipe, Some(RecipeSpec::Vault(_)))
+            && port.target == thermidor_model::gateway::PASSED_PORT)
+    };
+    let [from, to] =
+        [was, now].map(|s| Vec::from_iter(s.ports.iter().copied().filter(|port| is_own(s, port))));
+    set(what("ports"), &from, &to, port_text, "", out);
     let quiet = |s: &ServiceSpec| {
         [
             ("stop_grace_period", format!("{}s", s.stop_grace_s)),

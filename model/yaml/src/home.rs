@@ -129,6 +129,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let registries = super::registries::read(section(&mut fields, "registries", findings), findings);
     // The key alone opens the page.
     let page = fields.take_entry_or_empty("page");
+    let gateway = fields.take_entry("gateway");
     compose::report_unread_top_keys(fields, findings);
     let drafts = Drafts { radiators, services, volumes };
     cross_checks::check(&drafts, findings);
@@ -147,6 +148,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         heating,
         registries,
         page: None,
+        gateway: None,
     };
     mail::check_holding(&spec, root, findings);
     web::complete(&mut spec, root, findings);
@@ -161,6 +163,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     super::yacy::note_ports(&mut spec);
     super::yacy::check(&spec, root, findings);
     spec.page = page.and_then(|(key, node)| super::page::read(key, node, &spec, findings));
+    spec.gateway = gateway.and_then(|(key, node)| super::gateway::read(key, node, &spec, findings));
     Some(spec)
 }
 

@@ -22,6 +22,7 @@ mod environment;
 mod fields;
 mod files;
 mod filler;
+mod gateway;
 mod heat_checks;
 mod home;
 mod interpolate;

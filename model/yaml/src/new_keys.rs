@@ -3,6 +3,7 @@
 use super::addition::plain;
 use super::diagnostics::{Findings, Place};
 use super::yaml_tree::{self, Key, Node, Value};
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// Column of a comment, from the beginning of its key.
@@ -10,7 +11,7 @@ const COMMENTS_AT: usize = 28;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewKey {
-    pub key: &'static str,
+    pub key: Cow<'static, str>,
     /// YAML on one line.
     pub value: String,
     pub comment: &'static str,
@@ -103,7 +104,7 @@ mod tests {
     const LINES: &str = "    dkim: true                  # signs\n    dns: { provider: x }\n";
 
     fn grown(text: &str) -> Option<String> {
-        let key = |key, value: &str, comment| NewKey { key, value: value.into(), comment };
+        let key = |key, value: &str, comment| NewKey { key: key.into(), value: value.into(), comment };
         with_keys(text, &PATH, &[key("dkim", "true", "signs"), key("dns", "{ provider: x }", "")])
     }
 

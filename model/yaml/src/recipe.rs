@@ -180,8 +180,15 @@ fn vault(mut fields: Fields<'_>, findings: &mut Findings) -> Option<VaultSpec> {
             }
         }
     }
-    fields.finish(&["addresses", "lend", "friends"], findings);
-    Some(VaultSpec { addresses: addresses?, lend_bytes: lend_bytes?, friends })
+    let passes = fields.take_entry("passes");
+    let passes = passes.map(|(key, node)| super::gateway::passes(key, node, &fields.at("passes"), findings));
+    fields.finish(&["addresses", "lend", "friends", "passes"], findings);
+    Some(VaultSpec {
+        addresses: addresses?,
+        lend_bytes: lend_bytes?,
+        friends,
+        passes: passes.unwrap_or_default(),
+    })
 }
 
 fn addresses(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {

@@ -7,8 +7,9 @@ use super::yaml_tree::{Key, Node, Value};
 use super::{backup, build, compose, environment, mail, ports, recipe, volumes};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::RadiatorName;
+use thermidor_model::gateway::Passage;
 use thermidor_model::spec::suggest::split_shell;
-use thermidor_model::spec::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, ServiceSpec};
+use thermidor_model::spec::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, RecipeSpec, ServiceSpec};
 
 /// What reading a service needs besides the file.
 pub(super) struct SpecInputs<'a> {
@@ -62,10 +63,13 @@ pub(super) fn read(
     let command = fields.take("command").and_then(|n| argv(n, &fields.at("command"), findings));
     let entrypoint = fields.take("entrypoint").and_then(|n| argv(n, &fields.at("entrypoint"), findings));
     let environment = environment::read(&mut fields, outside, findings);
-    let ports = match fields.take("ports") {
+    let mut ports = match fields.take("ports") {
         Some(node) => ports::read(node, &path, &defaults.ports, findings),
         None => defaults.ports.iter().map(|p| (*p, key.place)).collect(),
     };
+    if let Some(RecipeSpec::Vault(vault)) = &recipe {
+        ports.extend(vault.passes.values().flat_map(Passage::published).map(|port| (port, key.place)));
+    }
     mail::check_ports(recipe.as_ref(), &ports, findings);
     let mounts = match fields.take("volumes") {
         Some(node) => volumes::read_mounts(node, &path, defaults.volume_path, findings),

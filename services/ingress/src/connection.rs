@@ -28,7 +28,19 @@ const ADDRESS_AWAY_MAX: Duration = Duration::from_secs(2);
 /// Longest greeting in the first chunk, bytes.
 const GREETING_MAX: usize = 4 << 10;
 
-trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {
+/// A client of which nothing has been read yet.
+pub(super) trait WaitingClient: Sync {
+    /// Returns once it has sent something, or has ended. It is awaited only while the service holds a connection for it.
+    fn until_spoken(&self) -> impl Future<Output = ()> + Send;
+}
+
+impl WaitingClient for TcpStream {
+    async fn until_spoken(&self) {
+        let _the_next_read_has_the_error = self.peek(&mut [0]).await;
+    }
+}
+
+pub(super) trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {
     /// Says whether what is not sent yet is dropped when this is closed, also by the end of the process.
     fn drop_unsent_on_close(&self, _drop: bool) {}
 
@@ -129,13 +141,13 @@ pub async fn serve(
 }
 
 /// Queued data must not reach the client under a lease that has ended.
-fn reset(client: &TcpStream) {
+pub(super) fn reset(client: &TcpStream) {
     let reset = client.set_zero_linger();
     reset.unwrap_or_else(|e| tracing::debug!(error = %e, "a cut session was closed without reset"));
 }
 
 /// How a client's wait for its service ended.
-enum ParkEnd {
+pub(super) enum ParkEnd {
     Connected(Connected),
     TimedOut,
     /// The next ingress takes the client.
@@ -144,9 +156,9 @@ enum ParkEnd {
 }
 
 /// Parks a client until the service is reached. Nothing is read from or sent to the client.
-async fn park(
+pub(super) async fn park(
     shared: &Shared,
-    client: &TcpStream,
+    client: &impl WaitingClient,
     from: SocketAddr,
     server: SocketAddr,
     entry: &OpenClient,
@@ -241,10 +253,10 @@ struct Reached {
 }
 
 /// The same after its greeting, or when it waits for the client to send first.
-struct Connected {
-    upstream: Box<dyn ByteStream>,
-    greeting: Vec<u8>,
-    seat: SessionGuard,
+pub(super) struct Connected {
+    pub upstream: Box<dyn ByteStream>,
+    pub greeting: Vec<u8>,
+    pub seat: SessionGuard,
 }
 
 /// One attempt to reach the service.
@@ -281,7 +293,11 @@ async fn reach(
 }
 
 /// Waits for the greeting. Until then nothing is read from or sent to the client.
-async fn connect(shared: &Shared, reached: Reached, client: &TcpStream) -> Result<Connected, ConnectError> {
+async fn connect(
+    shared: &Shared,
+    reached: Reached,
+    client: &impl WaitingClient,
+) -> Result<Connected, ConnectError> {
     let Reached { mut upstream, under } = reached;
     let seat = shared.cuts.enter(under).map_err(ConnectError::Unwatched)?;
     let greeting = wait_for_greeting(client, &mut upstream, &seat).await?;
@@ -294,11 +310,10 @@ async fn connect(shared: &Shared, reached: Reached, client: &TcpStream) -> Resul
 /// Waits for the service's greeting, or until the client sends first (empty result). If the service closes or the lease
 /// ends before, another attempt is still possible.
 async fn wait_for_greeting(
-    client: &TcpStream,
+    client: &impl WaitingClient,
     upstream: &mut Box<dyn ByteStream>,
     seat: &SessionGuard,
 ) -> Result<Vec<u8>, ConnectError> {
-    let mut peeked = [0; 1];
     tokio::select! {
         biased;
         () = seat.wait_for_cut() => Err(ConnectError::Nowhere("the lease ended before the greeting")),
@@ -306,6 +321,6 @@ async fn wait_for_greeting(
             Ok(greeting) if !greeting.is_empty() => Ok(greeting),
             Ok(_) | Err(_) => Err(ConnectError::NoGreeting),
         },
-        _ = client.peek(&mut peeked) => Ok(Vec::new()),
+        () = client.until_spoken() => Ok(Vec::new()),
     }
 }

@@ -86,9 +86,13 @@ impl ClientLimits {
         self.0.borrow().all == 0
     }
 
+    pub fn has_room(&self, port: u16) -> bool {
+        self.0.borrow().has_room(port)
+    }
+
     /// Returns when a port may accept another connection. Nothing is reserved: each listener may exceed the limit by one.
     pub async fn wait_for_room(&self, port: u16) {
-        if self.0.borrow().has_room(port) {
+        if self.has_room(port) {
             return;
         }
         // It can't fail while `self` is the sender.

@@ -12,6 +12,7 @@ mod connection;
 mod connection_limits;
 mod copy;
 mod dial;
+mod gateway;
 mod heartbeat;
 mod kernel_events;
 mod lease_watch;
@@ -32,6 +33,7 @@ mod tunnel;
 mod udp;
 
 pub use address_drain::DrainStatus;
+pub use gateway::GatewayStatus;
 pub use heartbeat::{LastBeat, SILENT_INGRESS};
 pub use part_route::PartRoute;
 pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
@@ -39,13 +41,13 @@ pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, 
 use address_drain::AddressDrain;
 use client_sharing::ClientSharing;
 use client_sources::{ClientSources, source_towards};
+use gateway::{GatewayLines, GatewayWatch};
 use heartbeat::Heartbeat;
 use kernel_events::KernelEvents;
 use listeners::{ListenPort, Listeners, is_port};
 use open_clients::OpenClients;
 use retry_gate::Gates;
 use routes::RoutesFile;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use session_registry::{Leases, SessionRegistry};
 use session_threads::SessionThreads;
@@ -59,9 +61,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_fence::peer_tls::PeerTls;
+use thermidor_host::descriptors::raise_file_limit;
 use thermidor_host::durable_file::write_volatile;
 use thermidor_host::slowness;
 use thermidor_model::ServiceName;
+use thermidor_model::gateway::OUTGOING_PORT;
 use thermidor_network::DNS_PORT;
 use thermidor_network::floating_address::RemovedAddresses;
 use thermidor_tls::UnfinishedHandshakes;
@@ -155,6 +159,9 @@ pub struct IngressStatus {
     /// How many clients of the floating address's holder this ingress would reset if it got the address.
     #[serde(default)]
     pub clients_elsewhere: usize,
+    /// Set while the daemon names a gateway, if this version knows gateways.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<GatewayStatus>,
 }
 
 impl IngressStatus {
@@ -182,6 +189,7 @@ struct Shared {
     udp: Arc<UdpRelay>,
     clients: Arc<OpenClients>,
     sharing: Arc<ClientSharing>,
+    gateway: GatewayWatch,
     /// Cancelled when the waiting clients are to go to the next ingress.
     handing_over: CancellationToken,
     dials: Arc<Semaphore>,
@@ -230,7 +238,9 @@ pub async fn run_until_handover(
         sessions.clone(),
     );
     let clients = Arc::<OpenClients>::default();
+    let mut gateway = GatewayLines::new(&options.run_dir);
     let shared = Shared {
+        gateway: gateway.watch(),
         sharing: ClientSharing::new(link.clone(), clients.clone()),
         link,
         leases,
@@ -266,7 +276,7 @@ pub async fn run_until_handover(
             |e| tracing::warn!(error = %e, "can't watch the run folder: polling for a new routing table"),
         )
         .ok();
-    let mut wanted = wanted_ports(&options, &Routes::default());
+    let mut wanted = wanted_ports(&options, &shared);
     listeners.follow(&shared, &wanted);
     let mut heartbeat = Heartbeat::new(&options.run_dir);
     loop {
@@ -274,8 +284,8 @@ pub async fn run_until_handover(
         if let Some(looked) = file.read_if_changed() {
             match looked {
                 Ok(routes) => {
-                    wanted = wanted_ports(&options, &routes);
                     publish.send_replace(Arc::new(routes));
+                    wanted = wanted_ports(&options, &shared);
                     listeners.follow(&shared, &wanted);
                     table_fault = None;
                 }
@@ -285,6 +295,10 @@ pub async fn run_until_handover(
                     table_fault = Some(fault);
                 }
             }
+        }
+        if gateway.follow(&shared, listeners.limits()) {
+            wanted = wanted_ports(&options, &shared);
+            listeners.follow(&shared, &wanted);
         }
         listeners.close_unclaimed();
         if listeners.retry_due() {
@@ -302,6 +316,7 @@ pub async fn run_until_handover(
             failed_udp: listeners.failed(true),
             clients_unseen: clients_unseen(&shared),
             clients_elsewhere: shared.sharing.count(),
+            gateway: gateway.status(),
         };
         write_status(&options.run_dir, status, &mut written);
         let busy = drain.is_some() || (watch.is_none() && shared.cuts.sessions() > 0);
@@ -318,6 +333,7 @@ pub async fn run_until_handover(
             () = changed(watch.as_ref()) => {}
         }
     }
+    gateway.close_idle();
     let sockets = hand_over(&shared, &mut listeners, &mut file, &publish, &mut heartbeat).await;
     (!ending.is_cancelled()).then_some(sockets)
 }
@@ -402,7 +418,8 @@ async fn changed(watch: Option<&KernelEvents>) {
     }
 }
 
-fn wanted_ports(options: &IngressOptions, routes: &Routes) -> BTreeSet<ListenPort> {
+fn wanted_ports(options: &IngressOptions, shared: &Shared) -> BTreeSet<ListenPort> {
+    let routes = shared.routes();
     let has_family = |ip: &&IpAddr| options.listen.iter().any(|own| own.is_ipv6() == ip.is_ipv6());
     let for_dns: Vec<IpAddr> = routes.dns_addresses.iter().filter(has_family).copied().collect();
     let at = |port: u16| {
@@ -422,6 +439,12 @@ fn wanted_ports(options: &IngressOptions, routes: &Routes) -> BTreeSet<ListenPor
         Some(Err(e)) => tracing::warn!(error = %e, "no route leads to the web server: it reaches no site"),
         None => {}
     }
+    for bridge in gateway::senders(shared).into_iter().map(source_towards) {
+        match bridge {
+            Ok(ip) => drop(wanted.insert(ListenPort::Outgoing(SocketAddr::new(ip, OUTGOING_PORT)))),
+            Err(e) => tracing::warn!(error = %e, "no route leads to mail: it can't send through the gateway"),
+        }
+    }
     wanted
 }
 
@@ -435,13 +458,5 @@ fn write_status(run_dir: &Path, status: IngressStatus, written: &mut Option<Ingr
     match text.and_then(|text| write_volatile(&path, &text)) {
         Ok(()) => *written = Some(status),
         Err(e) => tracing::debug!(error = %e, "can't write the status of the ingress"),
-    }
-}
-
-/// Every connection needs two file descriptors.
-fn raise_file_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if let Err(e) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::warn!(error = %e, "can't raise the limit of open files: the ingress can serve fewer connections");
     }
 }

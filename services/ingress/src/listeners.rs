@@ -5,7 +5,7 @@ use super::connection_limits::{ClientLimits, ClientOrigin};
 use super::open_clients::ConnectionEnds;
 use super::outsiders::is_outsider_at_dns;
 use super::rare_event::rare_event;
-use super::{Shared, connection, tcp, tunnel, udp};
+use super::{Shared, connection, gateway, tcp, tunnel, udp};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{SockRef, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,15 +41,19 @@ pub enum ListenPort {
     Tunnel(SocketAddr),
     /// A port for the home's web server.
     Inner(SocketAddr),
+    /// Where mail's connections to other servers arrive, for the gateway.
+    Outgoing(SocketAddr),
     Udp(SocketAddr),
 }
 
 impl ListenPort {
     pub fn address(self) -> SocketAddr {
         match self {
-            Self::Published(address) | Self::Tunnel(address) | Self::Inner(address) | Self::Udp(address) => {
-                address
-            }
+            Self::Published(address)
+            | Self::Tunnel(address)
+            | Self::Inner(address)
+            | Self::Outgoing(address)
+            | Self::Udp(address) => address,
         }
     }
 
@@ -158,6 +162,10 @@ impl Listeners {
             (None, true) => PortSocket::Udp(Arc::new(udp::listen(port.address())?)),
             (None, false) => PortSocket::Tcp(Arc::new(listen(port)?)),
         })
+    }
+
+    pub fn limits(&self) -> &ClientLimits {
+        &self.clients
     }
 
     /// Closes the inherited sockets that the routing table does not name.
@@ -273,6 +281,10 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: Listen
     loop {
         limits.wait_for_room(at.port()).await;
         let (stream, from) = accept(&listener, at).await;
+        if matches!(port, ListenPort::Outgoing(_)) {
+            gateway::connect_outgoing(&shared, &limits, stream, from);
+            continue;
+        }
         if is_inner && shared.routes().web_server != Some(from.ip()) {
             tracing::debug!(%from, address = %at, "closed a connection to a port that is the web server's alone");
             continue;

@@ -81,6 +81,8 @@ pub struct FirewallRules {
     pub routes: Vec<KernelRoute>,
     /// `None` in a home without apps and web server.
     pub apps: Option<AppRules>,
+    /// The bridges whose connections to mail servers go to the ingress, and its port for them. `None`: there are none.
+    pub senders: Option<(BTreeSet<String>, u16)>,
 }
 
 impl FirewallRules {
@@ -90,8 +92,14 @@ impl FirewallRules {
         let public = lans.map(|route| route.to).filter(|to| !PRIVATE.iter().any(|own| own.overlaps(*to)));
         let private: BTreeSet<Subnet> = public.chain(PRIVATE).collect();
         let lines = include_str!("rules.nft").split_inclusive('\n');
-        let text: String = lines.filter(|line| self.apps.is_some() || !line.contains("@APPS@")).collect();
+        let unused = [("@APPS@", self.apps.is_none()), ("@SENDS@", self.senders.is_none())];
+        let is_used = |line: &&str| !unused.iter().any(|(mark, is_unused)| *is_unused && line.contains(mark));
+        let (senders, outgoing) = self.senders.clone().unwrap_or_default();
+        let text: String = lines.filter(is_used).collect();
         text.replace("@APPS@", "")
+            .replace("@SENDS@", "")
+            .replace("@SENDERS@", &elements(senders.iter().map(|bridge| format!("\"{bridge}\""))))
+            .replace("@OUTGOING@", &outgoing.to_string())
             .replace("@APP_RULES@", &self.apps.as_ref().map(AppRules::text).unwrap_or_default())
             .replace("@BRIDGES@", BRIDGES)
             .replace("@LAN@", &elements(self.lan.iter().map(|bridge| format!("\"{bridge}\""))))
@@ -128,6 +136,7 @@ mod tests {
                 route("44.0.0.0/9", true),
             ],
             apps: None,
+            senders: None,
         };
         let text = rules.text();
         let sets: Vec<&str> = text.lines().map(str::trim).filter(|line| line.contains("elements")).collect();

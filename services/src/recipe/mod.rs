@@ -1,5 +1,6 @@
 //! Recipes: they turn a service's declaration and what this radiator offers into the plan of a container.
 
+pub mod acme_account;
 pub mod app;
 pub mod boinc;
 pub mod certificate;
@@ -87,7 +88,7 @@ pub fn resolve(
         None => compose::resolve(service, spec, inputs),
         Some(RecipeSpec::Mail(settings)) => mail::resolve(service, spec, settings, inputs),
         Some(RecipeSpec::Yacy(settings)) => yacy::resolve(service, spec, settings, inputs),
-        Some(RecipeSpec::Vault(_)) => vault::resolve(service, spec, inputs),
+        Some(RecipeSpec::Vault(settings)) => vault::resolve(service, spec, settings, inputs),
         Some(RecipeSpec::Web(_)) => web::resolve(service, spec, inputs),
         Some(RecipeSpec::Jobs) => {
             demand_volume_at(service, spec, JOBS_DATA)?;

@@ -210,7 +210,7 @@ fn the_engines_init_is_used_only_on_request() {
 #[test]
 fn a_vault_runs_this_program_without_capabilities() {
     use thermidor_model::spec::VaultSpec;
-    let settings = VaultSpec { addresses: vec![], lend_bytes: 1, friends: BTreeMap::new() };
+    let settings = VaultSpec { lend_bytes: 1, ..VaultSpec::default() };
     let spec = ServiceSpec {
         recipe: Some(RecipeSpec::Vault(settings)),
         volumes: vec![mount("/srv/vault")],

@@ -6,7 +6,7 @@ use crate::docker::{BindMount, ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
 use std::path::Path;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{PortSpec, ServiceSpec, VAULT_PORT};
+use thermidor_model::spec::{PortSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 
 /// The default image. Only its C library is used.
 pub const IMAGE: &str = "debian:bookworm-slim";
@@ -30,6 +30,7 @@ pub(super) fn ports(declared: &[PortSpec]) -> Vec<PortSpec> {
 pub(super) fn resolve(
     service: &ServiceName,
     spec: &ServiceSpec,
+    settings: &VaultSpec,
     inputs: &ResolveInputs<'_>,
 ) -> Result<ContainerSpec, RecipeError> {
     demand_volume_at(service, spec, DATA)?;
@@ -53,6 +54,10 @@ pub(super) fn resolve(
     ]);
     plan.entrypoint = Some(vec![PROGRAM.to_owned()]);
     plan.command = Some(vec![VERB.to_owned()]);
+    // A container that has run since before an upgrade has a program that passes nothing on. This replaces it.
+    if !settings.passes.is_empty() {
+        plan.environment.insert("THERMIDOR_GATEWAY".into(), "1".into());
+    }
     plan.tmpfs =
         BTreeMap::from([("/tmp".to_owned(), "rw,nosuid,nodev,noexec,mode=1777,size=16m".to_owned())]);
     // Runs as root, because only root can read the file; it needs none of root's capabilities.

@@ -6,6 +6,7 @@
 //! they are in the DNS. `signer.json` is the same for only the names that the home signs; the entrypoint runs it before
 //! `front` listens, until the files in `home-signed` are in the storage.
 
+use super::acme_account::AcmeAccount;
 use super::web_authority::{WebAuthority, WebRoot};
 use super::{config_files, mail_pages};
 use serde_json::{Value, json};
@@ -18,6 +19,9 @@ use thermidor_network::{LanPrefix, lan_prefixes};
 
 /// Where the container sees the files.
 const CURRENT: &str = "/etc/thermidor/current";
+
+/// The directory that Caddy asks unless home.yaml names another.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// A wildcard stands for one label. Names with more dots than this are listed one by one.
 const DOTS_MAX: usize = 4;
@@ -42,10 +46,12 @@ pub fn write(
     home: &HomeSpec,
     authority: Option<&WebAuthority>,
     facts: &MailFacts,
+    account: Option<&AcmeAccount>,
     thefts: u64,
 ) -> io::Result<bool> {
     let mut files = render(home, authority, facts)?;
     files.insert("thefts".into(), format!("{thefts}\n"));
+    files.extend(account.filter(|account| account.thefts == thefts).into_iter().flat_map(AcmeAccount::files));
     files.extend(lan_prefixes()?.into_iter().flat_map(prefix_files).map(|name| (name, String::new())));
     config_files::write(folder, &files)
 }
@@ -119,7 +125,11 @@ fn render(
     let home_names: Vec<&str> =
         names.iter().copied().filter(|name| settings.is_signed_at_home(name)).collect();
     let (keeper, signer) = (obtaining(&names), obtaining(&home_names));
-    let acme = acme_issuer(settings, &mut files);
+    let mut acme = acme_issuer(settings, &mut files);
+    if home.gateway.is_some() && settings.acme.is_none() {
+        // After a failure Caddy would ask only the staging authority, whose account the CAA records don't allow.
+        acme["test_ca"] = LETS_ENCRYPT.into();
+    }
     for (role, mut config, on_demand) in
         [("front", front, true), ("keeper", keeper, false), ("signer", signer, false)]
     {

@@ -2,6 +2,7 @@
 
 pub(super) mod draft;
 pub(super) mod floating_address;
+mod gateway;
 pub(super) mod home_file;
 pub(super) mod new_service;
 pub(super) mod password;
@@ -54,6 +55,23 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let home_file = HomeFile::of(file, &state)?;
     let text = &home_file.text;
     let (old, _) = apply::validate(file, text)?;
+    if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| args.service == Recipe::Gateway) {
+        args.service.ensure_own_flags(&args.answers)?;
+        let passage = gateway::NewPassage::asked(&args.answers.gateway, &old, &state)?;
+        let (text, lines) = passage.added_to(file, text, vault)?;
+        let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
+        home_file.warn_if_old(&state, &proposal);
+        proposal.show(&[]);
+        if args.consent.dry_run {
+            print!("{lines}");
+            return proposal.ensure_not_refused();
+        }
+        preflight::print(paths, &home, apply::validate(file, &text)?.0.services.get(vault));
+        proposal.confirm(&args.consent)?;
+        home_file.declare(paths, proposal, &text, &[])?;
+        println!("{}", passage.next_steps(&state));
+        return Ok(());
+    }
     let there = [Some(&old), state.spec()].into_iter().flatten().find_map(|spec| args.service.find_in(spec));
     if let Some(there) = there {
         let what = args.service.name();
@@ -61,7 +79,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         let account = args.answers.account.as_deref().unwrap_or("NAME");
         return Err(CommandError::new(text).with_hint(match args.service {
             Recipe::Mail => format!("`thermidor mail account add {account}` gives it another account"),
-            Recipe::Yacy | Recipe::Jobs => {
+            Recipe::Yacy | Recipe::Jobs | Recipe::Gateway => {
                 format!("`thermidor service show {there}` shows it, and home.yaml has its settings")
             }
         }));

@@ -64,7 +64,7 @@ pub enum FriendCommand {
     Readdress {
         /// Name of the friend's home.
         home: HomeName,
-        /// New addresses, each a host with an optional port, the preferred one first.
+        /// New addresses, each a host with an optional port, or GATEWAY/HOME.
         #[arg(required = true)]
         addresses: Vec<String>,
     },
@@ -116,7 +116,7 @@ fn invite(
     if thermidor_backup::transport::are_private(&given.addresses) {
         eprintln!(
             "warning: a friend outside your network can't reach that address. Forward its port in your router, and put \
-             your public address or name into the vault's `addresses:`"
+             your public address or name into the vault's `addresses:`. A home without one needs `gateway:`"
         );
     }
     if no_wait {

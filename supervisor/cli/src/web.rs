@@ -29,6 +29,9 @@ struct WebReport {
     https_port: Option<u16>,
     sites: Vec<SiteReport>,
     root: Option<RootReport>,
+    /// The friend that passes the web server's ports on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gateway: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -66,6 +69,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
     let radiator = state.members.values().find(|member| member.role == Role::Radiator);
     report.address = home.address.map(|floating| floating.ip).or(radiator.map(|member| member.address.ip()));
     (report.http_port, report.https_port) = (published(WEB_HTTP), published(WEB_HTTPS));
+    report.gateway = state.web_behind_gateway().and(home.gateway.as_ref()).map(|it| it.via.to_string());
     let Some(address) = report.address.zip(report.https_port).map(SocketAddr::from) else {
         return Ok(report);
     };
@@ -111,7 +115,12 @@ fn text(report: &WebReport) -> Result<String, CommandError> {
     }
     let (own, public): (Vec<_>, Vec<_>) = report.sites.iter().partition(|site| site.signed_at_home);
     let kind = if ip.is_ipv4() { "A" } else { "AAAA" };
-    if !public.is_empty() {
+    if let Some(gateway) = report.gateway.as_ref().filter(|_| !public.is_empty()) {
+        lines.push("\nIn the public DNS:".into());
+        lines.extend(
+            public.iter().map(|site| format!("  {}  A  the address of the gateway {gateway}", site.name)),
+        );
+    } else if !public.is_empty() {
         lines.push("\nIn the public DNS:".into());
         lines.extend(public.iter().map(|site| format!("  {}  {kind}  your public address", site.name)));
         lines.push("In the router, forward:".into());

@@ -33,7 +33,7 @@ pub mod networks;
 pub mod no_quorum;
 pub mod notifier;
 pub mod observed;
-mod older_ingress;
+pub mod older_ingress;
 mod own_volumes;
 mod part_health;
 mod part_routes;

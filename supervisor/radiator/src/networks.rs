@@ -138,7 +138,10 @@ fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRul
         IpAddr::V4(ip) => Some(ip),
         IpAddr::V6(_) => None,
     };
+    let senders =
+        BTreeSet::from_iter(state.senders_through_gateway().into_iter().map(|name| bridge(name.as_str())));
     FirewallRules {
+        senders: (!senders.is_empty()).then_some((senders, thermidor_model::gateway::OUTGOING_PORT)),
         lan: services()
             .filter(|(_, service)| service.reaches_lan())
             .flat_map(|(name, service)| bridges_of(name, service, &bridge))

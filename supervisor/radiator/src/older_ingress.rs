@@ -1,4 +1,4 @@
-//! An ingress that is never idle changes to a new program only at night. Apps can't wait for that.
+//! An ingress that is never idle changes to a new program only at night. Apps and a gateway can't wait for that.
 
 use rustix::process::{Signal, kill_process};
 use thermidor_host::paths::Paths;
@@ -19,8 +19,13 @@ pub fn renew_for(table: &Routes, paths: &Paths) -> Option<String> {
     if table.parts().next().is_none() || !is_older(paths) {
         return None;
     }
+    ask_to_renew(paths);
+    Some(TROUBLE.to_owned())
+}
+
+/// Does nothing if the ingress runs the present program.
+pub fn ask_to_renew(paths: &Paths) {
     if let Some(Err(e)) = outdated_process(paths, "ingress").map(|pid| kill_process(pid, Signal::HUP)) {
         warn!("can't ask the ingress to change to the new program: {e}");
     }
-    Some(TROUBLE.to_owned())
 }

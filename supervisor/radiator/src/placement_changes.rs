@@ -24,9 +24,10 @@ fn is_placed_alike(a: &State, b: &State) -> bool {
         compared: next_event, services, volumes, address, members, restores, overrides, declared, version,
             feature_level, home, generation, generation_ms, outlived, timing, authority_pem, keys, next_node, tokens,
             retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun, host_folders,
-            part_versions, updates, unrestored, friends, parted, pairing, kit, kit_change, backup_folders, rewound;
+            part_versions, updates, unrestored, friends, parted, pairing, kit, kit_change, backup_folders, rewound,
+            gateway_offer;
         left_out: events, memory, notified, once, secrets, mail_accounts, mail, contexts, backups, energy, web_auto_update,
-            backup_days, page
+            backup_days, page, acme_account
     }
 }
 

@@ -7,10 +7,12 @@ use std::path::Path;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_host::ticks::within;
+use thermidor_model::mail::caa::ACCOUNT_SECRET;
 use thermidor_model::mail::{checks, sts};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome, State};
 use thermidor_raft::Node;
+use thermidor_services::recipe::acme_account::AcmeAccount;
 use thermidor_services::recipe::web_authority::{AUTHORITY_SECRET, WebAuthority};
 use thermidor_services::recipe::web_config;
 use tracing::{info, warn};
@@ -32,11 +34,27 @@ pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     };
     // Only a theft replaces the home key.
     let thefts = state.keys.sealed_under;
-    let written = web_config::write(folder, home, authority(node, state)?.as_ref(), &facts, thefts);
+    let written = web_config::write(
+        folder,
+        home,
+        authority(node, state)?.as_ref(),
+        &facts,
+        acme_account(node, state)?.as_ref(),
+        thefts,
+    );
     if written.with_context(|| format!("can't write {}", folder.display()))? {
         info!("the sites of the web server have changed");
     }
     Ok(())
+}
+
+/// The home's copy of the web server's ACME account.
+pub fn acme_account(node: &Node, state: &State) -> anyhow::Result<Option<AcmeAccount>> {
+    let Some(sealed) = state.secrets.get(ACCOUNT_SECRET) else { return Ok(None) };
+    let read = serde_json::from_str(&home_keys::open(node, ACCOUNT_SECRET, sealed)?);
+    read.map(Some).map_err(|_| {
+        anyhow::anyhow!("{ACCOUNT_SECRET} is no account: run `thermidor secret rm {ACCOUNT_SECRET}`")
+    })
 }
 
 /// `None` until the web server has had a radiator, or `thermidor page` was run.

@@ -142,6 +142,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(restores::run(restores));
     tasks.spawn(updates::run(updates));
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
+    tasks.spawn(friends::gateway::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), shared.clone(), backups.refused.clone()));
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::lateness::run(node.clone()));

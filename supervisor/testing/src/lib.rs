@@ -53,8 +53,13 @@ impl Friend {
             std::fs::create_dir(&path).unwrap();
             path
         };
-        let places =
-            ProcessPaths { config: place("config"), data: place("data"), run: place("run"), listen: at };
+        let places = ProcessPaths {
+            config: place("config"),
+            data: place("data"),
+            run: place("run"),
+            listen: at,
+            passed: None,
+        };
         config.write(&places.config).unwrap();
         let task = tokio::spawn(async move { run(places, std::future::pending()).await.unwrap() });
         let until = Instant::now() + PATIENCE;

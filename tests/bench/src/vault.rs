@@ -81,8 +81,13 @@ pub async fn forwarder(vault: SocketAddr) -> Result<Forwarder> {
 
 /// Serves a vault until the process is killed. `thermidor vault` does the same with the paths of its container.
 pub fn serve(root: &Path, listen: SocketAddr) -> Result<()> {
-    let places =
-        ProcessPaths { config: root.join("config"), data: root.join("data"), run: root.join("run"), listen };
+    let places = ProcessPaths {
+        config: root.join("config"),
+        data: root.join("data"),
+        run: root.join("run"),
+        listen,
+        passed: None,
+    };
     Ok(runtime()?.block_on(thermidor_backup::vault_process::run(places, std::future::pending()))?)
 }
 

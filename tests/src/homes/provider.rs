@@ -13,9 +13,9 @@ use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options, Radiator, home_images, switch};
 
 pub const MAIL: &str = "mail";
-const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mail");
+pub const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mail");
 /// The key in `knot.conf`.
-const DNS_KEY: &str = "b25seSB0aGUgbGFiIGtub3dzIHRoaXMga2V5LCBvay4=";
+pub const DNS_KEY: &str = "b25seSB0aGUgbGFiIGtub3dzIHRoaXMga2V5LCBvay4=";
 const PASSWORD_AGAIN: &str = "The same password again: ";
 /// How long a command, or a step of the client, may take, s.
 const COMMAND_S: u64 = 240;

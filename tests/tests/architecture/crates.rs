@@ -22,7 +22,7 @@ const ARROWS: [(&str, &[&str]); 28] = [
     ("fence", &["model", "host", "tls"]),
     ("network", &["host"]),
     ("volume", &["replication", "fence", "network"]),
-    ("ingress", &["fence", "network"]),
+    ("ingress", &["fence", "network", "backup"]),
     ("services", &["volume"]),
     ("api", &["planner", "raft", "backup", "services"]),
     ("app-data", &["api"]),

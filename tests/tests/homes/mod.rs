@@ -47,4 +47,4 @@ mod stolen_radiator;
 mod test_restore;
 mod update;
 mod volume_in_use;
-mod web;
+pub mod web;

@@ -10,7 +10,7 @@ use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 const PATIENCE_S: u64 = 120;
 
 /// A service that answers each request with its `X-Forwarded-For`.
-const PAGE: &str = r#"  page:
+pub const PAGE: &str = r#"  page:
     image: thermidor/record:1
     stop_grace_period: 1s
     web: { name: page.lan, port: 8000 }

@@ -5,6 +5,7 @@ mod apps_uploads_long;
 mod database_under_load;
 mod fire_drill;
 mod friends_faults;
+mod gateway;
 mod host_path_volumes;
 mod hostile_input;
 mod jobs;

@@ -221,7 +221,7 @@ async fn it_works_over_mutual_tls(client: &str) {
     VaultConfig::new(home("alice"), 1, &alice, [(home("bob"), friend)].into()).write(&config).unwrap();
     let listen = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     tokio::spawn(async move {
-        let places = ProcessPaths { config, data, run: sockets, listen };
+        let places = ProcessPaths { config, data, run: sockets, listen, passed: None };
         vault_process::run(places, std::future::pending()).await.unwrap();
     });
     until("the vault listens", || std::net::TcpStream::connect(listen).is_ok()).await;

@@ -69,6 +69,7 @@ impl Vault {
             data: dir.path().join("data"),
             run: dir.path().join("run"),
             listen: at,
+            passed: None,
         };
         let (end, ending) = oneshot::channel();
         let task = tokio::spawn(async move {

@@ -23,7 +23,8 @@ pub fn separate_networks(
     }
     let changes = !plan.changes.is_empty();
     let has_shared = state.spec().is_some_and(|old| old.services.values().any(|was| !was.own_network));
-    if changes && has_shared && !can_be_asked && !spec.services.values().any(needs_own_network) {
+    let needs_them = spec.gateway.is_some() || spec.services.values().any(needs_own_network);
+    if changes && has_shared && !can_be_asked && !needs_them {
         return Some(STAY_SHARED);
     }
     let renamed = state.renamed(spec);

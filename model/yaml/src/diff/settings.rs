@@ -90,7 +90,7 @@ fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
     out.field(format!("{path}.auto_update"), from, to, consequence);
 }
 
-/// A vault applies new settings without a restart.
+/// A vault applies new settings without a restart, unless it becomes a gateway or stops being one.
 fn vault(path: &str, was: &VaultSpec, now: &VaultSpec, out: &mut Difference) {
     let addresses = |vault: &VaultSpec| vault.addresses.join(", ");
     out.field(format!("{path}.addresses"), addresses(was), addresses(now), "");
@@ -101,5 +101,11 @@ fn vault(path: &str, was: &VaultSpec, now: &VaultSpec, out: &mut Difference) {
         let terms =
             |vault: &VaultSpec| vault.friends.get(friend).map(value_text::vault_terms).unwrap_or_default();
         out.field(format!("{path}.friends.{friend}"), terms(was), terms(now), "");
+    }
+    let consequence = if was.passes.is_empty() == now.passes.is_empty() { "" } else { RESTARTS };
+    for friend in BTreeSet::from_iter(was.passes.keys().chain(now.passes.keys())) {
+        let passage =
+            |vault: &VaultSpec| vault.passes.get(friend).map(ToString::to_string).unwrap_or_default();
+        out.field(format!("{path}.passes.{friend}"), passage(was), passage(now), consequence);
     }
 }

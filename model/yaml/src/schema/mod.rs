@@ -73,6 +73,19 @@ struct Home {
     registries: Option<BTreeMap<String, Registry>>,
     /// The home's web page; `false` closes it. Default: it opens when `thermidor page` is first run.
     page: Option<PageOrSwitch>,
+    /// The friend that passes connections from the internet on to this home. Default: none.
+    gateway: Option<TextOr<Gateway>>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct Gateway {
+    /// The friend's name.
+    via: String,
+    /// The published ports that it may reach. Default: those of mail, web and vault.
+    ports: Option<Vec<u16>>,
+    /// Whether outgoing mail leaves through it. Default: it does if the gateway offers that.
+    sends: Option<bool>,
 }
 
 #[derive(JsonSchema)]
@@ -241,6 +254,31 @@ struct VaultSettings {
     addresses: Option<Vec<String>>,
     /// Other terms for some friends, by name.
     friends: Option<BTreeMap<String, VaultTerms>>,
+    /// The friends whose gateway this home is, by name. Each is reached at the vault's port, and at the ports named here.
+    passes: Option<BTreeMap<String, Option<PassageOrPorts>>>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+enum PassageOrPorts {
+    Ports(Vec<u16>),
+    Settings(Passage),
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct Passage {
+    /// The TCP ports that lead to this friend.
+    ports: Option<Vec<u16>>,
+    /// How many connections a day it may open to other mail servers; `true` is 500. Default: none.
+    sends: Option<SwitchOrCount>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+enum SwitchOrCount {
+    Switch(bool),
+    Count(u32),
 }
 
 #[derive(JsonSchema)]

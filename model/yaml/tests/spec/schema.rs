@@ -108,6 +108,12 @@ fn the_schema_has_the_keys_that_are_read() {
             service(&format!("recipe: vault, settings: {{ friends: {{ alice: {{ {z} }} }} }}")),
             "services.w.settings.friends.alice",
         ),
+        (
+            "/$defs/Passage",
+            service(&format!("recipe: vault, settings: {{ passes: {{ alice: {{ {z} }} }} }}")),
+            "services.w.settings.passes.alice",
+        ),
+        ("/$defs/Gateway", format!("home: a\ngateway: {{ {z} }}\n"), "gateway"),
         ("/$defs/App", format!("home: a\napps: {{ w: {{ {z} }} }}\n"), "apps.w"),
         ("/$defs/HostPath", format!("home: a\napps: {{ w: {{ host: [{{ {z} }}] }} }}\n"), "apps.w.host"),
         ("/$defs/Volume", format!("home: a\nvolumes: {{ v: {{ {z} }} }}\n"), "volumes.v"),

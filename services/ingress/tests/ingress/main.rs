@@ -4,6 +4,7 @@
 mod apps;
 mod failed_volume;
 mod floating;
+mod gateway;
 mod half_closed;
 mod handover;
 mod limits;

@@ -88,7 +88,8 @@ impl WebServer {
         let stage = TestEngine::set(test).await?;
         let authority = WebAuthority::create("maison", &BTreeSet::from(["nas".to_owned()])).unwrap();
         let empty = home(&[], "", "");
-        web_config::write(&stage.folder("config"), &empty, Some(&authority), &Default::default(), 0).unwrap();
+        web_config::write(&stage.folder("config"), &empty, Some(&authority), &Default::default(), None, 0)
+            .unwrap();
         let spec = &empty.services["web"];
         let place = VolumePlace { folder: stage.folder("volume"), mountpoint: None };
         let inputs = ResolveInputs {
@@ -111,7 +112,8 @@ impl WebServer {
         let policies = BTreeMap::from([(name("mail"), "mode: testing\r\n".to_owned())]);
         let facts = web_config::MailFacts { policies, ..Default::default() };
         assert!(
-            web_config::write(&self.stage.folder("config"), home, Some(&self.authority), &facts, 0).unwrap()
+            web_config::write(&self.stage.folder("config"), home, Some(&self.authority), &facts, None, 0)
+                .unwrap()
         );
     }
 

@@ -100,14 +100,9 @@ impl AddressFlag {
             }
         };
         let Some(value) = chosen else { return Ok((text, None)) };
-        let key = NewKey { key: "address", value, comment: "fails over; the router forwards to it" };
+        let key = NewKey { key: "address".into(), value, comment: "fails over; the router forwards to it" };
         let line = key.line();
-        let text = thermidor_yaml::with_keys(&text, &[], &[key]).ok_or_else(|| {
-            CommandError::new(format!(
-                "{name} has a form to which lines can't be added safely; nothing was changed"
-            ))
-            .with_hint(format!("add this line to it, and run this again:\n\n{line}"))
-        })?;
+        let text = super::home_file::with_top_key(file, &text, key)?;
         Ok((text, Some(line)))
     }
 }

@@ -12,7 +12,7 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{Role, State};
-use thermidor_yaml::{Addition, Entry};
+use thermidor_yaml::{Addition, Entry, NewKey};
 
 pub struct HomeFile<'a> {
     path: &'a Path,
@@ -167,4 +167,15 @@ fn sections(entries: &[Entry]) -> String {
         format!("{}:\n{lines}", entry.section)
     };
     entries.iter().map(section).collect::<Vec<_>>().join("\n").trim_end().to_string()
+}
+
+/// The text with one more key at its top level.
+pub fn with_top_key(file: &Path, text: &str, key: NewKey) -> Result<String, CommandError> {
+    let (name, line) = (file.display(), key.line());
+    thermidor_yaml::with_keys(text, &[], &[key]).ok_or_else(|| {
+        CommandError::new(format!(
+            "{name} has a form to which lines can't be added safely; nothing was changed"
+        ))
+        .with_hint(format!("add this line to it, and run this again:\n\n{line}"))
+    })
 }

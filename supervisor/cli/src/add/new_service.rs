@@ -1,5 +1,6 @@
 //! The services that `thermidor add` knows: what it asks for, and the lines that home.yaml gets.
 
+use super::gateway::{GatewayAnswers, NewPassage};
 use crate::question::answer;
 use clap::{Args, ValueEnum};
 use std::io::IsTerminal;
@@ -23,6 +24,8 @@ pub enum Recipe {
     Yacy,
     /// The service that takes batch jobs.
     Jobs,
+    /// Passes connections from the internet on to a friend's closed home.
+    Gateway,
 }
 
 /// The flags that answer what `add` would ask.
@@ -40,6 +43,8 @@ pub struct AddAnswers {
     /// A first site for YaCy to index; asked for if omitted.
     #[arg(long, value_name = "URL")]
     pub site: Option<String>,
+    #[command(flatten)]
+    pub gateway: GatewayAnswers,
 }
 
 /// A service to add.
@@ -76,6 +81,8 @@ pub enum Endpoint {
     Page { port: u16 },
     /// The greeting of the server of jobs.
     Jobs,
+    /// A vault listens only once the home has a friend. These are the steps that follow.
+    AfterPairing(String),
 }
 
 impl Recipe {
@@ -85,6 +92,7 @@ impl Recipe {
             Self::Mail => "mail",
             Self::Yacy => "yacy",
             Self::Jobs => "jobs",
+            Self::Gateway => "vault",
         }
     }
 
@@ -103,6 +111,19 @@ impl Recipe {
             .map(|(name, _)| name.clone())
     }
 
+    pub fn ensure_own_flags(self, answers: &AddAnswers) -> Result<(), CommandError> {
+        let usage = |text| Err(CommandError { exit: 2, ..CommandError::new(text) });
+        if self != Self::Mail && (answers.domain.is_some() || answers.account.is_some()) {
+            usage("`--domain` and `--account` are for mail")
+        } else if self != Self::Yacy && (answers.network.is_some() || answers.site.is_some()) {
+            usage("`--network` and `--site` are for YaCy")
+        } else if self != Self::Gateway && answers.gateway != GatewayAnswers::default() {
+            usage("`--for`, `--public` and `--ports` are for a gateway")
+        } else {
+            Ok(())
+        }
+    }
+
     pub fn new_service(
         self,
         name: &str,
@@ -112,12 +133,7 @@ impl Recipe {
         home: &HomeStatus,
     ) -> Result<NewService, CommandError> {
         let (domain, account) = (answers.domain.as_deref(), answers.account.as_deref());
-        let usage = |text| Err(CommandError { exit: 2, ..CommandError::new(text) });
-        if self != Self::Mail && domain.or(account).is_some() {
-            return usage("`--domain` and `--account` are for mail");
-        } else if self != Self::Yacy && (answers.network.is_some() || answers.site.is_some()) {
-            return usage("`--network` and `--site` are for YaCy");
-        }
+        self.ensure_own_flags(answers)?;
         let (lines, login, endpoint, wanted_gib) = match self {
             Self::Mail => {
                 let domain = answer("add", "Domain of the mail addresses", "--domain", domain, |given| {
@@ -142,6 +158,10 @@ impl Recipe {
                 let recipe = remarked("  recipe: jobs", "takes `thermidor job run`");
                 (vec![format!("{name}:"), recipe, volumes], None, Endpoint::Jobs, 50)
             }
+            Self::Gateway => {
+                let passage = NewPassage::asked(&answers.gateway, old, state)?;
+                (passage.vault_lines(name), None, Endpoint::AfterPairing(passage.next_steps(state)), 10)
+            }
         };
         let mut entries = vec![Entry { section: "services", lines }];
         if !old.volumes.contains_key(name) {
@@ -155,7 +175,7 @@ impl Recipe {
 }
 
 /// A line with a comment, aligned with those of other lines.
-fn remarked(line: &str, comment: &str) -> String {
+pub(super) fn remarked(line: &str, comment: &str) -> String {
     format!("{line:<width$}# {comment}", width = COMMENTS_AT.max(line.chars().count() + 1))
 }
 

@@ -70,7 +70,9 @@ impl StartupWait<'_> {
                     match steps.len() {
                         3 => match runtime.block_on(self.greeted(home)) {
                             Ok(address) => {
-                                print_step("answers");
+                                if !matches!(self.new_service.endpoint, Endpoint::AfterPairing(_)) {
+                                    print_step("answers");
+                                }
                                 troubles(home, service).iter().for_each(|(_, words)| print_obstacle(words));
                                 print_line(&address);
                                 return Ok(());
@@ -121,6 +123,7 @@ impl StartupWait<'_> {
                     stream.read_u8().await.map_err(|e| format!("{ip}: {e}"))?;
                     Ok("`thermidor job run` hands the home a job".to_owned())
                 }
+                Endpoint::AfterPairing(steps) => Ok(steps.clone()),
                 Endpoint::Mail { hostname } => self.mail(ip, hostname).await.map_err(|e| e.to_string()),
                 Endpoint::Submission => self.submission(ip).await.map_err(|e| e.to_string()),
             }

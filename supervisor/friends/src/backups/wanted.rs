@@ -318,6 +318,7 @@ pub(super) mod tests {
             let mut state = state();
             let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
             service.recipe = Some(RecipeSpec::Vault(VaultSpec {
+                passes: Default::default(),
                 addresses: vec![],
                 lend_bytes,
                 friends: BTreeMap::new(),

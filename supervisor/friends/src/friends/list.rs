@@ -95,14 +95,16 @@ async fn reach(friend: &Friend, there: Option<&HomeName>, own: Option<&OwnCertif
         return (None, "lends nothing".into());
     }
     let Some(own) = own else { return (None, "not checked".into()) };
-    match dial_vault(&friend.identity.addresses, own, pinned_key(friend), DIAL_MAX).await {
+    let addresses = &friend.identity.addresses;
+    let dial = |addresses| dial_vault(addresses, own, pinned_key(friend), DIAL_MAX);
+    match dial(addresses).await {
         Ok(to) if to.welcome.read_only => (
             Some(true),
             "reachable, but read-only until somebody there confirms the recovery of this home".into(),
         ),
-        // A later address is tried only when the first has failed, or is slow.
-        Ok(to) if to.address != friend.identity.addresses[0] => {
-            (Some(true), format!("reachable at {}, but not at {}", to.address, friend.identity.addresses[0]))
+        // A later address may only have been faster.
+        Ok(to) if to.address != addresses[0] && dial(&addresses[..1]).await.is_err() => {
+            (Some(true), format!("reachable at {}, but not at {}", to.address, addresses[0]))
         }
         Ok(_) => (Some(true), "reachable".into()),
         Err(why) => {

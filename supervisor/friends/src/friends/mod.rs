@@ -1,6 +1,7 @@
 //! Friends: pairing, what is known of each friend, and the status of the vaults.
 
 mod absences;
+pub mod gateway;
 pub mod generations;
 mod list;
 mod pairing;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use thermidor_backup::pairing::Introduction;
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::transport::OwnCertificate;
+use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
@@ -39,8 +41,10 @@ pub fn vault_of(state: &State) -> Option<(&ServiceName, &ServiceSpec, &VaultSpec
 /// Addresses at which friends reach this home's vault; empty without a vault, or if none is declared.
 fn own_addresses(state: &State) -> Vec<String> {
     let Some((_, spec, settings)) = vault_of(state) else { return Vec::new() };
-    if !settings.addresses.is_empty() {
-        return settings.addresses.clone();
+    let mut named = [settings.addresses.clone(), gateway::vault_addresses(state)].concat();
+    named.truncate(ADDRESSES_MAX);
+    if !named.is_empty() {
+        return named;
     }
     let port = recipe::ports(spec).into_iter().find(|p| p.target == VAULT_PORT).map(|p| p.published);
     let address = state.spec().and_then(|spec| spec.address);

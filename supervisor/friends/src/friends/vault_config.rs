@@ -34,6 +34,7 @@ pub fn write(
     if let Some(before) = previous_kit(node, state)? {
         config = config.with_previous_key(&before.transport()?);
     }
+    config.passes.clone_from(&settings.passes);
     for (service, mail) in state.mail_services() {
         let holding = state.mail.get(service).map(|records| records.holding.clone()).unwrap_or_default();
         for friend in &mail.features.holds_for {
@@ -99,7 +100,7 @@ mod tests {
         let limit = UploadLimit { hours: None, bytes_s: 7 };
         let terms = VaultTermsSpec { up_by_hours: vec![limit], ..VaultTermsSpec::default() };
         let settings =
-            VaultSpec { addresses: vec![], lend_bytes: 9, friends: [(name("alice"), terms)].into() };
+            VaultSpec { lend_bytes: 9, friends: [(name("alice"), terms)].into(), ..VaultSpec::default() };
         let lent = lent(&state, &settings);
         assert_eq!(lent.keys().collect::<Vec<_>>(), [&name("alice")]);
         let alice = &lent[&name("alice")];

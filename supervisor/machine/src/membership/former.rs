@@ -133,7 +133,9 @@ impl Former {
                 .with_context(|| format!("can't end the container of {service}"))?;
         }
         // The next guard would refuse the epochs that it finds here, and the ingress would forward to the old members.
-        for file in [run.join(REGISTRY_FILE), self.paths.lease_page(), self.paths.routes()] {
+        for file in
+            [run.join(REGISTRY_FILE), self.paths.lease_page(), self.paths.routes(), self.paths.gateway()]
+        {
             durable_file::remove_if_there(&file)
                 .with_context(|| format!("can't remove {}", file.display()))?;
         }

@@ -1,6 +1,7 @@
 //! Carries the certificates that the web server obtains for mail into the home's state, from where mail gets them on
 //! any radiator. The radiator on which the web server is active does it.
 
+pub(super) mod account;
 mod stored;
 
 use super::daemon_parts::MailParts;
@@ -13,7 +14,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::acme::{ACME_SECRETS, AcmeChange, acme_secret};
-use thermidor_model::spec::WEB_DATA;
+use thermidor_model::spec::{WEB_DATA, WebSpec};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, NodeId, ServiceName, State};
 use thermidor_radiator::home_keys;
@@ -79,22 +80,30 @@ fn unused_secret(state: &State, me: NodeId) -> Option<&String> {
     unused.filter(|_| state.mail_services().any(|(service, _)| is_active(state, service, me)))
 }
 
+/// The web server's settings, its volume, and its folder in that. `None` unless it runs here: the volume is then not
+/// mounted, or about to be taken away.
+fn storage<'s>(
+    parts: &MailParts,
+    state: &'s State,
+) -> anyhow::Result<Option<(&'s WebSpec, PathBuf, PathBuf)>> {
+    let (server, spec, web) =
+        state.spec().and_then(|home| home.web_server()).context("no web server is declared")?;
+    if !parts.shared.lock().containers.get(server).is_some_and(|seen| seen.found.running) {
+        return Ok(None);
+    }
+    let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == WEB_DATA);
+    let mount = mount.context("the web server has no volume")?;
+    let volume = parts.paths.volume(mount.volume.as_str()).join("mnt");
+    Ok(Some((web, volume, mount.subpath.as_ref().map(PathBuf::from).unwrap_or_default())))
+}
+
 async fn carry_over(
     parts: &MailParts,
     state: &State,
     service: &ServiceName,
     host: &str,
 ) -> anyhow::Result<()> {
-    let (server, spec, web) =
-        state.spec().and_then(|home| home.web_server()).context("no web server is declared")?;
-    // Or its volume is not mounted, or about to be taken away.
-    if !parts.shared.lock().containers.get(server).is_some_and(|seen| seen.found.running) {
-        return Ok(());
-    }
-    let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == WEB_DATA);
-    let mount = mount.context("the web server has no volume")?;
-    let volume = parts.paths.volume(mount.volume.as_str()).join("mnt");
-    let below = mount.subpath.as_ref().map(PathBuf::from).unwrap_or_default();
+    let Some((web, volume, below)) = storage(parts, state)? else { return Ok(()) };
     let (directory, hostname) = (web.acme.clone(), host.to_owned());
     let reading = move || stored::read(&volume, &below, directory.as_deref(), &hostname, unix_ms());
     let Some(found) = tokio::task::spawn_blocking(reading).await?? else { return Ok(()) };

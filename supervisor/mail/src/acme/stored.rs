@@ -1,13 +1,15 @@
-//! Reads a certificate from Caddy's storage. The web server faces the internet, so nothing there is taken on trust.
+//! Reads certificates and the account from Caddy's storage. The web server faces the internet, so nothing there is taken on trust.
 
 use anyhow::Context as _;
 use std::io::{self, Read};
 use std::path::Path;
 use thermidor_backup::restore::OpenFolder;
+use thermidor_model::mail::caa::is_account_url;
 use thermidor_model::name::UnixMs;
+use thermidor_model::spec::WebSpec;
+use thermidor_services::recipe::acme_account::AcmeAccount;
 use thermidor_services::recipe::certificate::{self, ChainAndKey};
-
-const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+use thermidor_services::recipe::web_config::LETS_ENCRYPT;
 
 const FILE_MAX: u64 = 32 << 10;
 
@@ -37,6 +39,48 @@ pub(super) fn read(
     Ok(Some(found))
 }
 
+/// The account that Caddy uses with these settings, and its URL; `None` if it has none. It blocks.
+pub(super) fn account(
+    volume: &Path,
+    below: &Path,
+    web: &WebSpec,
+    thefts: u64,
+) -> anyhow::Result<Option<(AcmeAccount, String)>> {
+    let Some(data) = OpenFolder::open(volume)?.folder(below.join("."))? else { return Ok(None) };
+    // Until the container has left this mark, the account there may be the stolen one.
+    let is_secret = thefts == 0 || data.about(format!("theft-{thefts}"))?.is_some();
+    let Some(issuers) = data.folder("caddy/acme")?.filter(|_| is_secret) else { return Ok(None) };
+    let wanted = letters(web.acme.as_deref().unwrap_or(LETS_ENCRYPT));
+    let Some(issuer) = plain_names(&issuers)?.into_iter().find(|name| letters(name) == wanted) else {
+        return Ok(None);
+    };
+    let Some(users) = issuers.folder(format!("{issuer}/users"))? else { return Ok(None) };
+    let mut found = Vec::new();
+    for user in plain_names(&users)?
+        .into_iter()
+        .filter(|user| web.email.as_ref().is_none_or(|it| letters(it) == letters(user)))
+    {
+        let changed = users.about(&user)?.map(|about| about.modified()).transpose()?;
+        let names = plain_names(&users.existing_folder(&user)?)?;
+        found.extend(
+            names.iter().filter_map(|name| Some((changed, format!("{user}/{}", name.strip_suffix(".key")?)))),
+        );
+    }
+    // Without a mail address, Caddy takes the newest.
+    let Some((_, name)) = found.into_iter().max() else { return Ok(None) };
+    let (json, key_pem) = (text(&users, &format!("{name}.json"))?, text(&users, &format!("{name}.key"))?);
+    anyhow::ensure!(key_pem.matches("PRIVATE KEY-----").count() == 2, "its key is incomplete");
+    let url = serde_json::from_str::<serde_json::Value>(&json)?["location"].as_str().map(String::from);
+    let url = url.filter(|url| is_account_url(url)).context("it has no usable URL")?;
+    Ok(Some((AcmeAccount { path: format!("{issuer}/users/{name}"), json, key_pem, thefts }, url)))
+}
+
+/// Those that can stand in a line of a file.
+fn plain_names(folder: &OpenFolder) -> io::Result<Vec<String>> {
+    let is_plain = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "@._-".contains(c));
+    Ok(folder.names()?.into_iter().filter_map(|name| name.into_string().ok()).filter(is_plain).collect())
+}
+
 /// Caddy names an issuer's folder after the host and path of its directory, with other punctuation.
 fn letters(directory: &str) -> String {
     let place = directory.split_once("://").map_or(directory, |(_, rest)| rest);
@@ -56,6 +100,31 @@ mod tests {
     use std::fs;
 
     const HOST: &str = "mail.example.org";
+
+    #[test]
+    fn the_account_of_the_present_address_is_taken_unless_it_was_stolen() {
+        let volume = tempfile::tempdir().unwrap();
+        let users = volume.path().join("caddy/acme/acme-v02.api.letsencrypt.org-directory/users");
+        let register = |user: &str, name: &str, url: &str| {
+            fs::create_dir_all(users.join(user)).unwrap();
+            fs::write(users.join(user).join(format!("{name}.json")), format!("{{\"location\": \"{url}\"}}"))
+                .unwrap();
+            let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+            fs::write(users.join(user).join(format!("{name}.key")), key).unwrap();
+        };
+        let url = |thefts| {
+            let web = WebSpec { email: Some("Marie@example.org".into()), ..WebSpec::default() };
+            account(volume.path(), Path::new(""), &web, thefts).map(|found| found.map(|(_, url)| url))
+        };
+        register("default", "default", "https://ca/1");
+        assert_eq!(url(0).unwrap(), None);
+        register("marie@example.org", "marie", "https://ca/2");
+        assert_eq!((url(0).unwrap(), url(1).unwrap()), (Some("https://ca/2".into()), None));
+        fs::write(volume.path().join("theft-1"), "").unwrap();
+        assert!(url(1).unwrap().is_some());
+        register("marie@example.org", "marie", "https://ca/2;accounturi=https://ca/3");
+        assert!(url(1).is_err());
+    }
 
     #[test]
     fn only_a_fitting_certificate_of_the_present_directory_is_taken_and_no_link_is_followed() {

@@ -1,32 +1,57 @@
 //! Looks at the home's line and its domains. `thermidor_model::mail::findings` judges what is seen.
 
+use super::gateway::{self, greeting_through};
 use super::lookup;
+use crate::daemon_parts::MailParts;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use thermidor_dns::block_list::{self, ADDRESS_LISTS, DOMAIN_LIST, Listing};
 use thermidor_dns::greeting::{self, SMTP_PORT};
 use thermidor_dns::{DnsError, Kind, Resolver, public_address, registration, router, sts_policy};
 use thermidor_host::clock::unix_ms;
+use thermidor_model::gateway::MailGateway;
 use thermidor_model::mail::Unseen;
 use thermidor_model::mail::checks::ChecksRecord;
 use thermidor_model::mail::findings::{
-    self, AddressFacts, CheckFinding, LineFacts, ListEntry, OtherPolicy, Relayed, ReverseName,
+    self, AddressFacts, CheckFinding, GatewayFacts, LineFacts, ListEntry, OtherPolicy, Relayed, ReverseName,
+    Vantage,
 };
 use thermidor_model::spec::{MailSpec, RelayUse};
 
 /// `record` is `None` before the service is declared.
 pub(super) async fn findings(
+    parts: &MailParts,
     settings: &MailSpec,
     resolver: &Resolver,
     addresses: &Result<Vec<IpAddr>, String>,
     record: Option<&ChecksRecord>,
 ) -> Vec<CheckFinding> {
-    let (ipv4, ipv6, outgoing, of_domains, left_over) = tokio::join!(
-        ipv4(settings, resolver, addresses, record),
+    let gateway = parts.node.state().borrow().mail_gateway();
+    let (is_at_router, sends) =
+        (lookup::is_at_router(settings, gateway.as_ref()), gateway.as_ref().is_some_and(|it| it.sends));
+    let through_gateway = async {
+        match sends {
+            true => {
+                Some(greeting::of_large_provider(resolver, SMTP_PORT, |at| greeting_through(parts, at)).await)
+            }
+            false => None,
+        }
+    };
+    let (mut ipv4, ipv6, direct, through_gateway, of_domains, left_over) = tokio::join!(
+        ipv4(settings, resolver, addresses, record, is_at_router),
         ipv6(settings, resolver),
-        greeting::of_large_provider(resolver, SMTP_PORT),
+        greeting::of_large_provider(resolver, SMTP_PORT, greeting::of),
+        through_gateway,
         domains(settings, resolver),
         leftovers(settings, resolver),
     );
+    let are_open = [Some(&direct), through_gateway.as_ref()].map(|way| matches!(way, Some(Ok(Ok(_)))));
+    let gateway = match gateway {
+        Some(gateway) => {
+            Some(gateway_facts(parts, settings, resolver, gateway, ipv4.as_mut().ok(), are_open).await)
+        }
+        None => None,
+    };
+    let outgoing = through_gateway.unwrap_or(direct);
     let relays = settings.features.relays.iter().map(|relay| match relay.used_for {
         RelayUse::All => Relayed::All,
         RelayUse::Refused => Relayed::Refused,
@@ -34,8 +59,37 @@ pub(super) async fn findings(
     });
     let relayed = relays.max().unwrap_or(Relayed::Nothing);
     let outgoing = seen(outgoing.map(seen));
-    let line = LineFacts { hostname: settings.hostname.clone(), relayed, outgoing, ipv4, ipv6 };
+    let line = LineFacts { hostname: settings.hostname.clone(), relayed, outgoing, ipv4, ipv6, gateway };
     [findings::of_line(&line), of_domains, left_over].concat()
+}
+
+/// Home and gateway are in two places, so each can test port 25 of the other. `are_open`: whether port 25 leads out of
+/// the home's line, and out of the gateway. `arriving` has the greeting as the home has seen it.
+async fn gateway_facts(
+    parts: &MailParts,
+    settings: &MailSpec,
+    resolver: &Resolver,
+    gateway: MailGateway,
+    arriving: Option<&mut AddressFacts>,
+    [is_line_open, is_gateway_open]: [bool; 2],
+) -> GatewayFacts {
+    let (receives, sends) = (gateway.receives == Some(true), gateway.sends);
+    let mut seen_from = Vantage::Home;
+    if let Some(AddressFacts { address, incoming: Some(greeting), .. }) = arriving {
+        if receives && (is_line_open || greeting.is_ok()) {
+            seen_from = Vantage::Outside;
+        } else if sends && (receives || is_gateway_open) {
+            *greeting = seen(greeting_through(parts, SocketAddr::new(*address, SMTP_PORT)).await);
+            seen_from = if receives { Vantage::GatewayItself } else { Vantage::Outside };
+        }
+    }
+    let sender = match sends && !receives {
+        true => {
+            Some(ipv4(settings, resolver, &gateway::addresses(&gateway, resolver).await, None, false).await)
+        }
+        false => None,
+    };
+    GatewayFacts { name: gateway.name, receives, sends, sender, seen_from }
 }
 
 fn seen<T>(result: Result<T, DnsError>) -> Result<T, Unseen> {
@@ -62,6 +116,7 @@ async fn ipv4(
     resolver: &Resolver,
     addresses: &Result<Vec<IpAddr>, String>,
     record: Option<&ChecksRecord>,
+    is_at_router: bool,
 ) -> Result<AddressFacts, Unseen> {
     let v4 = first_ipv4(addresses.as_ref().map_err(Unseen::failed)?).ok_or(Unseen::NoIpv4)?;
     let address = IpAddr::V4(v4);
@@ -80,7 +135,7 @@ async fn ipv4(
         }
     };
     let router = async {
-        if !lookup::given_addresses(settings).is_empty() {
+        if !is_at_router {
             return None;
         }
         Some(seen(router::outer_address().await).map(|outer| (outer, public_address::is_private(outer))))

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_dns::{Kind, Resolver, public_address, router};
+use thermidor_model::gateway::MailGateway;
 use thermidor_model::mail::dns_plan::{is_first_mx, mx_parts};
 use thermidor_model::spec::MailSpec;
 
@@ -16,17 +17,35 @@ pub(super) fn given_addresses(settings: &MailSpec) -> &[IpAddr] {
 }
 
 /// The addresses at which mail arrives. No IPv6 address is found out: a radiator's own is not the home's.
-pub(super) async fn addresses(settings: &MailSpec, resolver: &Resolver) -> Result<Vec<IpAddr>, String> {
+pub(super) async fn addresses(
+    settings: &MailSpec,
+    gateway: Option<&MailGateway>,
+    resolver: &Resolver,
+) -> Result<Vec<IpAddr>, String> {
     let given = given_addresses(settings);
     if !given.is_empty() {
         return Ok(given.to_vec());
     }
-    public_address::ipv4(resolver).await.map(|address| vec![address]).map_err(|e| e.to_string())
+    match gateway {
+        // The line's own address may be one that no mail reaches.
+        Some(MailGateway { name, receives: None, .. }) => {
+            Err(format!("the gateway {name} has not answered yet"))
+        }
+        Some(gateway @ MailGateway { receives: Some(true), .. }) => {
+            super::gateway::addresses(gateway, resolver).await
+        }
+        _ => public_address::ipv4(resolver).await.map(|address| vec![address]).map_err(|e| e.to_string()),
+    }
+}
+
+/// Whether mail arrives at the home's own router.
+pub(super) fn is_at_router(settings: &MailSpec, gateway: Option<&MailGateway>) -> bool {
+    given_addresses(settings).is_empty() && gateway.is_none_or(|gateway| gateway.receives == Some(false))
 }
 
 /// The addresses for the records. Connections may leave by a VPN, so the router is asked about one that is new.
-pub(super) async fn arriving(settings: &MailSpec, seen: Vec<IpAddr>, known: &[IpAddr]) -> Vec<IpAddr> {
-    if seen.is_empty() || seen == known || !given_addresses(settings).is_empty() {
+pub(super) async fn arriving(is_at_router: bool, seen: Vec<IpAddr>, known: &[IpAddr]) -> Vec<IpAddr> {
+    if seen.is_empty() || seen == known || !is_at_router {
         return seen;
     }
     routers_if_public(router::outer_address().await.ok(), seen)
@@ -59,7 +78,10 @@ pub(crate) async fn mx_hosts(settings: &MailSpec) -> Result<BTreeSet<String>, St
 }
 
 /// Whether the mail of all domains comes here first.
-pub(crate) async fn mx_has_turned(settings: &MailSpec) -> Result<bool, String> {
+pub(crate) async fn mx_has_turned(
+    settings: &MailSpec,
+    gateway: Option<&MailGateway>,
+) -> Result<bool, String> {
     let resolver = resolver(settings).await?;
     for domain in domains(settings) {
         if !is_first_mx(&published(&resolver, &domain, Kind::MX).await?, &settings.hostname) {
@@ -67,7 +89,7 @@ pub(crate) async fn mx_has_turned(settings: &MailSpec) -> Result<bool, String> {
         }
     }
     // The old provider's server may have had the same name.
-    let own = addresses(settings, &resolver).await?;
+    let own = addresses(settings, gateway, &resolver).await?;
     let kind = if own.iter().any(IpAddr::is_ipv4) { Kind::A } else { Kind::AAAA };
     let there = published(&resolver, &settings.hostname, kind).await?;
     Ok(!there.is_empty() && there.iter().all(|value| own.iter().any(|address| address.to_string() == *value)))

@@ -1,5 +1,6 @@
 //! A mail service's records in the DNS, and the checks of how the internet sees it.
 
+mod gateway;
 mod line;
 pub(super) mod lookup;
 mod service_dns;
@@ -23,8 +24,9 @@ pub(super) async fn answer(
     let (scope, reply) = match ask {
         DnsRequest::CheckBefore { settings, reply } => {
             let resolver = lookup::resolver(&settings).await.map_err(CommandError::new)?;
-            let addresses = lookup::addresses(&settings, &resolver).await;
-            return reply.with(line::findings(&settings, &resolver, &addresses, None).await);
+            let gateway = parts.node.state().borrow().mail_gateway();
+            let addresses = lookup::addresses(&settings, gateway.as_ref(), &resolver).await;
+            return reply.with(line::findings(parts, &settings, &resolver, &addresses, None).await);
         }
         DnsRequest::Check(reply) => {
             return reply.with(ServiceDns::of(parts, &service).await?.check(true).await?);

@@ -45,6 +45,8 @@ pub(super) fn inputs_of(state: &State, service: &ServiceName) -> RecordInputs {
             .spec()
             .and_then(|home| home.web_server())
             .is_some_and(|(_, _, web)| web.acme.is_none()),
+        gateway: state.mail_gateway(),
+        binding: state.caa_binding(),
         ..RecordInputs::default()
     };
     if let Some(records) = state.mail.get(service) {
@@ -72,11 +74,18 @@ impl<'a> ServiceDns<'a> {
                 .with_hint("name it with `--service`, or make one with `thermidor mail setup DOMAIN`")
         })?;
         let resolver = lookup::resolver(&settings).await.map_err(CommandError::new)?;
-        let addresses = lookup::addresses(&settings, &resolver).await;
+        let mut inputs = inputs_of(&state, service);
+        let addresses = lookup::addresses(&settings, inputs.gateway.as_ref(), &resolver).await;
         let known =
             state.mail.get(service).map(|records| records.checks.addresses.clone()).unwrap_or_default();
-        let arriving = lookup::arriving(&settings, addresses.clone().unwrap_or_default(), &known).await;
-        let inputs = RecordInputs { addresses: arriving, ..inputs_of(&state, service) };
+        let is_at_router = lookup::is_at_router(&settings, inputs.gateway.as_ref());
+        inputs.addresses =
+            lookup::arriving(is_at_router, addresses.clone().unwrap_or_default(), &known).await;
+        if let Some(gateway) = inputs.gateway.as_ref().filter(|it| it.sends && it.receives == Some(false)) {
+            // The checks report a failure.
+            inputs.sending_addresses =
+                super::gateway::addresses(gateway, &resolver).await.unwrap_or_default();
+        }
         Ok(Self { parts, service, settings, inputs, addresses, resolver })
     }
 
@@ -135,11 +144,14 @@ impl<'a> ServiceDns<'a> {
         let state = state.ok_or_else(|| not_written("this radiator is behind the home".into()))?;
         let active = state.services.get(self.service).and_then(|service| service.active);
         let has_moved = scope == WriteScope::Automatic && active != Some(parts.node.id());
-        if has_moved || state.mail_settings(self.service) != Some(&self.settings) {
+        let is_as_read = state.mail_settings(self.service) == Some(&self.settings)
+            && state.mail_gateway() == self.inputs.gateway;
+        if has_moved || !is_as_read {
             let text = format!("no record was written: {} has just changed", self.service);
             return Err(CommandError::new(text).with_hint("try again"));
         }
-        self.inputs = RecordInputs { addresses, ..inputs_of(&state, self.service) };
+        let sending_addresses = std::mem::take(&mut self.inputs.sending_addresses);
+        self.inputs = RecordInputs { addresses, sending_addresses, ..inputs_of(&state, self.service) };
         Ok(())
     }
 
@@ -165,7 +177,7 @@ impl<'a> ServiceDns<'a> {
             self.plan(&zones, &wanted(&self.settings, &self.inputs), false).await
         };
         let (mut all, records) = tokio::join!(
-            line::findings(&self.settings, &self.resolver, &self.addresses, Some(&record)),
+            line::findings(self.parts, &self.settings, &self.resolver, &self.addresses, Some(&record)),
             records
         );
         all.extend(findings::of_records(&records, self.provider().is_some()));
@@ -189,8 +201,12 @@ impl<'a> ServiceDns<'a> {
         let zones = MailZones::open(&self.settings, &self.resolver, Some(writer)).await;
         let mut records = wanted(&self.settings, &self.inputs);
         if scope == WriteScope::Automatic {
-            use RecordPurpose::{Address, Dkim, MtaSts, MtaStsHost, Mx};
-            records.retain(|record| matches!(record.purpose, Address | Dkim | Mx | MtaStsHost | MtaSts));
+            use RecordPurpose::{Address, Caa, Dkim, MtaSts, MtaStsHost, Mx};
+            let is_bound = self.inputs.binding.is_some();
+            records.retain(|record| {
+                matches!(record.purpose, Address | Dkim | Mx | MtaStsHost | MtaSts)
+                    || (record.purpose == Caa && is_bound)
+            });
         }
         let mut outcome = ZonesOutcome::default();
         if self.write_round(&zones, &records, scope, &mut outcome).await && outcome.failures.is_empty() {

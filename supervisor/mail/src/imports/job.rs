@@ -156,8 +156,9 @@ impl RunningImport {
 
     async fn look_at_mx(&mut self) {
         let Some(settings) = self.state().mail_settings(&self.service).cloned() else { return };
+        let gateway = self.state().mail_gateway();
         let turned = &mut self.job.progress.mx_turned_ms;
-        match dns::mx_has_turned(&settings).await {
+        match dns::mx_has_turned(&settings, gateway.as_ref()).await {
             Ok(true) => *turned = turned.or(Some(unix_ms())),
             Ok(false) => *turned = None,
             Err(e) => info!(service = %self.service, "can't tell whether the MX record has turned: {e}"),

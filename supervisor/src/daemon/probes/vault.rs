@@ -141,7 +141,7 @@ mod tests {
         let mut state = State::default();
         state.friends.insert(alice.clone(), friend(Some(1)));
         state.friends.insert(bob.clone(), friend(None));
-        let settings = VaultSpec { addresses: vec![], lend_bytes: 9, friends: BTreeMap::new() };
+        let settings = VaultSpec { lend_bytes: 9, ..VaultSpec::default() };
         let service = ServiceName::new("vault").unwrap();
         let mut status = Status { version: Status::VERSION, friends: BTreeMap::new(), left: None };
         let shut = all_open(&state, &service, &settings, &status).unwrap_err();

@@ -72,6 +72,7 @@ pub fn home_spec() -> HomeSpec {
         backup_up: Vec::new(),
         registries: Default::default(),
         page: None,
+        gateway: None,
         heating: Default::default(),
         formerly: None,
     }

@@ -147,7 +147,7 @@ impl DnsFlags {
         pairs.extend((!self.address.is_empty()).then(|| format!("addresses: {}", listed(&self.address))));
         pairs.extend(self.resolver.iter().map(|resolver| format!("resolver: {}", quoted(resolver))));
         let value = if pairs.is_empty() { MANUAL.to_owned() } else { format!("{{ {} }}", pairs.join(", ")) };
-        Ok(AnsweredKey { key: NewKey { key: "dns", value, comment: "checked every night" }, secrets })
+        Ok(AnsweredKey { key: NewKey { key: "dns".into(), value, comment: "checked every night" }, secrets })
     }
 
     /// No error repeats a value: it may be a token.
@@ -225,7 +225,7 @@ impl RelayFlags {
             pairs.push(format!("root: {}", quoted(&seen_from(home_file, root)?.to_string_lossy())));
         }
         let value = format!("{{ {} }}", pairs.join(", "));
-        Ok(Some(AnsweredKey { key: NewKey { key: "relay", value, comment: "" }, secrets }))
+        Ok(Some(AnsweredKey { key: NewKey { key: "relay".into(), value, comment: "" }, secrets }))
     }
 }
 

@@ -2,6 +2,7 @@
 //! alone what is done, so it can be run again.
 
 mod answers;
+mod gateway;
 mod settings_text;
 mod started;
 
@@ -44,6 +45,8 @@ pub struct SetupArgs {
     relay: RelayFlags,
     #[command(flatten)]
     floating: AddressFlag,
+    #[command(flatten)]
+    gateway: gateway::GatewayFlag,
     /// What to leave off, with commas.
     #[arg(long, value_enum, value_name = "LIST", value_delimiter = ',')]
     without: Vec<MailSwitch>,
@@ -81,6 +84,10 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
 
     eprintln!("Checking the line and the domain. Nothing is changed yet.");
     let findings = dns::check_before(paths, &service, settings_of(&spec, &service)?.clone())?;
+    let with_gateway = args.gateway.add_to(&args.file, &draft.settings.text, (&spec, &state), &findings)?;
+    // These findings are about the home's own line, which mail then leaves alone.
+    let findings = if with_gateway.is_some() { Vec::new() } else { findings };
+    draft.settings.text = with_gateway.unwrap_or(draft.settings.text);
     let relay = match draft.settings.has("relay") {
         true => None,
         false => args.relay.answered(findings.iter().any(hinders_sending), &args.file)?,
@@ -155,7 +162,8 @@ fn duty_aliases(account: &str, mail: Option<&MailSpec>, service: &ServiceName, s
 fn hinders_sending(finding: &CheckFinding) -> bool {
     let is_about_the_line = match finding.key.strip_prefix("block-list/") {
         Some(list) => !list.contains('/'),
-        None => ["port-25-out", "reverse-name", "dynamic-address"].contains(&finding.key.as_str()),
+        None => ["port-25-out", "port-25-sender", "reverse-name", "dynamic-address"]
+            .contains(&finding.key.as_str()),
     };
     is_about_the_line && finding.verdict == CheckVerdict::Problem
 }
@@ -237,7 +245,7 @@ impl<'a> MailDraft<'a> {
                 ))
                 .with_hint(format!("add it to `domains:` in {name}, and run this again")));
             }
-            keys.push(NewKey { key: "domains", value: format!("[ {domain} ]"), comment: "" });
+            keys.push(NewKey { key: "domains".into(), value: format!("[ {domain} ]"), comment: "" });
         }
         let known = account_names(mail, service, state);
         let takes_first = known.is_empty() && !self.settings.has("accounts");
@@ -247,7 +255,7 @@ impl<'a> MailDraft<'a> {
                 let login = self.first.insert(FirstLogin::of_mail(&account, domain));
                 let duties = duty_aliases(&account, Some(mail), service, state);
                 let value = format!("{{ {account}: {{ password: \"secret:{}\"{duties} }} }}", login.secret);
-                keys.push(NewKey { key: "accounts", value, comment: "" });
+                keys.push(NewKey { key: "accounts".into(), value, comment: "" });
             } else if !known.contains(&&account) {
                 return Err(CommandError::new(format!(
                     "{account} would not be the first account of {service}; nothing was changed"
@@ -262,7 +270,8 @@ impl<'a> MailDraft<'a> {
 
     /// All that is known before the checks.
     fn add_features(&mut self, args: &SetupArgs) -> Result<HomeSpec, CommandError> {
-        let hostname = args.hostname.clone().map(|value| NewKey { key: "hostname", value, comment: "" });
+        let hostname =
+            args.hostname.clone().map(|value| NewKey { key: "hostname".into(), value, comment: "" });
         let switches =
             MailSwitch::value_variants().iter().map(|switch| switch.key(!args.without.contains(switch)));
         let flags = [
@@ -270,9 +279,9 @@ impl<'a> MailDraft<'a> {
             ("dns", args.dns != DnsFlags::default()),
             ("relay", args.relay.names_one()),
         ];
-        let flagged = flags.into_iter().filter(|(_, is_given)| *is_given).map(|(key, _)| key);
+        let flagged = flags.into_iter().filter(|(_, is_given)| *is_given).map(|(key, _)| key.into());
         for key in flagged.chain(args.without.iter().map(|switch| switch.key(false).key)) {
-            self.settings.warn_if_kept(key);
+            self.settings.warn_if_kept(&key);
         }
         let dns = (!self.settings.has("dns")).then(|| args.dns.answered()).transpose()?;
         let relay = if self.settings.has("relay") { None } else { args.relay.answered(false, &args.file)? };

@@ -45,7 +45,7 @@ impl MailSwitch {
             (Self::Certificate, false) => "home".to_owned(),
             _ => is_on.to_string(),
         };
-        NewKey { key, value, comment }
+        NewKey { key: key.into(), value, comment }
     }
 }
 
@@ -79,7 +79,7 @@ impl<'a> SettingsText<'a> {
 
     /// Adds those of the keys that are missing. Returns what the file then declares.
     pub fn add(&mut self, mut keys: Vec<NewKey>) -> Result<HomeSpec, CommandError> {
-        keys.retain(|new| !self.has(new.key));
+        keys.retain(|new| !self.has(&new.key));
         let (name, service) = (self.file.display(), self.service);
         self.text = thermidor_yaml::with_keys(&self.text, &["services", service.as_str(), "settings"], &keys)
             .ok_or_else(|| {
@@ -92,7 +92,7 @@ impl<'a> SettingsText<'a> {
                     lines.join("\n")
                 ))
             })?;
-        self.written.extend(keys.iter().map(|new| new.key.to_owned()));
+        self.written.extend(keys.iter().map(|new| new.key.to_string()));
         let (spec, _) = apply::validate(self.file, &self.text).map_err(|refused| {
             refused.with_hint(
                 "these are errors of the file with the new lines. Check your answers; `--without certificate,pages,calendars` \

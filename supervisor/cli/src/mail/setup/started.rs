@@ -37,11 +37,12 @@ impl StartedMail<'_> {
     pub fn finish(&self) -> Result<(), CommandError> {
         self.wait_for_answer()?;
         self.wait_for_keys()?;
+        let gateway = super::gateway::wait_for_offer(self.paths)?.filter(|it| it.receives == Some(true));
         let home: HomeStatus = client::ask(self.paths, request::Status)?;
         let to =
             startup_wait::address(&home, self.service).map_or_else(|| "the home".into(), |ip| ip.to_string());
         eprintln!(
-            "\nThe DNS records. Take mail from an old provider only once the router forwards port 25 and every address \
+            "\nThe DNS records. Take mail from an old provider only once port 25 leads to the home and every address \
              has its account: mail to any other is returned.\n"
         );
         let writes = self.settings.features.dns.as_ref().is_some_and(|dns| dns.provider.is_some());
@@ -50,7 +51,7 @@ impl StartedMail<'_> {
             eprintln!("\nChecking again. A new record may take some minutes to be seen.");
             dns::check_again(self.paths, self.service)
         });
-        eprintln!("\n{}", self.next_steps(&to, writes));
+        eprintln!("\n{}", self.next_steps(&to, writes, gateway.is_some()));
         done
     }
 
@@ -86,7 +87,7 @@ impl StartedMail<'_> {
     }
 
     /// `to` is where the router forwards to.
-    fn next_steps(&self, to: &str, writes: bool) -> String {
+    fn next_steps(&self, to: &str, writes: bool, has_gateway: bool) -> String {
         let Self { service, spec, settings, account, .. } = *self;
         let features = &settings.features;
         let has_sites = features.acme || features.pages || features.calendars;
@@ -99,8 +100,10 @@ impl StartedMail<'_> {
             "mail" => "thermidor mail".to_owned(),
             other => format!("thermidor mail --service {other}"),
         };
-        let mut steps = vec![format!("On the router, forward the TCP ports {ports} to {to}.")];
-        steps.extend(lacks_floating_address(spec).then(|| {
+        let mut steps = Vec::from_iter(
+            (!has_gateway).then(|| format!("On the router, forward the TCP ports {ports} to {to}.")),
+        );
+        steps.extend((lacks_floating_address(spec) && !has_gateway).then(|| {
             format!("{to} is one radiator, and mail can't be reached while that is off. Give the home an address that \
                      fails over, and forward the ports to that: {mail} setup {} --floating-address auto", settings.domain)
         }));

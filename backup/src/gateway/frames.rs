@@ -1,0 +1,98 @@
+//! What a home and its gateway say on a line after the vault's greeting, each as a length and JSON.
+//!
+//! The gateway begins with `Offer`. The home answers `Idle` to keep the line for a client, or `Send`. After `Ready` and
+//! `Go`, or after `Connected`, the line carries only the connection's own bytes.
+
+use crate::transport::{framed, read_text};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use thermidor_model::NodeId;
+use thermidor_model::gateway::Passage;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
+
+/// How often a home repeats `Idle`. That also keeps the line in the tables of the NATs on its way.
+pub(super) const PING_EVERY: Duration = Duration::from_secs(15);
+/// How long an answer, or the rest of a frame, may take. After that the line counts as dead.
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// How long a mail server may take to accept the gateway's connection.
+pub(super) const CONNECT_MAX: Duration = Duration::from_secs(20);
+
+/// What a radiator can do for a client.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    pub radiator: NodeId,
+    /// The gateway's ports whose clients it accepts.
+    pub accepts: BTreeSet<u16>,
+    /// Those of them whose service runs on this radiator.
+    pub serves: BTreeSet<u16>,
+}
+
+/// A client, as the gateway describes it. A home must not believe that it is from its own network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrival {
+    pub port: u16,
+    /// `None` for a caller of the vault, whose address the gateway's own ingress does not pass on.
+    pub client: Option<SocketAddr>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FromHome {
+    Idle(Standing),
+    /// The service has taken the connection, and has not spoken yet.
+    Reached,
+    Ready,
+    /// Connect to port 25 there.
+    Send(IpAddr),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FromGateway {
+    Offer(Passage),
+    Pong,
+    Client(Arrival),
+    /// Sent once for each client: as soon as that has spoken, or else after `Ready`.
+    Go,
+    Connected,
+    /// The gateway will not connect.
+    Refused(String),
+    /// It has tried.
+    Unreached(String),
+}
+
+/// Waits until a frame begins, or the line ends. Unlike [`read`] it may be cancelled.
+pub(super) async fn readable(line: &mut (impl AsyncBufRead + Unpin)) -> io::Result<()> {
+    line.fill_buf().await.map(drop)
+}
+
+pub(super) async fn read<T: DeserializeOwned>(line: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
+    Ok(serde_json::from_slice(&timeout(ANSWER_MAX, read_text(line)).await??)?)
+}
+
+pub(super) async fn write(line: &mut (impl AsyncWrite + Unpin), frame: &impl Serialize) -> io::Result<()> {
+    write_before(line, frame, &[]).await
+}
+
+/// Sends a frame and the first bytes of a connection in one packet.
+pub(super) async fn write_before(
+    line: &mut (impl AsyncWrite + Unpin),
+    frame: &impl Serialize,
+    first: &[u8],
+) -> io::Result<()> {
+    let bytes = [&framed(frame)?, first].concat();
+    let written = async {
+        line.write_all(&bytes).await?;
+        line.flush().await
+    };
+    timeout(ANSWER_MAX, written).await?
+}
+
+pub(super) fn out_of_turn() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the other end has sent a message out of turn")
+}

@@ -1,0 +1,188 @@
+//! A closed home's end of its lines.
+
+use super::frames::{self, ANSWER_MAX, Arrival, CONNECT_MAX, FromGateway, FromHome, PING_EVERY, Standing};
+use crate::transport::{
+    ConnectError, DialError, OwnCertificate, OwnCertificateError, Pin, TransportKey, TransportKeyPair,
+    dial_gateway,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_host::durable_file::{read_if_there, remove_if_there, write_if_changed};
+use thermidor_model::gateway::Passage;
+use thermidor_model::name::{HomeName, ServiceName};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_rustls::client::TlsStream;
+use zeroize::Zeroizing;
+
+/// Time limit for each address of the gateway.
+const DIAL_MAX: Duration = Duration::from_secs(8);
+/// Characters of a gateway's explanation that are shown.
+const REASON_MAX: usize = 200;
+
+/// All that the ingress needs to use the home's gateway. The daemon writes it into a file that only root can read.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct GatewayAccess {
+    pub name: HomeName,
+    pub addresses: Vec<String>,
+    pub key: TransportKey,
+    /// This home's.
+    pub generation: u64,
+    pub own_key: TransportKeyPair,
+    /// The gateway's ports whose clients are accepted, each with the published port that it leads to.
+    pub ports: BTreeMap<u16, u16>,
+    /// The mail services that may send through it.
+    pub senders: BTreeSet<ServiceName>,
+}
+
+impl GatewayAccess {
+    /// `None` removes the file.
+    pub fn save(access: Option<&Self>, path: &Path) -> io::Result<()> {
+        match access {
+            Some(access) => write_if_changed(path, &Zeroizing::new(serde_json::to_vec(access)?)).map(drop),
+            None => remove_if_there(path).map(drop),
+        }
+    }
+
+    pub fn read(path: &Path) -> io::Result<Option<Self>> {
+        let text = read_if_there(path)?.map(Zeroizing::new);
+        Ok(text.map(|text| serde_json::from_slice(&text)).transpose()?)
+    }
+}
+
+/// Why there is no line, or no connection to a mail server. The words follow the gateway's name.
+#[derive(Debug, thiserror::Error)]
+pub enum LineError {
+    #[error("can't be dialled, because {0}")]
+    Certificate(OwnCertificateError),
+    #[error("is out of reach: {0}")]
+    Dial(DialError),
+    /// An earlier version closes the connection when it is asked for a protocol that it does not know.
+    #[error("closes the connection, so its vault is stopped or has an older version")]
+    Closed,
+    #[error("refuses this home: {0}")]
+    Refused(String),
+    #[error("can't reach {0}: {1}")]
+    Unreached(IpAddr, String),
+    #[error("has stopped answering: {0}")]
+    Broken(#[from] io::Error),
+}
+
+/// Opens lines to one gateway.
+pub struct Dialer {
+    pub access: GatewayAccess,
+    own: OwnCertificate,
+}
+
+/// A connection to the gateway that carries nothing yet.
+pub struct HomeLine {
+    stream: TlsStream<TcpStream>,
+    /// What the gateway does for this home. It closes the line when that changes.
+    pub offer: Passage,
+    /// The gateway's address.
+    pub peer: IpAddr,
+    has_go: bool,
+}
+
+impl Dialer {
+    pub fn new(access: GatewayAccess) -> Result<Self, LineError> {
+        let own = OwnCertificate::new(&access.own_key, access.generation).map_err(LineError::Certificate)?;
+        Ok(Self { access, own })
+    }
+
+    pub async fn open(&self) -> Result<HomeLine, LineError> {
+        let dialled =
+            dial_gateway(&self.access.addresses, &self.own, Pin::Key(self.access.key), DIAL_MAX).await;
+        let mut stream = dialled.map_err(explained)?.stream;
+        let FromGateway::Offer(offer) = frames::read(&mut stream).await? else {
+            return Err(frames::out_of_turn().into());
+        };
+        let peer = stream.get_ref().0.peer_addr()?.ip().to_canonical();
+        Ok(HomeLine { stream, offer, peer, has_go: false })
+    }
+
+    /// Connects to port 25 of a mail server, from the gateway's address.
+    pub async fn connect_mail(&self, to: IpAddr) -> Result<TlsStream<TcpStream>, LineError> {
+        let mut stream = self.open().await?.stream;
+        frames::write(&mut stream, &FromHome::Send(to)).await?;
+        timeout(CONNECT_MAX + ANSWER_MAX, frames::readable(&mut stream)).await.map_err(io::Error::from)??;
+        match frames::read(&mut stream).await? {
+            FromGateway::Connected => Ok(stream),
+            FromGateway::Refused(why) => Err(LineError::Refused(printable(&why))),
+            FromGateway::Unreached(why) => Err(LineError::Unreached(to, printable(&why))),
+            _ => Err(frames::out_of_turn().into()),
+        }
+    }
+}
+
+fn explained(error: DialError) -> LineError {
+    match error.refusal() {
+        Some(refused) => LineError::Refused(printable(&refused.why)),
+        None if error.0.iter().any(|(_, why)| matches!(why, ConnectError::Closed)) => LineError::Closed,
+        None => LineError::Dial(error),
+    }
+}
+
+/// The gateway's words end up in `status` and in a line of SMTP. Without backticks they suggest no command.
+fn printable(text: &str) -> String {
+    text.chars().filter(|c| (c.is_ascii_graphic() && *c != '`') || *c == ' ').take(REASON_MAX).collect()
+}
+
+impl HomeLine {
+    /// Keeps the line alive until a client arrives, and tells the gateway what this radiator can do.
+    pub async fn wait_for_client(&mut self, mut standing: watch::Receiver<Standing>) -> io::Result<Arrival> {
+        loop {
+            let idle = FromHome::Idle(standing.borrow_and_update().clone());
+            frames::write(&mut self.stream, &idle).await?;
+            let ping_at = Instant::now() + PING_EVERY;
+            match frames::read(&mut self.stream).await? {
+                FromGateway::Pong => {}
+                FromGateway::Client(arrival) => return Ok(arrival),
+                _ => return Err(frames::out_of_turn()),
+            }
+            tokio::select! {
+                begun = frames::readable(&mut self.stream) => begun?,
+                () = sleep_until(ping_at) => continue,
+                Ok(()) = standing.changed() => continue,
+            }
+            return match frames::read(&mut self.stream).await? {
+                FromGateway::Client(arrival) => Ok(arrival),
+                _ => Err(frames::out_of_turn()),
+            };
+        }
+    }
+
+    /// Waits until the gateway says something about the client, which [`Self::hear_client`] then reads. It may be
+    /// cancelled.
+    pub async fn wait_for_word(&mut self) -> io::Result<()> {
+        frames::readable(&mut self.stream).await
+    }
+
+    /// Returns if the client has spoken. An error: the gateway has taken it elsewhere.
+    pub async fn hear_client(&mut self) -> io::Result<()> {
+        match frames::read(&mut self.stream).await? {
+            FromGateway::Go if !self.has_go => self.has_go = true,
+            _ => return Err(frames::out_of_turn()),
+        }
+        Ok(())
+    }
+
+    /// Keeps the gateway from offering the client to another radiator for a moment.
+    pub async fn say_reached(&mut self) -> io::Result<()> {
+        frames::write(&mut self.stream, &FromHome::Reached).await
+    }
+
+    /// Takes the client, and sends it the service's greeting. From here on the line is the client's connection.
+    pub async fn take_client(mut self, greeting: &[u8]) -> io::Result<TlsStream<TcpStream>> {
+        frames::write_before(&mut self.stream, &FromHome::Ready, greeting).await?;
+        if !self.has_go {
+            self.hear_client().await?;
+        }
+        Ok(self.stream)
+    }
+}

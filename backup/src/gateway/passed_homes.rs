@@ -1,0 +1,194 @@
+//! The homes whose gateway this vault is: which of them a connection is for, and what each may ask for.
+
+use super::frames::{self, ANSWER_MAX, Arrival, CONNECT_MAX, FromGateway, FromHome};
+use super::proxy_header;
+use super::relay::relay;
+use super::send_counts::SendCounts;
+use super::switchboard::{Line, Switchboard};
+use crate::transport::{TransportKey, home_asked_for, set_socket_options};
+use crate::vault::Vault;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use thermidor_host::clock::unix_ms;
+use thermidor_model::gateway::{Passage, SMTP_PORT, is_public};
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::VAULT_PORT;
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// Clients of one home, waiting ones included; more are closed. Callers of its vault have places of their own.
+const CLIENTS_MAX: usize = 1024;
+const CALLERS_MAX: usize = 256;
+/// Lines of one home that have not said what they are for, or that lead to a mail server.
+const OTHER_LINES_MAX: usize = 64;
+
+/// Who a home is, and what is done for it. When any of this changes, its lines and clients are disconnected.
+#[derive(Clone, PartialEq)]
+pub(crate) struct PassedTerms {
+    pub key: TransportKey,
+    pub generation: u64,
+    pub passage: Passage,
+}
+
+pub(crate) struct PassedHome {
+    name: HomeName,
+    terms: PassedTerms,
+    switchboard: Switchboard,
+    clients: Arc<Semaphore>,
+    callers: Arc<Semaphore>,
+    other_lines: Arc<Semaphore>,
+    ended: CancellationToken,
+}
+
+/// Dropping it ends all lines and clients.
+pub(crate) struct Gateway {
+    vault: Vault,
+    homes: Mutex<BTreeMap<HomeName, (Arc<PassedHome>, DropGuard)>>,
+    sent: Arc<Mutex<SendCounts>>,
+}
+
+impl Gateway {
+    /// `data` is the vault's folder. Blocks on the disk.
+    pub fn new(vault: Vault, data: &Path) -> Self {
+        Self { vault, homes: Mutex::default(), sent: Arc::new(Mutex::new(SendCounts::load(data))) }
+    }
+
+    pub fn set_terms(&self, all: BTreeMap<HomeName, PassedTerms>) {
+        let mut homes = self.homes.lock();
+        homes.retain(|name, (home, _)| all.get(name) == Some(&home.terms));
+        for (name, terms) in all {
+            homes.entry(name.clone()).or_insert_with(|| {
+                tracing::info!(friend = %name, "this home is passed {}", terms.passage);
+                let [clients, callers, other_lines] =
+                    [CLIENTS_MAX, CALLERS_MAX, OTHER_LINES_MAX].map(|most| Arc::new(Semaphore::new(most)));
+                let (switchboard, ended) = (Switchboard::default(), CancellationToken::new());
+                let guard = ended.clone().drop_guard();
+                (
+                    Arc::new(PassedHome { name, terms, switchboard, clients, callers, other_lines, ended }),
+                    guard,
+                )
+            });
+        }
+    }
+
+    fn find(&self, is_it: impl Fn(&PassedHome) -> bool) -> Option<Arc<PassedHome>> {
+        self.homes.lock().values().map(|(home, _)| home).find(|home| is_it(home)).cloned()
+    }
+
+    /// The home that has shown this key and generation.
+    pub fn home_with(&self, key: TransportKey, generation: u64) -> Option<Arc<PassedHome>> {
+        self.find(|home| home.terms.key == key && home.terms.generation == generation)
+    }
+
+    /// Passes a caller of the vault's port on, if its server name (SNI) asks for another home. Otherwise it returns the
+    /// connection.
+    pub fn pass_caller(&self, asked: &str, caller: TcpStream) -> io::Result<Option<TcpStream>> {
+        let home = match home_asked_for(asked) {
+            // The gateway's own vault must not answer in its place: a pairing would use up a code of the wrong home.
+            Some(name) => Some(
+                self.find(|home| home.name.as_str() == name)
+                    .ok_or_else(|| io::Error::other(format!("nothing is passed on to {name}")))?,
+            ),
+            None => self.find(|home| home.terms.key.name() == asked),
+        };
+        let Some(home) = home else { return Ok(Some(caller)) };
+        let place = place_in(&home.callers)?;
+        self.pass(home, Arrival { port: VAULT_PORT, client: None }, caller, place).map(|()| None)
+    }
+
+    /// Passes a client of any other port on.
+    pub async fn pass_client(&self, mut client: TcpStream) -> io::Result<()> {
+        let arrival = timeout(ANSWER_MAX, proxy_header::read(&mut client)).await??;
+        let Some(home) = self.find(|home| home.terms.passage.ports.contains(&arrival.port)) else {
+            // The ingress takes an early close for a service that is starting, and would try again at once.
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            return Err(io::Error::other(format!("port {} belongs to no confirmed friend", arrival.port)));
+        };
+        let place = place_in(&home.clients)?;
+        self.pass(home, arrival, client, place)
+    }
+
+    /// In a task of its own, so that the clients of a home take no places from the vault's callers.
+    fn pass(
+        &self,
+        home: Arc<PassedHome>,
+        arrival: Arrival,
+        mut client: TcpStream,
+        place: OwnedSemaphorePermit,
+    ) -> io::Result<()> {
+        client.set_nodelay(true)?;
+        let vault = self.vault.clone();
+        tokio::spawn(home.ended.clone().run_until_cancelled_owned(async move {
+            let passed = async {
+                let taken = home.switchboard.connect(arrival, &client).await;
+                let (line, radiator) = taken.ok_or_else(|| io::Error::other("no radiator has taken it"))?;
+                tokio::select! {
+                    relayed = relay(&vault, &home.name, line, &mut client) => relayed,
+                    () = radiator.until_silent() => Err(io::Error::other("its radiator has fallen silent")),
+                }
+            };
+            if let Err(error) = passed.await {
+                tracing::debug!(friend = %home.name, port = arrival.port, %error, "closed a client's connection");
+            }
+            drop(place);
+        }));
+        Ok(())
+    }
+
+    /// Serves a line that the vault has greeted, until a client has taken it.
+    pub async fn serve_line(&self, home: &PassedHome, mut line: Line) -> io::Result<()> {
+        let served = async {
+            let place = place_in(&home.other_lines)?;
+            frames::write(&mut line, &FromGateway::Offer(home.terms.passage.clone())).await?;
+            match frames::read(&mut line).await? {
+                FromHome::Idle(standing) => {
+                    drop(place);
+                    home.switchboard.keep(line, standing).await
+                }
+                FromHome::Send(to) => match self.connect_mail(home, to).await {
+                    Ok(mut server) => {
+                        frames::write(&mut line, &FromGateway::Connected).await?;
+                        relay(&self.vault, &home.name, line, &mut server).await
+                    }
+                    Err(answer) => frames::write(&mut line, &answer).await,
+                },
+                FromHome::Reached | FromHome::Ready => Err(frames::out_of_turn()),
+            }
+        };
+        home.ended.run_until_cancelled(served).await.unwrap_or(Ok(()))
+    }
+
+    /// An attempt that fails counts too, or a home could search the internet for mail servers.
+    async fn connect_mail(&self, home: &PassedHome, to: IpAddr) -> Result<TcpStream, FromGateway> {
+        let (limit, name, sent) = (home.terms.passage.sends_a_day, home.name.clone(), self.sent.clone());
+        if limit == 0 {
+            return Err(FromGateway::Refused("it has not agreed to send its mail".into()));
+        }
+        if !is_public(to) {
+            return Err(FromGateway::Refused(format!("{to} is not a public address")));
+        }
+        let unreached = |error: io::Error| FromGateway::Unreached(error.to_string());
+        let admitted = tokio::task::spawn_blocking(move || sent.lock().admit(&name, limit, unix_ms())).await;
+        if !admitted.map_err(|error| unreached(error.into()))? {
+            return Err(FromGateway::Refused(format!(
+                "its {limit} connections to mail servers are used up until midnight UTC"
+            )));
+        }
+        tracing::info!(friend = %home.name, %to, "connecting this home to a mail server");
+        let connected = async {
+            let server = timeout(CONNECT_MAX, TcpStream::connect((to.to_canonical(), SMTP_PORT))).await??;
+            set_socket_options(&server).map(|()| server)
+        };
+        connected.await.map_err(unreached)
+    }
+}
+
+fn place_in(places: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
+    places.clone().try_acquire_owned().map_err(|_| io::Error::other("the home has too many connections"))
+}

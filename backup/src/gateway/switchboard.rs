@@ -1,0 +1,247 @@
+//! The idle lines of one home at its gateway, and how a client gets one.
+//!
+//! Nothing is read from a client before a radiator has reached the service. So the client can be offered to another
+//! radiator if the first is silent or can't serve it, and the first that is ready gets it.
+
+use super::frames::{self, ANSWER_MAX, Arrival, FromGateway, FromHome, PING_EVERY, Standing};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use thermidor_model::NodeId;
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_rustls::server::TlsStream;
+
+/// Idle lines of one home; one more ends the oldest.
+const IDLE_MAX: usize = 64;
+/// How long a radiator has a client to itself, from the offer or from its last `Reached`.
+const HEAD_START: Duration = Duration::from_secs(1);
+/// The pause before the next offer, after all have failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long a client waits if the home has no line for its port.
+const NO_LINE_MAX: Duration = Duration::from_secs(10);
+/// How long it waits otherwise: as long as the ingress parks a client for a service that restarts.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// A radiator that has said nothing on any line for so long is off, and its clients are disconnected.
+const RADIATOR_SILENT_MAX: Duration = Duration::from_secs(45);
+
+pub(super) type Line = Box<TlsStream<TcpStream>>;
+
+/// When one radiator of the home was last heard.
+pub(super) struct Radiator {
+    id: NodeId,
+    times: Mutex<RadiatorTimes>,
+}
+
+struct RadiatorTimes {
+    heard: Instant,
+    /// The first offer since then. A radiator that lives opens a new line for each.
+    asked: Option<Instant>,
+}
+
+impl Radiator {
+    fn note_heard(&self) {
+        *self.times.lock() = RadiatorTimes { heard: Instant::now(), asked: None };
+    }
+
+    fn answers(&self) -> bool {
+        self.times.lock().asked.is_none_or(|asked| asked.elapsed() < HEAD_START)
+    }
+
+    pub async fn until_silent(&self) {
+        loop {
+            let limit = self.times.lock().heard + RADIATOR_SILENT_MAX;
+            if Instant::now() >= limit {
+                return;
+            }
+            sleep_until(limit).await;
+        }
+    }
+}
+
+enum Answer {
+    Reached,
+    Ready(Line, Arc<Radiator>),
+    Ended(NodeId),
+}
+
+/// One client, offered on one line.
+struct Offer {
+    arrival: Arrival,
+    radiator: NodeId,
+    has_spoken: watch::Receiver<bool>,
+    /// It stays short: the client's task waits for nothing else, and each answer has taken a frame.
+    answers: mpsc::UnboundedSender<Answer>,
+}
+
+impl Offer {
+    fn answer(&self, answer: Answer) {
+        let _the_client_may_have_another_line = self.answers.send(answer);
+    }
+}
+
+impl Drop for Offer {
+    fn drop(&mut self) {
+        self.answer(Answer::Ended(self.radiator));
+    }
+}
+
+struct IdleLine {
+    radiator: Arc<Radiator>,
+    standing: Standing,
+    take: oneshot::Sender<Offer>,
+}
+
+#[derive(Default)]
+struct Lines {
+    /// By their numbers, which grow.
+    idle: BTreeMap<u64, IdleLine>,
+    opened: u64,
+    radiators: BTreeMap<NodeId, Weak<Radiator>>,
+}
+
+#[derive(Default)]
+pub(super) struct Switchboard {
+    lines: Mutex<Lines>,
+    changed: watch::Sender<()>,
+}
+
+/// Lists a line as idle until it is dropped.
+struct Listed<'s>(&'s Switchboard, u64);
+
+impl Drop for Listed<'_> {
+    fn drop(&mut self) {
+        self.0.lines.lock().idle.remove(&self.1);
+    }
+}
+
+impl Switchboard {
+    /// Keeps a line until it has got a client, or is dead.
+    pub async fn keep(&self, mut line: Line, standing: Standing) -> io::Result<()> {
+        frames::write(&mut line, &FromGateway::Pong).await?;
+        let (take, mut taken) = oneshot::channel();
+        let (listed, radiator) = self.list(standing, take);
+        let offer = loop {
+            radiator.note_heard();
+            self.changed.send_replace(());
+            tokio::select! {
+                biased;
+                offer = &mut taken => break offer.map_err(|_| io::Error::other("the home has too many idle lines"))?,
+                begun = timeout(PING_EVERY + ANSWER_MAX, frames::readable(&mut line)) => begun??,
+            }
+            let FromHome::Idle(standing) = frames::read(&mut line).await? else {
+                return Err(frames::out_of_turn());
+            };
+            if let Some(idle) = self.lines.lock().idle.get_mut(&listed.1) {
+                idle.standing = standing;
+            }
+            frames::write(&mut line, &FromGateway::Pong).await?;
+        };
+        tokio::select! {
+            () = offer.answers.closed() => return Ok(()),
+            ready = until_ready(&mut line, &offer, &radiator) => ready?,
+        }
+        offer.answer(Answer::Ready(line, radiator));
+        Ok(())
+    }
+
+    fn list(&self, standing: Standing, take: oneshot::Sender<Offer>) -> (Listed<'_>, Arc<Radiator>) {
+        let mut lines = self.lines.lock();
+        lines.radiators.retain(|_, radiator| radiator.strong_count() > 0);
+        let id = standing.radiator;
+        let radiator = lines.radiators.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
+            Arc::new(Radiator { id, times: Mutex::new(RadiatorTimes { heard: Instant::now(), asked: None }) })
+        });
+        lines.radiators.insert(id, Arc::downgrade(&radiator));
+        if lines.idle.len() >= IDLE_MAX {
+            lines.idle.pop_first();
+        }
+        lines.opened += 1;
+        let number = lines.opened;
+        lines.idle.insert(number, IdleLine { radiator: radiator.clone(), standing, take });
+        (Listed(self, number), radiator)
+    }
+
+    /// The newest line is the most likely to live, as after the home has got a new address.
+    fn take_best(&self, port: u16, asked: &BTreeSet<NodeId>) -> Option<IdleLine> {
+        let mut lines = self.lines.lock();
+        let usable = lines
+            .idle
+            .iter()
+            .filter(|(_, idle)| idle.standing.accepts.contains(&port) && !asked.contains(&idle.radiator.id));
+        let ranked = usable
+            .map(|(number, idle)| (idle.radiator.answers(), idle.standing.serves.contains(&port), *number));
+        let (.., best) = ranked.max()?;
+        let idle = lines.idle.remove(&best)?;
+        idle.radiator.times.lock().asked.get_or_insert_with(Instant::now);
+        Some(idle)
+    }
+
+    /// The line of the radiator that has taken this client; `None`: none has in time.
+    pub async fn connect(&self, arrival: Arrival, client: &TcpStream) -> Option<(Line, Arc<Radiator>)> {
+        let (spoke, has_spoken) = watch::channel(false);
+        let (answers, mut answered) = mpsc::unbounded_channel();
+        let (mut changed, mut asked, began) = (self.changed.subscribe(), BTreeSet::new(), Instant::now());
+        let (mut offer_at, mut end_at, mut peeked) = (began, began + NO_LINE_MAX, [0]);
+        loop {
+            let is_due = Instant::now() >= offer_at;
+            if is_due && let Some(idle) = self.take_best(arrival.port, &asked) {
+                let (radiator, has_spoken, answers) = (idle.radiator.id, has_spoken.clone(), answers.clone());
+                asked.insert(radiator);
+                // If the line has just died, the offer is dropped and says so.
+                drop(idle.take.send(Offer { arrival, radiator, has_spoken, answers }));
+                (offer_at, end_at) = (Instant::now() + HEAD_START, began + WAIT_MAX);
+                continue;
+            }
+            let is_silent = !*has_spoken.borrow();
+            tokio::select! {
+                answer = answered.recv() => match answer? {
+                    Answer::Ready(line, radiator) => return Some((line, radiator)),
+                    Answer::Reached => offer_at = Instant::now() + HEAD_START,
+                    Answer::Ended(radiator) => {
+                        asked.remove(&radiator);
+                        if asked.is_empty() {
+                            offer_at = Instant::now() + RETRY_PAUSE;
+                        }
+                    }
+                },
+                spoken = client.peek(&mut peeked), if is_silent => {
+                    spoken.ok()?;
+                    spoke.send_replace(true);
+                }
+                () = sleep_until(offer_at), if !is_due => {}
+                _ = changed.changed(), if is_due => {}
+                () = sleep_until(end_at) => return None,
+            }
+        }
+    }
+}
+
+/// Offers a client, and returns when the radiator has taken it. A radiator that has only parked it says nothing, so the
+/// offer then ends like one on a dead line, and is made again.
+async fn until_ready(line: &mut Line, offer: &Offer, radiator: &Radiator) -> io::Result<()> {
+    frames::write(line, &FromGateway::Client(offer.arrival)).await?;
+    let (mut has_spoken, mut has_go) = (offer.has_spoken.clone(), false);
+    loop {
+        let is_clients_turn = tokio::select! {
+            true = async { has_spoken.wait_for(|spoken| *spoken).await.is_ok() }, if !has_go => true,
+            begun = timeout(ANSWER_MAX, frames::readable(line)) => begun?.map(|()| false)?,
+        };
+        let frame = if is_clients_turn { None } else { Some(frames::read(line).await?) };
+        if !has_go && matches!(frame, None | Some(FromHome::Ready)) {
+            frames::write(line, &FromGateway::Go).await?;
+            has_go = true;
+        }
+        match frame {
+            // A ping has crossed the offer.
+            None | Some(FromHome::Idle(_)) => continue,
+            Some(FromHome::Reached) => offer.answer(Answer::Reached),
+            Some(FromHome::Ready) => return Ok(()),
+            Some(FromHome::Send(_)) => return Err(frames::out_of_turn()),
+        }
+        radiator.note_heard();
+    }
+}

@@ -1,0 +1,79 @@
+//! The addresses of friends: a host with an optional port, and `/NAME` for a home behind the gateway at that host.
+
+use super::key::NAME;
+use super::pins::Pin;
+use super::protocol::PORT;
+use std::fmt;
+use std::net::SocketAddr;
+use thermidor_model::gateway::is_public;
+
+/// Ends a server name (SNI) whose last label names a home behind a gateway. A home's name may end in a hyphen, which a
+/// label may not.
+const BEHIND: &str = "-home";
+
+/// The host and port, and the name of the home behind them.
+pub(super) fn parts(address: &str) -> (&str, Option<&str>) {
+    address.split_once('/').map_or((address, None), |(host, home)| (host, Some(home)))
+}
+
+/// The server name that asks for the vault with this key at this address.
+pub(super) fn server_name(address: &str, pin: Pin) -> String {
+    let name = match pin {
+        Pin::Key(key) => key.name(),
+        Pin::Anybody => NAME.to_owned(),
+    };
+    parts(address).1.map_or_else(|| name.clone(), |home| format!("{name}.{home}{BEHIND}"))
+}
+
+/// The home behind a gateway that a server name asks for.
+pub(crate) fn home_asked_for(server_name: &str) -> Option<&str> {
+    server_name.rsplit_once('.')?.1.strip_suffix(BEHIND)
+}
+
+/// Displays what is dialled for an address: its host, with the vault's port if it has none.
+pub struct WithPort<'a>(pub &'a str);
+
+impl fmt::Display for WithPort<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (given, _) = parts(self.0);
+        let bare_v6 = given.parse::<std::net::Ipv6Addr>().is_ok();
+        let named = given.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        match (bare_v6, named) {
+            (true, _) => write!(f, "[{given}]:{PORT}"),
+            (false, true) => f.write_str(given),
+            (false, false) => write!(f, "{given}:{PORT}"),
+        }
+    }
+}
+
+/// Whether all these are addresses of a local network, which the internet does not reach.
+pub fn are_private(addresses: &[String]) -> bool {
+    let is_private = |address: &String| {
+        let at = WithPort(address).to_string().parse::<SocketAddr>();
+        at.is_ok_and(|at| !is_public(at.ip()) && !at.ip().is_loopback())
+    };
+    !addresses.is_empty() && addresses.iter().all(is_private)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_without_a_port_gets_the_vault_port() {
+        let with = |given: &str| WithPort(given).to_string();
+        assert_eq!(with("alice.example"), "alice.example:7746");
+        assert_eq!(with("alice.example:99"), "alice.example:99");
+        assert_eq!(with("10.0.0.1"), "10.0.0.1:7746");
+        assert_eq!(with("2001:db8::1"), "[2001:db8::1]:7746");
+        assert_eq!(with("[2001:db8::1]:99"), "[2001:db8::1]:99");
+        assert_eq!(with("[2001:db8::1]"), "[2001:db8::1]:7746");
+        assert_eq!(with("2001:db8::1/maison"), "[2001:db8::1]:7746");
+    }
+
+    #[test]
+    fn only_an_address_with_a_name_asks_for_a_home_behind_a_gateway() {
+        assert_eq!(home_asked_for(&server_name("porte.example:99/my-home", Pin::Anybody)), Some("my-home"));
+        assert_eq!(home_asked_for(&server_name("my-home", Pin::Anybody)), None);
+    }
+}

@@ -1,0 +1,118 @@
+//! CAA records that allow certificates to the home's ACME account only (RFC 8657). Without them, whoever receives the
+//! connections to ports 80 and 443, as a gateway does, can get a certificate for the home's names.
+
+use crate::spec::WebSpec;
+use crate::state::State;
+
+/// The secret with the account's files. It is part of the home's own backup, so a recovered home has the same account.
+pub const ACCOUNT_SECRET: &str = "web/acme-account";
+
+const LETS_ENCRYPT: &str = "letsencrypt.org";
+
+/// The names that only the home's account is to get certificates for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CaaBinding {
+    /// The account's URL.
+    pub account: String,
+    /// The authority's name in CAA records; `None`: home.yaml names an authority of its own, whose name is not known.
+    pub authority: Option<&'static str>,
+    /// The public names of the web server.
+    pub names: Vec<String>,
+}
+
+/// What the records that apply to a name allow.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CaaStanding {
+    OnlyOurs,
+    /// Any account may get a certificate.
+    Open,
+    /// They name this other account. `true`: they don't allow ours.
+    Other(String, bool),
+}
+
+impl State {
+    /// The web server's settings, if a gateway may pass connections on to it.
+    pub fn web_behind_gateway(&self) -> Option<&WebSpec> {
+        let spec = self.spec()?;
+        let (_, server, settings) = spec.web_server()?;
+        let passed = self.gateway()?.ports;
+        server.ports.iter().any(|port| passed.contains(&port.published)).then_some(settings)
+    }
+
+    /// `None` without such a gateway, and until the web server has an account.
+    pub fn caa_binding(&self) -> Option<CaaBinding> {
+        let settings = self.web_behind_gateway()?;
+        let names = self.spec()?.web_names().into_iter().map(|(_, name)| name);
+        Some(CaaBinding {
+            account: self.acme_account.clone()?,
+            authority: settings.acme.is_none().then_some(LETS_ENCRYPT),
+            names: names.filter(|name| !settings.is_signed_at_home(name)).collect(),
+        })
+    }
+}
+
+/// Whether a URL can stand in a record, and in a message.
+pub fn is_account_url(url: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/%".contains(c);
+    url.len() <= 200 && url.starts_with("https://") && url.chars().all(is_plain)
+}
+
+/// The authority and the account of a record that allows or forbids certificates; `None` for any other record.
+pub(super) fn issuer(value: &str) -> Option<(&str, Option<&str>)> {
+    let (tag, text) = value.split_once(' ')?.1.split_once(' ')?;
+    let mut parts = text.trim_matches('"').split(';').map(str::trim);
+    let authority = parts.next().filter(|_| tag.eq_ignore_ascii_case("issue"))?;
+    let account = parts.filter_map(|part| part.split_once('=')).find(|(key, _)| key.trim() == "accounturi");
+    Some((authority, account.map(|(_, url)| url.trim())))
+}
+
+impl CaaBinding {
+    /// The record that each name is to have.
+    pub fn value(&self) -> String {
+        format!("0 issue \"{};accounturi={}\"", self.authority.unwrap_or("AUTHORITY"), self.account)
+    }
+
+    /// `values` are the records of the name, or else of the nearest name above it that has any.
+    pub fn standing(&self, values: &[String]) -> CaaStanding {
+        let issuers = Vec::from_iter(values.iter().filter_map(|value| issuer(value)));
+        // A record without an authority allows nothing.
+        let accounts =
+            || issuers.iter().filter(|(authority, _)| !authority.is_empty()).map(|(_, account)| *account);
+        let allows_ours = accounts().any(|account| account.is_none_or(|url| url == self.account));
+        match accounts().flatten().find(|url| *url != self.account) {
+            Some(other) => CaaStanding::Other(other.to_owned(), !allows_ours),
+            None if issuers.is_empty() || accounts().any(|account| account.is_none()) => CaaStanding::Open,
+            None => CaaStanding::OnlyOurs,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_record_without_our_account_opens_a_name() {
+        let binding = CaaBinding { account: "https://ca/1".into(), authority: Some("ca"), names: Vec::new() };
+        let standing =
+            |values: &[&str]| binding.standing(&Vec::from_iter(values.iter().map(ToString::to_string)));
+        let (ours, other) = (binding.value(), "0 issue \"ca; accounturi=https://ca/12\"");
+        let by_hand = "128 ISSUE \"ca; validationmethods=http-01; accounturi=https://ca/1\"";
+        for closed in [&[ours.as_str(), "0 iodef \"mailto:a@b\"", "0 issue \";\""][..], &[by_hand]] {
+            assert_eq!(standing(closed), CaaStanding::OnlyOurs, "{closed:?}");
+        }
+        for open in [&[][..], &["0 issuewild \";\""], &[ours.as_str(), "0 issue \"sectigo.com\""]] {
+            assert_eq!(standing(open), CaaStanding::Open, "{open:?}");
+        }
+        assert_eq!(standing(&[other]), CaaStanding::Other("https://ca/12".into(), true));
+        assert_eq!(standing(&[&ours, other]), CaaStanding::Other("https://ca/12".into(), false));
+    }
+
+    #[test]
+    fn an_accounts_url_can_not_add_to_its_record() {
+        assert!(is_account_url("https://acme-v02.api.letsencrypt.org/acme/acct/123"));
+        assert!(
+            !is_account_url("https://ca/1;accounturi=https://ca/2") && !is_account_url("https://ca/1\" x")
+        );
+    }
+}

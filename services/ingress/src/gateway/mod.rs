@@ -1,0 +1,174 @@
+//! The home's gateway: this ingress keeps a few lines open to it, on which clients from the internet arrive.
+
+mod outgoing_mail;
+mod passed_client;
+
+pub(crate) use outgoing_mail::{connect_outgoing, senders};
+
+use crate::Shared;
+use crate::connection_limits::ClientLimits;
+use crate::routes::Routes;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_backup::gateway::{Dialer, GatewayAccess, Standing};
+use thermidor_host::paths::GATEWAY_FILE;
+use thermidor_model::NodeId;
+use thermidor_model::gateway::Passage;
+use thermidor_model::name::HomeName;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+/// Idle lines. Each client takes one, which is replaced at once.
+const LINES: usize = 4;
+/// The shortest and the longest time between two attempts to open a line that brings no client.
+const RETRY_MIN: Duration = Duration::from_millis(200);
+const RETRY_MAX: Duration = Duration::from_secs(5);
+
+/// What this ingress has last seen of the gateway.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayStatus {
+    pub via: HomeName,
+    /// Set if the last line could be opened.
+    pub offer: Option<Passage>,
+    /// Otherwise why not, in words that follow the gateway's name.
+    pub failure: Option<String>,
+    /// Why it has refused the last connection to a mail server, in the same way.
+    pub send_refusal: Option<String>,
+}
+
+/// One gateway, as the daemon has last described it.
+pub(crate) struct UsedGateway {
+    dialer: Dialer,
+    status: Mutex<GatewayStatus>,
+}
+
+pub(crate) type GatewayWatch = watch::Receiver<Option<Arc<UsedGateway>>>;
+
+/// Follows the daemon's file, and keeps the lines. Dropping it closes the idle ones.
+pub(crate) struct GatewayLines {
+    path: PathBuf,
+    used: watch::Sender<Option<Arc<UsedGateway>>>,
+    standing: watch::Sender<Standing>,
+    keepers: JoinSet<()>,
+    is_unreadable: bool,
+}
+
+impl GatewayLines {
+    pub fn new(run_dir: &Path) -> Self {
+        let (used, standing) = Default::default();
+        Self {
+            path: run_dir.join(GATEWAY_FILE),
+            used,
+            standing,
+            keepers: JoinSet::new(),
+            is_unreadable: false,
+        }
+    }
+
+    pub fn watch(&self) -> GatewayWatch {
+        self.used.subscribe()
+    }
+
+    pub fn status(&self) -> Option<GatewayStatus> {
+        self.used.borrow().as_ref().map(|used| used.status.lock().clone())
+    }
+
+    /// Returns whether the file has changed. While it is unreadable, the last valid one stays in use.
+    pub fn follow(&mut self, shared: &Shared, limits: &ClientLimits) -> bool {
+        let read = GatewayAccess::read(&self.path);
+        if let Some(e) = read.as_ref().err().filter(|_| !self.is_unreadable) {
+            tracing::warn!(error = %e, "can't read {}", self.path.display());
+        }
+        self.is_unreadable = read.is_err();
+        let present = self.used.borrow().clone();
+        let changed =
+            read.ok().filter(|access| access.as_ref() != present.as_ref().map(|it| &it.dialer.access));
+        let has_changed = changed.is_some();
+        if let Some(access) = changed {
+            self.use_gateway(access, shared, limits);
+        }
+        if let Some(used) = self.used.borrow().as_ref() {
+            let now = standing(shared.link.node, &used.dialer.access, &shared.routes());
+            self.standing.send_if_modified(|told| std::mem::replace(told, now.clone()) != now);
+        }
+        has_changed
+    }
+
+    fn use_gateway(&mut self, access: Option<GatewayAccess>, shared: &Shared, limits: &ClientLimits) {
+        self.close_idle();
+        let dialer =
+            access.map(Dialer::new).transpose().inspect_err(|why| tracing::warn!("the gateway {why}"));
+        let used = dialer.ok().flatten().map(|dialer| {
+            let via = dialer.access.name.clone();
+            let status = Mutex::new(GatewayStatus { via, offer: None, failure: None, send_refusal: None });
+            Arc::new(UsedGateway { dialer, status })
+        });
+        self.used.send_replace(used.clone());
+        let shared = Arc::new(shared.clone());
+        for used in used.iter().cycle().take(LINES) {
+            self.keepers.spawn(keep_line(
+                used.clone(),
+                shared.clone(),
+                limits.clone(),
+                self.standing.subscribe(),
+            ));
+        }
+    }
+
+    /// No further client arrives; those that are there go on.
+    pub fn close_idle(&mut self) {
+        self.keepers = JoinSet::new();
+    }
+}
+
+fn standing(radiator: NodeId, access: &GatewayAccess, routes: &Routes) -> Standing {
+    let routed =
+        access.ports.iter().filter_map(|(port, published)| Some((*port, routes.by_port(*published)?.0)));
+    Standing {
+        radiator,
+        accepts: routed.clone().map(|(port, _)| port).collect(),
+        serves: routed.filter(|(_, route)| route.active == Some(radiator)).map(|(port, _)| port).collect(),
+    }
+}
+
+async fn keep_line(
+    used: Arc<UsedGateway>,
+    shared: Arc<Shared>,
+    limits: ClientLimits,
+    standing: watch::Receiver<Standing>,
+) {
+    let (name, mut pause) = (&used.dialer.access.name, RETRY_MIN);
+    loop {
+        let began = Instant::now();
+        let opened = used.dialer.open().await.map_err(|why| why.to_string());
+        {
+            let mut status = used.status.lock();
+            match (&opened, &status.offer, &status.failure) {
+                (Ok(_), None, _) => tracing::info!("connected to the gateway {name}"),
+                (Err(why), _, None) => tracing::warn!("the gateway {name} {why}"),
+                _ => {}
+            }
+            let offer = opened.as_ref().ok().map(|line| line.offer.clone());
+            if offer.is_some() && offer != status.offer {
+                status.send_refusal = None;
+            }
+            (status.offer, status.failure) = (offer, opened.as_ref().err().cloned());
+        }
+        if let Ok(mut line) = opened {
+            pause = RETRY_MIN;
+            match line.wait_for_client(standing.clone()).await {
+                Ok(arrival) => {
+                    passed_client::spawn(&shared, &limits, &used.dialer.access, line, arrival);
+                    continue;
+                }
+                Err(e) => tracing::debug!(error = %e, "a line to the gateway has ended"),
+            }
+        }
+        sleep_until(began + pause).await;
+        pause = (pause * 2).min(RETRY_MAX);
+    }
+}

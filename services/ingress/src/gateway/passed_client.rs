@@ -1,0 +1,141 @@
+//! A client that the gateway has passed on. It is parked and served like one of this radiator's own ports.
+
+use crate::Shared;
+use crate::connection::{Connected, ParkEnd, WaitingClient, park, reset};
+use crate::connection_limits::{ClientLimits, ClientOrigin};
+use crate::copy::{SessionEnd, copy_both_ways};
+use crate::open_clients::{ClientStage, ConnectionEnds, OpenClient};
+use crate::outsiders::{is_outsider, is_outsider_at_dns};
+use crate::rare_event::rare_event;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use thermidor_backup::gateway::{Arrival, GatewayAccess, HomeLine};
+use thermidor_model::gateway::is_public;
+use tokio::sync::watch;
+
+/// How often the gateway hears that the service is reached and has not spoken yet. After twice that it asks another
+/// radiator too.
+const REACHED_EVERY: Duration = Duration::from_millis(400);
+
+/// Stands for a gateway that this home reaches at an address of its own network. It is reserved for documentation.
+const SOMEWHERE_OUTSIDE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+
+/// Addresses that a service would trust are replaced by the gateway's own.
+fn ends_of(arrival: Arrival, gateway: IpAddr, published: u16) -> ConnectionEnds {
+    let is_outside = |ip: &IpAddr| is_public(*ip) && is_outsider(*ip);
+    let gateway = Some(gateway).filter(is_outside).unwrap_or(SOMEWHERE_OUTSIDE);
+    let ip = arrival.client.map(|client| client.ip().to_canonical()).filter(is_outside).unwrap_or(gateway);
+    let client = SocketAddr::new(ip, arrival.client.map_or(0, |client| client.port()));
+    ConnectionEnds { client, server: SocketAddr::new(gateway, published) }
+}
+
+pub(super) fn spawn(
+    shared: &Arc<Shared>,
+    limits: &ClientLimits,
+    access: &GatewayAccess,
+    line: HomeLine,
+    arrival: Arrival,
+) {
+    let Some(&published) = access.ports.get(&arrival.port) else {
+        return tracing::debug!(
+            port = arrival.port,
+            "closed a connection from the gateway: its port is not accepted"
+        );
+    };
+    let ends = ends_of(arrival, line.peer, published);
+    let is_welcome =
+        limits.has_room(published) && !is_outsider_at_dns(&shared.routes(), published, ends.client.ip());
+    let Some(place) =
+        is_welcome.then(|| limits.admit(ClientOrigin::new(published, ends.client.ip()))).flatten()
+    else {
+        return tracing::debug!(from = %ends.client, published, "closed a connection from the gateway");
+    };
+    shared.idle.store(false, Ordering::Relaxed);
+    let (entry, shared, name) = (shared.clients.enter(ends), shared.clone(), access.name.clone());
+    tokio::spawn(async move {
+        let mut gateway = shared.gateway.clone();
+        let withdrawn = gateway.wait_for(|used| {
+            let access = used.as_ref().map(|used| &used.dialer.access);
+            access.is_none_or(|now| now.name != name || !now.ports.contains_key(&arrival.port))
+        });
+        tokio::select! {
+            biased;
+            () = rare_event(shared.ending.cancelled()) => {}
+            () = rare_event(async { drop(withdrawn.await) }) => {}
+            served = serve(&shared, line, ends, &entry) => served.unwrap_or_else(|e| {
+                tracing::debug!(from = %ends.client, error = %e, "the gateway has withdrawn a client");
+            }),
+        }
+        drop(place);
+    });
+}
+
+/// The client as the parking sees it: the gateway only tells whether it has spoken.
+#[derive(Default)]
+struct AtGateway(watch::Sender<bool>);
+
+impl WaitingClient for AtGateway {
+    async fn until_spoken(&self) {
+        // It can't fail while `self` is the sender.
+        drop(self.0.subscribe().wait_for(|has_spoken| *has_spoken).await);
+    }
+}
+
+/// If the line is closed before the client is taken, the gateway offers that client again. So it goes on waiting through
+/// a handover to the next ingress, or the end of this radiator.
+async fn serve(
+    shared: &Shared,
+    mut line: HomeLine,
+    ends: ConnectionEnds,
+    entry: &OpenClient,
+) -> io::Result<()> {
+    let client = AtGateway::default();
+    let mut parking = Box::pin(park(shared, &client, ends.client, ends.server, entry));
+    let parked = loop {
+        tokio::select! {
+            biased;
+            () = shared.handing_over.cancelled() => return Ok(()),
+            end = &mut parking => break end,
+            begun = line.wait_for_word() => {
+                begun?;
+                line.hear_client().await?;
+                client.0.send_replace(true);
+            }
+            () = tokio::time::sleep(REACHED_EVERY) => if client.0.receiver_count() > 0 {
+                line.say_reached().await?;
+            },
+        }
+    };
+    let ParkEnd::Connected(Connected { mut upstream, greeting, seat }) = parked else { return Ok(()) };
+    entry.set_stage(ClientStage::Served(Instant::now()));
+    let mut stream = line.take_client(&greeting).await?;
+    upstream.drop_unsent_on_close(true);
+    match copy_both_ways(&mut stream, &mut upstream, &seat, &shared.leases).await {
+        SessionEnd::Cut => reset(stream.get_ref().0),
+        SessionEnd::Closed => upstream.drop_unsent_on_close(false),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gateway_can_not_make_a_client_look_local() {
+        let seen = |claimed: &str, gateway: &str| {
+            let arrival = Arrival { port: 443, client: claimed.parse().ok() };
+            ends_of(arrival, gateway.parse().unwrap(), 443).client.ip().to_string()
+        };
+        assert_eq!(seen("203.0.113.9:1", "198.51.100.1"), "203.0.113.9");
+        for claimed in
+            ["192.168.1.9:1", "127.0.0.1:1", "[::ffff:10.0.0.1]:1", "[fd00::1]:1", "0.0.0.0:1", "none"]
+        {
+            assert_eq!(seen(claimed, "198.51.100.1"), "198.51.100.1", "{claimed}");
+        }
+        assert_eq!(seen("10.0.0.1:1", "100.64.0.7"), "192.0.2.1", "a gateway in a VPN");
+    }
+}

@@ -1,0 +1,94 @@
+//! The way out of a closed line that `mail setup` offers: a friend as the home's gateway.
+
+use super::answers::COMMAND;
+use crate::question::answer;
+use clap::Args;
+use std::io::IsTerminal;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+use thermidor_model::gateway::MailGateway;
+use thermidor_model::mail::findings::{CheckFinding, CheckVerdict};
+use thermidor_model::spec::HomeSpec;
+use thermidor_yaml::NewKey;
+
+const FLAG: &str = "--gateway";
+const ANSWER_MAX: Duration = Duration::from_secs(45);
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub struct GatewayFlag {
+    /// The friend that passes mail on to this home, and sends it; asked for if the line is closed.
+    #[arg(long, value_name = "FRIEND")]
+    gateway: Option<String>,
+}
+
+fn is_closed(finding: &CheckFinding) -> bool {
+    let is_behind_nat = finding.key == "carrier-nat" && finding.text.contains("`gateway:`");
+    finding.verdict == CheckVerdict::Problem && (is_behind_nat || finding.key == "port-25-out")
+}
+
+impl GatewayFlag {
+    /// The text of a home.yaml with `gateway:`, if the flag or a person on a terminal names one.
+    pub fn add_to(
+        &self,
+        file: &Path,
+        text: &str,
+        (spec, state): (&HomeSpec, &State),
+        findings: &[CheckFinding],
+    ) -> Result<Option<String>, CommandError> {
+        let name = file.display();
+        if spec.gateway.is_some() {
+            if self.gateway.is_some() {
+                eprintln!("warning: {name} has `gateway:` already, and that stays as it is: change it there");
+            }
+            return Ok(None);
+        }
+        let friends =
+            Vec::from_iter(state.friends.iter().filter(|(_, it)| it.lends()).map(|(name, _)| name.as_str()));
+        if self.gateway.is_none() {
+            if !findings.iter().any(is_closed) {
+                return Ok(None);
+            }
+            eprintln!(
+                "This line is closed to mail. A gateway is a way around that: a friend with a public address, or a small \
+                 rented server. Run `thermidor add gateway` there, pair the two homes, and give this command `{FLAG} NAME`."
+            );
+            if friends.is_empty() || !std::io::stdin().is_terminal() {
+                return Ok(None);
+            }
+        }
+        let question =
+            format!("The friend that is this home's gateway: {} (Enter for none)", friends.join(", "));
+        let chosen = answer(COMMAND, &question, FLAG, self.gateway.as_deref(), |given| match given {
+            "" if self.gateway.is_none() => Ok(None),
+            _ if friends.contains(&given) => Ok(Some(given.to_owned())),
+            _ => Err(format!(
+                "`{given}` is not a confirmed friend with an address, as `thermidor friend ls` lists them"
+            )),
+        })?;
+        let Some(value) = chosen else { return Ok(None) };
+        let key = NewKey { key: "gateway".into(), value, comment: "passes connections on to this home" };
+        crate::add::home_file::with_top_key(file, text, key).map(Some)
+    }
+}
+
+/// Waits until the home knows what its gateway does for it: the records depend on that. `None`: it has none.
+pub fn wait_for_offer(paths: &Paths) -> Result<Option<MailGateway>, CommandError> {
+    let began = Instant::now();
+    loop {
+        let state: State = client::ask(paths, request::State)?;
+        match state.mail_gateway() {
+            Some(MailGateway { name, receives: None, .. }) if began.elapsed() > ANSWER_MAX => {
+                return Err(CommandError::new(format!(
+                    "the gateway {name} has not answered, so no record was written"
+                ))
+                .with_hint("`thermidor status` shows why; then run this command again"));
+            }
+            Some(MailGateway { receives: None, .. }) => std::thread::sleep(LOOK_EVERY),
+            known => return Ok(known),
+        }
+    }
+}

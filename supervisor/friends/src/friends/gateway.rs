@@ -1,0 +1,167 @@
+//! The daemon's part in using a gateway: it tells the ingress how to reach it, records what it offers, and reports what
+//! is wrong.
+
+use crate::recovery_kit::kit_for;
+use anyhow::Context as _;
+use std::time::Duration;
+use thermidor_backup::gateway::GatewayAccess;
+use thermidor_backup::transport::TransportKey;
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::{tick, within};
+use thermidor_ingress::{GatewayStatus, IngressStatus};
+use thermidor_model::gateway::{GatewayOffer, GatewaySpec, PORTS_MAX};
+use thermidor_model::spec::VAULT_PORT;
+use thermidor_model::state::State;
+use thermidor_model::{Command, Outcome, Problem, ProblemCode};
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::older_ingress;
+use thermidor_raft::Node;
+use tokio::time::Instant;
+use tracing::warn;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long the ingress may be without a line before that is a problem: a gateway's vault restarts faster.
+const AWAY_MAX: Duration = Duration::from_secs(15);
+const PROPOSE_MAX: Duration = Duration::from_secs(5);
+/// The least time between two offers that this radiator records, so that a gateway can't fill the home's log.
+const RECORD_EVERY: Duration = Duration::from_secs(10);
+
+/// How this home reaches its gateway; `None`: it has none.
+pub fn access(node: &Node, state: &State) -> anyhow::Result<Option<GatewayAccess>> {
+    let (Some(gateway), Some(spec)) = (state.gateway(), state.spec()) else { return Ok(None) };
+    let kit = kit_for(node, state, gateway.name)?.context("the home has no recovery kit")?;
+    Ok(Some(GatewayAccess {
+        name: gateway.name.clone(),
+        addresses: gateway.friend.identity.addresses.clone(),
+        key: TransportKey(gateway.friend.identity.transport.0),
+        generation: state.generation,
+        own_key: kit.transport()?,
+        ports: spec.ports_for_gateway(),
+        senders: state.senders_through_gateway().into_iter().cloned().collect(),
+    }))
+}
+
+/// Runs as long as the daemon.
+pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
+    let mut applied = node.state();
+    let (mut connected_at, mut record_at) = (Instant::now(), Instant::now());
+    loop {
+        let state = applied.borrow_and_update();
+        // A daemon that has just started knows no declaration yet, and the ingress must keep its lines.
+        let saved = state.spec().map_or(Ok(()), |_| {
+            access(&node, &state)
+                .and_then(|access| Ok(GatewayAccess::save(access.as_ref(), &paths.gateway())?))
+        });
+        let Some(declared) = state.spec().and_then(|spec| spec.gateway.as_ref()) else {
+            let left = saved.err().map(|e| format!("the ingress may still use the former gateway: {e:#}"));
+            shared.lock().set_troubles(ProblemCode::Gateway, left);
+            if applied.changed().await.is_err() {
+                return;
+            }
+            connected_at = Instant::now();
+            continue;
+        };
+        let status = IngressStatus::read(&paths.run).and_then(|status| status.gateway);
+        let status = status.filter(|status| status.via == declared.via);
+        if let Some(passage) = status.as_ref().and_then(|status| status.offer.clone()) {
+            connected_at = Instant::now();
+            let offer = GatewayOffer { via: declared.via.clone(), passage };
+            let is_new =
+                state.gateway_offer.as_ref() != Some(&offer) && offer.passage.ports.len() <= PORTS_MAX;
+            if is_new && Instant::now() >= record_at {
+                record_at = Instant::now() + RECORD_EVERY;
+                record(&node, offer).await;
+            }
+        } else if status.is_none() && state.gateway().is_some() {
+            older_ingress::ask_to_renew(&paths);
+        }
+        let seen = Seen { unsaved: saved.err(), status, is_away: connected_at.elapsed() > AWAY_MAX };
+        let problems = problems(&state, declared, &seen).into_iter().map(|it| it.about(&declared.via));
+        shared.lock().set_problems(ProblemCode::Gateway, problems.collect());
+        tick(LOOK_EVERY).await;
+    }
+}
+
+async fn record(node: &Node, offer: GatewayOffer) {
+    match node.propose(Command::HearGateway { offer }, within(PROPOSE_MAX)).await {
+        Ok(Outcome::Refused(why)) => warn!("the home did not record what its gateway offers: {why}"),
+        Ok(_) => {}
+        Err(e) => warn!("can't record yet what the gateway offers: {e}"),
+    }
+}
+
+/// What this radiator knows of the gateway.
+struct Seen {
+    /// Why the ingress could not be told of it.
+    unsaved: Option<anyhow::Error>,
+    status: Option<GatewayStatus>,
+    is_away: bool,
+}
+
+fn problems(state: &State, declared: &GatewaySpec, seen: &Seen) -> Vec<Problem> {
+    let via = &declared.via;
+    let problem = |text: String, hint: String| Problem::new(ProblemCode::Gateway, text).advise("; ", hint);
+    let unused = |why: &str, hint: String| {
+        let meaning = Some(
+            "Nothing from the internet reaches the home through it. Senders of mail try again later.".into(),
+        );
+        vec![Problem { meaning, ..problem(format!("the gateway {via} {why}"), hint) }]
+    };
+    let there = state.name_at(via).map(ToString::to_string).unwrap_or_default();
+    match state.friends.get(via) {
+        None => return unused("is not a friend", "pair with it, or correct `gateway:` in home.yaml".into()),
+        Some(friend) if !friend.is_confirmed() => {
+            return unused("is not confirmed", format!("run `thermidor friend confirm {via}`"));
+        }
+        Some(friend) if !friend.lends() => {
+            return unused("has no address", format!("run `thermidor friend readdress {via} ADDRESS`"));
+        }
+        Some(_) => {}
+    }
+    if let Some(e) = &seen.unsaved {
+        return unused(&format!("can't be used: {e:#}"), "`thermidor doctor` checks this radiator".into());
+    }
+    let Some(GatewayStatus { offer: Some(offer), send_refusal, .. }) = &seen.status else {
+        return match seen.status.as_ref().and_then(|status| status.failure.as_deref()) {
+            _ if !seen.is_away => Vec::new(),
+            Some(why) => unused(
+                why,
+                format!("check this home's line, and ask whether {via} runs and has confirmed {there}"),
+            ),
+            None => unused("is not dialled by the ingress", "`thermidor doctor` checks this radiator".into()),
+        };
+    };
+    let terms = format!("ask for that under `passes.{there}` in the settings of its vault");
+    let accepted = state.spec().map(|spec| spec.ports_for_gateway()).unwrap_or_default();
+    let lacking = accepted.keys().filter(|port| **port != VAULT_PORT && !offer.ports.contains(port));
+    let lacking = Vec::from_iter(lacking.filter(|_| declared.ports.is_some()).map(u16::to_string));
+    let mut all = Vec::new();
+    if !lacking.is_empty() {
+        let text = format!("the gateway {via} does not pass on port {}", lacking.join(", "));
+        all.push(problem(text, format!("{terms}, or change `gateway.ports`")));
+    }
+    if declared.sends == Some(true) && offer.sends_a_day == 0 {
+        let text = format!("outgoing mail waits, because the gateway {via} has not agreed to send it");
+        all.push(problem(text, format!("{terms}, or change `gateway.sends`")));
+    } else if let Some(why) = send_refusal {
+        let hint = format!(
+            "`thermidor mail queue` shows it, and `passes.{there}.sends` at the gateway is the limit"
+        );
+        all.push(problem(format!("outgoing mail waits, because the gateway {via} {why}"), hint));
+    }
+    all
+}
+
+/// The addresses at which friends reach this home's vault through its gateway.
+pub(super) fn vault_addresses(state: &State) -> Vec<String> {
+    let gateway = state
+        .gateway()
+        .filter(|_| state.spec().is_some_and(|it| it.ports_for_gateway().contains_key(&VAULT_PORT)));
+    let Some((gateway, there)) =
+        gateway.and_then(|gateway| Some((gateway.friend, state.name_at(gateway.name)?)))
+    else {
+        return Vec::new();
+    };
+    let direct = gateway.identity.addresses.iter().filter(|address| !address.contains('/'));
+    direct.map(|address| format!("{address}/{there}")).collect()
+}

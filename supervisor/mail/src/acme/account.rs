@@ -1,0 +1,119 @@
+//! In a home with a gateway: keeps a copy of the web server's ACME account, and checks that the CAA records allow no
+//! other. The radiator on which the web server is active does it.
+
+use super::{AWAITED_EVERY, RENEWED_EVERY, is_active, storage, stored};
+use crate::daemon_parts::MailParts;
+use crate::troubles::LastTroubles;
+use crate::turns::propose;
+use std::time::Duration;
+use thermidor_dns::{DnsError, Kind, Resolver};
+use thermidor_host::ticks::tick;
+use thermidor_model::mail::caa::{ACCOUNT_SECRET, CaaBinding, CaaStanding};
+use thermidor_model::{Command, NodeId, Problem, ProblemCode, State};
+use thermidor_radiator::{home_keys, web_config};
+use tokio::time::Instant;
+use tracing::warn;
+
+/// How often records that were right are read again. Others are read in each round.
+const RIGHT_EVERY: Duration = Duration::from_secs(600);
+
+/// The copy is kept up once it exists, because the records may outlast the gateway.
+fn has_work(state: &State, me: NodeId) -> bool {
+    let Some(spec) = state.spec().filter(|spec| spec.gateway.is_some() || state.acme_account.is_some())
+    else {
+        return false;
+    };
+    spec.web_server().is_some_and(|(server, ..)| is_active(state, server, me))
+}
+
+pub(crate) async fn run(parts: &MailParts) {
+    let (mut applied, me, mut troubles) = (parts.node.state(), parts.node.id(), LastTroubles::new());
+    let report = |problems| parts.shared.lock().set_problems(ProblemCode::Caa, problems);
+    let mut right: Option<(CaaBinding, Instant)> = None;
+    loop {
+        if !has_work(&applied.borrow(), me) {
+            report(Vec::new());
+        }
+        let Ok(state) = applied.wait_for(|state| has_work(state, me)).await else { return };
+        if let Some(why) = troubles.news("account", keep_copy(parts, &state).await) {
+            warn!("can't keep a copy of the web server's ACME account: {why}");
+        }
+        let binding = state.caa_binding();
+        right.take_if(|(known, at)| Some(&*known) != binding.as_ref() || at.elapsed() > RIGHT_EVERY);
+        match binding {
+            None => report(Vec::new()),
+            Some(binding) if right.is_none() => {
+                // While the DNS does not answer, what was last found stays.
+                let checked = problems(&state, &binding).await.map(|found| {
+                    right = found.is_empty().then(|| (binding, Instant::now()));
+                    report(found);
+                });
+                if let Some(why) = troubles.news("records", checked.map_err(Into::into)) {
+                    warn!("can't read the CAA records: {why}");
+                }
+            }
+            Some(_) => {}
+        }
+        tick(if state.acme_account.is_none() { AWAITED_EVERY } else { RENEWED_EVERY }).await;
+    }
+}
+
+async fn keep_copy(parts: &MailParts, state: &State) -> anyhow::Result<()> {
+    let Some((web, volume, below)) = storage(parts, state)? else { return Ok(()) };
+    let (web, thefts) = (web.clone(), state.keys.sealed_under);
+    let reading = move || stored::account(&volume, &below, &web, thefts);
+    let Some((account, url)) = tokio::task::spawn_blocking(reading).await?? else { return Ok(()) };
+    if web_config::acme_account(&parts.node, state)?.as_ref() != Some(&account) {
+        let sealed = Some(home_keys::seal(&parts.node, ACCOUNT_SECRET, &serde_json::to_vec(&account)?)?);
+        propose(parts, Command::SetSecret { name: ACCOUNT_SECRET.into(), sealed }).await?;
+    }
+    // Second, so that no record is written for an account that a recovery would lose.
+    if state.acme_account.as_ref() != Some(&url) {
+        propose(parts, Command::NoteAcmeAccount { url }).await?;
+    }
+    Ok(())
+}
+
+/// The records that an authority obeys: those of the name, or else of the nearest name above it that has any.
+async fn applying_records(resolver: &Resolver, mut name: &str) -> Result<Vec<String>, DnsError> {
+    loop {
+        let values = resolver.values(name, Kind::CAA).await?;
+        match name.split_once('.') {
+            Some((_, above)) if values.is_empty() && above.contains('.') => name = above,
+            _ => return Ok(values),
+        }
+    }
+}
+
+async fn problems(state: &State, binding: &CaaBinding) -> Result<Vec<Problem>, DnsError> {
+    let dns = state.mail_services().find_map(|(_, settings)| settings.features.dns.as_ref());
+    let resolver = Resolver::new(dns.and_then(|dns| dns.resolver.as_deref())).await?;
+    let (mut open, mut texts) = (Vec::new(), Vec::new());
+    for name in &binding.names {
+        match binding.standing(&applying_records(&resolver, name).await?) {
+            CaaStanding::OnlyOurs => {}
+            CaaStanding::Open => open.push(name.as_str()),
+            CaaStanding::Other(account, forbids_ours) => {
+                let result = if forbids_ours {
+                    "so the home gets no certificate for it"
+                } else {
+                    "which can get a certificate for it"
+                };
+                let account = account.replace(|c: char| !c.is_ascii_graphic() || c == '`', "");
+                texts.push(format!(
+                    "the CAA record of {name} names another ACME account, {account}, {result}"
+                ));
+            }
+        }
+    }
+    if !open.is_empty() {
+        texts.push(format!(
+            "no CAA record keeps the gateway from getting a certificate for {}",
+            open.join(", ")
+        ));
+    }
+    let writes = binding.authority.is_some() && dns.is_some_and(|dns| dns.provider.is_some());
+    let command = if writes { "; `thermidor mail dns --write` does that in mail's domains" } else { "" };
+    let hint = format!("the only CAA record with `issue` there must be {}{command}", binding.value());
+    Ok(texts.into_iter().map(|text| Problem::new(ProblemCode::Caa, text).advise("; ", &hint)).collect())
+}

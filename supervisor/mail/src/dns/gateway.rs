@@ -1,0 +1,43 @@
+//! The home's gateway, as the records and checks of mail use it.
+
+use crate::daemon_parts::MailParts;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use thermidor_backup::gateway::Dialer;
+use thermidor_backup::transport::WithPort;
+use thermidor_dns::{DnsError, Kind, Resolver, greeting};
+use thermidor_friends::friends::gateway::access;
+use thermidor_model::gateway::{MailGateway, is_public};
+
+/// Its public IPv4 addresses, as the internet sees them.
+pub(super) async fn addresses(gateway: &MailGateway, resolver: &Resolver) -> Result<Vec<IpAddr>, String> {
+    let (mut all, name) = (Vec::new(), &gateway.name);
+    for address in &gateway.addresses {
+        let dialled = WithPort(address).to_string();
+        match (dialled.parse::<SocketAddr>(), dialled.rsplit_once(':')) {
+            (Ok(at), _) => all.push(at.ip()),
+            (Err(_), host) => {
+                let values =
+                    resolver.values(host.unwrap_or_default().0, Kind::A).await.map_err(|e| e.to_string())?;
+                all.extend(values.iter().filter_map(|value| value.parse::<IpAddr>().ok()));
+            }
+        }
+    }
+    all.retain(|ip| ip.is_ipv4() && is_public(*ip));
+    all.sort();
+    all.dedup();
+    if all.is_empty() { Err(format!("the gateway {name} has no public IPv4 address")) } else { Ok(all) }
+}
+
+/// The first line of a mail server, to which the gateway connects.
+pub(super) async fn greeting_through(parts: &MailParts, server: SocketAddr) -> Result<String, DnsError> {
+    let connecting = async {
+        let state = parts.node.state().borrow();
+        let access = access(&parts.node, &state).map_err(io::Error::other)?;
+        let access = access.ok_or_else(|| io::Error::other("the home has no gateway"))?;
+        let name = access.name.clone();
+        let connected = async { Dialer::new(access)?.connect_mail(server.ip()).await };
+        connected.await.map_err(|why| io::Error::other(format!("the gateway {name} {why}")))
+    };
+    greeting::over(server, connecting).await
+}
