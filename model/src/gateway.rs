@@ -143,14 +143,22 @@ impl State {
             name: declared.via.clone(),
             addresses: used.iter().flat_map(|used| used.friend.identity.addresses.clone()).collect(),
             receives: offer.map(|offer| is_accepted && offer.passage.ports.contains(&SMTP_PORT)),
-            sends: used.is_some_and(|used| used.sends),
+            sends: used.map_or(declared.sends == Some(true), |used| used.sends),
         })
     }
 
     /// The mail services whose outgoing connections go through the gateway.
     pub fn senders_through_gateway(&self) -> Vec<&ServiceName> {
-        let sends = self.gateway().is_some_and(|gateway| gateway.sends);
+        let sends = self.mail_gateway().is_some_and(|gateway| gateway.sends);
         self.mail_services().filter(|_| sends).map(|(name, _)| name).collect()
+    }
+}
+
+/// Who a client counts as. An IPv6 network of 64 bits is one source: a single machine may use all of its addresses.
+pub fn source_of(client: IpAddr) -> IpAddr {
+    match client.to_canonical() {
+        IpAddr::V6(ip) => std::net::Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)).into(),
+        ip => ip,
     }
 }
 
@@ -233,12 +241,13 @@ mod tests {
 
     #[test]
     fn a_removed_friend_is_no_gateway_and_its_offer_is_forgotten() {
-        let mut state = closed_home(None, None);
+        let mut state = closed_home(None, Some(true));
         let offer = GatewayOffer { via: porte(), passage: Passage::default() };
         done(&mut state, Command::HearGateway { offer: offer.clone() });
         assert_eq!(state.gateway_offer, Some(offer));
         done(&mut state, Command::RemoveFriend { home: porte(), delete_data: false });
         assert_eq!((state.gateway(), &state.gateway_offer), (None, &None));
+        assert!(state.mail_gateway().unwrap().sends, "mail must wait, and not leave directly");
     }
 
     #[test]

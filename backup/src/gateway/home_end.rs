@@ -16,7 +16,7 @@ use thermidor_model::gateway::Passage;
 use thermidor_model::name::{HomeName, ServiceName};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
@@ -34,8 +34,12 @@ pub struct GatewayAccess {
     /// This home's.
     pub generation: u64,
     pub own_key: TransportKeyPair,
+    /// That of a new recovery kit. The gateway accepts only this one as soon as its person has confirmed it.
+    pub next_key: Option<TransportKeyPair>,
     /// The gateway's ports whose clients are accepted, each with the published port that it leads to.
     pub ports: BTreeMap<u16, u16>,
+    /// Those that lead to an app. One that lacks IPv6 would see its radiator in place of a client that has it.
+    pub ipv4_ports: BTreeSet<u16>,
     /// The mail services that may send through it.
     pub senders: BTreeSet<ServiceName>,
 }
@@ -67,7 +71,7 @@ pub enum LineError {
     Closed,
     #[error("refuses this home: {0}")]
     Refused(String),
-    #[error("can't reach {0}: {1}")]
+    #[error("got no connection to {0}: {1}")]
     Unreached(IpAddr, String),
     #[error("has stopped answering: {0}")]
     Broken(#[from] io::Error),
@@ -77,6 +81,7 @@ pub enum LineError {
 pub struct Dialer {
     pub access: GatewayAccess,
     own: OwnCertificate,
+    next: Option<OwnCertificate>,
 }
 
 /// A connection to the gateway that carries nothing yet.
@@ -91,13 +96,28 @@ pub struct HomeLine {
 
 impl Dialer {
     pub fn new(access: GatewayAccess) -> Result<Self, LineError> {
-        let own = OwnCertificate::new(&access.own_key, access.generation).map_err(LineError::Certificate)?;
-        Ok(Self { access, own })
+        let certificate = |key| OwnCertificate::new(key, access.generation).map_err(LineError::Certificate);
+        let (own, next) =
+            (certificate(&access.own_key)?, access.next_key.as_ref().map(certificate).transpose()?);
+        Ok(Self { access, own, next })
     }
 
-    pub async fn open(&self) -> Result<HomeLine, LineError> {
-        let dialled =
-            dial_gateway(&self.access.addresses, &self.own, Pin::Key(self.access.key), DIAL_MAX).await;
+    /// A line that the gateway keeps for a client.
+    pub async fn open_idle(&self, standing: Standing) -> Result<HomeLine, LineError> {
+        let mut line = self.open().await?;
+        frames::write(&mut line.stream, &FromHome::Idle(standing)).await?;
+        match frames::read(&mut line.stream).await? {
+            FromGateway::Pong => Ok(line),
+            _ => Err(frames::out_of_turn().into()),
+        }
+    }
+
+    async fn open(&self) -> Result<HomeLine, LineError> {
+        let dial = |own| dial_gateway(&self.access.addresses, own, Pin::Key(self.access.key), DIAL_MAX);
+        let dialled = match (dial(&self.own).await, &self.next) {
+            (Err(refused), Some(next)) if !refused.is_unanswered() => dial(next).await,
+            (dialled, _) => dialled,
+        };
         let mut stream = dialled.map_err(explained)?.stream;
         let FromGateway::Offer(offer) = frames::read(&mut stream).await? else {
             return Err(frames::out_of_turn().into());
@@ -134,26 +154,23 @@ fn printable(text: &str) -> String {
 }
 
 impl HomeLine {
-    /// Keeps the line alive until a client arrives, and tells the gateway what this radiator can do.
-    pub async fn wait_for_client(&mut self, mut standing: watch::Receiver<Standing>) -> io::Result<Arrival> {
+    /// Keeps the line alive until a client arrives, and tells the gateway when `standing` changes.
+    pub async fn wait_for_client(&mut self, standing: &mut watch::Receiver<Standing>) -> io::Result<Arrival> {
         loop {
-            let idle = FromHome::Idle(standing.borrow_and_update().clone());
-            frames::write(&mut self.stream, &idle).await?;
-            let ping_at = Instant::now() + PING_EVERY;
+            let has_word = tokio::select! {
+                begun = frames::readable(&mut self.stream) => begun.map(|()| true)?,
+                () = sleep(PING_EVERY) => false,
+                Ok(()) = standing.changed() => false,
+            };
+            if !has_word {
+                let idle = FromHome::Idle(standing.borrow_and_update().clone());
+                frames::write(&mut self.stream, &idle).await?;
+            }
             match frames::read(&mut self.stream).await? {
-                FromGateway::Pong => {}
+                FromGateway::Pong if !has_word => {}
                 FromGateway::Client(arrival) => return Ok(arrival),
                 _ => return Err(frames::out_of_turn()),
             }
-            tokio::select! {
-                begun = frames::readable(&mut self.stream) => begun?,
-                () = sleep_until(ping_at) => continue,
-                Ok(()) = standing.changed() => continue,
-            }
-            return match frames::read(&mut self.stream).await? {
-                FromGateway::Client(arrival) => Ok(arrival),
-                _ => Err(frames::out_of_turn()),
-            };
         }
     }
 

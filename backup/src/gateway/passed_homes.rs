@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use thermidor_host::clock::unix_ms;
-use thermidor_model::gateway::{Passage, SMTP_PORT, is_public};
+use thermidor_model::gateway::{Passage, SMTP_PORT, is_public, source_of};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::VAULT_PORT;
 use tokio::net::TcpStream;
@@ -25,7 +25,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// Clients of one home, waiting ones included; more are closed. Callers of its vault have places of their own.
 const CLIENTS_MAX: usize = 1024;
 const CALLERS_MAX: usize = 256;
-/// Lines of one home that have not said what they are for, or that lead to a mail server.
+/// Those of the clients that one IPv4 address or IPv6 /64 may have.
+const SOURCE_MAX: usize = 128;
+/// Lines of one home that have not said what they are for, and as many that lead to a mail server.
 const OTHER_LINES_MAX: usize = 64;
 
 /// Who a home is, and what is done for it. When any of this changes, its lines and clients are disconnected.
@@ -42,8 +44,18 @@ pub(crate) struct PassedHome {
     switchboard: Switchboard,
     clients: Arc<Semaphore>,
     callers: Arc<Semaphore>,
-    other_lines: Arc<Semaphore>,
+    sources: Mutex<BTreeMap<IpAddr, Arc<Semaphore>>>,
+    new_lines: Arc<Semaphore>,
+    mail_lines: Arc<Semaphore>,
     ended: CancellationToken,
+}
+
+impl PassedHome {
+    fn place_of_source(&self, client: IpAddr) -> io::Result<OwnedSemaphorePermit> {
+        let mut sources = self.sources.lock();
+        sources.retain(|_, places| places.available_permits() < SOURCE_MAX);
+        place_in(sources.entry(source_of(client)).or_insert_with(|| Semaphore::new(SOURCE_MAX).into()))
+    }
 }
 
 /// Dropping it ends all lines and clients.
@@ -65,14 +77,19 @@ impl Gateway {
         for (name, terms) in all {
             homes.entry(name.clone()).or_insert_with(|| {
                 tracing::info!(friend = %name, "this home is passed {}", terms.passage);
-                let [clients, callers, other_lines] =
-                    [CLIENTS_MAX, CALLERS_MAX, OTHER_LINES_MAX].map(|most| Arc::new(Semaphore::new(most)));
-                let (switchboard, ended) = (Switchboard::default(), CancellationToken::new());
-                let guard = ended.clone().drop_guard();
-                (
-                    Arc::new(PassedHome { name, terms, switchboard, clients, callers, other_lines, ended }),
-                    guard,
-                )
+                let home = PassedHome {
+                    name,
+                    terms,
+                    switchboard: Switchboard::default(),
+                    clients: Semaphore::new(CLIENTS_MAX).into(),
+                    callers: Semaphore::new(CALLERS_MAX).into(),
+                    sources: Mutex::default(),
+                    new_lines: Semaphore::new(OTHER_LINES_MAX).into(),
+                    mail_lines: Semaphore::new(OTHER_LINES_MAX).into(),
+                    ended: CancellationToken::new(),
+                };
+                let guard = home.ended.clone().drop_guard();
+                (Arc::new(home), guard)
             });
         }
     }
@@ -110,8 +127,9 @@ impl Gateway {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
             return Err(io::Error::other(format!("port {} belongs to no confirmed friend", arrival.port)));
         };
-        let place = place_in(&home.clients)?;
-        self.pass(home, arrival, client, place)
+        let of_source = arrival.client.map(|client| home.place_of_source(client.ip())).transpose()?;
+        let places = (place_in(&home.clients)?, of_source);
+        self.pass(home, arrival, client, places)
     }
 
     /// In a task of its own, so that the clients of a home take no places from the vault's callers.
@@ -120,7 +138,7 @@ impl Gateway {
         home: Arc<PassedHome>,
         arrival: Arrival,
         mut client: TcpStream,
-        place: OwnedSemaphorePermit,
+        place: impl Send + 'static,
     ) -> io::Result<()> {
         client.set_nodelay(true)?;
         let vault = self.vault.clone();
@@ -144,20 +162,25 @@ impl Gateway {
     /// Serves a line that the vault has greeted, until a client has taken it.
     pub async fn serve_line(&self, home: &PassedHome, mut line: Line) -> io::Result<()> {
         let served = async {
-            let place = place_in(&home.other_lines)?;
+            let place = place_in(&home.new_lines)?;
             frames::write(&mut line, &FromGateway::Offer(home.terms.passage.clone())).await?;
-            match frames::read(&mut line).await? {
-                FromHome::Idle(standing) => {
-                    drop(place);
-                    home.switchboard.keep(line, standing).await
-                }
-                FromHome::Send(to) => match self.connect_mail(home, to).await {
-                    Ok(mut server) => {
-                        frames::write(&mut line, &FromGateway::Connected).await?;
-                        relay(&self.vault, &home.name, line, &mut server).await
+            let purpose = frames::read(&mut line).await?;
+            drop(place);
+            match purpose {
+                FromHome::Idle(standing) => home.switchboard.keep(line, standing).await,
+                FromHome::Send(to) => {
+                    let Ok(_place) = place_in(&home.mail_lines) else {
+                        let why = format!("it has {OTHER_LINES_MAX} connections to mail servers already");
+                        return frames::write(&mut line, &FromGateway::Refused(why)).await;
+                    };
+                    match self.connect_mail(home, to).await {
+                        Ok(mut server) => {
+                            frames::write(&mut line, &FromGateway::Connected).await?;
+                            relay(&self.vault, &home.name, line, &mut server).await
+                        }
+                        Err(answer) => frames::write(&mut line, &answer).await,
                     }
-                    Err(answer) => frames::write(&mut line, &answer).await,
-                },
+                }
                 FromHome::Reached | FromHome::Ready => Err(frames::out_of_turn()),
             }
         };

@@ -21,8 +21,8 @@ const IDLE_MAX: usize = 64;
 const HEAD_START: Duration = Duration::from_secs(1);
 /// The pause before the next offer, after all have failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// How long a client waits if the home has no line for its port.
-const NO_LINE_MAX: Duration = Duration::from_secs(10);
+/// How long a client waits if the home has no line for its port: until that has noticed that its lines are dead.
+const NO_LINE_MAX: Duration = Duration::from_secs(30);
 /// How long it waits otherwise: as long as the ingress parks a client for a service that restarts.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// A radiator that has said nothing on any line for so long is off, and its clients are disconnected.
@@ -119,7 +119,7 @@ impl Drop for Listed<'_> {
 }
 
 impl Switchboard {
-    /// Keeps a line until it has got a client, or is dead.
+    /// Keeps a line until a client is offered on it, or it is dead.
     pub async fn keep(&self, mut line: Line, standing: Standing) -> io::Result<()> {
         frames::write(&mut line, &FromGateway::Pong).await?;
         let (take, mut taken) = oneshot::channel();
@@ -140,11 +140,17 @@ impl Switchboard {
             }
             frames::write(&mut line, &FromGateway::Pong).await?;
         };
-        tokio::select! {
-            () = offer.answers.closed() => return Ok(()),
-            ready = until_ready(&mut line, &offer, &radiator) => ready?,
-        }
-        offer.answer(Answer::Ready(line, radiator));
+        // It takes no place at the vault's port any more, and ends with the client's task at the latest.
+        tokio::spawn(async move {
+            let ready = tokio::select! {
+                () = offer.answers.closed() => return,
+                ready = until_ready(&mut line, &offer, &radiator) => ready,
+            };
+            match ready {
+                Ok(()) => offer.answer(Answer::Ready(line, radiator)),
+                Err(error) => tracing::debug!(%error, "a radiator has not taken a client"),
+            }
+        });
         Ok(())
     }
 

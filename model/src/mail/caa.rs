@@ -1,7 +1,6 @@
 //! CAA records that allow certificates to the home's ACME account only (RFC 8657). Without them, whoever receives the
 //! connections to ports 80 and 443, as a gateway does, can get a certificate for the home's names.
 
-use crate::spec::WebSpec;
 use crate::state::State;
 
 /// The secret with the account's files. It is part of the home's own backup, so a recovered home has the same account.
@@ -31,17 +30,16 @@ pub enum CaaStanding {
 }
 
 impl State {
-    /// The web server's settings, if a gateway may pass connections on to it.
-    pub fn web_behind_gateway(&self) -> Option<&WebSpec> {
-        let spec = self.spec()?;
-        let (_, server, settings) = spec.web_server()?;
-        let passed = self.gateway()?.ports;
-        server.ports.iter().any(|port| passed.contains(&port.published)).then_some(settings)
+    /// Whether the gateway passes on a port of the web server; `None`: it passes on none but the vault's.
+    pub fn gateway_passes_web(&self) -> Option<bool> {
+        let passed = Some(self.gateway()?.ports).filter(|ports| !ports.is_empty())?;
+        Some(self.spec()?.web_server()?.1.ports.iter().any(|port| passed.contains(&port.published)))
     }
 
-    /// `None` without such a gateway, and until the web server has an account.
+    /// `None` until the web server has an account, and while no name needs to lead to a gateway. One that a name leads to
+    /// can answer an authority itself, whichever ports it passes on.
     pub fn caa_binding(&self) -> Option<CaaBinding> {
-        let settings = self.web_behind_gateway()?;
+        let (.., settings) = self.gateway_passes_web().and(self.spec()?.web_server())?;
         let names = self.spec()?.web_names().into_iter().map(|(_, name)| name);
         Some(CaaBinding {
             account: self.acme_account.clone()?,

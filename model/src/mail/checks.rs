@@ -4,7 +4,7 @@ use super::acme::acme_secret;
 use super::findings::{ADDRESS_FINDING, CheckFinding, CheckVerdict};
 use super::{MailEvent, MailView};
 use crate::command::Refusal;
-use crate::name::UnixMs;
+use crate::name::{HomeName, UnixMs};
 use crate::state::Weight;
 use crate::{ServiceName, State};
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,9 @@ pub struct ChecksRecord {
     pub own: Vec<String>,
     /// Whether a person has been told that records can't be written.
     pub is_unwritten: bool,
+    /// The gateway whose address the host's record was last seen to have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<HomeName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -44,6 +47,10 @@ pub enum ChecksChange {
     },
     Written {
         trouble: Option<String>,
+    },
+    /// The host's record now leads to this gateway, or to none. From `Feature::Gateway` on.
+    Routed {
+        gateway: Option<HomeName>,
     },
 }
 
@@ -90,6 +97,11 @@ impl ChecksRecord {
             ChecksChange::Checked { findings, is_shown } => {
                 self.checked_ms = Some(at);
                 self.compare(findings, if *is_shown { Weight::Note } else { Weight::Mail })
+            }
+            ChecksChange::Routed { gateway } => {
+                // Another way is no sign of a dynamic address.
+                (self.gateway, self.address_changed_ms) = (gateway.clone(), None);
+                Vec::new()
             }
             ChecksChange::Written { trouble } => {
                 let was_unwritten = std::mem::replace(&mut self.is_unwritten, trouble.is_some());

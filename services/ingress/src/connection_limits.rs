@@ -1,7 +1,8 @@
 //! How the ingress shares its connections out, so that neither one port nor one client can use up those of the others.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
+use thermidor_model::gateway::source_of;
 use tokio::sync::watch;
 
 /// Where a client connects, and from where.
@@ -12,13 +13,8 @@ pub struct ClientOrigin {
 }
 
 impl ClientOrigin {
-    /// An IPv6 network of 64 bits is one source: a single machine may use all of its addresses.
     pub fn new(port: u16, from: IpAddr) -> Self {
-        let source = match from.to_canonical() {
-            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)).into(),
-            ip => ip,
-        };
-        Self { port, source }
+        Self { port, source: source_of(from) }
     }
 }
 

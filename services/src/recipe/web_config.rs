@@ -36,6 +36,8 @@ pub struct MailFacts {
     pub awaiting_records: BTreeSet<ServiceName>,
     /// Former host names, which have no site, but whose certificates are renewed.
     pub former_hosts: BTreeSet<String>,
+    /// Whether CAA records may allow only the home's own ACME account.
+    pub may_bind_account: bool,
 }
 
 /// Writes the files into the folder that the container sees as `/etc/thermidor`. Returns whether anything changed.
@@ -126,7 +128,7 @@ fn render(
         names.iter().copied().filter(|name| settings.is_signed_at_home(name)).collect();
     let (keeper, signer) = (obtaining(&names), obtaining(&home_names));
     let mut acme = acme_issuer(settings, &mut files);
-    if home.gateway.is_some() && settings.acme.is_none() {
+    if facts.may_bind_account && settings.acme.is_none() {
         // After a failure Caddy would ask only the staging authority, whose account the CAA records don't allow.
         acme["test_ca"] = LETS_ENCRYPT.into();
     }

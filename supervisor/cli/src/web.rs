@@ -69,7 +69,11 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
     let radiator = state.members.values().find(|member| member.role == Role::Radiator);
     report.address = home.address.map(|floating| floating.ip).or(radiator.map(|member| member.address.ip()));
     (report.http_port, report.https_port) = (published(WEB_HTTP), published(WEB_HTTPS));
-    report.gateway = state.web_behind_gateway().and(home.gateway.as_ref()).map(|it| it.via.to_string());
+    report.gateway = home
+        .gateway
+        .as_ref()
+        .filter(|_| state.gateway_passes_web() == Some(true))
+        .map(|it| it.via.to_string());
     let Some(address) = report.address.zip(report.https_port).map(SocketAddr::from) else {
         return Ok(report);
     };
@@ -170,6 +174,7 @@ mod tests {
             address: Some([192, 168, 1, 50].into()),
             http_port: Some(80),
             https_port: Some(443),
+            gateway: None,
             sites: vec![site("notes.example.org", false), site("notes.lan", true)],
             root: Some(RootReport {
                 name: "Thermidor maison".into(),

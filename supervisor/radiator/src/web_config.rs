@@ -26,6 +26,7 @@ pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     let facts = web_config::MailFacts {
         policies: state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect(),
         awaiting_records: awaiting.map(|(name, _)| name.clone()).collect(),
+        may_bind_account: state.acme_account.is_some(),
         former_hosts: state
             .mail_services()
             .flat_map(|(name, _)| state.former_acme_hosts(name))

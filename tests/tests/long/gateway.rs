@@ -29,7 +29,7 @@ struct Commons {
 #[test]
 fn two_closed_homes_get_mail_backups_and_a_recovery_through_a_gateway() -> Result<()> {
     let (mut it, began) = (Commons::bare()?, Instant::now());
-    let steps: [(&str, fn(&mut Commons) -> Result<()>); 9] = [
+    let steps: [(&str, fn(&mut Commons) -> Result<()>); 10] = [
         ("the gateway", Commons::add_gateway),
         ("mail", Commons::set_up_mail),
         ("the web", Commons::sites_see_their_clients),
@@ -37,6 +37,7 @@ fn two_closed_homes_get_mail_backups_and_a_recovery_through_a_gateway() -> Resul
         ("a power cut", Commons::cut_power_under_mail),
         ("a new address", Commons::change_address),
         ("the daily limit", Commons::use_up_the_limit),
+        ("a withdrawn port", Commons::withdraw_port),
         ("a backup", Commons::back_up),
         ("a recovery", Commons::recover),
     ];
@@ -285,6 +286,22 @@ impl Commons {
         })?;
         edit(&self.porte, "sends: 1", "sends: true")?;
         status_says(&self.maison, "outgoing mail waits", false).map(drop)
+    }
+
+    /// The record must not turn to the home's own line, which is closed.
+    fn withdraw_port(&mut self) -> Result<()> {
+        edit(&self.porte, "[25, 80,", "[80,")?;
+        status_says(&self.maison, "no mail arrives: the DNS names the gateway porte", true)?;
+        let log = radiator_of(&self.maison, "mail")?.dir().join("logs/run.log");
+        eventually("the home to leave the record alone", || {
+            ensure!(std::fs::read_to_string(&log)?.contains("`thermidor mail dns --write` confirms that"));
+            Ok(())
+        })?;
+        let record =
+            self.in_internet("knotc --socket /run/internet/knot.sock zone-read example.org mail A")?;
+        ensure!(record.trim().ends_with(&self.gateway.to_string()), "{record}");
+        edit(&self.porte, "[80,", "[25, 80,")?;
+        status_says(&self.maison, "no mail arrives", false).map(drop)
     }
 
     fn back_up(&mut self) -> Result<()> {

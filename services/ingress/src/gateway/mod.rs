@@ -139,12 +139,13 @@ async fn keep_line(
     used: Arc<UsedGateway>,
     shared: Arc<Shared>,
     limits: ClientLimits,
-    standing: watch::Receiver<Standing>,
+    mut standing: watch::Receiver<Standing>,
 ) {
     let (name, mut pause) = (&used.dialer.access.name, RETRY_MIN);
     loop {
         let began = Instant::now();
-        let opened = used.dialer.open().await.map_err(|why| why.to_string());
+        let now = standing.borrow_and_update().clone();
+        let opened = used.dialer.open_idle(now).await.map_err(|why| why.to_string());
         {
             let mut status = used.status.lock();
             match (&opened, &status.offer, &status.failure) {
@@ -160,7 +161,7 @@ async fn keep_line(
         }
         if let Ok(mut line) = opened {
             pause = RETRY_MIN;
-            match line.wait_for_client(standing.clone()).await {
+            match line.wait_for_client(&mut standing).await {
                 Ok(arrival) => {
                     passed_client::spawn(&shared, &limits, &used.dialer.access, line, arrival);
                     continue;

@@ -24,8 +24,8 @@ const REACHED_EVERY: Duration = Duration::from_millis(400);
 const SOMEWHERE_OUTSIDE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
 /// Addresses that a service would trust are replaced by the gateway's own.
-fn ends_of(arrival: Arrival, gateway: IpAddr, published: u16) -> ConnectionEnds {
-    let is_outside = |ip: &IpAddr| is_public(*ip) && is_outsider(*ip);
+fn ends_of(arrival: Arrival, gateway: IpAddr, published: u16, needs_ipv4: bool) -> ConnectionEnds {
+    let is_outside = |ip: &IpAddr| is_public(*ip) && is_outsider(*ip) && (ip.is_ipv4() || !needs_ipv4);
     let gateway = Some(gateway).filter(is_outside).unwrap_or(SOMEWHERE_OUTSIDE);
     let ip = arrival.client.map(|client| client.ip().to_canonical()).filter(is_outside).unwrap_or(gateway);
     let client = SocketAddr::new(ip, arrival.client.map_or(0, |client| client.port()));
@@ -45,7 +45,7 @@ pub(super) fn spawn(
             "closed a connection from the gateway: its port is not accepted"
         );
     };
-    let ends = ends_of(arrival, line.peer, published);
+    let ends = ends_of(arrival, line.peer, published, access.ipv4_ports.contains(&arrival.port));
     let is_welcome =
         limits.has_room(published) && !is_outsider_at_dns(&shared.routes(), published, ends.client.ip());
     let Some(place) =
@@ -128,7 +128,7 @@ mod tests {
     fn a_gateway_can_not_make_a_client_look_local() {
         let seen = |claimed: &str, gateway: &str| {
             let arrival = Arrival { port: 443, client: claimed.parse().ok() };
-            ends_of(arrival, gateway.parse().unwrap(), 443).client.ip().to_string()
+            ends_of(arrival, gateway.parse().unwrap(), 443, claimed.ends_with(":4")).client.ip().to_string()
         };
         assert_eq!(seen("203.0.113.9:1", "198.51.100.1"), "203.0.113.9");
         for claimed in
@@ -136,6 +136,8 @@ mod tests {
         {
             assert_eq!(seen(claimed, "198.51.100.1"), "198.51.100.1", "{claimed}");
         }
+        assert_eq!(seen("[2001:db8::1]:1", "198.51.100.1"), "2001:db8::1");
+        assert_eq!(seen("[2001:db8::1]:4", "2001:db8::2"), "192.0.2.1", "at an app");
         assert_eq!(seen("10.0.0.1:1", "100.64.0.7"), "192.0.2.1", "a gateway in a VPN");
     }
 }

@@ -91,6 +91,8 @@ impl ClosedHome {
             key: porte.key.public(),
             generation: 1,
             own_key,
+            next_key: None,
+            ipv4_ports: Default::default(),
             ports: [(25, home.published)].into(),
             senders: Default::default(),
         };
@@ -200,8 +202,10 @@ async fn a_port_that_the_home_does_not_accept_leads_nowhere() {
     });
     home.publish_routes();
     let closed = ClosedHome::dialled(home).await;
-    assert_eq!(rest(&mut closed.porte.client(CLIENT, 22).await).await.0, b"");
+    let mut client = closed.porte.client(CLIENT, 22).await;
+    assert!(tokio::time::timeout(Duration::from_secs(2), client.read_u8()).await.is_err());
     assert_eq!(connections.load(Ordering::SeqCst), 0);
+    reads(&mut closed.porte.client(CLIENT, 25).await, "hello").await;
 }
 
 #[tokio::test]
@@ -285,4 +289,25 @@ async fn passed_bytes_count_towards_the_friends_limit() {
     client.write_all(&[0; 100_000]).await.unwrap();
     let mut echoed = vec![0; 100_000];
     assert!(tokio::time::timeout(Duration::from_secs(1), client.read_exact(&mut echoed)).await.is_err());
+}
+
+#[tokio::test]
+async fn the_key_of_a_new_kit_is_used_as_soon_as_the_gateway_has_confirmed_it() {
+    let closed = ClosedHome::new(Home::new(echo("hello").await.0, false)).await;
+    let next_key = Some(closed.access.own_key.clone());
+    closed.dial(1, &GatewayAccess { own_key: new_key(), next_key, ..closed.access.clone() }).await.unwrap();
+    reads(&mut closed.porte.client(CLIENT, 25).await, "hello").await;
+}
+
+#[tokio::test]
+async fn one_source_can_not_take_all_places_of_a_home() {
+    let closed = ClosedHome::dialled(Home::new(echo("hello").await.0, false)).await;
+    let mut open = Vec::new();
+    for _ in 0..128 {
+        let mut client = closed.porte.client(CLIENT, 25).await;
+        reads(&mut client, "hello").await;
+        open.push(client);
+    }
+    assert_eq!(rest(&mut closed.porte.client(CLIENT, 25).await).await.0, b"");
+    reads(&mut closed.porte.client([203, 0, 113, 10], 25).await, "hello").await;
 }

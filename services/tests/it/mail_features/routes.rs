@@ -26,7 +26,15 @@ const CUT_OFF: &str = r#"cd /srv/mail/holding/for/maison
     ls -A | wc -l"#;
 
 /// What other servers say, and whether a relay helps.
-const ANSWERS: [(&str, bool); 7] = [
+const ANSWERS: [(&str, bool); 9] = [
+    (
+        "4.4.1 host mx[192.0.2.1] refused to talk to me: 421 4.4.1 the gateway a got no connection to 192.0.2.1: no",
+        true,
+    ),
+    (
+        "4.4.1 host mx[192.0.2.1] refused to talk to me: 421 4.4.1 the gateway a has stopped answering: no",
+        false,
+    ),
     (
         "5.7.1 host x said: 550 5.7.1 Service unavailable, Client host [192.0.2.1] blocked using Spamhaus",
         true,

@@ -1,14 +1,15 @@
 //! The daemon's part in using a gateway: it tells the ingress how to reach it, records what it offers, and reports what
 //! is wrong.
 
-use crate::recovery_kit::kit_for;
+use crate::recovery_kit::{kit, kit_for};
 use anyhow::Context as _;
 use std::time::Duration;
 use thermidor_backup::gateway::GatewayAccess;
 use thermidor_backup::transport::TransportKey;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::{tick, within};
-use thermidor_ingress::{GatewayStatus, IngressStatus};
+use thermidor_ingress::{GatewayStatus, IngressStatus, LastBeat};
+use thermidor_machine::replaced_program::running_process;
 use thermidor_model::gateway::{GatewayOffer, GatewaySpec, PORTS_MAX};
 use thermidor_model::spec::VAULT_PORT;
 use thermidor_model::state::State;
@@ -23,19 +24,24 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long the ingress may be without a line before that is a problem: a gateway's vault restarts faster.
 const AWAY_MAX: Duration = Duration::from_secs(15);
 const PROPOSE_MAX: Duration = Duration::from_secs(5);
-/// The least time between two offers that this radiator records, so that a gateway can't fill the home's log.
-const RECORD_EVERY: Duration = Duration::from_secs(10);
+/// The pause after this radiator has recorded an offer. It doubles each time, so that a gateway can't fill the home's log,
+/// and is the shortest again after the longest has passed without a change.
+const RECORD_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(3600)];
 
 /// How this home reaches its gateway; `None`: it has none.
 pub fn access(node: &Node, state: &State) -> anyhow::Result<Option<GatewayAccess>> {
     let (Some(gateway), Some(spec)) = (state.gateway(), state.spec()) else { return Ok(None) };
-    let kit = kit_for(node, state, gateway.name)?.context("the home has no recovery kit")?;
+    let own_key = kit_for(node, state, gateway.name)?.context("the home has no recovery kit")?.transport()?;
+    let next_key = kit(node)?.map(|newest| newest.transport()).transpose()?.filter(|key| *key != own_key);
+    let of_apps = spec.services.values().filter(|service| service.app.is_some()).flat_map(|app| &app.ports);
     Ok(Some(GatewayAccess {
         name: gateway.name.clone(),
         addresses: gateway.friend.identity.addresses.clone(),
         key: TransportKey(gateway.friend.identity.transport.0),
         generation: state.generation,
-        own_key: kit.transport()?,
+        own_key,
+        next_key,
+        ipv4_ports: of_apps.map(|port| port.published).collect(),
         ports: spec.ports_for_gateway(),
         senders: state.senders_through_gateway().into_iter().cloned().collect(),
     }))
@@ -44,7 +50,7 @@ pub fn access(node: &Node, state: &State) -> anyhow::Result<Option<GatewayAccess
 /// Runs as long as the daemon.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     let mut applied = node.state();
-    let (mut connected_at, mut record_at) = (Instant::now(), Instant::now());
+    let (mut connected_at, mut record_at, mut pause) = (Instant::now(), Instant::now(), Duration::ZERO);
     loop {
         let state = applied.borrow_and_update();
         // A daemon that has just started knows no declaration yet, and the ingress must keep its lines.
@@ -61,7 +67,8 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
             connected_at = Instant::now();
             continue;
         };
-        let status = IngressStatus::read(&paths.run).and_then(|status| status.gateway);
+        let status =
+            IngressStatus::read(&paths.run).filter(|_| is_ingress_alive(&paths)).and_then(|it| it.gateway);
         let status = status.filter(|status| status.via == declared.via);
         if let Some(passage) = status.as_ref().and_then(|status| status.offer.clone()) {
             connected_at = Instant::now();
@@ -69,7 +76,13 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
             let is_new =
                 state.gateway_offer.as_ref() != Some(&offer) && offer.passage.ports.len() <= PORTS_MAX;
             if is_new && Instant::now() >= record_at {
-                record_at = Instant::now() + RECORD_EVERY;
+                let [shortest, longest] = RECORD_PAUSES;
+                pause = if record_at.elapsed() > longest {
+                    shortest
+                } else {
+                    (pause * 2).clamp(shortest, longest)
+                };
+                record_at = Instant::now() + pause;
                 record(&node, offer).await;
             }
         } else if status.is_none() && state.gateway().is_some() {
@@ -80,6 +93,13 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         shared.lock().set_problems(ProblemCode::Gateway, problems.collect());
         tick(LOOK_EVERY).await;
     }
+}
+
+/// Its file outlasts it.
+fn is_ingress_alive(paths: &Paths) -> bool {
+    let beat = running_process(paths, "ingress")
+        .and_then(|pid| LastBeat::of(&paths.run, pid.as_raw_nonzero().get()));
+    beat.is_some_and(|beat| !beat.is_overdue())
 }
 
 async fn record(node: &Node, offer: GatewayOffer) {
@@ -139,6 +159,21 @@ fn problems(state: &State, declared: &GatewaySpec, seen: &Seen) -> Vec<Problem> 
     if !lacking.is_empty() {
         let text = format!("the gateway {via} does not pass on port {}", lacking.join(", "));
         all.push(problem(text, format!("{terms}, or change `gateway.ports`")));
+    }
+    let receives = state.mail_gateway().is_some_and(|gateway| gateway.receives == Some(true));
+    for (service, settings) in state.mail_services() {
+        if !receives
+            && state.mail.get(service).is_some_and(|records| records.checks.gateway.as_ref() == Some(via))
+        {
+            let text =
+                format!("no mail arrives: the DNS names the gateway {via}, which does not pass on port 25");
+            all.push(problem(text, format!("{terms}, or change the records with `thermidor mail dns`")));
+        } else if receives && settings.features.acme && state.gateway_passes_web() != Some(true) {
+            let text = format!(
+                "{service} gets no certificate, because the gateway {via} does not pass on port 80 or 443"
+            );
+            all.push(problem(text, format!("{terms}, or give mail another `certificate:`")));
+        }
     }
     if declared.sends == Some(true) && offer.sends_a_day == 0 {
         let text = format!("outgoing mail waits, because the gateway {via} has not agreed to send it");

@@ -8,6 +8,7 @@ use thermidor_backup::transport::WithPort;
 use thermidor_dns::{DnsError, Kind, Resolver, greeting};
 use thermidor_friends::friends::gateway::access;
 use thermidor_model::gateway::{MailGateway, is_public};
+use thermidor_model::spec::MailSpec;
 
 /// Its public IPv4 addresses, as the internet sees them.
 pub(super) async fn addresses(gateway: &MailGateway, resolver: &Resolver) -> Result<Vec<IpAddr>, String> {
@@ -27,6 +28,18 @@ pub(super) async fn addresses(gateway: &MailGateway, resolver: &Resolver) -> Res
     all.sort();
     all.dedup();
     if all.is_empty() { Err(format!("the gateway {name} has no public IPv4 address")) } else { Ok(all) }
+}
+
+/// Whether mail is to arrive at the gateway. Addresses that a person has given may be another machine's.
+pub(super) async fn receives(
+    settings: &MailSpec,
+    gateway: Option<&MailGateway>,
+    resolver: &Resolver,
+) -> bool {
+    let Some(gateway) = gateway.filter(|gateway| gateway.receives == Some(true)) else { return false };
+    let given = super::lookup::given_addresses(settings);
+    given.is_empty()
+        || addresses(gateway, resolver).await.is_ok_and(|own| own.iter().any(|ip| given.contains(ip)))
 }
 
 /// The first line of a mail server, to which the gateway connects.

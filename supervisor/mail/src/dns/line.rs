@@ -73,7 +73,7 @@ async fn gateway_facts(
     arriving: Option<&mut AddressFacts>,
     [is_line_open, is_gateway_open]: [bool; 2],
 ) -> GatewayFacts {
-    let (receives, sends) = (gateway.receives == Some(true), gateway.sends);
+    let (receives, sends) = (gateway::receives(settings, Some(&gateway), resolver).await, gateway.sends);
     let mut seen_from = Vantage::Home;
     if let Some(AddressFacts { address, incoming: Some(greeting), .. }) = arriving {
         if receives && (is_line_open || greeting.is_ok()) {

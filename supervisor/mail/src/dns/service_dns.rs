@@ -13,6 +13,7 @@ use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding, plan};
 use thermidor_model::mail::dns_records::{RecordInputs, RecordKind, RecordPurpose, WantedRecord, wanted};
 use thermidor_model::mail::findings::{self, CheckFinding, GIVE_ADDRESS};
 use thermidor_model::mail::{MailChange, sts};
+use thermidor_model::name::HomeName;
 use thermidor_model::spec::{DnsProviderSpec, MailSpec};
 use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command};
@@ -35,6 +36,10 @@ pub(super) struct ZonesOutcome {
     pub records: Vec<PlannedRecord>,
     pub written: Vec<String>,
     pub failures: Vec<String>,
+}
+
+fn is_ipv4_address(planned: &PlannedRecord) -> bool {
+    planned.record.purpose == RecordPurpose::Address && planned.record.kind == RecordKind::A
 }
 
 /// All inputs but the addresses.
@@ -63,6 +68,8 @@ pub(super) struct ServiceDns<'a> {
     pub settings: MailSpec,
     pub inputs: RecordInputs,
     addresses: Result<Vec<IpAddr>, String>,
+    /// The gateway at which mail is to arrive.
+    receiver: Option<HomeName>,
     resolver: Resolver,
 }
 
@@ -81,12 +88,14 @@ impl<'a> ServiceDns<'a> {
         let is_at_router = lookup::is_at_router(&settings, inputs.gateway.as_ref());
         inputs.addresses =
             lookup::arriving(is_at_router, addresses.clone().unwrap_or_default(), &known).await;
-        if let Some(gateway) = inputs.gateway.as_ref().filter(|it| it.sends && it.receives == Some(false)) {
+        let receives = super::gateway::receives(&settings, inputs.gateway.as_ref(), &resolver).await;
+        let receiver = inputs.gateway.as_ref().filter(|_| receives).map(|gateway| gateway.name.clone());
+        if let Some(gateway) = inputs.gateway.as_ref().filter(|it| it.sends && !receives) {
             // The checks report a failure.
             inputs.sending_addresses =
                 super::gateway::addresses(gateway, &resolver).await.unwrap_or_default();
         }
-        Ok(Self { parts, service, settings, inputs, addresses, resolver })
+        Ok(Self { parts, service, settings, inputs, addresses, receiver, resolver })
     }
 
     pub(super) fn provider(&self) -> Option<&DnsProviderSpec> {
@@ -163,6 +172,15 @@ impl<'a> ServiceDns<'a> {
         if is_known { Ok(()) } else { self.note(ChecksChange::Own { addresses, backup_hosts }).await }
     }
 
+    /// Records the way that mail takes, once the host's record has the address of that way.
+    async fn note_way(&self, records: &[PlannedRecord]) -> Result<(), CommandError> {
+        let is_right = records.iter().any(|it| is_ipv4_address(it) && it.standing == RecordStanding::Right);
+        if !is_right || self.record().gateway == self.receiver {
+            return Ok(());
+        }
+        self.note(ChecksChange::Routed { gateway: self.receiver.clone() }).await
+    }
+
     pub(super) async fn show(&self) -> Result<ZonesOutcome, CommandError> {
         let zones = MailZones::open(&self.settings, &self.resolver, self.writer().await?).await;
         let records = self.plan(&zones, &wanted(&self.settings, &self.inputs), false).await;
@@ -180,6 +198,7 @@ impl<'a> ServiceDns<'a> {
             line::findings(self.parts, &self.settings, &self.resolver, &self.addresses, Some(&record)),
             records
         );
+        self.note_way(&records).await?;
         all.extend(findings::of_records(&records, self.provider().is_some()));
         self.note(ChecksChange::Checked { findings: all.clone(), is_shown }).await?;
         Ok(all)
@@ -209,9 +228,24 @@ impl<'a> ServiceDns<'a> {
             });
         }
         let mut outcome = ZonesOutcome::default();
+        // A gateway's offer alone must not take the home's mail there, or back to a line that is closed.
+        if scope == WriteScope::Automatic && self.record().gateway != self.receiver {
+            let planned = self.plan(&zones, &records, false).await;
+            if planned.iter().any(|it| is_ipv4_address(it) && it.standing == RecordStanding::Differs) {
+                records.retain(|record| record.purpose != RecordPurpose::Address);
+                let way = self
+                    .receiver
+                    .as_ref()
+                    .map_or("the home's own line".into(), |name| format!("the gateway {name}"));
+                outcome.failures.push(format!(
+                    "mail is to arrive at {way} from now on: `thermidor mail dns --write` confirms that"
+                ));
+            }
+        }
         if self.write_round(&zones, &records, scope, &mut outcome).await && outcome.failures.is_empty() {
             self.write_round(&zones, &records, scope, &mut outcome).await;
         }
+        self.note_way(&outcome.records).await?;
         Ok(outcome)
     }
 
