@@ -184,7 +184,7 @@ fn listed_servers(resolv_conf: &str) -> Vec<SocketAddr> {
 }
 
 /// A socket that hears only this peer.
-pub(crate) async fn udp_to(peer: SocketAddr) -> io::Result<UdpSocket> {
+async fn udp_to(peer: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr =
         if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;

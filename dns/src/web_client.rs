@@ -2,7 +2,7 @@
 
 use crate::{DnsError, Kind, Resolver};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::{Client, ClientBuilder, RequestBuilder, StatusCode};
+use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -36,24 +36,37 @@ pub(crate) fn client(resolver: &Resolver, kind: Kind) -> Result<Client, DnsError
 
 /// The body of the answer; `None` if there is no such page.
 pub(crate) async fn body(request: RequestBuilder) -> Result<Option<String>, DnsError> {
+    let (host, response) = send(request).await?;
+    match response.status() {
+        StatusCode::NOT_FOUND => Ok(None),
+        status if !status.is_success() => Err(DnsError::new(format!("{host} answers {status}"))),
+        _ => text(&host, response).await.map(Some),
+    }
+}
+
+/// The answer's status and body, also of a failure.
+pub(crate) async fn answer(request: RequestBuilder) -> Result<(StatusCode, String), DnsError> {
+    let (host, response) = send(request).await?;
+    Ok((response.status(), text(&host, response).await?))
+}
+
+async fn send(request: RequestBuilder) -> Result<(String, Response), DnsError> {
     let (client, request) = request.build_split();
     let request = request.map_err(|e| DnsError::at("HTTP", &e))?;
     let host = request.url().host_str().unwrap_or_default().to_owned();
-    let failed = |e: reqwest::Error| DnsError::at(&host, &e);
-    let mut response = client.execute(request).await.map_err(failed)?;
-    match response.status() {
-        StatusCode::NOT_FOUND => return Ok(None),
-        status if !status.is_success() => return Err(DnsError::new(format!("{host} answers {status}"))),
-        _ => {}
-    }
+    let response = client.execute(request).await.map_err(|e| DnsError::at(&host, &e))?;
+    Ok((host, response))
+}
+
+async fn text(host: &str, mut response: Response) -> Result<String, DnsError> {
     let mut bytes = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(failed)? {
+    while let Some(chunk) = response.chunk().await.map_err(|e| DnsError::at(host, &e))? {
         bytes.extend_from_slice(&chunk);
         if bytes.len() > BODY_MAX_BYTES {
             return Err(DnsError::new(format!("the answer of {host} is too long")));
         }
     }
-    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 #[cfg(test)]

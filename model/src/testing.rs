@@ -130,6 +130,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         volumes: [(box_volume(), volume)].into(),
         notify: None,
         silence: Default::default(),
+        router_forwards: false,
         backup_up: Vec::new(),
         registries: Default::default(),
         page: None,

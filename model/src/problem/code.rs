@@ -67,6 +67,8 @@ crate::open_enum! {
         Heat = "heat",
         HomeAssistant = "home-assistant",
         PortBlocked = "port-blocked",
+        /// With `router: forward`, the router does not forward a port, or that can't help.
+        RouterForwards = "router-forwards",
         ClientsUnseen = "clients-unseen",
         StepFailed = "step-failed",
         /// Files are kept outside of what is replicated or backed up, or in place of delivered ones.

@@ -20,6 +20,9 @@ pub struct HomeSpec {
     pub formerly: Option<HomeName>,
     /// `address:`, the floating address: the router forwards its ports there.
     pub address: Option<AddressSpec>,
+    /// `router: forward`: the home keeps those forwards itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub router_forwards: bool,
     /// `radiators:`
     pub radiators: BTreeMap<RadiatorName, RadiatorSpec>,
     /// `placement:`

@@ -115,6 +115,7 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     if state.home.is_none() || state.has(Feature::Verdict) {
         return None;
     }
+    let router = new.router_forwards.then(|| "router".to_owned());
     let url =
         new.notify.as_ref().and_then(|notify| notify.urls().next()).map(|(key, _)| format!("notify.{key}"));
     let of_radiator = new.radiators.iter().find_map(|(name, RadiatorSpec { comfort, heating, .. })| {
@@ -127,7 +128,11 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
         keys.iter().find(|(_, is_used)| *is_used).map(|(key, _)| format!("radiators.{name}.{key}"))
     });
     let limit = new.heating.energy.limit.as_ref().map(|_| "energy.limit".to_owned());
-    let path = url.or(of_radiator).or(limit).or_else(|| new.silence.first().map(|_| "silence".to_owned()));
+    let path = router
+        .or(url)
+        .or(of_radiator)
+        .or(limit)
+        .or_else(|| new.silence.first().map(|_| "silence".to_owned()));
     let path = path.or_else(|| new.first_key_of_gateways());
     let path =
         path.or_else(|| new.first_key_of_work()).or_else(|| new.page.as_ref().map(|_| "page".to_owned()))?;

@@ -134,6 +134,7 @@ const REFUSED: &[(&str, &str)] = &[
 pub(super) const READ_TOP_KEYS: &[&str] = &[
     "home",
     "address",
+    "router",
     "radiators",
     "placement",
     "services",

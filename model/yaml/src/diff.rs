@@ -177,6 +177,12 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
         foreign_network(new, state).unwrap_or_else(|| "clients must use the new address".into());
     out.field("address".into(), address(old), address(Some(new)), &consequence);
     out.refusals.extend(taken_address(new, state));
+    let router = |spec: &HomeSpec| if spec.router_forwards { "forward".to_owned() } else { String::new() };
+    let consequence = match new.router_forwards {
+        true => "the internet can reach mail, the vault and public sites",
+        false => "the forwards that the home has made are removed",
+    };
+    out.field("router".into(), old.map(router).unwrap_or_default(), router(new), consequence);
     heating::of_home(old, new, &mut out);
     radiators(old, new, state, &mut out);
     placement(old, new, &mut out);

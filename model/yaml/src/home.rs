@@ -84,6 +84,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let formerly = fields.take("formerly");
     let formerly = formerly.and_then(|n| name::<HomeName>(text(n, "formerly", findings)?, n.place, findings));
     let address = fields.take("address").and_then(|n| address(n, findings));
+    let router_forwards = fields.take("router").is_some_and(|n| super::router::read(n, address, findings));
     let placement = fields.take("placement").map_or_else(PlacementSpec::default, |n| placement(n, findings));
     let radiators: BTreeMap<RadiatorName, _> = section(&mut fields, "radiators", findings)
         .into_iter()
@@ -138,6 +139,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         home: home?,
         formerly,
         address,
+        router_forwards,
         radiators: drafts.radiators.into_iter().filter_map(|(n, (_, r))| Some((n, r?))).collect(),
         placement,
         services: services.iter().map(|(n, d)| (n.clone(), d.spec.clone())).collect(),

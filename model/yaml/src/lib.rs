@@ -39,6 +39,7 @@ mod radiator;
 mod recipe;
 mod registries;
 mod room;
+mod router;
 mod schedule;
 mod schema;
 mod sealed_text;

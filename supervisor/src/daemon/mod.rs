@@ -15,6 +15,7 @@ mod page;
 mod probes;
 mod readdress;
 mod revoke_member;
+mod router_forwards;
 mod step_down;
 mod updates;
 mod upgrade;
@@ -135,6 +136,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(probes::run(probes));
     tasks.spawn(thermidor_radiator::silent_services::run(node.clone(), shared.clone()));
     tasks.spawn(thermidor_radiator::memory_kills::run(node.clone(), shared.clone()));
+    tasks.spawn(router_forwards::run(node.clone(), shared.clone()));
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));

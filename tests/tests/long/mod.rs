@@ -20,6 +20,7 @@ mod new_image;
 mod openapi;
 mod package_upgrade;
 mod page_browser;
+mod router_forwards;
 mod search;
 mod shrinking_home;
 mod superseded_home;

@@ -41,6 +41,9 @@ struct Home {
     formerly: Option<String>,
     /// The home's floating address, with the prefix length of its network: `192.168.1.50/24`.
     address: Option<String>,
+    /// `forward`: the home asks the router to forward the ports of mail, web and vault to `address`, by NAT-PMP or
+    /// UPnP. Default: `manual`.
+    router: Option<Router>,
     /// The radiators, by name.
     radiators: Option<BTreeMap<String, Radiator>>,
     /// When a service may move for heat.
@@ -106,6 +109,13 @@ struct Page {
     family_range: Option<Vec<f64>>,
     /// What it calls radiators, services and apps: `salon: Living room`.
     titles: Option<BTreeMap<String, String>>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+enum Router {
+    Forward,
+    Manual,
 }
 
 #[derive(JsonSchema)]

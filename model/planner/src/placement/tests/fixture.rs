@@ -69,6 +69,7 @@ pub fn home_spec() -> HomeSpec {
         volumes: [(maildir(), testing::volume_spec(1 << 30, 3))].into(),
         notify: None,
         silence: Default::default(),
+        router_forwards: false,
         backup_up: Vec::new(),
         registries: Default::default(),
         page: None,

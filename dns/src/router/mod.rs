@@ -1,0 +1,81 @@
+//! Talks to the home's router by NAT-PMP (RFC 6886) or UPnP: asks for its outer address, and keeps port forwards.
+
+mod forwards;
+mod nat_pmp;
+#[cfg(test)]
+mod tests;
+mod upnp;
+
+pub use forwards::{ForwardKeeper, ForwardOutcome};
+
+use crate::DnsError;
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+use upnp::Upnp;
+
+const NAT_PMP_PORT: u16 = 5351;
+const SSDP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(239, 255, 255, 250)), 1900);
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// A port of the router's outer address, and the port at home to which it leads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Forward {
+    pub outer: u16,
+    pub inner: u16,
+    pub udp: bool,
+}
+
+impl fmt::Display for Forward {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.outer, if self.udp { "/udp" } else { "" })
+    }
+}
+
+/// Where the router is asked, and from which address.
+#[derive(Debug, Clone, Copy)]
+struct RouterContact {
+    from: Ipv4Addr,
+    nat_pmp: SocketAddr,
+    ssdp: SocketAddr,
+}
+
+impl RouterContact {
+    fn of_default_route(from: Ipv4Addr) -> Result<Self, DnsError> {
+        let path = "/proc/net/route";
+        let routes = std::fs::read_to_string(path).map_err(|e| DnsError::at(path, &e))?;
+        let router = gateway(&routes).ok_or_else(|| DnsError::new("this machine has no router for IPv4"))?;
+        Ok(Self { from, nat_pmp: SocketAddr::new(router, NAT_PMP_PORT), ssdp: SSDP })
+    }
+
+    fn router(&self) -> IpAddr {
+        self.nat_pmp.ip()
+    }
+}
+
+/// Changes nothing at the router.
+pub async fn outer_address() -> Result<IpAddr, DnsError> {
+    ask(RouterContact::of_default_route(Ipv4Addr::UNSPECIFIED)?).await
+}
+
+async fn ask(contact: RouterContact) -> Result<IpAddr, DnsError> {
+    let address = match nat_pmp::greet(contact).await.ok().and_then(|greeting| greeting.outer) {
+        Some(address) => Some(address),
+        None => async { Upnp::find(contact).await.ok()?.outer_address().await.ok()? }.await,
+    };
+    address.ok_or_else(|| DnsError::new("the router does not tell its outer address"))
+}
+
+fn gateway(routes: &str) -> Option<IpAddr> {
+    routes.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, "00000000", gateway, ..] if gateway != "00000000" => {
+            Some(u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes().into())
+        }
+        _ => None,
+    })
+}
+
+/// The reasons for a refusal that both protocols have.
+const NOT_ALLOWED: &str = "its settings do not allow it";
+const TAKEN: &str = "it is in use there, or forwarded to another machine";
+const NO_ROOM: &str = "it has no room for more forwards";

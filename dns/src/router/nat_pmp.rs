@@ -1,0 +1,95 @@
+//! The requests of NAT-PMP (RFC 6886). A router forwards only to the address that has asked.
+
+use super::{ANSWER_MAX, Forward, NO_ROOM, NOT_ALLOWED, RouterContact, TAKEN};
+use crate::DnsError;
+use crate::error::within;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+use tokio::net::UdpSocket;
+
+/// A request is first repeated after this time, and then after twice as long each time.
+const REPEAT_FIRST: Duration = Duration::from_millis(250);
+/// The result of a router that has no outer address. miniupnpd also says so of a private one.
+const NETWORK_FAILURE: u16 = 3;
+
+pub(super) struct Greeting {
+    pub outer: Option<IpAddr>,
+    /// How long the router has had its table of forwards.
+    pub age: Duration,
+}
+
+pub(super) async fn greet(contact: RouterContact) -> Result<Greeting, DnsError> {
+    let (result, rest) = exchange(contact, &[0, 0]).await?;
+    let outer = match (result, rest.as_slice()) {
+        (0, &[_, _, _, _, a, b, c, d]) => Some(Ipv4Addr::new(a, b, c, d)).filter(|ip| !ip.is_unspecified()),
+        (0, _) => return Err(malformed()),
+        (NETWORK_FAILURE, _) => None,
+        _ => return Err(refusal(result)),
+    };
+    let age_s = u32::from_be_bytes(*rest.first_chunk().ok_or_else(malformed)?);
+    Ok(Greeting { outer: outer.map(IpAddr::V4), age: Duration::from_secs(age_s.into()) })
+}
+
+/// Makes or renews a forward, and returns the lease that the router has granted.
+pub(super) async fn add(contact: RouterContact, forward: Forward, lease_s: u32) -> Result<u32, DnsError> {
+    match map(contact, forward, lease_s).await? {
+        (_, 0) => Err(DnsError::new("it grants a lease of 0 seconds")),
+        (outer, granted_s) if outer == forward.outer => Ok(granted_s),
+        // The router may choose another port, where no client would look.
+        _ => remove(contact, forward).await.and(Err(DnsError::new(TAKEN))),
+    }
+}
+
+pub(super) async fn remove(contact: RouterContact, forward: Forward) -> Result<(), DnsError> {
+    map(contact, Forward { outer: 0, ..forward }, 0).await.map(drop)
+}
+
+/// Returns the outer port and the lease.
+async fn map(contact: RouterContact, forward: Forward, lease_s: u32) -> Result<(u16, u32), DnsError> {
+    let head = [0, if forward.udp { 1 } else { 2 }, 0, 0];
+    let (inner, outer) = (forward.inner.to_be_bytes(), forward.outer.to_be_bytes());
+    let (result, rest) =
+        exchange(contact, &[&head[..], &inner, &outer, &lease_s.to_be_bytes()].concat()).await?;
+    match (result, rest.as_slice()) {
+        (0, &[_, _, _, _, i, j, o, p, a, b, c, d]) if [i, j] == inner => {
+            Ok((u16::from_be_bytes([o, p]), u32::from_be_bytes([a, b, c, d])))
+        }
+        (0, _) => Err(malformed()),
+        _ => Err(refusal(result)),
+    }
+}
+
+/// Returns the answer's result and what follows it. With a socket for each request, no late answer is mistaken.
+async fn exchange(contact: RouterContact, request: &[u8]) -> Result<(u16, Vec<u8>), DnsError> {
+    let talk = async {
+        let socket = UdpSocket::bind((contact.from, 0)).await?;
+        socket.connect(contact.nat_pmp).await?;
+        let (mut answer, mut patience) = ([0; 64], REPEAT_FIRST);
+        loop {
+            socket.send(request).await?;
+            match tokio::time::timeout(patience, socket.recv(&mut answer)).await {
+                Ok(count) => return Ok(answer[..count?].to_vec()),
+                Err(_) => patience *= 2,
+            }
+        }
+    };
+    match within(ANSWER_MAX, contact.router(), talk).await?.as_slice() {
+        [0, operation, high, low, rest @ ..] if *operation == request[1] + 128 => {
+            Ok((u16::from_be_bytes([*high, *low]), rest.to_vec()))
+        }
+        _ => Err(malformed()),
+    }
+}
+
+fn malformed() -> DnsError {
+    DnsError::new("its answer is not valid NAT-PMP")
+}
+
+fn refusal(result: u16) -> DnsError {
+    match result {
+        2 => DnsError::new(NOT_ALLOWED),
+        NETWORK_FAILURE => DnsError::new("it reports a failure of its network"),
+        4 => DnsError::new(NO_ROOM),
+        _ => DnsError::new(format!("it answers with NAT-PMP's error {result}")),
+    }
+}

@@ -1,0 +1,216 @@
+//! `router: forward`: the radiator that has the floating address keeps the router's forwards to it. A router lets only
+//! that address ask for them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::time::{Duration, Instant};
+use thermidor_dns::DnsError;
+use thermidor_dns::public_address::is_private;
+use thermidor_dns::router::{Forward, ForwardKeeper, ForwardOutcome};
+use thermidor_model::spec::{HomeSpec, RecipeSpec};
+use thermidor_model::{NodeId, Problem, ProblemCode, State};
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use thermidor_services::recipe::publications::{PortKind, publications};
+use tracing::warn;
+
+/// How soon to look again whether the guard has added the address.
+const ADDRESS_AGAIN: Duration = Duration::from_secs(1);
+
+/// What the holder of the floating address has to keep.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct ForwardDuty {
+    to: Ipv4Addr,
+    forwards: BTreeSet<Forward>,
+}
+
+pub async fn run(node: Node, shared: SharedObserved) {
+    let mut applied = node.state();
+    let mut keeping: Option<(Ipv4Addr, ForwardKeeper)> = None;
+    loop {
+        let state = applied.borrow();
+        let now = duty(&state, node.id());
+        if let Some((to, keeper)) = keeping.take_if(|(to, _)| now.as_ref().is_none_or(|now| now.to != *to)) {
+            // After a move the next holder needs the same forwards.
+            if floating_ipv4(&state) != Some(to) {
+                remove_all(keeper, to).await;
+            }
+        }
+        let (problem, pause) = match &now {
+            Some(ForwardDuty { to, forwards }) => {
+                let (_, keeper) = keeping.get_or_insert_with(|| (*to, ForwardKeeper::new(*to)));
+                keep(keeper, *to, forwards).await
+            }
+            None => (None, Duration::MAX),
+        };
+        shared.lock().set_problems(ProblemCode::RouterForwards, Vec::from_iter(problem));
+        tokio::select! {
+            changed = applied.wait_for(|state| duty(state, node.id()) != now) => if changed.is_err() { return },
+            () = tokio::time::sleep(pause) => {}
+        }
+    }
+}
+
+/// One round; returns what is wrong, and the time until the next.
+async fn keep(
+    keeper: &mut ForwardKeeper,
+    to: Ipv4Addr,
+    wanted: &BTreeSet<Forward>,
+) -> (Option<Problem>, Duration) {
+    if wanted.is_empty() && keeper.is_idle() {
+        return (None, Duration::MAX);
+    }
+    // An address that stays away is reported by the guard.
+    if UdpSocket::bind((to, 0)).is_err_and(|e| e.kind() == std::io::ErrorKind::AddrNotAvailable) {
+        return (None, ADDRESS_AGAIN);
+    }
+    let outcome = keeper.keep(wanted, Instant::now()).await;
+    (problem(to, wanted, outcome), keeper.pause(Instant::now()))
+}
+
+/// Works only while the former floating address is still here.
+async fn remove_all(mut keeper: ForwardKeeper, to: Ipv4Addr) {
+    if keeper.is_idle() {
+        return;
+    }
+    let why = match keeper.keep(&BTreeSet::new(), Instant::now()).await {
+        Ok(outcome) if outcome.remaining.is_empty() => return,
+        Ok(outcome) => with_reasons(&outcome.remaining),
+        Err(why) => why.to_string(),
+    };
+    warn!("the router's forwards to the former address {to} stay until their leases end: {why}");
+}
+
+fn floating_ipv4(state: &State) -> Option<Ipv4Addr> {
+    match state.spec()?.address?.ip {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
+    }
+}
+
+fn duty(state: &State, node: NodeId) -> Option<ForwardDuty> {
+    let to = floating_ipv4(state).filter(|_| state.address.holder == Some(node))?;
+    Some(ForwardDuty { to, forwards: wanted_forwards(state.spec()?) })
+}
+
+/// The ports of mail and vault, and those of the web server if it has a site for the internet.
+fn wanted_forwards(spec: &HomeSpec) -> BTreeSet<Forward> {
+    let mut by_outer_port = BTreeMap::new();
+    for service in spec.services.values().filter(|_| spec.router_forwards) {
+        let is_web = match &service.recipe {
+            Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_)) => false,
+            Some(RecipeSpec::Web(web)) if spec.web_names().iter().any(|(_, it)| !web.is_for_lan_only(it)) => {
+                true
+            }
+            _ => continue,
+        };
+        for port in publications(service).into_iter().filter(|port| port.kind != PortKind::Inner) {
+            // Browsers and certificate authorities come to 80 and 443, wherever the web server is published.
+            let outer = if is_web { port.target } else { port.published };
+            let udp = port.kind == PortKind::Udp;
+            by_outer_port.entry((outer, udp)).or_insert(Forward { outer, inner: port.published, udp });
+        }
+    }
+    by_outer_port.into_values().collect()
+}
+
+fn problem(
+    to: Ipv4Addr,
+    wanted: &BTreeSet<Forward>,
+    outcome: Result<ForwardOutcome, DnsError>,
+) -> Option<Problem> {
+    let advised = |text, hint: &str| Some(Problem::new(ProblemCode::RouterForwards, text).advise(". ", hint));
+    let stay = "A forward ends by itself within an hour; to close it now, remove it in the router's settings";
+    let friend = "let a friend with a public address pass connections on, with `gateway:` in home.yaml";
+    let by_hand = format!("or forward the ports to {to} by hand and remove `router: forward` from home.yaml");
+    let outcome = match outcome {
+        Ok(outcome) => outcome,
+        Err(why) if wanted.is_empty() => {
+            return advised(format!("can't ask the router to remove its forwards to {to} ({why})"), stay);
+        }
+        Err(why) => {
+            let text = format!("can't ask the router to forward {} ({why})", ports(wanted));
+            return advised(text, &format!("Switch on NAT-PMP or UPnP in the router's settings, {by_hand}"));
+        }
+    };
+    match outcome.outer {
+        Some(outer) if is_private(outer) && !wanted.is_empty() => advised(
+            format!(
+                "the router's outer address {outer} is behind another NAT, so its forwards don't reach the internet"
+            ),
+            &format!("Ask the provider for a public IPv4 address, or {friend}"),
+        ),
+        None if !wanted.is_empty() => advised(
+            "the router has no public address, so its forwards don't reach the internet".into(),
+            &format!("If its line is up, it is behind another NAT: {friend}"),
+        ),
+        _ if !outcome.refused.is_empty() => advised(
+            format!("the router refuses to forward {}", with_reasons(&outcome.refused)),
+            &format!("Allow that in the router's settings for NAT-PMP or UPnP, {by_hand}"),
+        ),
+        _ if !outcome.remaining.is_empty() => advised(
+            format!("the router refuses to stop forwarding {}", with_reasons(&outcome.remaining)),
+            stay,
+        ),
+        _ => None,
+    }
+}
+
+fn ports(forwards: &BTreeSet<Forward>) -> String {
+    let list: Vec<String> = forwards.iter().map(Forward::to_string).collect();
+    format!("{} {}", if list.len() == 1 { "port" } else { "ports" }, list.join(", "))
+}
+
+/// `ports 25, 443 (a reason) and port 80 (another)`.
+fn with_reasons(forwards: &BTreeMap<Forward, DnsError>) -> String {
+    let mut by_reason: BTreeMap<String, BTreeSet<Forward>> = BTreeMap::new();
+    for (forward, why) in forwards {
+        by_reason.entry(why.to_string()).or_default().insert(*forward);
+    }
+    by_reason
+        .iter()
+        .map(|(why, forwards)| format!("{} ({why})", ports(forwards)))
+        .collect::<Vec<_>>()
+        .join(" and ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn forwards(top: &str, site: &str) -> Vec<String> {
+        let text = format!(
+            "home: maison\naddress: 10.0.0.50/24\n{top}\nradiators: {{ salon: {{ heats: room, power: 35 }} }}\n\
+             services:\n  wiki: {{ image: wiki, ports: [ \"8080:80\" ], web: {{ name: {site}, port: 80 }} }}\n  \
+             web: {{ recipe: web, ports: [ \"81:80\", \"444:443\" ] }}\n  \
+             mail: {{ recipe: mail, settings: {{ domain: example.org }}, volumes: [ \"mail:/srv/mail\" ] }}\n  \
+             vault: {{ recipe: vault, settings: {{ lend: 1m }}, volumes: [ \"vault:/srv/vault\" ] }}\n\
+             volumes: {{ mail: {{ size: 1g }}, vault: {{ size: 1g }} }}\n"
+        );
+        let (spec, _) =
+            thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files).unwrap();
+        wanted_forwards(&spec).iter().map(|forward| format!("{forward} to {}", forward.inner)).collect()
+    }
+
+    #[test]
+    fn only_mail_the_vault_and_a_web_server_with_public_sites_are_opened() {
+        assert_eq!(forwards("", "wiki.example.org"), [""; 0]);
+        let same = [25, 465, 587, 993, 7746].map(|port| format!("{port} to {port}"));
+        assert_eq!(forwards("router: forward", "wiki.lan"), same);
+        let mut with_web = forwards("router: forward", "wiki.example.org");
+        with_web.retain(|forward| !same.contains(forward));
+        assert_eq!(with_web, ["80 to 81", "443 to 444", "443/udp to 444"]);
+    }
+
+    #[test]
+    fn a_router_that_tells_a_private_address_is_reported_although_it_forwards() {
+        let wanted = [Forward { outer: 25, inner: 25, udp: false }].into();
+        let said = |outer: [u8; 4]| {
+            let outcome = ForwardOutcome { outer: Some(outer.into()), ..ForwardOutcome::default() };
+            problem([10, 0, 0, 50].into(), &wanted, Ok(outcome)).map(|problem| problem.to_string())
+        };
+        assert_eq!(said([192, 0, 2, 1]), None);
+        let said = said([100, 64, 0, 2]).unwrap();
+        assert!(said.contains("100.64.0.2 is behind another NAT") && said.contains("`gateway:`"), "{said}");
+    }
+}
