@@ -66,7 +66,7 @@ mutants:
 # Measures, beside other programs in the same run; BENCH=consensus runs one group.
 bench:
 	scripts/setup etcd:etcd-server etcdctl:etcd-client /usr/bin/time:time glusterd:glusterfs-server fio:fio haproxy:haproxy
-	scripts/setup --only pg_createcluster:postgresql socat:socat
+	scripts/setup --only pg_createcluster:postgresql socat:socat ssh:openssh-client
 	cargo build --release -p thermidor -p thermidor-lab -p thermidor-bench
 	target/release/thermidor-bench $(BENCH)
 

@@ -12,6 +12,7 @@ pub mod failover;
 pub mod figures;
 pub mod footprint;
 pub mod friends;
+pub mod gateway;
 mod group;
 pub mod heat;
 pub mod ingress;
@@ -50,6 +51,7 @@ pub const GROUPS: &[Group] = &[
     footprint::GROUP,
     scale::GROUP,
     ingress::GROUP,
+    gateway::GROUP,
     page::GROUP,
     heat::GROUP,
     jobs::GROUP,
