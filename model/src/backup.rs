@@ -5,6 +5,7 @@ use crate::Feature;
 use crate::backup_order::BackupOrder;
 use crate::name::{HomeName, NodeId, ServiceName, UnixMs};
 use crate::sentences::older;
+use crate::spread::SpreadRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -26,6 +27,9 @@ pub struct BackupSpec {
     pub every_ms: u64,
     /// Friends, in the order written.
     pub to: Vec<HomeName>,
+    /// Friends that hold a share each; empty: there are only the full copies of `to`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spread: Vec<HomeName>,
     /// Times of day at which backups may begin; empty: at any time.
     pub windows: Vec<Window>,
     /// Interval of test restores, ms; 0: never.
@@ -37,6 +41,13 @@ pub struct BackupSpec {
     /// `while:`; `None`: see [`HomeSpec::backup_mode`](crate::spec::HomeSpec::backup_mode).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<BackupMode>,
+}
+
+impl BackupSpec {
+    /// Where the backups go: the friends with full copies, and `spread` for all that hold shares.
+    pub fn places(&self) -> impl Iterator<Item = HomeName> {
+        self.to.iter().cloned().chain((!self.spread.is_empty()).then(HomeName::spread))
+    }
 }
 
 /// What a service does while the snapshots of its volumes are taken and its folders are copied.
@@ -252,6 +263,9 @@ pub struct BackupRecord {
     /// The place of the last snapshot among those at all friends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<BackupOrder>,
+    /// The friends of a spread backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread: Option<Box<SpreadRecord>>,
 }
 
 /// How much a backup contains.
@@ -337,6 +351,11 @@ impl BackupRecord {
             "old backups at {friend} are not deleted, and will fill the space there: its clock is {span} {side} the one \
              here. Check the clocks with `thermidor doctor`, ask its person to do the same, then run `thermidor backup run`"
         ))
+    }
+
+    /// The record after a task that has failed and changed nothing else.
+    pub fn after_failure(&self, at: UnixMs, passes: FailureEnds, why: String) -> Self {
+        Self { failure: Some(BackupFailure::next(self.failure.as_ref(), at, passes, why)), ..self.clone() }
     }
 
     /// The record after a test restore. `failed`: why the restore counts as failed, and when that ends.

@@ -61,6 +61,9 @@ impl State {
             record.snapshot = None;
             record.content = None;
             record.asked = None;
+            for holder in record.spread.iter_mut().flat_map(|spread| spread.holders.values_mut()) {
+                holder.trouble = None;
+            }
         }
         if let Some(kit) = &mut state.kit {
             kit.rehearsed_ms = Some(at);
@@ -209,6 +212,7 @@ mod tests {
         }
         let spec = &mut state.declared.as_mut().unwrap().spec;
         spec.services.get_mut(&mail()).unwrap().backup = Some(BackupSpec {
+            spread: Vec::new(),
             mode: None,
             every_ms: 3_600_000,
             to: vec![HomeName::new("alpes").unwrap()],

@@ -56,6 +56,8 @@ pub enum Feature {
     FriendsUploadSpans,
     /// Each backup has its place in an order, and backups go on while a restore fetches files.
     OrderedBackups,
+    /// A backup may be spread over friends.
+    SpreadBackups,
     /// Services have networks of their own, and `lan:`.
     OwnNetworks,
     /// Each undo of a restore has an event of its own, which says which files are in use.
@@ -111,6 +113,7 @@ impl Feature {
             | Self::UploadLimits => 4,
             Self::BackupClocks | Self::ContextFiles | Self::OtherNames | Self::SignedAnnouncements => 5,
             Self::FriendsUploadSpans | Self::OrderedBackups | Self::OwnNetworks | Self::UndoEvents => 6,
+            Self::SpreadBackups => 10,
             Self::LogFile => 7,
             Self::Heating => 8,
             Self::Apps | Self::MailFeatures => 9,

@@ -45,6 +45,8 @@ pub mod scrub;
 mod sealed;
 pub mod sentences;
 pub mod spec;
+pub mod spread;
+mod spread_places;
 pub mod state;
 pub mod superseded;
 pub mod telemetry;

@@ -110,6 +110,16 @@ impl fmt::Display for ReplicaId {
     }
 }
 
+/// The name of a spread backup where a friend's name is expected.
+pub const SPREAD: &str = "spread";
+
+impl HomeName {
+    /// The name of a spread backup, which takes the place of a friend's.
+    pub fn spread() -> Self {
+        Self(SPREAD.into())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

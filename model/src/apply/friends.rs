@@ -30,6 +30,9 @@ impl State {
         if self.home.as_ref() == Some(home) {
             return Some(format!("both homes are called {home}: pair again, with `--as NAME` in both"));
         }
+        if let Some(why) = self.spread_name_refusal(home) {
+            return Some(why);
+        }
         if identity.calls_us.is_some() && !self.has(Feature::OtherNames) {
             return Some(OLDER_MEMBER.into());
         }
@@ -130,6 +133,9 @@ impl State {
 
     /// `delete_data`: the vault also deletes the backups that the home kept here.
     pub(super) fn remove_friend(&mut self, at: UnixMs, home: &HomeName, delete_data: bool) -> Applied {
+        if let Some(why) = self.removal_refusal(home).filter(|_| self.friends.contains_key(home)) {
+            return invalid(why);
+        }
         let was_friend = self.friends.remove(home).is_some();
         if delete_data && self.parted.insert(home.clone(), at).is_none() {
             let text = format!("the backups that {home} kept here are being deleted, as requested");
@@ -271,7 +277,8 @@ impl State {
         was: &BackupRecord,
         record: &BackupRecord,
     ) -> Applied {
-        if !self.friends.contains_key(friend) {
+        let is_spread = self.is_spread(friend) && self.has(Feature::SpreadBackups);
+        if !self.friends.contains_key(friend) && !is_spread {
             return unknown_friend(friend);
         }
         let known = self.backups.get(subject).and_then(|records| records.get(friend));
@@ -300,6 +307,7 @@ impl State {
             }
             _ => {}
         }
+        self.tell_about_holders(at, subject, was, record);
         // One key for all subjects, so that they share one mail.
         let key = format!("clock/{friend}");
         match (was.clock_ahead_ms, record.clock_warning(friend)) {

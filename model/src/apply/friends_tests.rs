@@ -273,3 +273,27 @@ fn a_kit_is_set_once_and_no_person_sets_its_secret() {
         "of a program before splits"
     );
 }
+
+#[test]
+fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
+    let (mut state, friends) = (joined(1), ["a", "b", "c", "d"].map(home));
+    for (number, friend) in (1..).zip(&friends) {
+        done(&mut state, meet(friend.as_str(), number));
+    }
+    let mut spread = crate::spread::SpreadRecord::for_friends(None, &friends);
+    spread.head = Some(1);
+    spread.holders.values_mut().take(3).for_each(|holder| holder.head = Some(1));
+    spread.holders.get_mut("b").unwrap().fault = Some((5, "shows an older state".into()));
+    let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
+    let (subject, friend) = (Subject::Service(mail()), HomeName::spread());
+    done(&mut state, Command::NoteBackup { subject, friend, was: Box::default(), record });
+    let mailed = state.events.iter().rfind(|event| event.weight == Weight::Mail).unwrap();
+    assert!(
+        mailed.text.starts_with("b has not kept its part of the backup of mail: it shows an older state")
+    );
+    refused(&mut state, 1000, meet("spread", 9), "`--as NAME`");
+    let remove = |name| Command::RemoveFriend { home: home(name), delete_data: false };
+    done(&mut state, remove("a"));
+    refused(&mut state, 1000, remove("b"), "b is one of the last 2 friends with all shares of mail");
+    done(&mut state, remove("d"));
+}

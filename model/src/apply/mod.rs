@@ -27,6 +27,7 @@ mod page;
 mod placement;
 mod replicas;
 mod restore;
+mod spread;
 mod superseded;
 mod update;
 mod volume_deletion;

@@ -4,8 +4,8 @@
 use super::units::size_text;
 use super::{HomeSpec, RecipeSpec, ServiceSpec, VaultSpec};
 use crate::Feature;
-use crate::backup::{BackupMode, NOT_FOLDERS};
-use crate::name::{ServiceName, VolumeName};
+use crate::backup::{BackupMode, NOT_FOLDERS, Subject};
+use crate::name::{HomeName, SPREAD, ServiceName, VolumeName};
 use crate::state::State;
 use std::collections::BTreeSet;
 
@@ -62,13 +62,19 @@ impl HomeSpec {
             let by_hours = vault.friends.iter().filter(|(_, terms)| !terms.up_by_hours.is_empty());
             keys.extend(by_hours.map(|(friend, _)| format!("services.{name}.settings.friends.{friend}.up")));
         }
+        let spreading = || self.services.iter().filter_map(|(name, s)| Some((name, s.backup.as_ref()?)));
+        let spreading = || spreading().filter(|(_, backup)| !backup.spread.is_empty());
+        if !state.has(Feature::SpreadBackups) {
+            keys.extend(spreading().map(|(name, _)| format!("services.{name}.backup.spread")));
+        }
         let words = |key| {
             format!(
                 "`{key}` needs this version on every member: upgrade those that `thermidor status` names, or leave it out \
                  until then"
             )
         };
-        keys.into_iter().map(words).collect()
+        let unfit = spreading().filter_map(|(name, backup)| spread_refusal(state, name, &backup.spread));
+        keys.into_iter().map(words).chain(unfit).collect()
     }
 
     /// Warnings about vaults whose volume can't hold what they lend. The size of a folder is not known here.
@@ -99,6 +105,26 @@ impl HomeSpec {
         }
         warnings
     }
+}
+
+/// Why a service's backup can't be spread over these friends.
+fn spread_refusal(state: &State, service: &ServiceName, friends: &[HomeName]) -> Option<String> {
+    let key = format!("services.{service}.backup.spread");
+    if !state.is_spread(&HomeName::spread()) {
+        return Some(format!(
+            "`{key}`: a friend is called {SPREAD}, which is the name of spread backups in commands. Remove that friend, \
+             and pair again with `--as NAME`"
+        ));
+    }
+    let needed = usize::from(state.recorded_spread(&Subject::Service(service.clone()))?.needed);
+    (friends.len() <= needed).then(|| {
+        format!(
+            "`{key}` names {} friends, but this backup was cut so that {needed} give it back, and a new one counts only at \
+             {}. Name more friends; or remove `spread:`, run `thermidor backup forget {service} --at {SPREAD}`, and begin anew",
+            friends.len(),
+            needed + 1
+        )
+    })
 }
 
 fn volumes_of(service: &ServiceSpec) -> BTreeSet<&VolumeName> {

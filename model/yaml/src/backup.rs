@@ -9,6 +9,7 @@ use thermidor_model::backup::{
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::size_bytes;
 use thermidor_model::spec::units::span_minutes;
+use thermidor_model::spread::FRIENDS;
 
 /// Allowed interval of backups, ms.
 const EVERY_MS: std::ops::RangeInclusive<u64> = 60_000..=31 * 86_400_000;
@@ -25,8 +26,12 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     let mut fields = Fields::of(node, key.place, &path, findings)?;
     let every = fields.need("every", "1h", findings);
     let every_ms = every.and_then(|n| duration(n, &fields.at("every"), EVERY_MS, findings));
-    let to = fields.need("to", "[alice]", findings);
-    let to = to.and_then(|n| friends(n, &fields.at("to"), findings));
+    let given_spread = fields.take("spread");
+    let spread = given_spread.map_or(Some(Vec::new()), |n| spread(n, &fields.at("spread"), findings));
+    let to = match given_spread {
+        Some(_) => fields.take("to").map_or(Some(Vec::new()), |n| friends(n, &fields.at("to"), findings)),
+        None => fields.need("to", "[alice]", findings).and_then(|n| friends(n, &fields.at("to"), findings)),
+    };
     let windows = match fields.take("windows") {
         Some(node) => windows(node, &fields.at("windows"), findings),
         None => Vec::new(),
@@ -44,10 +49,11 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         None => Some(None),
         Some(node) => mode(node, &fields.at("while"), findings).map(Some),
     };
-    fields.finish(&["every", "to", "windows", "drill", "retry", "while"], findings);
+    fields.finish(&["every", "to", "spread", "windows", "drill", "retry", "while"], findings);
     Some(BackupSpec {
         every_ms: every_ms?,
         to: to?,
+        spread: spread?,
         windows,
         drill_ms: drill_ms?,
         retry_ms: retry_ms?,
@@ -78,6 +84,22 @@ fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeN
         findings
             .error(node.place, format!("`{path}` names no friend"))
             .help("name a friend (`thermidor friend ls`), or leave `backup:` out");
+        return None;
+    }
+    Some(friends)
+}
+
+fn spread(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeName>> {
+    let friends = friends(node, path, findings)?;
+    let (count, least, most) = (friends.len(), FRIENDS.start(), FRIENDS.end());
+    if !FRIENDS.contains(&count) {
+        let help = match count < *least {
+            true => "with fewer friends full copies are safer: write `to:` instead",
+            false => "choose those that are most often online",
+        };
+        findings
+            .error(node.place, format!("`{path}` needs {least} to {most} friends, not {count}"))
+            .help(help);
         return None;
     }
     Some(friends)

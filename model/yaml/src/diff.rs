@@ -473,8 +473,14 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
 
 /// `every 1h to alice, 22:00-06:00, tried every 168h, again after 10m`.
 fn backup_text(backup: &BackupSpec) -> String {
-    let friends: Vec<&str> = backup.to.iter().map(|friend| friend.as_str()).collect();
-    let mut text = format!("every {} to {}", duration_text(backup.every_ms), friends.join(" and "));
+    let mut text = format!("every {}", duration_text(backup.every_ms));
+    let beside = if backup.to.is_empty() { " spread over" } else { ", spread over" };
+    for (words, friends) in [(" to", &backup.to), (beside, &backup.spread)] {
+        if !friends.is_empty() {
+            let names: Vec<&str> = friends.iter().map(|friend| friend.as_str()).collect();
+            text.push_str(&format!("{words} {}", names.join(" and ")));
+        }
+    }
     for window in &backup.windows {
         text.push_str(&format!(", {}-{}", clock_text(window.from), clock_text(window.to)));
     }

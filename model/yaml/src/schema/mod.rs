@@ -204,8 +204,10 @@ struct Service {
 struct Backup {
     /// Interval between backups: `1h`.
     every: String,
-    /// Names of the friends.
-    to: Vec<String>,
+    /// Friends that keep a full copy each. Required unless there is `spread`.
+    to: Option<Vec<String>>,
+    /// 4 to 16 friends that keep a share each. Any two of them may be lost.
+    spread: Option<Vec<String>>,
     /// Times of the day at which a backup may begin: `22:00-06:00`. Default: at any time.
     windows: Option<Vec<String>>,
     /// Interval between test restores, which do not touch the service, or `never`. Default: 7d.

@@ -1,10 +1,11 @@
 //! What `apply` says about the backups that home.yaml asks for.
 
 use thermidor_model::ServiceName;
-use thermidor_model::backup::BackupMode;
+use thermidor_model::backup::{BackupMode, BackupRecord, Subject};
 use thermidor_model::friends::{Friend, FriendIdentity, PublicKey};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::HomeSpec;
+use thermidor_model::spread::SpreadRecord;
 use thermidor_model::state::State;
 
 fn spec(service: &str, volumes: &str) -> HomeSpec {
@@ -73,4 +74,27 @@ fn a_vault_needs_twice_what_it_lends_to_all_friends() {
         "{warnings:?}"
     );
     assert_eq!(vault(two, "replication: none").lending_warnings(&state), [""; 0]);
+}
+
+#[test]
+fn a_spread_backup_needs_this_version_and_more_friends_than_it_was_cut_for() {
+    let spread = |friends: &str| {
+        spec(&format!("wiki: {{ image: x, backup: {{ every: 1h, spread: [{friends}] }} }}"), "")
+    };
+    let (six, four) = (spread("a, b, c, d, e, f"), spread("a, b, c, d"));
+    let mut state = State { feature_level: 9, ..State::default() };
+    assert!(six.backup_refusals(&state)[0].starts_with("`services.wiki.backup.spread` needs this version"));
+    state.feature_level = 10;
+    assert_eq!(four.backup_refusals(&state), [""; 0]);
+    let wiki = ServiceName::new("wiki").unwrap();
+    let record = SpreadRecord::for_friends(None, &six.services[&wiki].backup.as_ref().unwrap().spread);
+    let record = BackupRecord { spread: Some(Box::new(record)), ..BackupRecord::default() };
+    state.backups.insert(Subject::Service(wiki), [(HomeName::spread(), record)].into());
+    assert_eq!(spread("a, b, c, d, g").backup_refusals(&state), [""; 0]);
+    assert!(
+        four.backup_refusals(&state)[0]
+            .contains("names 4 friends, but this backup was cut so that 4 give it back")
+    );
+    let shown = format!("{:?}", thermidor_yaml::difference(Some(&six), &four, &state));
+    assert!(shown.contains("every 1h spread over a and b and c and d, tried every"), "{shown}");
 }

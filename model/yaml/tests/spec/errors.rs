@@ -43,6 +43,13 @@ fn backups_need_a_friend_and_a_time() {
     one(&backup("{ to: [alice] }"), "4:5", &["`services.web.backup` needs `every:`"]);
     one(&backup("{ every: 1h, to: [] }"), "4:30", &["names no friend", "thermidor friend ls"]);
     one(&backup("{ every: 1h, to: [alice, alice] }"), "4:38", &["names alice twice"]);
+    one(&backup("{ every: 1h }"), "4:5", &["`services.web.backup` needs `to:`"]);
+    one(
+        &backup("{ every: 1h, spread: [a, b, c] }"),
+        "4:34",
+        &["needs 4 to 16 friends, not 3", "write `to:` instead"],
+    );
+    one(&backup("{ every: 1h, spread: [a, b, c, a] }"), "4:44", &["names a twice"]);
     one(&backup("{ every: 1s, to: [alice] }"), "4:22", &["services.web.backup.every"]);
     one(&backup("{ every: 1h, to: [alice], windows: [\"at night\"] }"), "4:49", &["not a time span"]);
     one(&backup("{ every: 1h, to: [alice], drill: often }"), "4:46", &["services.web.backup.drill"]);

@@ -1,0 +1,59 @@
+//! What the home's state says about spread backups, which take the place of a friend.
+
+use crate::backup::{BackupRecord, Subject};
+use crate::name::{HomeName, SPREAD};
+use crate::spread::{FOLDER_SUFFIX, SpreadRecord};
+use crate::state::State;
+
+impl State {
+    /// Whether a name means a spread backup. A friend that was called so before there were any keeps its name.
+    pub fn is_spread(&self, place: &HomeName) -> bool {
+        place.as_str() == SPREAD && !self.friends.contains_key(place)
+    }
+
+    /// The friends that home.yaml spreads a subject over.
+    pub fn declared_spread(&self, subject: &Subject) -> &[HomeName] {
+        let Subject::Service(service) = subject else { return &[] };
+        let backup = self.spec().and_then(|spec| spec.services.get(service)?.backup.as_ref());
+        backup.map_or(&[], |backup| &backup.spread)
+    }
+
+    /// What is recorded of a subject's spread backup, whatever home.yaml says now.
+    pub fn recorded_spread(&self, subject: &Subject) -> Option<&SpreadRecord> {
+        self.backups.get(subject)?.get(&HomeName::spread())?.spread.as_deref()
+    }
+
+    /// A subject's spread backup, if it has one or is to have one.
+    pub fn spread_of(&self, subject: &Subject) -> Option<SpreadRecord> {
+        match (self.recorded_spread(subject), self.declared_spread(subject)) {
+            (known, []) => known.cloned(),
+            (known, friends) => Some(SpreadRecord::for_friends(known, friends)),
+        }
+    }
+
+    /// The record of a subject at a place. That of a spread backup has the friends that home.yaml names now.
+    pub fn backup_record(&self, subject: &Subject, place: &HomeName) -> BackupRecord {
+        let known = self.backups.get(subject).and_then(|records| records.get(place));
+        let spread = self.spread_of(subject).filter(|_| self.is_spread(place)).map(Box::new);
+        BackupRecord { spread, ..known.cloned().unwrap_or_default() }
+    }
+
+    /// The name of a subject's folder at a place.
+    pub fn backup_folder_at(&self, subject: &Subject, place: &HomeName) -> String {
+        let suffix = if self.is_spread(place) { FOLDER_SUFFIX } else { "" };
+        format!("{}{suffix}", self.backup_folder(subject))
+    }
+
+    /// For each backup of which a friend has all shares: how many other friends have, and how many are needed.
+    pub fn spread_without(&self, friend: &HomeName) -> Vec<(&Subject, usize, usize)> {
+        let left = |subject| {
+            let record = self.recorded_spread(subject)?;
+            record.holders.get(friend).filter(|holder| record.is_complete(holder))?;
+            let others = record.holders.iter().filter(|(name, holder)| {
+                *name != friend && self.friends.contains_key(*name) && record.is_complete(holder)
+            });
+            Some((subject, others.count(), usize::from(record.needed)))
+        };
+        self.backups.keys().filter_map(left).collect()
+    }
+}
