@@ -11,6 +11,7 @@ pub mod recovery_kit;
 pub mod restic;
 pub mod restore;
 pub mod schedule;
+pub mod spread;
 pub mod transport;
 pub mod vault;
 pub mod vault_connection;

@@ -1,6 +1,7 @@
 //! The connection to a vault for restic: a local port that forwards to the vault while this is held.
 
 use crate::recovery_kit::Kit;
+use crate::spread::SpreadServer;
 use crate::transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dial_vault};
 use crate::vault_process::RECOVERING_GENERATION;
 use anyhow::Context as _;
@@ -23,23 +24,61 @@ pub struct VaultConnection {
     pub kit: Kit,
     /// Whether the vault accepts no writes, because nobody there has confirmed this home's generation yet.
     pub read_only: bool,
-    forwarder: Arc<Forwarder>,
+    route: Destination,
+}
+
+#[derive(Clone)]
+enum Destination {
+    Friend(Arc<Forwarder>),
+    /// The server uses the connections to the friends.
+    Spread {
+        server: Arc<SpreadServer>,
+        _friends: Vec<VaultConnection>,
+    },
 }
 
 impl VaultConnection {
+    /// The connection to a spread backup, which opens with `kit`.
+    pub fn to_spread(server: SpreadServer, friends: Vec<Self>, home: HomeName, kit: Kit) -> Self {
+        let route = Destination::Spread { server: Arc::new(server), _friends: friends };
+        Self { vault: HomeName::spread(), home, kit, read_only: false, route }
+    }
+
+    /// The server, if this leads to a spread backup.
+    pub fn spread(&self) -> Option<&SpreadServer> {
+        match &self.route {
+            Destination::Friend(_) => None,
+            Destination::Spread { server, .. } => Some(server),
+        }
+    }
+
     /// The local address for restic.
     pub fn local_address(&self) -> SocketAddr {
-        self.forwarder.at()
+        match &self.route {
+            Destination::Friend(forwarder) => forwarder.at(),
+            Destination::Spread { server, .. } => server.at(),
+        }
     }
 
     /// Why the last connection failed; restic reports only that the vault is unreachable.
     pub fn last_error(&self) -> Option<String> {
-        self.forwarder.last_error().map(|why| format!("{} {why}", self.vault))
+        match &self.route {
+            Destination::Friend(forwarder) => {
+                forwarder.last_error().map(|why| format!("{} {why}", self.vault))
+            }
+            Destination::Spread { server, .. } => server.last_shortage(),
+        }
     }
 
     /// Waits until the vault refuses this home after having accepted it; returns the reason.
     pub async fn wait_for_refusal(&self) -> String {
-        format!("{} {}", self.vault, self.forwarder.wait_for_refusal().await)
+        match &self.route {
+            Destination::Friend(forwarder) => {
+                format!("{} {}", self.vault, forwarder.wait_for_refusal().await)
+            }
+            // A friend that refuses is left out like one that is away.
+            Destination::Spread { .. } => std::future::pending().await,
+        }
     }
 }
 
@@ -59,7 +98,13 @@ pub async fn open(
         .await
         .context("opening a local port for the vault")?;
     let Welcome { vault, home, read_only, .. } = welcome;
-    Ok(VaultConnection { vault, home, kit: kit.clone(), read_only, forwarder: Arc::new(forwarder) })
+    Ok(VaultConnection {
+        vault,
+        home,
+        kit: kit.clone(),
+        read_only,
+        route: Destination::Friend(Arc::new(forwarder)),
+    })
 }
 
 /// The connection of a home that has nothing but its recovery kit. No key is pinned, because the kit authenticates what

@@ -133,6 +133,10 @@ impl VaultJob<'_> {
 
     /// Changes the stored challenges. A failure is only logged, since it does not affect the backup.
     pub(crate) fn update_challenge_store(&self, change: impl FnOnce(&mut ChallengeStore)) {
+        // A spread backup has challenges about each friend's shares instead.
+        if self.folder().is_ok_and(|folder| folder.is_spread()) {
+            return;
+        }
         let mut store = self.challenge_store();
         change(&mut store);
         if let Err(error) = store.write(&self.challenges) {

@@ -90,8 +90,8 @@ enum Proof {
 impl VaultJob<'_> {
     /// The subject's repository in this vault, now or at a past time in s since the Unix epoch.
     pub fn repository(&self, as_of: Option<u64>) -> Result<Repository, JobError> {
-        let key: Secret = self.kit.repository(&self.vault).map_err(|_| JobError::Kit)?;
         let folder = self.folder()?;
+        let key: Secret = self.kit.password(&self.vault, &folder).map_err(|_| JobError::Kit)?;
         Ok(Repository { at: self.at, home: self.home.clone(), folder, password: None, key, as_of })
     }
 

@@ -67,7 +67,7 @@ impl VaultJob<'_> {
     }
 
     fn repository_opened_by(&self, kit: &Kit) -> Result<Repository, JobError> {
-        let key = kit.repository(&self.vault).map_err(|_| JobError::Kit)?;
+        let key = kit.password(&self.vault, &self.folder()?).map_err(|_| JobError::Kit)?;
         Ok(Repository { key, ..self.repository(None)? })
     }
 

@@ -16,7 +16,7 @@ pub use share_printout::{EnteredShares, check_names};
 
 use crate::restic::Secret;
 use crate::transport::TransportKeyPair;
-use crate::vault::{SignatureError, Signer};
+use crate::vault::{Folder, SignatureError, Signer};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bip39::{Language, Mnemonic};
@@ -90,6 +90,15 @@ impl Kit {
     /// The password of the repository at a friend. Each friend has another one.
     pub fn repository(&self, friend: &HomeName) -> Result<Secret, CryptoFailed> {
         let key = self.derive(&["repository", friend.as_str()])?;
+        Ok(Secret::new(BASE64_URL_SAFE_NO_PAD.encode(&key[..])))
+    }
+
+    /// The password of the repository in a folder at a place: that of a spread backup depends on no friend.
+    pub fn password(&self, place: &HomeName, folder: &Folder) -> Result<Secret, CryptoFailed> {
+        if !folder.is_spread() {
+            return self.repository(place);
+        }
+        let key = self.derive(&["spread repository", folder.as_str()])?;
         Ok(Secret::new(BASE64_URL_SAFE_NO_PAD.encode(&key[..])))
     }
 

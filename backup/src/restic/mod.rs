@@ -38,6 +38,10 @@ use tokio::time::timeout;
 
 /// Debian 12 has this version.
 const OLDEST: (u32, u32) = (0, 14);
+/// From this version on restic gives up on a silent request by itself.
+const STUCK_REQUESTS: (u32, u32) = (0, 18);
+/// How many times as long restic may show no progress with a spread backup.
+const SPREAD_SILENCE_TIMES: u32 = 6;
 /// Exit code of a backup that lacks some of the files.
 const INCOMPLETE: i32 = 3;
 /// For commands that only read.
@@ -253,7 +257,7 @@ impl Restic {
         let arguments = ["cat", "masterkey", NO_LOCK].map(OsString::from).to_vec();
         let ended = self.run(repository, arguments, None, |_| LineUse::Kept).await?;
         let key = Secret::new(ended.into_output(repository)?);
-        Reader::open(repository, key.expose(), cache, self.settings.patience).await
+        Reader::open(repository, key.expose(), cache, self.patience_with(repository)).await
     }
 
     /// Restores a snapshot, with owners and permissions as far as this process may set them.
@@ -288,15 +292,29 @@ impl Restic {
     async fn run(
         &self,
         repository: &Repository,
-        arguments: Vec<OsString>,
+        mut arguments: Vec<OsString>,
         dir: Option<&Path>,
         on_line: impl FnMut(&str) -> LineUse,
     ) -> Result<ProcessResult, ResticError> {
         self.trim().await?;
         let _in_use = self.cache.read().await;
-        let ResticSettings { program, cache, patience, .. } = &self.settings;
-        let orders = ResticCommand { program, arguments, dir, cache, patience: *patience, input: None };
+        let ResticSettings { program, cache, .. } = &self.settings;
+        let patience = self.patience_with(repository);
+        if repository.folder.is_spread() {
+            arguments.push(format!("--option=rest.connections={}", crate::spread::PACKS_AT_ONCE).into());
+            if self.version >= STUCK_REQUESTS {
+                arguments.push(format!("--stuck-request-timeout={}s", patience.silence.as_secs()).into());
+            }
+        }
+        let orders = ResticCommand { program, arguments, dir, cache, patience, input: None };
         process::run(orders, repository, on_line).await
+    }
+
+    /// The server of a spread backup is silent while whole packs travel, and watches each friend's line itself.
+    fn patience_with(&self, repository: &Repository) -> ResticTimeouts {
+        let patience = self.settings.patience;
+        let times = if repository.folder.is_spread() { SPREAD_SILENCE_TIMES } else { 1 };
+        ResticTimeouts { silence: patience.silence * times, ..patience }
     }
 
     /// Reduces the cache to its limit, unless a restic is using it.

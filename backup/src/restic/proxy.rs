@@ -317,22 +317,31 @@ async fn list(
 }
 
 /// Draws a retention challenge for each pack that restic sends or reads completely, as long as it exists.
-pub struct SamplingProxy(ResticProxy);
+pub struct SamplingProxy {
+    /// `None` for a spread backup, whose own server draws challenges about the shares.
+    proxy: Option<ResticProxy>,
+    over: Repository,
+}
 
 impl SamplingProxy {
     /// Starts the proxy; new challenges are added to `store`.
     pub async fn begin(over: &Repository, store: ChallengeStore) -> Result<Self, ResticError> {
-        let overlay = ResticProxy::sampling_challenges(over, store).await;
-        overlay.map(Self).map_err(|e| ResticError::Io("the loopback interface".into(), e))
+        let proxy = match over.folder.is_spread() {
+            true => None,
+            false => {
+                Some(ResticProxy::sampling_challenges(over, store).await.map_err(super::prune::no_proxy)?)
+            }
+        };
+        Ok(Self { proxy, over: over.clone() })
     }
 
     /// The repository to give to restic.
     pub fn repository(&self) -> &Repository {
-        &self.0.repository
+        self.proxy.as_ref().map_or(&self.over, |proxy| &proxy.repository)
     }
 
     /// The stock with the challenges so far.
     pub fn challenge_store(&self) -> ChallengeStore {
-        self.0.challenge_store()
+        self.proxy.as_ref().map(ResticProxy::challenge_store).unwrap_or_default()
     }
 }

@@ -18,6 +18,7 @@ use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::backup::RETRY_MAX_MS;
 use thermidor_model::name::HomeName;
+use thermidor_model::spread::{HolderRecord, SpreadRecord};
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
@@ -69,6 +70,8 @@ pub enum Task {
     Forget(Forget),
     /// Repair the repository and make a backup, as a person has requested.
     Repair,
+    /// Give the friends of a spread backup what they lack.
+    Fill,
 }
 
 impl Task {
@@ -158,6 +161,13 @@ fn next_task(
     let Some(made) = record.made else {
         return (Task::Backup, 0, format!("{subject} has never been backed up to {friend}"));
     };
+    let fill =
+        record.spread.as_deref().and_then(|spread| fill_due(wish, spread, now)).filter(|due| *due <= now);
+    let fill = fill.map(|due| (Task::Fill, due, format!("a friend may lack shares of {subject}")));
+    // A backup that has failed may wait for that.
+    if let Some(fill) = fill.clone().filter(|_| record.failure.is_some()) {
+        return fill;
+    }
     let Some(made) = plausible_time(made, now) else {
         let why =
             format!("it is unknown when {subject} was last backed up to {friend}, since a clock was ahead");
@@ -170,6 +180,9 @@ fn next_task(
     }
     if record.proven.is_none_or(|proven| proven < made) {
         return (Task::Prove, made, format!("the last backup of {subject} at {friend} is not proved yet"));
+    }
+    if let Some(fill) = fill {
+        return fill;
     }
     // A recovered home knows of no snapshot before its first backup.
     if wish.test_restore_every > 0 && record.snapshot.is_some() {
@@ -194,6 +207,22 @@ fn next_task(
         }
     }
     (Task::Backup, backup, format!("{subject} is backed up to {friend} every {}", duration_text(wish.every)))
+}
+
+/// When the friends of a spread backup are to be filled, if any needs it. The wait for one that is away or full grows
+/// with the time that this has lasted.
+fn fill_due(wish: &BackupSchedule, spread: &SpreadRecord, now: u64) -> Option<u64> {
+    let looked = plausible_time(spread.looked, now).unwrap_or_default();
+    let wait = |holder: &HolderRecord| match &holder.trouble {
+        _ if spread.is_filling => Some(0),
+        Some(trouble) => Some(looked.saturating_sub(trouble.since).min(RETRY_MAX_MS).max(wish.retry)),
+        None => (!spread.is_complete(holder)).then_some(wish.retry),
+    };
+    spread
+        .present_holders()
+        .filter_map(|(_, holder)| wait(holder))
+        .min()
+        .map(|wait| looked.saturating_add(wait))
 }
 
 /// When the next test restore is due, after the last successful one or the last failure.
@@ -221,7 +250,7 @@ fn earliest_start(
     zone: &TimeZone,
 ) -> u64 {
     let mut ready = due.max(now);
-    if let Some(failure) = &record.failure {
+    if let Some(failure) = record.failure.as_ref().filter(|_| task != Task::Fill) {
         // A failure in the future: the clock was set back.
         ready = ready.max(if failure.at > now { now } else { next_attempt(wish, failure) });
     }

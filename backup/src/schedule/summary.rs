@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use thermidor_model::name::HomeName;
 use thermidor_model::problem::marked_command;
 
+/// How long a friend of a spread backup is named after it has lost or changed something, in ms.
+const FAULT_SHOWN: u64 = 30 * DAY;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupSummary {
     /// Age of the last proved backup, in ms.
@@ -16,6 +19,8 @@ pub struct BackupSummary {
     pub late: bool,
     /// Whether the last test restore failed, or is too long ago.
     pub untried: bool,
+    /// Whether a spread backup bears no more loss.
+    pub fragile: bool,
     /// Friends whose last task failed.
     pub failing: Vec<HomeName>,
     /// Whether a person has to solve a failure.
@@ -75,6 +80,23 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
             text += &format!("; {run} tries again at once");
         }
     }
+    let mut fragile = false;
+    for spread in wish.friends.iter().filter_map(|friend| of(friend)?.spread.as_deref()) {
+        text += &format!("; spread: {}", spread.describe());
+        fragile |= spread.bears.is_some_and(|bears| bears < 1);
+        for (friend, holder) in spread.present_holders() {
+            text.extend(spread.shortcoming(holder).map(|what| format!("; {friend} {what}")));
+            person |= holder.trouble.as_ref().is_some_and(|trouble| trouble.passes == FailureEnds::ByAPerson);
+            if let Some((at, what)) =
+                holder.fault.as_ref().filter(|(at, _)| now.saturating_sub(*at) < FAULT_SHOWN)
+            {
+                text += &format!(
+                    "; {} ago it was found that {friend} {what}",
+                    duration_text(now.saturating_sub(*at))
+                );
+            }
+        }
+    }
     let late = late && !wish.friends.is_empty();
     let mut untried = false;
     for friend in &wish.friends {
@@ -86,7 +108,7 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
         untried |= is_bad;
         text += &format!("; {words}");
     }
-    BackupSummary { age, late, untried, failing, person, text }
+    BackupSummary { age, late, untried, fragile, failing, person, text }
 }
 
 fn times_text(count: u32) -> String {

@@ -415,3 +415,33 @@ fn no_restore_is_tested_before_the_first_backup_of_a_recovered_home() {
     assert_eq!(next(made(NOW)), Task::TestRestore);
     assert_eq!(next(BackupRecord { snapshot: None, ..made(NOW) }), Task::Backup);
 }
+
+#[test]
+fn filling_starts_by_itself_and_asks_an_absent_friend_ever_less_often() {
+    let wish = wish(DAY, &["spread"]);
+    let mut whole = SpreadRecord::for_friends(None, &["a", "b", "c", "d", "e"].map(home));
+    whole.holders.values_mut().for_each(|holder| holder.head = Some(1));
+    (whole.head, whole.bears, whole.looked) = (Some(1), Some(2), NOW);
+    let next = |change: &dyn Fn(&mut SpreadRecord), after: u64| {
+        let mut spread = whole.clone();
+        change(&mut spread);
+        let records = records_of(&[("spread", BackupRecord { spread: Some(Box::new(spread)), ..made(NOW) })]);
+        (short(&wish, &records, NOW + after)[0].1, summarize(&wish, &records, NOW + after))
+    };
+    assert_eq!(next(&|_| {}, HOUR).0, Task::Backup);
+    let behind = |spread: &mut SpreadRecord| spread.holders.get_mut("c").unwrap().lacks = 7;
+    assert_eq!([MINUTE, 2 * MINUTE].map(|after| next(&behind, after).0), [Task::Backup, Task::Fill]);
+    assert_eq!(next(&behind, DAY).0, Task::Backup, "a due backup comes first");
+    assert_eq!(next(&|spread| spread.is_filling = true, 0).0, Task::Fill);
+    let away = |spread: &mut SpreadRecord| {
+        let trouble = BackupFailure::next(None, NOW - HOUR, FailureEnds::ByItself, "is away".into());
+        (spread.holders.get_mut("c").unwrap().trouble, spread.bears) = (Some(trouble), Some(0));
+    };
+    assert_eq!([HOUR - 1, HOUR].map(|after| next(&away, after).0), [Task::Backup, Task::Fill]);
+    let summary = next(&away, 0).1;
+    assert!(
+        summary.fragile && summary.text.ends_with("the worst pack bears no more loss; c is away"),
+        "{summary:?}"
+    );
+    assert!(!next(&behind, 0).1.fragile);
+}

@@ -64,7 +64,7 @@ impl BlobName {
         self.to_string()[..8].to_owned()
     }
 
-    pub(super) fn digest(digest: ring::digest::Digest) -> Self {
+    pub(crate) fn digest(digest: ring::digest::Digest) -> Self {
         let mut name = [0; 32];
         name.copy_from_slice(digest.as_ref());
         Self(name)

@@ -52,8 +52,19 @@ pub enum Outcome {
 impl Challenge {
     /// Makes a challenge about a random range of a blob.
     pub fn generate(kind: BlobKind, content: &[u8], random: &mut impl Rng) -> Self {
+        Self::about_file(kind, BlobName::of(content), 0, content, random)
+    }
+
+    /// The same for a file of that name, which has `content` from the byte `start` on.
+    pub(crate) fn about_file(
+        kind: BlobKind,
+        name: BlobName,
+        start: u64,
+        content: &[u8],
+        random: &mut impl Rng,
+    ) -> Self {
         let (offset, length) = range(content.len() as u64, random);
-        let question = Question { kind, name: BlobName::of(content), offset, length, nonce: random.random() };
+        let question = Question { kind, name, offset: start + offset, length, nonce: random.random() };
         let range = &content[offset as usize..(offset + length) as usize];
         let answer = Answer { hash: *blake3::keyed_hash(&question.nonce, range).as_bytes() };
         Self { question, answer }

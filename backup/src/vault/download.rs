@@ -24,14 +24,14 @@ const LIST_PIECE: usize = 64 << 10;
 
 /// The requested bytes of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ByteRange {
+pub(crate) enum ByteRange {
     All,
     /// From the first offset up to, not including, the second.
     Part(u64, u64),
 }
 
 /// Parses `Range`. Anything but one range of bytes is ignored, as HTTP demands.
-fn wanted(headers: &HeaderMap, size: u64) -> Result<ByteRange, Refusal> {
+pub(crate) fn wanted(headers: &HeaderMap, size: u64) -> Result<ByteRange, Refusal> {
     let given = headers.get(header::RANGE).and_then(|v| v.to_str().ok());
     let Some((from, to)) = given.and_then(|v| v.strip_prefix("bytes=")).and_then(|v| v.split_once('-'))
     else {

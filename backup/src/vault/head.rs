@@ -12,6 +12,21 @@ pub struct Head {
     pub taken: u64,
     /// Names by kind, without locks.
     pub blobs: BTreeMap<BlobKind, BTreeSet<BlobName>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread: Option<SpreadHead>,
+}
+
+/// What the head of a spread backup says besides: all that one friend could otherwise lie about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpreadHead {
+    /// The same at all friends, whereas each vault numbers its statements apart.
+    pub number: u64,
+    /// The lengths of the packs, in the order of their names. A share's size does not tell it exactly.
+    pub pack_lengths: Vec<u64>,
+    /// restic's config, which has no hash for a name.
+    pub config: Vec<u8>,
+    /// In the first head only: restic's key. So a repository exists entirely or not at all.
+    pub first_key: Option<Vec<u8>>,
 }
 
 /// How a vault's content differs from what its home knows.

@@ -5,6 +5,7 @@ use super::blob::{BlobKind, BlobName};
 use std::fmt;
 use thermidor_model::backup::NOT_FOLDERS;
 use thermidor_model::name::HomeName;
+use thermidor_model::spread::FOLDER_SUFFIX;
 
 /// A repository of a friend: the one at the top of the friend's space, or one in a folder below.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -15,10 +16,15 @@ impl Folder {
     pub const ROOT: Folder = Folder(None);
 
     /// A folder's name has 1 to 40 characters of a-z, 0-9 and `-`, begins with a letter, and is no word of the
-    /// protocol.
+    /// protocol. That of a spread backup ends in `.spread` besides.
     pub fn new(name: &str) -> Option<Self> {
-        let shaped = HomeName::new(name).is_ok();
+        let shaped = HomeName::new(name.strip_suffix(FOLDER_SUFFIX).unwrap_or(name)).is_ok();
         (shaped && !NOT_FOLDERS.contains(&name)).then(|| Self(Some(name.to_owned())))
+    }
+
+    /// Whether it holds shares in the place of packs.
+    pub fn is_spread(&self) -> bool {
+        self.as_str().ends_with(FOLDER_SUFFIX)
     }
 
     /// Empty for the repository at the top.

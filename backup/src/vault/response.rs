@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 /// Format of lists with sizes.
-pub(super) const V2: &str = "application/vnd.x.restic.rest.v2";
+pub(crate) const V2: &str = "application/vnd.x.restic.rest.v2";
 /// Format of lists of names alone.
 pub(super) const V1: &str = "application/vnd.x.restic.rest.v1";
 

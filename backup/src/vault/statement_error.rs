@@ -65,7 +65,7 @@ pub enum StatementError {
 impl StatementError {
     /// Reads the number of the last accepted statement from the text of a `Stale` refusal. Homes of all versions parse
     /// this text, so it must not change.
-    pub(super) fn last_number_in(words: &str) -> Option<u64> {
+    pub(crate) fn last_number_in(words: &str) -> Option<u64> {
         words.split_once(" is not after the last one, ")?.1.trim().parse().ok()
     }
 

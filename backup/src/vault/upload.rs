@@ -1,11 +1,12 @@
 //! One upload, from its first byte to its place on disk. If it ends early (closed connection, wrong content, quota,
 //! full disk) nothing is left, and the reserved bytes are free again.
 
-use super::blob::{BlobKind, BlobName, Item};
+use super::blob::{BlobKind, FileInfo, Item};
 use super::blob_store::TemporaryFile;
+use super::content_check::ContentCheck;
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
-use ring::digest::{Context, SHA256};
+use super::verification::is_damage;
 use std::io::Write;
 use std::sync::Arc;
 
@@ -22,11 +23,33 @@ enum UploadDestination {
     Nowhere,
 }
 
+/// What is known about a file of the upload's name. Only those of a spread backup are read: a share is not determined
+/// by its name, and a damaged file is repaired by sending it again.
+enum Existing {
+    Unread,
+    Intact(Box<ContentCheck>),
+    Damaged(FileInfo),
+}
+
+impl Existing {
+    fn of(space: &FriendSpace, item: &Item, found: Option<FileInfo>) -> Result<Self, Refusal> {
+        let Some(found) = found.filter(|_| item.folder.is_spread() && !item.is_lock()) else {
+            return Ok(Self::Unread);
+        };
+        match space.checked(item) {
+            Ok(check) if check.is_right() => Ok(Self::Intact(Box::new(check))),
+            Err(error) if !is_damage(&error) => Err(error.into()),
+            _ => Ok(Self::Damaged(found)),
+        }
+    }
+}
+
 pub(super) struct Upload {
     space: Arc<FriendSpace>,
     item: Item,
     to: UploadDestination,
-    hash: Context,
+    check: ContentCheck,
+    existing: Existing,
     size: u64,
     reserved: u64,
     /// Whether its file is counted, but not stored yet.
@@ -39,10 +62,12 @@ impl Upload {
         if !space.disk.has_repository(&item.folder) {
             return Err(Refusal::NotFound);
         }
-        let to = match space.disk.file_info(&item)? {
+        let found = space.disk.file_info(&item)?;
+        let existing = Existing::of(&space, &item, found)?;
+        let to = match found {
             Some(_) if item.blob.is_none() => return Err(Refusal::Exists),
-            Some(_) => UploadDestination::Comparison,
-            None => {
+            Some(_) if !matches!(existing, Existing::Damaged(_)) => UploadDestination::Comparison,
+            _ => {
                 let allowed = space.terms().allowance(item.kind());
                 space.state().books.clone().reserve(length.unwrap_or(0), item.is_lock(), allowed.bytes)?;
                 let temporary = space.disk.temporary()?;
@@ -51,16 +76,18 @@ impl Upload {
             }
         };
         let has_reserved_file = matches!(to, UploadDestination::Disk(_));
-        Ok(Self { space, item, to, hash: Context::new(&SHA256), size: 0, reserved: 0, has_reserved_file })
+        let check = ContentCheck::of(&item);
+        Ok(Self { space, item, to, check, existing, size: 0, reserved: 0, has_reserved_file })
     }
 
     /// Starts an upload that is verified and forgotten.
     pub fn discarding(space: Arc<FriendSpace>, item: Item) -> Self {
         Self {
+            check: ContentCheck::of(&item),
+            existing: Existing::Unread,
             space,
             item,
             to: UploadDestination::Nowhere,
-            hash: Context::new(&SHA256),
             size: 0,
             reserved: 0,
             has_reserved_file: false,
@@ -68,7 +95,7 @@ impl Upload {
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
-        self.hash.update(bytes);
+        self.check.update(bytes);
         self.size += bytes.len() as u64;
         if self.item.blob.is_none() && self.size > CONFIG_MAX {
             return Err(Refusal::TooLong);
@@ -84,15 +111,19 @@ impl Upload {
 
     /// Ends the upload. The blob is durable when this returns without an error.
     pub fn finish(mut self, now: u64) -> Result<(), Refusal> {
-        let came = BlobName::digest(std::mem::replace(&mut self.hash, Context::new(&SHA256)).finish());
-        let is_right = self.item.blob.is_none_or(|(_, name)| name == came);
+        let is_right = self.check.is_right()
+            && !matches!(&self.existing, Existing::Intact(there) if there.hash() != self.check.hash());
         match std::mem::replace(&mut self.to, UploadDestination::Nowhere) {
             UploadDestination::Comparison if !is_right => Err(Refusal::Exists),
             _ if !is_right => Err(Refusal::WrongHash),
             UploadDestination::Nowhere => Ok(()),
             UploadDestination::Comparison => self.confirm_existing(),
             UploadDestination::Disk(temporary) => {
-                let arrived = self.space.state().books.next_arrival_time(now);
+                let arrived = match self.existing {
+                    // Views of the past keep the file.
+                    Existing::Damaged(found) => self.remove_damaged().map(|()| found.arrived)?,
+                    _ => self.space.state().books.next_arrival_time(now),
+                };
                 let is_stored = {
                     let _arriving = self.space.arrivals.read();
                     self.space.disk.persist(temporary, &self.item, arrived)?
@@ -112,6 +143,18 @@ impl Upload {
                 }
             }
         }
+    }
+
+    /// Makes way for the upload, unless another one has repaired the file meanwhile.
+    fn remove_damaged(&self) -> Result<(), Refusal> {
+        self.space.cancel_deletion(&self.item)?;
+        let _turn = self.space.turn.lock();
+        let found = self.space.disk.file_info(&self.item)?;
+        if let Existing::Damaged(found) = Existing::of(&self.space, &self.item, found)? {
+            self.space.disk.remove(&self.item)?;
+            self.space.state().books.removed(found.size, false);
+        }
+        Ok(())
     }
 
     /// The blob exists already. If it waits for deletion, the deletion is cancelled.

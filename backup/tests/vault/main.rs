@@ -28,4 +28,5 @@ mod repair;
 mod restic;
 mod restic_process;
 mod source_files;
+mod spread;
 mod transport;

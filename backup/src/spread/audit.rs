@@ -1,0 +1,79 @@
+//! Asks each friend whether it still has its shares: by retention challenges, or by having its vault check a file.
+
+use super::holder::Holder;
+use super::survey::is_in;
+use super::{Blob, Spread};
+use crate::job::challenge_store::ChallengeStore;
+use crate::vault::{BlobKind, Outcome};
+use futures::future::join_all;
+use std::io;
+
+impl Spread {
+    /// Sends each friend some challenges. Returns how many were sent, and how many of them were answered rightly.
+    pub(super) async fn challenge(&self) -> (u64, u64) {
+        let answering = self.members().filter(|holder| !holder.findings().is_silent);
+        let outcomes: Vec<bool> = join_all(answering.map(|holder| self.challenge_one(holder))).await.concat();
+        (outcomes.len() as u64, outcomes.iter().filter(|is_kept| **is_kept).count() as u64)
+    }
+
+    async fn challenge_one(&self, holder: &Holder) -> Vec<bool> {
+        let taken = self.change_challenges(holder, |store| store.take(&mut rand::rng())).unwrap_or_default();
+        let mut outcomes = Vec::new();
+        let noted = &mut outcomes;
+        let asked = holder.visit(|mut client| async move {
+            for challenge in &taken {
+                let outcome = client.challenge(&holder.folder, challenge).await?;
+                if let Outcome::Wrong(name) | Outcome::Unanswered(name, _) = outcome {
+                    holder.blame_for((BlobKind::Data, name));
+                }
+                noted.push(outcome == Outcome::Kept);
+            }
+            Ok(())
+        });
+        if let Err(error) = asked.await {
+            holder.note(&error);
+        }
+        outcomes
+    }
+
+    /// Adds the challenges that this task has drawn to a friend's stock, drops those about deleted packs, and changes it.
+    /// Returns only once the stock is durable, so that no challenge is sent twice; `None` if it can't be used.
+    pub(super) fn change_challenges<T>(
+        &self,
+        holder: &Holder,
+        change: impl FnOnce(&mut ChallengeStore) -> T,
+    ) -> Option<T> {
+        let (path, head) = (&holder.access.challenges, self.head()?);
+        let changed = || {
+            let mut store = ChallengeStore::read(path)?;
+            store.reconcile(self.head_number().unwrap_or_default(), &head);
+            let drawn = std::mem::take(&mut holder.findings().challenges);
+            for challenge in
+                drawn.into_iter().filter(|one| is_in(Some(&head), (BlobKind::Data, one.question.name)))
+            {
+                store.add(challenge, &mut rand::rng());
+            }
+            let result = change(&mut store);
+            store.write(path).map(|()| result)
+        };
+        let failed = |error: &io::Error| tracing::warn!(path = %path.display(), %error, "can't store the retention challenges");
+        changed().inspect_err(failed).ok()
+    }
+
+    /// Whether enough friends have a file intact, according to their vaults. One that is away counts as having it.
+    pub(super) async fn verify(&self, blob @ (kind, name): Blob) -> bool {
+        let check = |holder| async move {
+            let said = Holder::visit(holder, |mut client| async move {
+                client.verify_blob(&holder.folder, kind, name).await
+            });
+            let is_damaged = matches!(said.await, Ok(Some(false) | None));
+            if is_damaged && holder.takes_new_files() {
+                holder.blame_for(blob);
+            }
+            !is_damaged && !holder.has_damaged(blob)
+        };
+        let intact =
+            join_all(self.members().map(check)).await.into_iter().filter(|is_intact| *is_intact).count();
+        intact + self.unreached.len() >= if kind == BlobKind::Data { self.needed() } else { 1 }
+    }
+}

@@ -1,0 +1,202 @@
+//! Filling, the only repair: each friend gets the files that it lacks or has damaged, computed from those of the others.
+//! Nothing is recorded about it, since the friends' lists show what is left to do.
+
+use super::heads::CONFIG_MAX;
+use super::holder::Holder;
+use super::line::{Call, LineError};
+use super::survey::{Survey, blobs_of};
+use super::write::Content;
+use super::{Blob, PACKS_AT_ONCE, Spread, SpreadError};
+use crate::vault::BlobKind;
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use thermidor_model::backup::FailureEnds;
+use thermidor_model::name::HomeName;
+
+/// How long friends are filled before a backup gets its turn.
+pub const FILL_SLICE: Duration = Duration::from_secs(600);
+/// A file comes after those that it refers to, so that each friend's folder is consistent at any moment.
+const ORDER: [BlobKind; 4] = [BlobKind::Keys, BlobKind::Data, BlobKind::Index, BlobKind::Snapshots];
+
+impl Spread {
+    /// Fills the friends that answer, and finds those that can take a backup. No file is begun after `slice`; returns
+    /// whether that has left something to do.
+    pub(super) async fn fill(&self, slice: Duration) -> Result<bool, SpreadError> {
+        let writable: Vec<&Holder> = self.members().filter(|holder| holder.is_writable()).collect();
+        let prepared = join_all(writable.iter().map(|holder| self.prepare(holder))).await;
+        let ready: Vec<&Holder> =
+            writable.into_iter().zip(prepared).filter_map(|(holder, is)| is.then_some(holder)).collect();
+        let mut survey = self.survey().await?;
+        self.blame_losses(&survey);
+        let mut is_cut_short = false;
+        if ready.iter().any(|holder| survey.lacking(holder).next().is_some()) {
+            join_all(ready.iter().map(|holder| holder.look_for_more_damage(&survey))).await;
+            is_cut_short = self.send_lacking(&ready, &survey, Instant::now() + slice).await;
+            survey = self.survey().await?;
+        }
+        let head = self.head();
+        let settle = |holder| {
+            let (head, survey) = (head.as_deref(), &survey);
+            async move {
+                let mut signed =
+                    head.into_iter().flat_map(blobs_of).filter(|blob| survey.whole.sizes.contains_key(blob));
+                let is_in_step =
+                    signed.all(|blob| survey.has(holder, blob)) && survey.listed.contains_key(&holder.name);
+                holder.findings().is_in_step = is_in_step;
+                let is_behind = holder.findings().head != self.head_number();
+                if let Some(head) = head.filter(|head| is_behind && survey.has_all(holder, head))
+                    && let Err(error) = holder.give_head(self.generation, head).await
+                {
+                    holder.note(&error);
+                }
+            }
+        };
+        self.members().for_each(|holder| holder.findings().is_in_step = false);
+        join_all(ready.into_iter().map(settle)).await;
+        Ok(is_cut_short)
+    }
+
+    /// Creates a friend's repository with the config, unless it has them. Returns whether it can take files.
+    async fn prepare(&self, holder: &Holder) -> bool {
+        let config = self.known.lock().config.clone();
+        let post = |below: &str, content: Bytes| {
+            holder.ask(Call::post(holder.path(None, below), (content, Bytes::new())))
+        };
+        let for_a_person = |why: &str| holder.findings().trouble = Some((FailureEnds::ByAPerson, why.into()));
+        let created = match holder.ask(Call::get(holder.path(None, "config"), CONFIG_MAX)).await {
+            Ok(there) if Some(&there) == config.as_ref() => return true,
+            Ok(_) | Err(LineError::TooLong) => {
+                for_a_person(&format!(
+                    "has a config in its folder {} that is not this backup's: ask its person to delete that file",
+                    self.folder
+                ));
+                return false;
+            }
+            Err(error) if error.is_not_found() => post("?create=true", Bytes::new()).await,
+            Err(error) => Err(error),
+        };
+        let stored = match (created, config) {
+            (Ok(_), Some(config)) => post("config", config).await,
+            (created, _) => created,
+        };
+        match &stored {
+            Ok(_) => {}
+            Err(error) if error.is_not_found() => for_a_person(
+                "runs a version of thermidor that keeps only full copies: ask its person to upgrade",
+            ),
+            Err(error) => holder.note(error),
+        }
+        stored.is_ok()
+    }
+
+    /// A friend gets a head only when it has all of its files.
+    fn blame_losses(&self, survey: &Survey) {
+        let Some(head) = self.head().filter(|_| self.known.lock().first_key.is_none()) else { return };
+        for holder in self.members().filter(|holder| survey.listed.contains_key(&holder.name)) {
+            let listed = &survey.listed[&holder.name].sizes;
+            let is_newest = holder.findings().head == self.head_number();
+            if let Some(blob) = blobs_of(&head).find(|blob| is_newest && !listed.contains_key(blob)) {
+                holder.blame_for(blob);
+            }
+        }
+    }
+
+    /// Returns whether the time was too short.
+    async fn send_lacking(&self, to: &[&Holder], survey: &Survey, end: Instant) -> bool {
+        // A friend that has missed a file gets none that may refer to it.
+        let stopped = Mutex::new(BTreeSet::new());
+        let is_missing = |blob: Blob| !survey.whole.sizes.contains_key(&blob);
+        let waits_for_packs =
+            !self.all_answer() && self.head().is_some_and(|head| blobs_of(&head).any(is_missing));
+        for kind in ORDER {
+            // Some packs can't be computed before a friend returns.
+            if kind == BlobKind::Index && waits_for_packs {
+                break;
+            }
+            let of_kind = to.iter().flat_map(|holder| survey.lacking(holder)).filter(|blob| blob.0 == kind);
+            let blobs: BTreeSet<Blob> = of_kind.collect();
+            let left_behind = Mutex::new(BTreeSet::new());
+            let send = |blob| {
+                let (stopped, left_behind) = (&stopped, &left_behind);
+                async move {
+                    if Instant::now() < end {
+                        self.send_one(to, survey, blob, stopped, left_behind).await;
+                        return false;
+                    }
+                    true
+                }
+            };
+            let skipped: Vec<bool> =
+                stream::iter(blobs).map(send).buffer_unordered(PACKS_AT_ONCE).collect().await;
+            if skipped.contains(&true) {
+                return true;
+            }
+            stopped.lock().append(&mut left_behind.lock());
+        }
+        false
+    }
+
+    /// `stopped` get no more files; `left_behind` get the others of this kind, but none of the next.
+    async fn send_one(
+        &self,
+        to: &[&Holder],
+        survey: &Survey,
+        blob: Blob,
+        stopped: &Mutex<BTreeSet<HomeName>>,
+        left_behind: &Mutex<BTreeSet<HomeName>>,
+    ) {
+        let lacks = |holder: &&Holder| !survey.has(holder, blob) && !stopped.lock().contains(&holder.name);
+        let lacking: Vec<&Holder> = to.iter().copied().filter(lacks).collect();
+        if lacking.is_empty() {
+            return;
+        }
+        let content = match blob.0 {
+            BlobKind::Data => self.read_pack(None, blob.1).await.map(Content::Pack),
+            _ => self.read_file(None, blob).await.map(Content::Whole),
+        };
+        let content = match content {
+            Ok(content) => content,
+            Err(error) => {
+                tracing::warn!(folder = %self.folder, "can't fill a friend: {error}");
+                if !matches!(error, SpreadError::Lost(_)) {
+                    left_behind.lock().extend(lacking.iter().map(|holder| holder.name.clone()));
+                }
+                return;
+            }
+        };
+        let sent = join_all(lacking.iter().map(|holder| content.send(holder, blob))).await;
+        for (holder, error) in
+            lacking.iter().zip(sent).filter_map(|(holder, sent)| Some((holder, sent.err()?)))
+        {
+            holder.note(&error);
+            stopped.lock().insert(holder.name.clone());
+        }
+    }
+}
+
+impl Holder {
+    /// A disk that has damaged one file may have damaged more, so the vault is asked to check them all.
+    async fn look_for_more_damage(&self, survey: &Survey) {
+        if self.findings().damaged.is_empty() {
+            return;
+        }
+        let checked = self.visit(|mut client| async move {
+            for &(kind, name) in survey.whole.sizes.keys() {
+                if kind != BlobKind::Locks
+                    && survey.has(self, (kind, name))
+                    && client.verify_blob(&self.folder, kind, name).await? == Some(false)
+                {
+                    self.blame_for((kind, name));
+                }
+            }
+            Ok(())
+        });
+        if let Err(error) = checked.await {
+            self.note(&error);
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! One friend of a spread backup during one task: the way to its vault, and what the task has found out about it.
+
+use super::line::{Call, LineError, SILENCE_MAX, VaultLine};
+use super::share::HEADER;
+use crate::recovery_kit::Kit;
+use crate::vault::{
+    BlobKind, BlobName, Challenge, DeletionScope, Folder, SignedStatement, Statement, StatementBody, VERSION,
+    VaultClient, VaultClientError,
+};
+use bytes::Bytes;
+use hyper::StatusCode;
+use parking_lot::{Mutex, MutexGuard};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use thermidor_host::clock::unix_ms;
+use thermidor_model::backup::FailureEnds;
+use thermidor_model::name::HomeName;
+use thermidor_model::spread::HolderRecord;
+use tokio::net::TcpStream;
+
+/// The longest list that is read, in bytes: half a million names.
+const LIST_MAX: u64 = 64 << 20;
+/// How often a statement is signed again because another one was faster.
+const REFUSED_MAX: u32 = 3;
+
+pub type Blob = (BlobKind, BlobName);
+
+/// The way to a friend's vault.
+pub struct HolderAccess {
+    /// The local address that leads there.
+    pub at: SocketAddr,
+    /// This home's name there.
+    pub home: HomeName,
+    /// The kit that the friend knows.
+    pub kit: Kit,
+    pub read_only: bool,
+    /// This radiator's file with the retention challenges about that friend's shares.
+    pub challenges: PathBuf,
+}
+
+pub(super) struct Holder {
+    pub name: HomeName,
+    /// As it was when the task began.
+    pub record: HolderRecord,
+    pub access: HolderAccess,
+    pub folder: Folder,
+    /// Requests that it is answering.
+    pub busy: AtomicUsize,
+    line: VaultLine,
+    findings: Mutex<Findings>,
+}
+
+#[derive(Default)]
+pub(super) struct Findings {
+    /// Its last request failed for lack of a connection.
+    pub is_silent: bool,
+    /// It has all that the newest head names, so new files go there.
+    pub is_in_step: bool,
+    /// It has missed a file of this task, and gets no more.
+    pub is_left_out: bool,
+    /// The common number of its head.
+    pub head: Option<u64>,
+    pub damaged: BTreeSet<Blob>,
+    /// Why it takes no shares, as words that follow its name.
+    pub trouble: Option<(FailureEnds, String)>,
+    /// What it has lost or changed, as words that follow its name.
+    pub fault: Option<String>,
+    /// Drawn during this task.
+    pub challenges: Vec<Challenge>,
+}
+
+#[derive(Deserialize)]
+struct ListedFile {
+    name: BlobName,
+    size: u64,
+}
+
+/// Counts a request until it ends or is dropped.
+struct Busy<'a>(&'a AtomicUsize);
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl From<VaultClientError> for LineError {
+    fn from(error: VaultClientError) -> Self {
+        match error {
+            VaultClientError::Refused { status, reason } => Self::Refused(status, reason),
+            error => Self::Silent(error.to_string()),
+        }
+    }
+}
+
+impl Holder {
+    pub fn new(name: HomeName, record: HolderRecord, access: HolderAccess, folder: Folder) -> Self {
+        let blob = |text: &String| {
+            let (kind, name) = text.split_once('/')?;
+            BlobKind::of(kind).zip(BlobName::read(name))
+        };
+        let mut findings =
+            Findings { damaged: record.damaged.iter().filter_map(blob).collect(), ..Findings::default() };
+        if access.read_only {
+            let why = format!(
+                "accepts no backup until somebody there confirms the recovery of this home with `thermidor friend confirm {}`",
+                access.home
+            );
+            findings.trouble = Some((FailureEnds::ByItself, why));
+        }
+        let line = VaultLine::new(access.at, access.home.clone());
+        Self { name, record, access, folder, busy: AtomicUsize::new(0), line, findings: Mutex::new(findings) }
+    }
+
+    pub fn findings(&self) -> MutexGuard<'_, Findings> {
+        self.findings.lock()
+    }
+
+    /// Whether anything may be sent there.
+    pub fn is_writable(&self) -> bool {
+        !self.record.is_former && !self.access.read_only && !self.findings().is_silent
+    }
+
+    pub fn takes_new_files(&self) -> bool {
+        let findings = self.findings();
+        findings.is_in_step && !findings.is_left_out
+    }
+
+    pub fn has_damaged(&self, blob: Blob) -> bool {
+        self.findings().damaged.contains(&blob)
+    }
+
+    pub fn blame(&self, what: String) {
+        tracing::warn!(friend = %self.name, folder = %self.folder, "a friend of a spread backup {what}");
+        self.findings().fault.get_or_insert(what);
+    }
+
+    /// Its file counts as missing from now on, and is replaced by the next filling.
+    pub fn blame_for(&self, blob @ (kind, name): Blob) {
+        if self.findings().damaged.insert(blob) {
+            self.blame(format!("has lost or changed the file {}/{}", kind.as_str(), name.short()));
+        }
+    }
+
+    /// Records why it has not taken something.
+    pub fn note(&self, error: &LineError) {
+        use FailureEnds::{ByAPerson, ByItself};
+        let trouble = match error {
+            LineError::Refused(StatusCode::INSUFFICIENT_STORAGE, why) => (
+                ByAPerson,
+                format!("has no room left ({why}): ask its person to raise `lend` or to make room"),
+            ),
+            LineError::Refused(StatusCode::FORBIDDEN, _) => {
+                (ByAPerson, format!("{error}. Put another friend in its place in `spread:`"))
+            }
+            _ => (ByItself, error.to_string()),
+        };
+        tracing::info!(friend = %self.name, folder = %self.folder, "a friend of a spread backup {}", trouble.1);
+        self.findings().trouble = Some(trouble);
+    }
+
+    fn heard<T>(&self, answer: Result<T, LineError>) -> Result<T, LineError> {
+        self.findings().is_silent = matches!(answer, Err(LineError::Silent(_)));
+        if let Err(error @ LineError::Silent(_)) = &answer {
+            self.note(error);
+        }
+        answer
+    }
+
+    pub async fn ask(&self, call: Call) -> Result<Bytes, LineError> {
+        self.busy.fetch_add(1, Ordering::Relaxed);
+        let _busy = Busy(&self.busy);
+        self.heard(self.line.ask(&call).await)
+    }
+
+    /// Makes requests beyond restic's protocol.
+    pub async fn visit<T, Work: Future<Output = Result<T, VaultClientError>>>(
+        &self,
+        work: impl FnOnce(VaultClient) -> Work,
+    ) -> Result<T, LineError> {
+        let done = async {
+            let stream =
+                TcpStream::connect(self.access.at).await.map_err(|e| LineError::Silent(e.to_string()))?;
+            let (home, vault) = (self.access.home.clone(), self.name.clone());
+            Ok(work(VaultClient::handshake(stream, home, vault, None, SILENCE_MAX).await?).await?)
+        };
+        self.heard(done.await)
+    }
+
+    /// The path of something in its repository, now or at a past time in s since the Unix epoch.
+    pub fn path(&self, as_of: Option<u64>, below: &str) -> String {
+        let past = as_of.map(|time| format!("-/as-of/{time}/")).unwrap_or_default();
+        format!("{past}{}/{below}", self.folder)
+    }
+
+    pub fn blob_path(&self, as_of: Option<u64>, (kind, name): Blob) -> String {
+        self.path(as_of, &format!("{}/{name}", kind.as_str()))
+    }
+
+    /// Names and sizes; none if it has no such repository.
+    pub async fn list(
+        &self,
+        as_of: Option<u64>,
+        kind: BlobKind,
+    ) -> Result<BTreeMap<BlobName, u64>, LineError> {
+        let answer =
+            match self.ask(Call::get(self.path(as_of, &format!("{}/", kind.as_str())), LIST_MAX)).await {
+                Err(error) if error.is_not_found() => return Ok(BTreeMap::new()),
+                answer => answer,
+            };
+        let parse = |json: Bytes| {
+            serde_json::from_slice(&json).map_err(|e| LineError::Silent(format!("an invalid list: {e}")))
+        };
+        let listed: Vec<ListedFile> = answer.and_then(parse).inspect_err(|error| self.note(error))?;
+        Ok(listed.into_iter().map(|entry| (entry.name, entry.size)).collect())
+    }
+
+    /// Stores a file, which has a header if it is a share.
+    pub async fn store(&self, blob: Blob, (header, content): (Bytes, Bytes)) -> Result<(), LineError> {
+        self.ask(Call::post(self.blob_path(None, blob), (header, content.clone()))).await?;
+        self.findings().damaged.remove(&blob);
+        if let (BlobKind::Data, name) = blob {
+            self.draw_challenge(name, &content);
+        }
+        Ok(())
+    }
+
+    /// While the home has a share's block in hand.
+    pub fn draw_challenge(&self, pack: BlobName, block: &[u8]) {
+        let challenge = Challenge::about_file(BlobKind::Data, pack, HEADER as u64, block, &mut rand::rng());
+        self.findings().challenges.push(challenge);
+    }
+
+    /// Signs a head or a deletion list for this vault and sends it. Each vault has numbers of its own, so none can use up
+    /// those of the others.
+    pub async fn state(
+        &self,
+        generation: u64,
+        says: StatementBody,
+        scope: Option<DeletionScope>,
+    ) -> Result<(), LineError> {
+        let (home, vault, folder) = (self.access.home.clone(), self.name.clone(), self.folder.to_string());
+        let mut statement =
+            Statement { version: VERSION, home, vault, generation, number: unix_ms(), folder, says, scope };
+        let mut refused = 0;
+        self.visit(|mut client| async move {
+            loop {
+                let signed: Result<SignedStatement, _> =
+                    self.access.kit.signer().and_then(|key| key.sign(&statement));
+                let signed = signed.map_err(VaultClientError::Forged)?;
+                let sent = match statement.says {
+                    StatementBody::Head(_) => client.send_head(&self.folder, &signed).await,
+                    _ => client.announce(&signed).await,
+                };
+                match sent.as_ref().err().and_then(VaultClientError::last_accepted_number) {
+                    Some(last) if refused < REFUSED_MAX => {
+                        refused += 1;
+                        statement.number = last.saturating_add(1).max(unix_ms());
+                    }
+                    _ => return sent,
+                }
+            }
+        })
+        .await
+    }
+}

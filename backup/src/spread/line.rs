@@ -1,0 +1,234 @@
+//! HTTP to one friend's vault, for files and lists. Connections are used again. A transfer may take any time while bytes
+//! move.
+
+use crate::vault::response::V2;
+use bytes::buf::Chain;
+use bytes::{Buf, Bytes};
+use http_body_util::{BodyExt, Full};
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::{Method, Request, StatusCode, header};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use std::io;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use thermidor_model::name::HomeName;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+/// How long no byte may move during a request.
+pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The same for an upload, whose last megabytes leave the buffers of a slow line unseen.
+const UPLOAD_SILENCE_MAX: Duration = Duration::from_secs(600);
+/// Bytes of a refusal's text that are read.
+const REASON_MAX: usize = 500;
+
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum LineError {
+    #[error("does not answer ({0})")]
+    Silent(String),
+    #[error("answers {0}: {1}")]
+    Refused(StatusCode, String),
+    #[error("sends more than it was asked for")]
+    TooLong,
+}
+
+impl LineError {
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Refused(StatusCode::NOT_FOUND, _))
+    }
+
+    fn silent(why: impl ToString) -> Self {
+        Self::Silent(why.to_string())
+    }
+}
+
+#[derive(Clone)]
+pub struct Call {
+    method: Method,
+    /// Below this home's name.
+    path: String,
+    range: Option<Range<u64>>,
+    body: (Bytes, Bytes),
+    answer_max: u64,
+}
+
+impl Call {
+    pub fn get(path: String, answer_max: u64) -> Self {
+        Self { method: Method::GET, path, range: None, body: Default::default(), answer_max }
+    }
+
+    pub fn get_range(path: String, range: Range<u64>) -> Self {
+        Self { range: Some(range.clone()), ..Self::get(path, range.end - range.start) }
+    }
+
+    /// The body has two parts, so that a share's block need not be copied behind its header.
+    pub fn post(path: String, body: (Bytes, Bytes)) -> Self {
+        Self { method: Method::POST, body, ..Self::get(path, REASON_MAX as u64) }
+    }
+
+    pub fn delete(path: String) -> Self {
+        Self { method: Method::DELETE, ..Self::get(path, REASON_MAX as u64) }
+    }
+}
+
+pub struct VaultLine {
+    at: SocketAddr,
+    home: HomeName,
+    idle: Mutex<Vec<WatchedConnection>>,
+}
+
+struct WatchedConnection {
+    send: SendRequest<Full<Chain<Bytes, Bytes>>>,
+    moved: Arc<Mutex<Instant>>,
+}
+
+impl VaultLine {
+    pub fn new(at: SocketAddr, home: HomeName) -> Self {
+        Self { at, home, idle: Mutex::default() }
+    }
+
+    /// Returns the answer's body. A broken connection is replaced once: the vault closes idle ones.
+    pub async fn ask(&self, call: &Call) -> Result<Bytes, LineError> {
+        let patience = if call.body.1.is_empty() { SILENCE_MAX } else { UPLOAD_SILENCE_MAX };
+        let mut idle = self.idle.lock().pop();
+        let mut may_repeat = true;
+        loop {
+            let mut connection = match idle.take() {
+                Some(connection) => connection,
+                None => self.connect().await?,
+            };
+            let moved = connection.moved.clone();
+            let answer = tokio::select! {
+                answer = self.exchange(&mut connection, call) => answer,
+                () = silence(&moved, patience) => {
+                    return Err(LineError::silent(format!("nothing has moved for {} s", patience.as_secs())));
+                }
+            };
+            match answer {
+                Err(LineError::Silent(_)) if std::mem::take(&mut may_repeat) => {}
+                Err(error @ (LineError::Silent(_) | LineError::TooLong)) => return Err(error),
+                answer => {
+                    self.idle.lock().push(connection);
+                    return answer;
+                }
+            }
+        }
+    }
+
+    async fn connect(&self) -> Result<WatchedConnection, LineError> {
+        let stream = TcpStream::connect(self.at).await.map_err(LineError::silent)?;
+        stream.set_nodelay(true).map_err(LineError::silent)?;
+        let moved = Arc::new(Mutex::new(Instant::now()));
+        let watched = TokioIo::new(WatchedStream { stream, moved: moved.clone() });
+        let (send, connection) = handshake(watched).await.map_err(LineError::silent)?;
+        // Its errors are those of the requests.
+        tokio::spawn(connection);
+        Ok(WatchedConnection { send, moved })
+    }
+
+    async fn exchange(&self, connection: &mut WatchedConnection, call: &Call) -> Result<Bytes, LineError> {
+        let mut request = Request::builder()
+            .method(&call.method)
+            .uri(format!("/{}/{}", self.home, call.path))
+            .header(header::HOST, self.home.as_str())
+            .header(header::ACCEPT, V2);
+        if let Some(Range { start, end }) = call.range {
+            request = request.header(header::RANGE, format!("bytes={start}-{}", end - 1));
+        }
+        let (first, second) = call.body.clone();
+        if call.method == Method::POST {
+            request = request.header(header::CONTENT_LENGTH, first.len() + second.len());
+        }
+        let request = request.body(Full::new(first.chain(second))).map_err(LineError::silent)?;
+        connection.send.ready().await.map_err(LineError::silent)?;
+        let (parts, mut body) =
+            connection.send.send_request(request).await.map_err(LineError::silent)?.into_parts();
+        let most = if parts.status.is_success() { call.answer_max } else { 4 * REASON_MAX as u64 };
+        let mut content = Vec::with_capacity(hyper::body::Body::size_hint(&body).lower().min(most) as usize);
+        while let Some(frame) = body.frame().await {
+            let piece = frame.map_err(LineError::silent)?.into_data().unwrap_or_default();
+            if (content.len() + piece.len()) as u64 > most {
+                return Err(LineError::TooLong);
+            }
+            content.extend_from_slice(&piece);
+        }
+        if parts.status.is_success() {
+            return Ok(content.into());
+        }
+        let reason = String::from_utf8_lossy(&content);
+        Err(LineError::Refused(
+            parts.status,
+            reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect(),
+        ))
+    }
+}
+
+/// Ends when nothing has moved for that long.
+async fn silence(moved: &Mutex<Instant>, patience: Duration) {
+    let mut since = Instant::now();
+    while since.elapsed() < patience {
+        tokio::time::sleep_until(since + patience).await;
+        since = since.max(*moved.lock());
+    }
+}
+
+/// Records when it was last read or written.
+struct WatchedStream {
+    stream: TcpStream,
+    moved: Arc<Mutex<Instant>>,
+}
+
+impl WatchedStream {
+    fn noted<T>(&self, result: Poll<T>) -> Poll<T> {
+        if result.is_ready() {
+            *self.moved.lock() = Instant::now();
+        }
+        result
+    }
+}
+
+impl AsyncRead for WatchedStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        to: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let result = Pin::new(&mut self.stream).poll_read(cx, to);
+        self.noted(result)
+    }
+}
+
+impl AsyncWrite for WatchedStream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let result = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.noted(result)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let result = Pin::new(&mut self.stream).poll_write_vectored(cx, pieces);
+        self.noted(result)
+    }
+
+    /// Otherwise hyper would copy each share into a buffer.
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,28 @@
+//! A repository whose packs are cut into shares, one for each friend. A local server shows the friends as one vault, so
+//! that restic, jobs and restores work as they do with a copy. It lives for one task.
+
+mod audit;
+pub mod coding;
+mod deletion;
+mod fill;
+mod heads;
+mod holder;
+mod join;
+mod line;
+mod read;
+mod server;
+mod session;
+pub(crate) mod share;
+mod survey;
+mod task;
+mod write;
+
+pub use fill::FILL_SLICE;
+pub use heads::sign_again;
+pub use holder::HolderAccess;
+pub use join::{JoinError, Joined, join};
+pub use session::{PACKS_AT_ONCE, SpreadError, SpreadSetup};
+pub use task::SpreadServer;
+
+use holder::Blob;
+use session::{Spread, computed, most_common};

@@ -1,0 +1,190 @@
+//! Reads files from the friends. Whatever can be checked is: a friend that returns something else is named, and others are
+//! asked.
+
+use super::holder::Holder;
+use super::line::{Call, LineError};
+use super::share::{Cut, HEADER, PACK_MAX, Pack, block_from};
+use super::{Blob, Spread, SpreadError, computed, most_common};
+use crate::vault::{BlobKind, BlobName};
+use bytes::Bytes;
+use futures::future::join_all;
+use rand::seq::SliceRandom;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+impl Holder {
+    /// A file or a part of it. A vault that answers with anything but its absence has damaged it.
+    async fn fetch(&self, blob: Blob, call: Call) -> Option<Bytes> {
+        match self.ask(call).await {
+            Ok(content) => return Some(content),
+            Err(LineError::Silent(_)) => {}
+            Err(error) if error.is_not_found() => {}
+            Err(_) => self.blame_for(blob),
+        }
+        None
+    }
+}
+
+impl Spread {
+    /// Whom to ask for a file: the least busy first, and else by chance, so that all lines and all shares are used.
+    fn sources(&self, blob: Blob) -> std::vec::IntoIter<&Holder> {
+        let mut sources: Vec<&Holder> = self.holders.iter().collect();
+        sources.shuffle(&mut rand::rng());
+        sources.sort_by_cached_key(|holder| {
+            let findings = holder.findings();
+            let is_doubted = findings.fault.is_some() || findings.damaged.contains(&blob);
+            (findings.is_silent, is_doubted, holder.record.is_former, holder.busy.load(Ordering::Relaxed))
+        });
+        sources.into_iter()
+    }
+
+    /// Asks more sources until `count` have given something, or none is left.
+    async fn gather<'a, Fetch: Future<Output = Option<Bytes>>>(
+        sources: &mut impl Iterator<Item = &'a Holder>,
+        got: &mut Vec<(&'a Holder, Bytes)>,
+        count: usize,
+        fetch: impl Fn(&'a Holder) -> Fetch,
+    ) {
+        loop {
+            let asked: Vec<&Holder> = sources.take(count.saturating_sub(got.len())).collect();
+            if asked.is_empty() {
+                return;
+            }
+            let answers = join_all(asked.iter().copied().map(&fetch)).await;
+            got.extend(asked.into_iter().zip(answers).filter_map(|(holder, answer)| Some((holder, answer?))));
+        }
+    }
+
+    /// A file is lost only if no friend that may have it is away.
+    fn unreadable(&self, blob: Blob) -> SpreadError {
+        let is_away = !self.unreached.is_empty() || self.members().any(|holder| holder.findings().is_silent);
+        match is_away && blob.0 != BlobKind::Locks {
+            true => self.too_few(&format!("{}/{}", blob.0.as_str(), blob.1.short()), self.needed()),
+            false => SpreadError::Lost(blob),
+        }
+    }
+
+    /// A file that each friend has whole.
+    pub(super) async fn read_file(&self, as_of: Option<u64>, blob: Blob) -> Result<Bytes, SpreadError> {
+        let first_key = self.known.lock().first_key.clone();
+        if let Some(key) = first_key.filter(|key| blob == (BlobKind::Keys, BlobName::of(key))) {
+            return Ok(key);
+        }
+        for holder in self.sources(blob) {
+            match holder.fetch(blob, Call::get(holder.blob_path(as_of, blob), PACK_MAX)).await {
+                Some(content) if BlobName::of(&content) == blob.1 => return Ok(content),
+                Some(_) => holder.blame_for(blob),
+                None => {}
+            }
+        }
+        Err(self.unreadable(blob))
+    }
+
+    /// A pack that is neither signed nor sent by this task has the length that its shares agree on.
+    pub(super) async fn cut_of(&self, as_of: Option<u64>, pack: BlobName) -> Result<Cut, SpreadError> {
+        let (needed, blob) = (self.record.needed, (BlobKind::Data, pack));
+        if let Some(&length) = self.known.lock().pack_lengths.get(&pack) {
+            return Ok(Cut { needed, length });
+        }
+        let (mut sources, mut headers) = (self.sources(blob), Vec::new());
+        for count in [self.needed(), self.holders.len()] {
+            let fetch = |holder| {
+                Holder::fetch(holder, blob, Call::get_range(holder.blob_path(as_of, blob), 0..HEADER as u64))
+            };
+            Self::gather(&mut sources, &mut headers, count, fetch).await;
+            let cuts = headers.iter().filter_map(|(_, header)| Cut::of_header(header)).map(|(cut, _)| cut);
+            if let Some((cut, _)) =
+                most_common(cuts).filter(|(cut, count)| cut.needed == needed && *count >= self.needed())
+            {
+                self.known.lock().pack_lengths.insert(pack, cut.length);
+                return Ok(cut);
+            }
+        }
+        Err(self.unreadable(blob))
+    }
+
+    /// A whole pack, which matches its name.
+    pub(super) async fn read_pack(&self, as_of: Option<u64>, name: BlobName) -> Result<Pack, SpreadError> {
+        let (cut, blob) = (self.cut_of(as_of, name).await?, (BlobKind::Data, name));
+        let fetch = |holder| async move {
+            let call = Call::get(Holder::blob_path(holder, as_of, blob), cut.share_length());
+            let block = cut.block_of(holder.record.number, &holder.fetch(blob, call).await?);
+            if block.is_none() {
+                holder.blame_for(blob);
+            }
+            block
+        };
+        let (mut sources, mut got) = (self.sources(blob), Vec::new());
+        for count in [self.needed(), self.holders.len()] {
+            Self::gather(&mut sources, &mut got, count, fetch).await;
+            let blocks = numbered(&got);
+            let joined = computed(move || {
+                let pack = Pack::join(name, cut, &blocks)?;
+                // If just enough blocks give the right pack, each of them is right.
+                let is_right = |(number, block): &(u8, Bytes)| {
+                    blocks.len() == usize::from(cut.needed) || pack.block(*number) == *block
+                };
+                let verdicts: Vec<bool> = blocks.iter().map(is_right).collect();
+                Some((pack, verdicts))
+            });
+            let Some((pack, verdicts)) = joined.await? else { continue };
+            for ((holder, block), is_right) in got.iter().zip(verdicts) {
+                if is_right { holder.draw_challenge(name, block) } else { holder.blame_for(blob) }
+            }
+            return Ok(pack);
+        }
+        Err(self.unreadable(blob))
+    }
+
+    /// A range of a pack. A part has no hash, so it is read from one friend more than it takes, and they must agree.
+    /// Where that costs more than the whole pack, or they don't, the whole pack is read.
+    pub(super) async fn read_range(
+        &self,
+        as_of: Option<u64>,
+        name: BlobName,
+        range: Range<u64>,
+    ) -> Result<Vec<Bytes>, SpreadError> {
+        let cut = self.cut_of(as_of, name).await?;
+        if (range.end - range.start) * (self.quorum() as u64) < cut.length {
+            let parts =
+                cut.locate(range.clone()).map(|(number, part)| self.read_part(as_of, name, number, part));
+            if let Some(pieces) = join_all(parts).await.into_iter().collect::<Result<Option<Vec<_>>, _>>()? {
+                return Ok(pieces);
+            }
+        }
+        Ok(self.read_pack(as_of, name).await?.pieces(range))
+    }
+
+    /// A part of one data block; `None` if the friends disagree. If just enough answer, only restic can check it.
+    async fn read_part(
+        &self,
+        as_of: Option<u64>,
+        name: BlobName,
+        number: u8,
+        part: Range<u64>,
+    ) -> Result<Option<Bytes>, SpreadError> {
+        let (blob, needed, in_file) =
+            ((BlobKind::Data, name), self.needed(), &(part.start + HEADER as u64..part.end + HEADER as u64));
+        let fetch = |holder| async move {
+            let call = Call::get_range(Holder::blob_path(holder, as_of, blob), in_file.clone());
+            holder.fetch(blob, call).await.filter(|piece| piece.len() as u64 == in_file.end - in_file.start)
+        };
+        let answering =
+            self.sources(blob).filter(|holder| !holder.findings().is_silent && !holder.has_damaged(blob));
+        let (mut sources, mut got) = (answering.collect::<Vec<_>>().into_iter(), Vec::new());
+        Self::gather(&mut sources, &mut got, self.quorum(), fetch).await;
+        let pieces = numbered(&got);
+        computed(move || {
+            let (known, spare) = pieces.split_at_checked(needed)?;
+            spare
+                .iter()
+                .all(|(other, piece)| block_from(known, *other) == *piece)
+                .then(|| block_from(known, number))
+        })
+        .await
+    }
+}
+
+fn numbered(got: &[(&Holder, Bytes)]) -> Vec<(u8, Bytes)> {
+    got.iter().map(|(holder, block)| (holder.record.number, block.clone())).collect()
+}

@@ -1,0 +1,166 @@
+//! What the parts of a spread backup share during one task: the friends, and what is known of the whole.
+
+use super::holder::{Blob, Holder, HolderAccess};
+use crate::recovery_kit::Kit;
+use crate::vault::{BlobName, Folder, Head};
+use bytes::Bytes;
+use hyper::StatusCode;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use thermidor_model::backup::FailureEnds;
+use thermidor_model::name::HomeName;
+use thermidor_model::spread::SpreadRecord;
+use tokio::sync::{Semaphore, watch};
+
+/// Packs that are sent at the same time. Each is in memory with its shares.
+pub const PACKS_AT_ONCE: usize = 2;
+/// Packs that are fetched at the same time. One more, so that the lines are busy while another is handed on.
+const READS_AT_ONCE: usize = PACKS_AT_ONCE + 1;
+
+/// What is needed to open a spread backup.
+pub struct SpreadSetup {
+    pub home: HomeName,
+    pub generation: u64,
+    /// The kit with which jobs sign and check the heads of the whole.
+    pub kit: Kit,
+    pub folder: Folder,
+    pub record: SpreadRecord,
+    /// The holders that were tried: the way there, or why there is none, as words that follow the friend's name.
+    pub reached: BTreeMap<HomeName, Result<HolderAccess, (FailureEnds, String)>>,
+}
+
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum SpreadError {
+    /// Passes when friends return.
+    #[error("{0}")]
+    TooFew(String),
+    #[error("too few friends have {}/{} intact", .0.0.as_str(), .0.1)]
+    Lost(Blob),
+    /// What a vault would answer.
+    #[error("{1}")]
+    Refused(StatusCode, String),
+}
+
+impl SpreadError {
+    pub(super) fn bad(why: impl ToString) -> Self {
+        Self::Refused(StatusCode::BAD_REQUEST, why.to_string())
+    }
+
+    pub(super) fn not_found() -> Self {
+        Self::Refused(StatusCode::NOT_FOUND, "not found".into())
+    }
+}
+
+pub(super) struct Spread {
+    pub home: HomeName,
+    pub generation: u64,
+    pub kit: Kit,
+    pub folder: Folder,
+    /// As it was when the task began.
+    pub record: SpreadRecord,
+    /// Those that were reached, also former ones.
+    pub holders: Vec<Holder>,
+    pub unreached: BTreeMap<HomeName, (FailureEnds, String)>,
+    pub known: Mutex<Known>,
+    pub uploads: Semaphore,
+    pub downloads: Arc<Semaphore>,
+    /// Set when too few friends are left to take a file.
+    pub shortage: watch::Sender<Option<String>>,
+}
+
+/// What the task knows. Nothing of it rests on the word of a single friend.
+#[derive(Default)]
+pub(super) struct Known {
+    /// The newest signed head.
+    pub head: Option<Arc<Head>>,
+    pub config: Option<Bytes>,
+    /// The key of a repository that is being created.
+    pub first_key: Option<Bytes>,
+    pub pack_lengths: HashMap<BlobName, u64>,
+    /// The last answer that said too few friends were there.
+    pub last_shortage: Option<String>,
+}
+
+impl Spread {
+    pub async fn open(setup: SpreadSetup) -> Self {
+        let SpreadSetup { home, generation, kit, folder, record, mut reached } = setup;
+        let (mut holders, mut unreached) = (Vec::new(), BTreeMap::new());
+        for (name, holder) in &record.holders {
+            match reached.remove(name) {
+                Some(Ok(access)) => {
+                    holders.push(Holder::new(name.clone(), holder.clone(), access, folder.clone()))
+                }
+                _ if holder.is_former => {}
+                Some(Err(why)) => drop(unreached.insert(name.clone(), why)),
+                None => drop(unreached.insert(name.clone(), (FailureEnds::ByItself, "was not asked".into()))),
+            }
+        }
+        let (uploads, downloads) = (Semaphore::new(PACKS_AT_ONCE), Arc::new(Semaphore::new(READS_AT_ONCE)));
+        let (known, shortage) = Default::default();
+        let spread = Self {
+            home,
+            generation,
+            kit,
+            folder,
+            record,
+            holders,
+            unreached,
+            known,
+            uploads,
+            downloads,
+            shortage,
+        };
+        spread.read_heads().await;
+        spread
+    }
+
+    /// How many shares give a pack back.
+    pub fn needed(&self) -> usize {
+        self.record.needed.into()
+    }
+
+    /// How many friends must have a backup before it counts.
+    pub fn quorum(&self) -> usize {
+        self.needed() + 1
+    }
+
+    /// The holders that `spread:` names, as far as they were reached.
+    pub fn members(&self) -> impl Iterator<Item = &Holder> {
+        self.holders.iter().filter(|holder| !holder.record.is_former)
+    }
+
+    pub fn all_answer(&self) -> bool {
+        self.unreached.is_empty() && self.members().all(Holder::is_writable)
+    }
+
+    /// The error when fewer than `count` friends can do something, with the reason of each that can't.
+    pub fn too_few(&self, what: &str, count: usize) -> SpreadError {
+        let reason = |holder: &Holder| {
+            let trouble = holder.findings().trouble.clone().map(|(_, why)| why);
+            let is_behind = holder.findings().head != self.head_number();
+            let why = trouble.or_else(|| is_behind.then(|| "is not filled yet".into()))?;
+            Some(format!("{} {why}", holder.name))
+        };
+        let unreached = self.unreached.iter().map(|(name, (_, why))| format!("{name} {why}"));
+        let reasons: Vec<String> = unreached.chain(self.members().filter_map(reason)).collect();
+        let all = self.record.present_holders().count();
+        SpreadError::TooFew(format!("{what} needs {count} of the {all} friends, but {}", reasons.join("; ")))
+    }
+}
+
+/// Runs coding and hashing outside of the async threads.
+pub(super) async fn computed<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, SpreadError> {
+    let failed =
+        |e: tokio::task::JoinError| SpreadError::Refused(StatusCode::INTERNAL_SERVER_ERROR, e.to_string());
+    tokio::task::spawn_blocking(work).await.map_err(failed)
+}
+
+/// The value that occurs most often, and how often.
+pub(super) fn most_common<T: Ord>(values: impl IntoIterator<Item = T>) -> Option<(T, usize)> {
+    let mut counts = BTreeMap::new();
+    values.into_iter().for_each(|value| *counts.entry(value).or_insert(0) += 1);
+    counts.into_iter().max_by_key(|(_, count)| *count)
+}

@@ -1,0 +1,153 @@
+//! What the friends list, and which files exist by that. One exists if as many friends list it as a pack needs, or if the
+//! signed head has it and it can be read. So one friend can neither plant a file nor hide one.
+
+use super::holder::Holder;
+use super::share::Cut;
+use super::{Blob, Spread, SpreadError, most_common};
+use crate::vault::{BlobKind, BlobName, Head, Listing};
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::name::HomeName;
+
+/// The locks come first: a backup that ends meanwhile shows by its lock or by its snapshot. A file is listed before those
+/// that it refers to.
+const KINDS: [BlobKind; 5] =
+    [BlobKind::Locks, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys];
+/// Packs whose headers are read at the same time.
+const HEADERS_AT_ONCE: usize = 8;
+
+#[derive(Default)]
+pub(super) struct Survey {
+    /// What each friend that answered has listed.
+    pub listed: BTreeMap<HomeName, Listing>,
+    /// The files that exist, with the sizes that restic sees.
+    pub whole: Listing,
+}
+
+impl Survey {
+    pub fn has(&self, holder: &Holder, blob: Blob) -> bool {
+        let is_listed =
+            self.listed.get(&holder.name).is_some_and(|listing| listing.sizes.contains_key(&blob));
+        is_listed && !holder.has_damaged(blob)
+    }
+
+    pub fn has_all(&self, holder: &Holder, head: &Head) -> bool {
+        self.listed.contains_key(&holder.name) && blobs_of(head).all(|blob| self.has(holder, blob))
+    }
+
+    /// The existing files that a friend lacks.
+    pub fn lacking(&self, holder: &Holder) -> impl Iterator<Item = Blob> {
+        self.whole
+            .sizes
+            .keys()
+            .copied()
+            .filter(move |blob| blob.0 != BlobKind::Locks && !self.has(holder, *blob))
+    }
+}
+
+pub(super) fn blobs_of(head: &Head) -> impl Iterator<Item = Blob> {
+    head.blobs.iter().flat_map(|(kind, names)| names.iter().map(|name| (*kind, *name)))
+}
+
+pub(super) fn is_in(head: Option<&Head>, (kind, name): Blob) -> bool {
+    head.and_then(|head| head.blobs.get(&kind)).is_some_and(|names| names.contains(&name))
+}
+
+impl Spread {
+    /// All files of the present.
+    pub(super) async fn survey(&self) -> Result<Survey, SpreadError> {
+        self.survey_of(None, &KINDS).await
+    }
+
+    pub(super) async fn survey_of(
+        &self,
+        as_of: Option<u64>,
+        kinds: &[BlobKind],
+    ) -> Result<Survey, SpreadError> {
+        let mut survey = Survey { listed: self.listings(as_of, kinds).await?, ..Survey::default() };
+        let head = self.head();
+        let all: BTreeSet<Blob> =
+            survey.listed.values().flat_map(|listing| listing.sizes.keys().copied()).collect();
+        let existing = all.into_iter().filter(|blob| self.exists(&survey, head.as_deref(), *blob));
+        let sized = stream::iter(existing.collect::<Vec<_>>()).map(|blob| self.sized(&survey, as_of, blob));
+        let sizes: Vec<_> = sized.buffer_unordered(HEADERS_AT_ONCE).collect().await;
+        for sized in sizes {
+            match sized {
+                Ok((blob, size)) if self.exists(&survey, head.as_deref(), blob) => {
+                    survey.whole.sizes.insert(blob, size);
+                }
+                Ok(_) | Err(SpreadError::Lost(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if let Some(key) =
+            self.known.lock().first_key.as_ref().filter(|_| head.is_some() && kinds.contains(&BlobKind::Keys))
+        {
+            survey.whole.sizes.insert((BlobKind::Keys, BlobName::of(key)), key.len() as u64);
+        }
+        Ok(survey)
+    }
+
+    /// A friend that has fallen silent is waited for again only if it is needed.
+    async fn listings(
+        &self,
+        as_of: Option<u64>,
+        kinds: &[BlobKind],
+    ) -> Result<BTreeMap<HomeName, Listing>, SpreadError> {
+        let list = |holder| async move {
+            let mut listing = Listing::default();
+            for &kind in kinds {
+                // The holder has noted the reason.
+                let listed = Holder::list(holder, as_of, kind).await.ok()?;
+                listing.sizes.extend(listed.into_iter().map(|(name, size)| ((kind, name), size)));
+            }
+            Some((holder.name.clone(), listing))
+        };
+        let (silent, others): (Vec<_>, Vec<_>) =
+            self.holders.iter().partition(|holder| holder.findings().is_silent);
+        let mut listed = BTreeMap::new();
+        for group in [others, silent] {
+            listed.extend(join_all(group.into_iter().map(list)).await.into_iter().flatten());
+            if listed.len() >= self.needed() {
+                return Ok(listed);
+            }
+        }
+        Err(self.too_few("reading", self.needed()))
+    }
+
+    /// Former holders have missed deletions, so they count only for what is signed.
+    fn exists(&self, survey: &Survey, head: Option<&Head>, blob: Blob) -> bool {
+        let is_signed = is_in(head, blob);
+        let counts = |holder: &&Holder| (is_signed || !holder.record.is_former) && survey.has(holder, blob);
+        let least = if is_signed && blob.0 != BlobKind::Data { 1 } else { self.needed() };
+        self.holders.iter().filter(counts).count() >= least
+    }
+
+    /// The size that restic sees. A share of the wrong size is damaged.
+    async fn sized(
+        &self,
+        survey: &Survey,
+        as_of: Option<u64>,
+        blob: Blob,
+    ) -> Result<(Blob, u64), SpreadError> {
+        let size_at = |holder: &Holder| survey.listed.get(&holder.name)?.sizes.get(&blob).copied();
+        if blob.0 == BlobKind::Data {
+            let cut: Cut = self.cut_of(as_of, blob.1).await?;
+            let wrong = self
+                .holders
+                .iter()
+                .filter(|holder| size_at(holder).is_some_and(|size| size != cut.share_length()));
+            wrong.for_each(|holder| holder.blame_for(blob));
+            return Ok((blob, cut.length));
+        }
+        let sizes: Vec<u64> = self.holders.iter().filter_map(size_at).collect();
+        let size = match most_common(sizes.iter().copied()) {
+            Some((size, count)) if count == sizes.len() => size,
+            _ => self.read_file(as_of, blob).await?.len() as u64,
+        };
+        let wrong = self.holders.iter().filter(|holder| size_at(holder).is_some_and(|there| there != size));
+        wrong.for_each(|holder| holder.blame_for(blob));
+        Ok((blob, size))
+    }
+}

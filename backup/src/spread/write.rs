@@ -1,0 +1,112 @@
+//! Stores restic's files. A file is acknowledged when each friend has it or is left out for the rest of the task. So no
+//! friend gets an index before its packs, or a snapshot before its index.
+
+use super::holder::Holder;
+use super::line::{Call, LineError};
+use super::share::Pack;
+use super::{Blob, Spread, SpreadError, computed};
+use crate::vault::{BlobKind, BlobName};
+use bytes::Bytes;
+use futures::future::join_all;
+use hyper::StatusCode;
+
+/// A file as the home has it, checked against its name.
+pub(super) enum Content {
+    Whole(Bytes),
+    Pack(Pack),
+}
+
+impl Content {
+    /// Sends a friend the file, or its share of it.
+    pub async fn send(&self, to: &Holder, blob: Blob) -> Result<(), LineError> {
+        let parts = match self {
+            Self::Whole(content) => (content.clone(), Bytes::new()),
+            Self::Pack(pack) => {
+                let (pack, number) = (pack.clone(), to.record.number);
+                computed(move || pack.share(number)).await.map_err(|e| LineError::Silent(e.to_string()))?
+            }
+        };
+        to.store(blob, parts).await
+    }
+}
+
+impl Spread {
+    fn writers(&self) -> Vec<&Holder> {
+        self.members().filter(|holder| holder.takes_new_files()).collect()
+    }
+
+    pub(super) fn ensure_quorum(&self) -> Result<(), SpreadError> {
+        if self.writers().len() < self.quorum() {
+            Err(self.too_few("a backup", self.quorum()))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) async fn store(&self, blob @ (kind, name): Blob, content: Vec<u8>) -> Result<(), SpreadError> {
+        let needed = self.record.needed;
+        let checked = computed(move || match kind {
+            BlobKind::Data => Pack::new(name, content, needed).map(Content::Pack),
+            _ => (BlobName::of(&content) == name).then(|| Content::Whole(content.into())),
+        });
+        let content =
+            checked.await?.ok_or_else(|| SpreadError::bad("the content does not match its name"))?;
+        {
+            let mut known = self.known.lock();
+            match &content {
+                Content::Pack(pack) => drop(known.pack_lengths.insert(name, pack.cut.length)),
+                Content::Whole(key) if kind == BlobKind::Keys && known.config.is_none() => {
+                    known.first_key = Some(key.clone());
+                    return Ok(());
+                }
+                Content::Whole(_) => {}
+            }
+        }
+        // A lock only has to be seen.
+        let count = if kind == BlobKind::Locks { self.needed() } else { self.quorum() };
+        self.at_enough(self.writers(), count, |holder| content.send(holder, blob)).await
+    }
+
+    /// A lock that stays at a few friends is not seen, and their vaults remove it.
+    pub(super) async fn unlock(&self, lock: BlobName) {
+        let remove = |holder| async move {
+            match Holder::ask(holder, Call::delete(holder.blob_path(None, (BlobKind::Locks, lock)))).await {
+                Err(error) if !error.is_not_found() => holder.note(&error),
+                _ => {}
+            }
+        };
+        join_all(self.members().filter(|holder| holder.is_writable()).map(remove)).await;
+    }
+
+    /// Does something at several friends, of which `count` must succeed. Then the others are left out. Otherwise nobody
+    /// is, since nothing was acknowledged: the same friends may still have to delete what fills their quotas.
+    pub(super) async fn at_enough<'a, Work: Future<Output = Result<(), LineError>>>(
+        &'a self,
+        holders: Vec<&'a Holder>,
+        count: usize,
+        work: impl Fn(&'a Holder) -> Work,
+    ) -> Result<(), SpreadError> {
+        let asked = if holders.len() < count { Vec::new() } else { holders };
+        let results = join_all(asked.iter().copied().map(work)).await;
+        let failed: Vec<_> =
+            asked.iter().zip(results).filter_map(|(holder, result)| Some((holder, result.err()?))).collect();
+        failed.iter().for_each(|(holder, error)| holder.note(error));
+        if asked.len() - failed.len() >= count {
+            failed.iter().for_each(|(holder, _)| holder.findings().is_left_out = true);
+            return Ok(());
+        }
+        let error = self.too_few("a backup", count);
+        // restic stops at these by itself, and a job makes room after the first.
+        let told =
+            [StatusCode::INSUFFICIENT_STORAGE, StatusCode::SERVICE_UNAVAILABLE].into_iter().find(|status| {
+                failed
+                    .iter()
+                    .any(|(_, error)| matches!(error, LineError::Refused(theirs, _) if theirs == status))
+            });
+        if let Some(status) = told {
+            return Err(SpreadError::Refused(status, error.to_string()));
+        }
+        self.shortage.send_replace(Some(error.to_string()));
+        Err(error)
+    }
+}
