@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_backup::schedule::{BackupSchedule, Task, summarize};
 use thermidor_model::backup::{BackupRecord, FailureEnds, TestRestore};
 use thermidor_model::name::UnixMs;
+use thermidor_model::spread::SpreadRecord;
 
 /// The output of `backup ls`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -49,6 +50,50 @@ pub struct BackupLine {
     pub ended: Option<(UnixMs, Option<String>)>,
     /// Bytes done, and bytes found so far, while a task runs.
     pub progress: Option<(u64, u64)>,
+    /// Set if the backup is spread over friends; `friend` is then `spread`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread: Option<SpreadLine>,
+}
+
+/// A backup that is spread over friends.
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct SpreadLine {
+    /// How many friends a restore needs.
+    pub needed: u8,
+    /// How many more of the friends that answer can be lost before some pack is. Negative: one can't be read now.
+    pub bears: Option<i16>,
+    /// Both in one sentence.
+    pub text: String,
+    pub friends: Vec<HolderLine>,
+}
+
+/// One friend of a spread backup.
+#[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct HolderLine {
+    pub friend: String,
+    /// Whether it had all of its shares when it last answered.
+    pub complete: bool,
+    /// What is wrong with it now, as words that follow its name.
+    pub trouble: Option<String>,
+    /// When it was last found to have lost or changed something, and what.
+    pub fault: Option<(UnixMs, String)>,
+}
+
+impl From<&SpreadRecord> for SpreadLine {
+    fn from(spread: &SpreadRecord) -> Self {
+        let friends = spread.present_holders().map(|(friend, holder)| HolderLine {
+            friend: friend.to_string(),
+            complete: spread.is_complete(holder),
+            trouble: spread.shortcoming(holder),
+            fault: holder.fault.clone(),
+        });
+        Self {
+            needed: spread.needed,
+            bears: spread.bears,
+            text: spread.describe(),
+            friends: friends.collect(),
+        }
+    }
 }
 
 /// A restore test.
@@ -138,6 +183,7 @@ impl BackupLine {
             failures: failure.map_or(0, |f| f.count),
             ended: None,
             progress: None,
+            spread: record.spread.as_deref().map(SpreadLine::from),
         }
     }
 }
@@ -164,6 +210,9 @@ pub struct ServiceBackupStatus {
     pub person: bool,
     /// Whether the last restore test failed, or was too long ago.
     pub untried: bool,
+    /// Whether a spread backup bears no more loss.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fragile: bool,
     pub text: String,
 }
 
@@ -181,12 +230,13 @@ impl ServiceBackupStatus {
             late: stands.late,
             person: stands.person,
             untried: stands.untried,
+            fragile: stands.fragile,
             text: stands.text,
         }
     }
 
     /// Whether it is a warning. One friend may have lost something although the backups at the others are in time.
     pub fn is_warning(&self) -> bool {
-        self.late || self.person || self.untried
+        self.late || self.person || self.untried || self.fragile
     }
 }

@@ -1,6 +1,7 @@
 //! Friends as the `friend` commands show them.
 
 use serde::{Deserialize, Serialize};
+use thermidor_model::backup::Subject;
 use thermidor_model::name::UnixMs;
 
 /// A new code with which another home can pair.
@@ -91,4 +92,23 @@ pub struct FriendLine {
     pub newest_there_ms: Option<UnixMs>,
     /// The time up to which all of this home's backups there are proved.
     pub proven_there_ms: Option<UnixMs>,
+    /// This home's spread backups of which it has all shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shares: Vec<HeldShares>,
+}
+
+/// A friend's part in a spread backup.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct HeldShares {
+    pub subject: String,
+    /// How many other friends have all of their shares.
+    pub others: usize,
+    /// How many friends a restore needs.
+    pub needed: usize,
+}
+
+impl From<(&Subject, usize, usize)> for HeldShares {
+    fn from((subject, others, needed): (&Subject, usize, usize)) -> Self {
+        Self { subject: subject.to_string(), others, needed }
+    }
 }

@@ -1,6 +1,7 @@
 //! `backup ls`, `run` and `check`.
 
 mod change;
+mod join;
 
 use crate::output::{Format, Output, local_time, print_line, print_list, table};
 use clap::Subcommand;
@@ -59,6 +60,10 @@ pub enum BackupCommand {
     ///
     /// Sends again what the service still has. Older backups that lack anything else are deleted. Asks first.
     Repair(change::RepairArgs),
+    /// Make a plain restic repository from the friends' folders of a spread backup.
+    ///
+    /// It needs no home, and only reads the folders. Of five friends, any three are enough.
+    Join(join::JoinFoldersArgs),
 }
 
 pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
@@ -74,6 +79,7 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
         }
         BackupCommand::Forget(args) => change::forget(paths, args),
         BackupCommand::Repair(args) => change::repair(paths, args),
+        BackupCommand::Join(args) => join::main(&args),
     }
 }
 
@@ -93,6 +99,20 @@ fn row(line: &BackupLine) -> [String; 7] {
         asked(line),
         state,
     ]
+}
+
+/// What a spread backup bears, and a line for each of its friends.
+fn spread_text(line: &BackupLine) -> Option<String> {
+    let spread = line.spread.as_ref()?;
+    let mut text = format!("\n{} is spread: {}.", line.subject, spread.text);
+    for holder in &spread.friends {
+        let usual = if holder.complete { "has all of its shares" } else { "has no backup yet" };
+        text += &format!("\n  {} {}", holder.friend, holder.trouble.as_deref().unwrap_or(usual));
+        if let Some((at, what)) = &holder.fault {
+            text += &format!("; at {} it was found that it {what}", local_time(*at));
+        }
+    }
+    Some(text)
 }
 
 /// The result of the last restore test.
@@ -138,6 +158,7 @@ fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
         Format::Table => {
             let header = ["SERVICE", "FRIEND", "LAST", "PROVED", "RESTORE TESTED", "SAMPLES", "STATE"];
             print_line(&table(header, list.items.iter().map(row)));
+            list.items.iter().filter_map(spread_text).for_each(|text| print_line(&text));
             Ok(())
         }
         format => print_list(list.items, format),

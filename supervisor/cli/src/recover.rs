@@ -168,7 +168,7 @@ fn move_contexts_to_files(paths: &Paths, state: &mut State) {
 }
 
 /// Reads the page or the words.
-fn read_paper(from: &Path) -> Result<String, CommandError> {
+pub(crate) fn read_paper(from: &Path) -> Result<String, CommandError> {
     if from == Path::new("-") {
         return typed("Type the 24 words, then an empty line:").map(|(text, _)| text);
     }

@@ -22,6 +22,7 @@ mod package_upgrade;
 mod page_browser;
 mod search;
 mod shrinking_home;
+mod spread_backup;
 mod superseded_home;
 mod taken_port;
 mod tutorial;

@@ -180,17 +180,17 @@ fn backup_rows(state: &State, now_ms: UnixMs) -> Vec<BackupRow> {
     let services = state.spec().into_iter().flat_map(|spec| &spec.services);
     let mut pairs = std::collections::BTreeSet::new();
     for (name, service) in services {
-        let friends = service.backup.iter().flat_map(|backup| &backup.to);
+        let friends = service.backup.iter().flat_map(|backup| backup.places());
         pairs.extend(friends.map(|friend| (Subject::Service(name.clone()), friend)));
     }
     let of_home = state.backups.iter().filter(|(subject, _)| !matches!(subject, Subject::Service(_)));
     pairs.extend(
-        of_home.flat_map(|(subject, records)| records.keys().map(|friend| (subject.clone(), friend))),
+        of_home.flat_map(|(subject, records)| records.keys().map(|friend| (subject.clone(), friend.clone()))),
     );
-    let row = |(subject, friend): (Subject, _)| {
-        let record = state.backups.get(&subject).and_then(|of| of.get(friend)).cloned().unwrap_or_default();
+    let row = |(subject, friend): (Subject, thermidor_model::name::HomeName)| {
+        let record = state.backup_record(&subject, &friend);
         let by = record.by.map(|node| state.name_of(node));
-        let days = state.backup_days.of(&subject, friend, now_ms);
+        let days = state.backup_days.of(&subject, &friend, now_ms);
         BackupRow { line: BackupLine::of(subject.as_str(), friend.as_str(), &record, by), days }
     };
     pairs.into_iter().map(row).collect()

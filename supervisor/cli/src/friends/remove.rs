@@ -3,7 +3,7 @@
 use super::{friends, time};
 use crate::output::{confirmed, local_time};
 use thermidor_api::format::bytes;
-use thermidor_api::friends::{FriendLine, FriendList, RemovedFriendLine};
+use thermidor_api::friends::{FriendLine, FriendList, HeldShares, RemovedFriendLine};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
@@ -69,7 +69,14 @@ impl<'a> RemovalTarget<'a> {
     /// One sentence for each thing that is lost.
     fn lost(&self, vault_trouble: Option<&str>) -> Vec<String> {
         match self {
-            Self::Friend(line, delete_data) => vec![ours(line), theirs(line, *delete_data, vault_trouble)],
+            Self::Friend(line, delete_data) => {
+                let shares = line.shares.iter().map(|shares| left_of_spread(&line.home, shares));
+                [ours(line)]
+                    .into_iter()
+                    .chain(shares)
+                    .chain([theirs(line, *delete_data, vault_trouble)])
+                    .collect()
+            }
             Self::Left(line) => {
                 let much = line.used_bytes.map(|used| format!(" ({})", bytes(used))).unwrap_or_default();
                 vec![format!("The backups of {} here{much} are deleted for good.", line.home)]
@@ -118,6 +125,14 @@ fn ours(line: &FriendLine) -> String {
         ),
         None => format!("This home has no backup at {}.", line.home),
     }
+}
+
+fn left_of_spread(friend: &str, HeldShares { subject, others, needed }: &HeldShares) -> String {
+    format!(
+        "Without {friend}, {others} friends have their shares of {subject}; a restore needs {needed}, and a new backup {}. \
+         Put another friend in its place in `spread:`.",
+        needed + 1
+    )
 }
 
 fn theirs(line: &FriendLine, delete_data: bool, vault_trouble: Option<&str>) -> String {

@@ -114,7 +114,17 @@ fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, 
     for pair in &pairs {
         let friend = &pair.1;
         ensure_lends(state, friend)?;
+        if state.is_spread(friend) && state.recorded_spread(subject).is_none() {
+            return Err(CommandError::new(format!("{subject} has no spread backup"))
+                .with_hint("`thermidor backup ls` lists the backups"));
+        }
         match (asked.change, is_wanted(&wishes, pair)) {
+            (BackupChange::ForgetAll, true) if state.is_spread(friend) => {
+                return Err(CommandError::new(format!("the backups of {subject} are still spread")).with_hint(
+                    "to delete all of them, first remove `backup: spread:` from home.yaml; to delete old ones, add \
+                     `--older-than 90d`",
+                ));
+            }
             (BackupChange::ForgetAll, true) => {
                 return Err(CommandError::new(format!("{subject} is still backed up to {friend}")).with_hint(format!(
                     "to delete all of its backups there, first remove {friend} from `backup: to:` in home.yaml; to delete \

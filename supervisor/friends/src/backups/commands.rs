@@ -150,7 +150,7 @@ pub async fn list(node: &Node, state: &State) -> Result<BackupList, CommandError
     }
     let mut list = BackupList::default();
     for pair in &pairs {
-        let record = known.get(pair).cloned().unwrap_or_default();
+        let record = state.backup_record(&pair.0, &pair.1);
         let by = record.by.map(|node| state.name_of(node));
         let mut line = BackupLine::of(pair.0.as_str(), pair.1.as_str(), &record, by);
         if record.made.is_none() && record.failure.is_none() && !is_wanted(&wishes, pair) {
@@ -244,6 +244,7 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
 
 pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), CommandError> {
     let why = match state.friends.get(friend) {
+        None if state.is_spread(friend) => return Ok(()),
         None => format!("there is no friend {friend}: `thermidor friend ls` lists all friends"),
         Some(known) if !known.is_confirmed() => {
             format!("{friend} is not confirmed: run `thermidor friend confirm {friend}` first")
@@ -305,7 +306,7 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
         });
     }
     for (service, spec) in declared(state) {
-        for friend in &spec.to {
+        for friend in spec.to.iter().chain(&spec.spread) {
             let unusable = |text: String| Problem::new(ProblemCode::FriendUnusable, text).about(friend);
             match state.friends.get(friend) {
                 None => warnings.push(
@@ -328,7 +329,8 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
         }
     }
     // One for each friend. The record of a backup that is no longer made would keep its warning for ever.
-    for friend in state.friends.keys() {
+    let spread = Some(HomeName::spread()).filter(|name| state.is_spread(name));
+    for friend in state.friends.keys().chain(&spread) {
         let there = wishes.iter().filter(|wish| wish.friends.contains(friend));
         let mut kept = there.filter_map(|wish| state.backups.get(&wish.subject)?.get(friend));
         let text = kept.find_map(|record| record.clock_warning(friend));

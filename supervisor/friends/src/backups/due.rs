@@ -166,7 +166,8 @@ impl ScheduleInputs<'_> {
         }
         let is_due = |pair: &JobKey| {
             !is_wanted(wishes, pair)
-                && self.state.friends.get(&pair.1).is_some_and(Friend::lends)
+                && (self.state.friends.get(&pair.1).is_some_and(Friend::lends)
+                    || self.state.is_spread(&pair.1))
                 && self
                     .queue
                     .left

@@ -18,6 +18,8 @@ const LOOK_EVERY_MS: u64 = 5 * 60_000;
 const PATIENCE_MS: u64 = 3_600_000;
 /// How much later one friend may be while another has a backup in time, ms: its machine may be off for a weekend.
 const ONE_OF_SEVERAL_MS: u64 = 3 * 24 * 3_600_000;
+/// After how long a friend of a spread backup should be replaced, ms.
+const REPLACE_AFTER_MS: u64 = 7 * 24 * 3_600_000;
 /// Time limit for recording an event.
 const TELL_MAX: Duration = Duration::from_secs(10);
 
@@ -108,6 +110,7 @@ fn late_backups(
                 ""
             }
         };
+        away_from_spread(state, &wish.subject, now, &mut late, &mut ended);
         let (subject, allowed) = (&wish.subject, age_max(&wish));
         let grace = if summarize(&wish, &known, now).late { 0 } else { ONE_OF_SEVERAL_MS };
         for friend in &wish.friends {
@@ -133,6 +136,38 @@ fn late_backups(
         }
     }
     (late, ended)
+}
+
+/// A spread backup is in time without one of its friends, so nothing else would report that one.
+fn away_from_spread(
+    state: &State,
+    subject: &Subject,
+    now: UnixMs,
+    late: &mut Vec<LastingTrouble>,
+    ended: &mut Vec<Command>,
+) {
+    let Some(spread) = state.spread_of(subject).filter(|_| !state.declared_spread(subject).is_empty()) else {
+        return;
+    };
+    for (friend, holder) in spread.present_holders() {
+        let key = format!("away/{subject}/{friend}");
+        match &holder.trouble {
+            Some(trouble) if now.saturating_sub(trouble.since) >= REPLACE_AFTER_MS => {
+                let text = format!(
+                    "{friend} has taken no shares of {subject} for a week: it {}. {}. Unless it returns soon, put another \
+                     friend in its place in `spread:`",
+                    trouble.why,
+                    spread.describe()
+                );
+                late.push(LastingTrouble { key, patience_ms: PATIENCE_MS, text });
+            }
+            None if is_mailed(state, &key) => {
+                let text = format!("{friend} takes shares of {subject} again");
+                ended.push(Command::Tell { weight: Weight::Note, key, text });
+            }
+            _ => {}
+        }
+    }
 }
 
 #[cfg(test)]
@@ -169,6 +204,32 @@ mod tests {
         let mailed =
             state.events.iter().filter(|event| event.number >= first && event.weight == Weight::Mail);
         mailed.map(|event| event.text.clone()).collect()
+    }
+
+    #[test]
+    fn a_replacement_is_suggested_for_a_friend_that_takes_no_shares_for_a_week() {
+        use thermidor_model::backup::{BackupFailure, FailureEnds};
+        let (mut state, subject) = (backed_up_home(), Subject::Service(mail()));
+        proved(&mut state, subject.clone(), "alice", 1);
+        let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+        service.backup.as_mut().unwrap().spread = ["a", "b", "c", "d"].map(home).into();
+        let mut mails_after = |days: u64| {
+            let mut spread = state.spread_of(&subject).unwrap();
+            let trouble =
+                BackupFailure::next(None, NOW - days * 24 * HOUR, FailureEnds::ByItself, "is away".into());
+            spread.holders.get_mut("c").unwrap().trouble = Some(trouble);
+            proved(&mut state, subject.clone(), "spread", 1);
+            state.backups.get_mut(&subject).unwrap().get_mut("spread").unwrap().spread =
+                Some(Box::new(spread));
+            mails(&mut state, &[], 50)
+        };
+        assert_eq!(mails_after(6), [""; 0]);
+        let mailed = mails_after(7);
+        assert!(
+            matches!(&mailed[..], [one] if one.starts_with("c has taken no shares of mail for a week")),
+            "{mailed:?}"
+        );
+        assert_eq!(mails_after(8), [""; 0]);
     }
 
     #[test]

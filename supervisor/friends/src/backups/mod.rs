@@ -1,6 +1,7 @@
 //! Backups to friends. The radiator where it disturbs least backs up a service, the leader the home itself. The crate
 //! `backup` decides from the records in the home's state what is due; this module carries it out.
 
+mod challenges;
 mod changes;
 mod cleanup;
 mod commands;
@@ -10,11 +11,13 @@ mod holds;
 pub mod lateness;
 pub(crate) mod queue;
 mod source;
+mod spread;
 mod stage;
 mod test_restore;
 mod wanted;
 mod worker;
 
+pub(super) use challenges::challenge_file;
 pub use changes::start_change;
 pub use commands::{BackupRequest, answer, backup_statuses, list, start_backups};
 pub(super) use folder_copy::copy_folder;
@@ -24,14 +27,12 @@ pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 use due::ScheduleInputs;
 use queue::BackupQueue;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_backup::schedule::JobKey;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
-use thermidor_model::name::HomeName;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
 use thermidor_model::{NodeId, ServiceName};
@@ -49,12 +50,6 @@ use wanted::{declared, service_backers};
 const EVERY: Duration = Duration::from_secs(5);
 /// A radiator that has been silent for longer, ms, backs nothing up. One whose daemon restarts is silent for a moment.
 const GONE_MS: u64 = 10_000;
-
-/// The file with the retention challenges for a folder in a friend's vault. It exists on this radiator alone: a
-/// challenge that came back with a copy, an export or from another radiator could be asked a second time.
-pub(super) fn challenge_file(data: &Path, folder: &str, friend: &HomeName) -> PathBuf {
-    data.join("backup").join("challenges").join(friend.as_str()).join(format!("{folder}.json"))
-}
 
 /// Runs backups for as long as the daemon lives.
 pub async fn run(backups: Backups) {

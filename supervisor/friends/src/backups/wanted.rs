@@ -15,7 +15,9 @@ const SOON: u64 = 1;
 /// All records, by subject and friend.
 pub fn records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
     let all = state.backups.iter().flat_map(|(subject, records)| {
-        records.iter().map(move |(friend, record)| ((subject.clone(), friend.clone()), record.clone()))
+        records
+            .keys()
+            .map(move |place| ((subject.clone(), place.clone()), state.backup_record(subject, place)))
     });
     all.collect()
 }
@@ -34,7 +36,15 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
     let mut wishes = Vec::new();
     let mut all: BTreeSet<&HomeName> = BTreeSet::new();
     for (service, spec) in declared(state) {
-        let friends: Vec<HomeName> = spec.to.iter().filter(lends).cloned().collect();
+        let mut friends: Vec<HomeName> = spec.to.iter().filter(lends).cloned().collect();
+        // The first backup fixes how many friends are needed, so a mistake in the list must not reach it.
+        let has_begun = state.recorded_spread(&Subject::Service(service.clone())).is_some();
+        let is_ready =
+            !spec.spread.is_empty() && (has_begun || spec.spread.iter().all(|friend| lends(&friend)));
+        if is_ready && state.is_spread(&HomeName::spread()) {
+            friends.push(HomeName::spread());
+            all.extend(spec.spread.iter().filter(lends));
+        }
         if friends.is_empty() {
             continue;
         }
@@ -100,6 +110,13 @@ pub fn content_hash(state: &State) -> String {
     let mut text = serde_json::to_vec(&told).unwrap_or_else(|_| unix_ms().to_le_bytes().to_vec());
     // A recovered home must know which folders of apps were copied.
     text.extend(state.volumes.values().flat_map(|volume| volume.settled.keys()).flat_map(|at| at.bytes()));
+    // And which share each friend holds.
+    for spread in state.backups.keys().filter_map(|subject| state.recorded_spread(subject)) {
+        text.push(spread.needed);
+        text.extend(
+            spread.holders.iter().flat_map(|(name, holder)| name.as_str().bytes().chain([holder.number])),
+        );
+    }
     for records in state.mail.values() {
         text.extend(serde_json::to_vec(&(&records.people, &records.dkim)).unwrap_or_default());
     }
@@ -171,6 +188,7 @@ pub(super) mod tests {
         let mut state = serving_home(3, 1);
         let spec = &mut state.declared.as_mut().unwrap().spec;
         let backup = BackupSpec {
+            spread: Vec::new(),
             every_ms: 3_600_000,
             to: vec![home("alice"), home("carol")],
             windows: vec![],

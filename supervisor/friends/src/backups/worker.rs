@@ -6,14 +6,15 @@ use super::queue::{BackupQueue, RunningTask};
 use super::source::BackupSource;
 use super::stage::BackupStage;
 use super::wanted::{content_hash, wanted_backups};
-use super::{Backups, changes, test_restore};
-use crate::friends::vault_connection::{confirmation_hint, connect_to_vault};
+use super::{Backups, changes, spread, test_restore};
+use crate::friends::spread_connection::{connect_to_place, connect_to_spread};
+use crate::friends::vault_connection::{confirmation_hint, connect_to_vault, passes_of};
 use std::time::{Duration, Instant};
 use thermidor_api::format::timestamp;
 use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
 use thermidor_backup::schedule::{JobKey, Task};
-use thermidor_backup::transport::{ConnectError, DialError};
+use thermidor_backup::transport::DialError;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
@@ -121,8 +122,11 @@ impl BackupJob {
         if let (Subject::Service(service), Some(spec)) = (&self.subject, state.spec())
             && spec.backup_mode(service) != thermidor_model::backup::BackupMode::Running
         {
-            let attempts =
-                self.pairs.iter().map(|pair| Box::pin(connect_to_vault(&backups.node, &pair.friend)));
+            let (node, data) = (&backups.node, &backups.paths.data);
+            let attempts = self
+                .pairs
+                .iter()
+                .map(|pair| Box::pin(connect_to_place(node, data, &self.subject, &pair.friend)));
             if !self.pairs.is_empty() {
                 futures::future::select_ok(attempts).await?;
             }
@@ -215,10 +219,24 @@ struct JobContext<'a> {
 }
 
 impl JobContext<'_> {
+    fn spread_parts(&self) -> spread::SpreadParts<'_> {
+        spread::SpreadParts { node: &self.backups.node, restic: self.restic, data: &self.backups.paths.data }
+    }
+
     async fn serve(&self, pair: PairTask) {
         let (subject, friend, task, node) = (&pair.subject, &pair.friend, pair.task, &self.backups.node);
-        let was = pair.known(self.state);
-        let mut record = self.at(&pair, &was).await;
+        let mut was = pair.known(self.state);
+        let planned = self.state.backup_record(subject, friend);
+        if planned != was {
+            // Each friend of a spread backup has its number in the state before it gets a share.
+            pair.note(node, &was, planned.clone()).await;
+            if pair.known(&node.state().borrow()) != planned {
+                let why = "the home has not recorded the friends of the spread backup".to_owned();
+                return pair.finish(node, &was, failed(&was, FailureEnds::ByItself, why)).await;
+            }
+            was = planned;
+        }
+        let mut record = Box::pin(self.at(&pair, &was)).await;
         if let Some(source) = self.source.filter(|source| record.made != Some(source.taken))
             && let Some(loss) = source.loss().await
         {
@@ -252,19 +270,19 @@ impl JobContext<'_> {
     ) -> BackupRecord {
         let (backups, state) = (self.backups, self.state);
         match (self.source, pair.task) {
-            (Some(source), _) => self.sent(pair, round, source, was).await,
+            (Some(source), _) => self.sent(pair, (round, connection), source, was).await,
             (None, Task::TestRestore) => {
                 test_restore::run(backups, state, round, connection, was, pair.is_requested).await
             }
             (None, Task::Ask) => round.audit(was, unix_ms).await,
-            (None, Task::Forget(Forget::Everything)) if is_wanted(&wanted_backups(state), &pair.key()) => {
-                failed(
-                    was,
-                    FailureEnds::ByItself,
-                    "home.yaml asks for these backups again: nothing was deleted".into(),
-                )
-            }
             (None, Task::Forget(what)) => {
+                if what == Forget::Everything
+                    && let Err(e) =
+                        spread::forget_former_shares(&self.spread_parts(), state, &pair.subject, &pair.friend)
+                            .await
+                {
+                    return failed(was, FailureEnds::ByItself, format!("{e:#}"));
+                }
                 let record = round.forget(what, lost_at(state, &pair.subject), was, unix_ms).await;
                 if record.failure.is_none() {
                     changes::tell_forgotten(&backups.node, &pair.key(), what).await;
@@ -279,7 +297,7 @@ impl JobContext<'_> {
     async fn sent(
         &self,
         pair: &PairTask,
-        round: &VaultJob<'_>,
+        (round, connection): (&VaultJob<'_>, &VaultConnection),
         source: &BackupSource,
         was: &BackupRecord,
     ) -> BackupRecord {
@@ -302,8 +320,10 @@ impl JobContext<'_> {
             let (record, repaired) = round.repair(&files, was, unix_ms).await;
             changes::tell_repaired(node, &pair.key(), &repaired, record.failure.is_none()).await;
             record
-        } else if matches!(&pair.subject, Subject::Service(service) if state.is_being_restored(service)) {
-            // The backup that is being restored may have expired.
+        } else if matches!(&pair.subject, Subject::Service(service) if state.is_being_restored(service))
+            || connection.spread().is_some_and(|server| server.ensure_all_answer().is_err())
+        {
+            // The backup that is being restored may have expired, and what is deleted could return with an absent friend.
             round.back_up_files(&files, was, unix_ms).await
         } else {
             let before = lost_at(state, &pair.subject).and_then(timestamp);
@@ -325,7 +345,26 @@ impl JobContext<'_> {
     async fn at(&self, work: &PairTask, was: &BackupRecord) -> BackupRecord {
         let (backups, state, friend) = (self.backups, self.state, &work.friend);
         let Some(home) = state.name_at(friend).cloned() else { return was.clone() };
-        let connection = match connect_to_vault(&backups.node, friend).await {
+        if work.task == Task::Forget(Forget::Everything) && is_wanted(&wanted_backups(state), &work.key()) {
+            let why = "home.yaml asks for these backups again: nothing was deleted";
+            return failed(was, FailureEnds::ByItself, why.into());
+        }
+        let connected = match (state.is_spread(friend), work.task) {
+            (false, _) => connect_to_vault(&backups.node, friend).await,
+            (true, Task::Forget(what))
+                if what == Forget::Everything || was.made.is_none() && what == Forget::Rest =>
+            {
+                let record = spread::forget_everything(&self.spread_parts(), state, &work.subject, was).await;
+                if record.failure.is_none() {
+                    changes::tell_forgotten(&backups.node, &work.key(), what).await;
+                }
+                return record;
+            }
+            (true, _) => {
+                connect_to_spread(&backups.node, &backups.paths.data, state, &work.subject, None).await
+            }
+        };
+        let connection = match connected {
             Ok(connection) => connection,
             Err(e) => {
                 // This home may have been recovered elsewhere: then the friend has a signed statement about it.
@@ -351,7 +390,7 @@ impl JobContext<'_> {
             generation: state.generation,
             vault: friend.clone(),
             subject: work.subject.clone(),
-            folder_name: work.folder.clone(),
+            folder_name: state.backup_folder_at(&work.subject, friend),
             challenges: super::challenge_file(&backups.paths.data, &work.folder, friend),
         };
         let exchanged = async {
@@ -361,16 +400,25 @@ impl JobContext<'_> {
             source.until_exchanged(backups.node.state(), state, service).await;
             format!("a restore has exchanged the files of {service} while they were read")
         };
+        let job = Box::pin(self.carried_out(work, &round, &connection, was));
+        let job = async {
+            match connection.spread() {
+                Some(server) => {
+                    spread::run(&self.spread_parts(), (server, &round), work.task, was, job).await
+                }
+                None => job.await,
+            }
+        };
         let mut record = tokio::select! {
             why = exchanged => return failed(was, FailureEnds::ByItself, why),
-            record = self.carried_out(work, &round, &connection, was) => record,
+            record = job => record,
             // restic would retry for minutes, although that cannot help.
             why = connection.wait_for_refusal() => {
                 backups.refused.notify_one();
                 return failed(was, FailureEnds::ByAPerson, why);
             }
         };
-        if work.task == Task::TestRestore {
+        if matches!(work.task, Task::TestRestore | Task::Fill) {
             return record;
         }
         // restic reports only that the vault is unreachable; the connection knows why.
@@ -383,16 +431,6 @@ impl JobContext<'_> {
     }
 }
 
-/// Whether a connection that failed may succeed later without a person: a friend that is away returns, and one that has
-/// not confirmed this home yet will; a friend that refuses or shows another key has to be asked.
-fn passes_of(error: &anyhow::Error) -> FailureEnds {
-    let says_no = |failed: &ConnectError| matches!(failed, ConnectError::Stranger | ConnectError::Refused(_));
-    match error.downcast_ref::<DialError>() {
-        Some(DialError(all)) if all.iter().any(|(_, failed)| says_no(failed)) => FailureEnds::ByAPerson,
-        _ => FailureEnds::ByItself,
-    }
-}
-
 /// The failure of a backup whose snapshot has ended after that time. restic takes the files for unreadable, but no
 /// person is needed: a snapshot lasts a day, and a first upload may take weeks.
 fn failure_after_loss(was: &BackupRecord, loss: String, lasted: Duration) -> Option<BackupFailure> {
@@ -401,8 +439,7 @@ fn failure_after_loss(was: &BackupRecord, loss: String, lasted: Duration) -> Opt
 }
 
 fn failed(was: &BackupRecord, passes: FailureEnds, why: String) -> BackupRecord {
-    let failure = BackupFailure::next(was.failure.as_ref(), unix_ms(), passes, why);
-    BackupRecord { failure: Some(failure), ..was.clone() }
+    was.after_failure(unix_ms(), passes, why)
 }
 
 /// Until when backups contained what a service has not got back since the home was recovered.
@@ -416,6 +453,7 @@ fn lost_at(state: &State, subject: &Subject) -> Option<UnixMs> {
 fn came_to<'a>(task: Task, was: &BackupRecord, record: &'a BackupRecord) -> Option<&'a BackupFailure> {
     match task {
         Task::TestRestore if record.failure == was.failure => record.drill.as_ref()?.failure.as_ref(),
+        Task::Fill if record.failure == was.failure => None,
         _ => record.failure.as_ref(),
     }
 }
@@ -425,6 +463,7 @@ mod tests {
     use super::*;
     use std::io;
     use std::time::Duration;
+    use thermidor_backup::transport::ConnectError;
 
     #[test]
     fn a_failed_backup_is_no_failure_of_the_test_restore() {

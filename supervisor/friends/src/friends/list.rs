@@ -8,7 +8,7 @@ use crate::recovery_kit::kit_for;
 use futures::future::join_all;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_api::friends::{FriendLine, FriendList, InvitationLine};
+use thermidor_api::friends::{FriendLine, FriendList, HeldShares, InvitationLine};
 use thermidor_backup::transport::{OwnCertificate, dial_vault};
 use thermidor_host::paths::Paths;
 use thermidor_model::friends::Friend;
@@ -62,6 +62,7 @@ pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<FriendList, 
             newest_here_ms: seen.and_then(|seen| seen.newest),
             newest_there_ms: newest_there(&state, home),
             proven_there_ms: proven_there(&state, home),
+            shares: state.spread_without(home).into_iter().map(HeldShares::from).collect(),
         }
     });
     let invitation = state.pairing.as_ref().map(|open| InvitationLine {

@@ -6,6 +6,7 @@ pub mod generations;
 mod list;
 mod pairing;
 mod remove;
+pub(crate) mod spread_connection;
 pub mod vault_config;
 pub mod vault_connection;
 mod vaults;

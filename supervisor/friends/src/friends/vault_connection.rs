@@ -8,7 +8,7 @@ use thermidor_backup::transport::{
     ConnectError, DialError, Pin, Throttle, TransportKey, Uplink, VaultStream, dial_work,
 };
 use thermidor_backup::vault_connection::{VaultConnection, open};
-use thermidor_model::backup::UploadLimit;
+use thermidor_model::backup::{FailureEnds, UploadLimit};
 use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
@@ -34,6 +34,16 @@ pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
     format!(
         "; it may be waiting for its person to confirm the pairing with `thermidor friend confirm {there}` there"
     )
+}
+
+/// Whether a connection that failed may succeed later without a person: a friend that is away returns, and one that has
+/// not confirmed this home yet will; a friend that refuses or shows another key has to be asked.
+pub(crate) fn passes_of(error: &anyhow::Error) -> FailureEnds {
+    let says_no = |failed: &ConnectError| matches!(failed, ConnectError::Stranger | ConnectError::Refused(_));
+    match error.downcast_ref::<DialError>() {
+        Some(DialError(all)) if all.iter().any(|(_, failed)| says_no(failed)) => FailureEnds::ByAPerson,
+        _ => FailureEnds::ByItself,
+    }
 }
 
 /// Connects to a friend's vault, authenticated by its pinned key, with the recovery kit that the friend knows.

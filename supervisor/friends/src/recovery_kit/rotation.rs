@@ -5,6 +5,7 @@ use super::super::backups::{challenge_file, home_backup_radiator, subjects_at};
 use super::super::friends::vault_connection::{connect_with_kit, pinned_key};
 use super::{kit, previous_kit};
 use crate::backups::queue::BackupQueue;
+use crate::friends::spread_connection::{access, connect_to_spread, spread_folder};
 use crate::friends::transport_identity;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
@@ -14,6 +15,7 @@ use thermidor_backup::job::VaultJob;
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::recovery_kit::rotation::Announcement;
 use thermidor_backup::restic::Restic;
+use thermidor_backup::spread::sign_again;
 use thermidor_backup::transport::{VaultStream, dial_vault};
 use thermidor_backup::vault::{VaultClient, VaultClientError};
 use thermidor_backup::vault_connection::VaultConnection;
@@ -93,6 +95,18 @@ async fn bring_kit_to_friends(
         return Ok(());
     }
     let restic = queue.restic(paths).await?;
+    // Whoever answers: the last friend that the change waits for may be removed instead of confirming it.
+    for subject in state.backups.keys().filter(|subject| state.recorded_spread(subject).is_some()) {
+        let home = state.home.clone().context("this home is not created yet")?;
+        let change = Change { node, paths, restic, state, home, before: &before, new: &new, key };
+        let entry = (HomeName::spread(), subject.clone(), key);
+        if !admitted.contains(&entry) {
+            match change.admit_to_spread(subject).await {
+                Ok(exists) => admitted.extend(exists.then_some(entry)),
+                Err(e) => warn!(%subject, "the new recovery kit can't open the spread backup yet: {e:#}"),
+            }
+        }
+    }
     let waiting = state.kit_change.iter().flat_map(|change| change.waiting.keys());
     for friend in waiting {
         let Some(known) = state.friends.get(friend).filter(|known| known.lends()) else { continue };
@@ -177,6 +191,45 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// Lets the new kit open a spread backup. Returns whether it has a repository.
+    async fn admit_to_spread(&self, subject: &Subject) -> anyhow::Result<bool> {
+        let connection =
+            connect_to_spread(self.node, &self.paths.data, self.state, subject, Some(self.new)).await?;
+        let server = connection.spread().context("this is no spread backup")?;
+        // Filling is left to the radiator that makes the backups, which knows when it prunes.
+        server.prepare_writing(Duration::ZERO).await?;
+        Ok(self.round(&connection, &connection.vault, subject).add_password(self.before).await?)
+    }
+
+    /// Signs the friend's heads of spread backups again. With the last of its friends a backup goes over to the new kit,
+    /// which must open it by then. The next backup deletes the old key.
+    async fn hand_shares_over(&self, connection: &VaultConnection) -> anyhow::Result<()> {
+        let (state, friend) = (self.state, &connection.vault);
+        for subject in state.backups.keys() {
+            let Some(spread) = state.recorded_spread(subject).filter(|it| it.holders.contains_key(friend))
+            else {
+                continue;
+            };
+            let folder = spread_folder(state, subject)?;
+            sign_again(
+                friend,
+                access(connection, &self.paths.data, &folder),
+                folder,
+                self.before,
+                state.generation,
+            )
+            .await?;
+            let now = self.node.state().borrow();
+            if spread.present_holders().all(|(other, _)| other == friend || !now.accepts_only_old_kit(other))
+            {
+                self.admit_to_spread(subject)
+                    .await
+                    .with_context(|| format!("the spread backup of {subject}"))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Finishes the change at a friend that has confirmed the new kit. If this is interrupted, all of it is done again.
     async fn hand_over(&self, friend: &HomeName) -> anyhow::Result<()> {
         let connection = connect_with_kit(self.state, friend, self.new).await?;
@@ -205,6 +258,7 @@ impl Change<'_> {
                 anyhow::bail!("{subject}: {}", failure.why);
             }
         }
+        self.hand_shares_over(&connection).await?;
         self.note(Command::TookKit { friend: friend.clone(), key: self.key }).await?;
         info!(%friend, "it has confirmed the new recovery kit");
         Ok(())
@@ -216,7 +270,7 @@ impl Change<'_> {
         friend: &HomeName,
         subject: &Subject,
     ) -> VaultJob<'a> {
-        let folder = self.state.backup_folder(subject);
+        let folder = self.state.backup_folder_at(subject, friend);
         VaultJob {
             restic: self.restic,
             at: connection.local_address(),
@@ -225,8 +279,8 @@ impl Change<'_> {
             generation: self.state.generation,
             vault: friend.clone(),
             subject: subject.clone(),
-            folder_name: folder.to_owned(),
-            challenges: challenge_file(&self.paths.data, folder, friend),
+            challenges: challenge_file(&self.paths.data, &folder, friend),
+            folder_name: folder,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::path::{Component, Path};
 use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_backup::restic::SnapshotId;
+use thermidor_model::backup::Subject;
 use thermidor_model::restore::{RestoreOptions, RestoreOrder};
 use thermidor_model::{Feature, ServiceName, State};
 use thermidor_radiator::command_support::older_member;
@@ -63,6 +64,7 @@ pub fn validate_request(
 ) -> Result<RestoreOptions, CommandError> {
     if let Some(friend) = &wish.from
         && !state.friends.get(friend).is_some_and(|f| f.is_confirmed())
+        && !(state.is_spread(friend) && state.spread_of(&Subject::Service(service.clone())).is_some())
     {
         return Err(CommandError::advised(
             format!("{friend} is not a friend"),

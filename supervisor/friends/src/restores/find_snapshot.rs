@@ -8,7 +8,7 @@ pub use missing_path::MissingPath;
 
 use super::daemon_parts::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
-use crate::friends::vault_connection::connect_to_vault;
+use crate::friends::spread_connection::{connect_to_place, places_of};
 use anyhow::{Context as _, bail};
 use jiff::{SignedDuration, Timestamp};
 use std::collections::BTreeSet;
@@ -81,10 +81,7 @@ impl Restores {
         });
         let friends: Vec<HomeName> = match &wish.from {
             Some(friend) => vec![friend.clone()],
-            None => {
-                let lenders = state.friends.iter().filter(|(_, friend)| friend.lends());
-                lenders.map(|(name, _)| name.clone()).collect()
-            }
+            None => places_of(state, &Subject::Service(service.clone())),
         };
         if friends.is_empty() {
             bail!("no friend of this home lends space for backups: `thermidor friend ls` lists the friends");
@@ -163,7 +160,7 @@ impl Restores {
         purpose: ReadPurpose,
     ) -> anyhow::Result<Option<SnapshotOffer>> {
         let (subject, data) = (&Subject::Service(service.clone()), &self.paths.data);
-        let connection = &connect_to_vault(&self.node, friend).await?;
+        let connection = &connect_to_place(&self.node, data, subject, friend).await?;
         let place = BackupPlace { state, subject, connection, purpose, data };
         let mut backups = match wish.as_of_s {
             Some(time_s) => place.made_until(time_s).await?,
@@ -260,7 +257,9 @@ fn end_of_generations_before(state: &State, snapshots: &[Snapshot]) -> UnixMs {
 /// Whether home.yaml declares a backup of the service to that friend.
 fn is_backed_up_to(state: &State, service: &ServiceName, friend: &HomeName) -> bool {
     let declared = state.spec().and_then(|spec| spec.services.get(service));
-    declared.and_then(|spec| spec.backup.as_ref()).is_some_and(|backup| backup.to.contains(friend))
+    declared
+        .and_then(|spec| spec.backup.as_ref())
+        .is_some_and(|backup| backup.places().any(|place| place == *friend))
 }
 
 /// The error when there is nothing to restore. If no friend has a backup, waiting would never end, so a person is

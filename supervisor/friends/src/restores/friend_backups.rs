@@ -106,14 +106,15 @@ impl BackupPlace<'_> {
 
     async fn view(&self, as_of: Option<u64>) -> anyhow::Result<FriendBackups> {
         let Self { state, subject, connection, purpose, data } = *self;
-        let (friend, folder) = (&connection.vault, state.backup_folder(subject));
+        let friend = &connection.vault;
+        let folder = Folder::new(&state.backup_folder_at(subject, friend))
+            .with_context(|| format!("{subject} is not a valid folder name in a vault"))?;
         let repository = Repository {
             at: connection.local_address(),
             home: connection.home.clone(),
-            folder: Folder::new(folder)
-                .with_context(|| format!("{subject} is not a valid folder name in a vault"))?,
             password: None,
-            key: connection.kit.repository(friend)?,
+            key: connection.kit.password(friend, &folder)?,
+            folder,
             as_of,
         };
         let cache_for = |name: &str| data.join("restore").join(format!("{name}-{subject}-{friend}"));

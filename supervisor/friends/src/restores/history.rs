@@ -2,7 +2,7 @@
 
 use super::daemon_parts::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
-use crate::friends::vault_connection::connect_to_vault;
+use crate::friends::spread_connection::{connect_to_place, places_of};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -34,8 +34,7 @@ impl Restores {
             return Err(CommandError::new(format!("there is no service {service}"))
                 .with_hint(format!("{meant}`thermidor backup ls` lists what is backed up")));
         }
-        let friends: Vec<&HomeName> =
-            state.friends.iter().filter(|(_, f)| f.lends()).map(|(name, _)| name).collect();
+        let friends = places_of(state, subject);
         let asked = friends.iter().map(|friend| self.history_at(state, subject, friend));
         let (mut all, mut failures) = (BackupHistory::default(), Vec::new());
         for (friend, found) in friends.iter().zip(futures::future::join_all(asked).await) {
@@ -62,7 +61,8 @@ impl Restores {
         subject: &Subject,
         friend: &HomeName,
     ) -> anyhow::Result<BackupHistory> {
-        let (connection, data) = (&connect_to_vault(&self.node, friend).await?, &self.paths.data);
+        let data = &self.paths.data;
+        let connection = &connect_to_place(&self.node, data, subject, friend).await?;
         let backups =
             BackupPlace { state, subject, connection, purpose: ReadPurpose::Answer, data }.present().await?;
         // A file that can't be parsed only costs the time to count again.

@@ -1,0 +1,98 @@
+//! `backup join`: a plain restic repository from the friends' folders of a spread backup. It needs no home.
+
+use clap::Args;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use thermidor_api::CommandError;
+use thermidor_backup::recovery_kit::EnteredKit;
+use thermidor_backup::restic::Secret;
+use thermidor_backup::spread::{JoinError, join};
+use thermidor_backup::vault::Folder;
+use thermidor_model::name::HomeName;
+
+#[derive(Debug, Args)]
+pub struct JoinFoldersArgs {
+    /// Folder for the repository; it must be empty or absent.
+    out: PathBuf,
+    /// A friend's folder `SERVICE.spread`, or a copy of it; one for each friend.
+    #[arg(required = true, value_name = "FOLDER")]
+    folders: Vec<PathBuf>,
+    /// File with the recovery kit's page or words, or `-`: also write the repository's password to OUT.password.
+    #[arg(long, value_name = "FILE")]
+    kit: Option<PathBuf>,
+}
+
+pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
+    let out: PathBuf = args.out.components().collect();
+    let password_file = PathBuf::from(format!("{}.password", out.display()));
+    let password = args.kit.as_deref().map(|kit| password(kit, &args.folders)).transpose()?;
+    if password.is_some() && password_file.symlink_metadata().is_ok() {
+        return Err(CommandError::new(format!("{} exists already", password_file.display()))
+            .with_hint("delete it, or choose another folder for the repository"));
+    }
+    let joined = join(&out, &args.folders).map_err(explained)?;
+    for (folder, count) in &joined.damaged {
+        eprintln!("warning: damaged files in {}: {count}", folder.display());
+    }
+    if joined.left_out > 0 {
+        eprintln!(
+            "warning: files that too few of the folders have were left out: {}. If a backup is missing, add another \
+             friend's folder",
+            joined.left_out
+        );
+    }
+    println!(
+        "{} is a restic repository; snapshots: {}, packs: {}.",
+        out.display(),
+        joined.snapshots,
+        joined.packs
+    );
+    match password {
+        Some(password) => {
+            let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&password_file);
+            file.and_then(|mut file| file.write_all(password.expose().as_bytes()))
+                .map_err(|e| CommandError::new(format!("can't write {}: {e}", password_file.display())))?;
+            eprintln!(
+                "Next: `restic -r {} -p {} restore latest --target FOLDER`",
+                out.display(),
+                password_file.display()
+            );
+        }
+        None => eprintln!(
+            "Its password comes from the recovery kit; `--kit FILE` writes it beside the repository."
+        ),
+    }
+    match joined.lost.first() {
+        None => Ok(()),
+        Some(first) => Err(CommandError::new(format!(
+            "files that are damaged in too many of the folders are missing: {}, such as {first}",
+            joined.lost.len()
+        ))
+        .with_hint("join again into another folder, with the folders of more friends")),
+    }
+}
+
+fn password(kit: &Path, folders: &[PathBuf]) -> Result<Secret, CommandError> {
+    let named = |path: &PathBuf| Folder::new(path.file_name()?.to_str()?).filter(Folder::is_spread);
+    let folder = folders.iter().find_map(named).ok_or_else(|| {
+        CommandError::new(
+            "the password depends on the folder's name in the vaults, and no FOLDER has such a name",
+        )
+        .with_hint("give one of them its name back, such as `photos.spread`")
+    })?;
+    let paper =
+        EnteredKit::read(&crate::recover::read_paper(kit)?).map_err(|e| CommandError::new(e.to_string()))?;
+    paper.kit.password(&HomeName::spread(), &folder).map_err(|e| CommandError::new(e.to_string()))
+}
+
+fn explained(error: JoinError) -> CommandError {
+    let hint = match error {
+        JoinError::Io(..) => return CommandError::new(error.to_string()),
+        JoinError::NoShares(_) => "in a vault's volume that folder is `friends/HOME/repo/SERVICE.spread`",
+        JoinError::TooFew { .. } => "add the folders of more friends",
+        JoinError::Mixed(_) => "name the folder of the same service at each friend",
+        JoinError::NotEmpty(_) => "name a new folder for the repository first, then the friends' folders",
+    };
+    CommandError::new(error.to_string()).with_hint(hint)
+}

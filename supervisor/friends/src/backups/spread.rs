@@ -1,0 +1,166 @@
+//! What a task does besides when its backup is spread over friends.
+
+use super::challenge_file;
+use crate::friends::spread_connection::{keeps_old_kit, spread_folder};
+use crate::friends::vault_connection::connect_to_vault;
+use futures::future::join_all;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_backup::job::{Forget, VaultJob, is_unfinished};
+use thermidor_backup::restic::Restic;
+use thermidor_backup::schedule::Task;
+use thermidor_backup::spread::{FILL_SLICE, SpreadServer};
+use thermidor_host::clock::unix_ms;
+use thermidor_model::backup::{BackupRecord, FailureEnds, Subject};
+use thermidor_model::name::HomeName;
+use thermidor_model::spread::HolderRecord;
+use thermidor_model::state::State;
+use thermidor_raft::Node;
+
+/// What these tasks use of the daemon.
+pub(super) struct SpreadParts<'a> {
+    pub node: &'a Node,
+    pub restic: &'a Restic,
+    /// This radiator's data folder.
+    pub data: &'a Path,
+}
+
+/// Runs a task through the server of a spread backup. `job` is what the task does at a single friend.
+pub(super) async fn run(
+    parts: &SpreadParts<'_>,
+    (server, round): (&SpreadServer, &VaultJob<'_>),
+    task: Task,
+    was: &BackupRecord,
+    job: impl Future<Output = BackupRecord>,
+) -> BackupRecord {
+    let is_possible = match task {
+        Task::Fill => return server.fill(was, FILL_SLICE, unix_ms).await,
+        Task::Forget(_) | Task::Repair => server.ensure_all_answer(),
+        _ => server.ensure_readable(),
+    };
+    if let Err(error) = is_possible {
+        return server
+            .recorded(was.after_failure(unix_ms(), FailureEnds::ByItself, error.to_string()), unix_ms())
+            .await;
+    }
+    match task {
+        Task::Ask => server.audit(was, unix_ms).await,
+        Task::TestRestore => {
+            // Only the test of a backup with very large files takes a lock.
+            if let Err(error) = server.prepare_writing(Duration::ZERO).await {
+                tracing::info!(subject = %round.subject, "a test restore can take no lock: {error}");
+            }
+            server.recorded(job.await, unix_ms()).await
+        }
+        Task::Backup => {
+            server.run(was, unix_ms, async { without_old_keys(parts, server, round, job.await).await }).await
+        }
+        _ => server.run(was, unix_ms, job).await,
+    }
+}
+
+/// Once all friends have confirmed a new kit, the keys of earlier ones are deleted.
+async fn without_old_keys(
+    parts: &SpreadParts<'_>,
+    server: &SpreadServer,
+    round: &VaultJob<'_>,
+    record: BackupRecord,
+) -> BackupRecord {
+    if record.failure.is_some() || server.ensure_all_answer().is_err() || !server.has_several_keys().await {
+        return record;
+    }
+    // The kit may have been replaced during the backup, and then the other key is the new one.
+    let now = parts.node.state().borrow();
+    let is_newest = crate::recovery_kit::kit(parts.node).is_ok_and(|kit| kit.as_ref() == Some(round.kit));
+    match now.spread_of(&round.subject) {
+        Some(spread) if is_newest && !keeps_old_kit(&now, &spread) => {
+            round.replace_kit(round.kit, &record, unix_ms).await
+        }
+        _ => record,
+    }
+}
+
+/// Deletes all of a spread backup, at each friend apart: that works also when too few are left to read it.
+pub(super) async fn forget_everything(
+    parts: &SpreadParts<'_>,
+    state: &State,
+    subject: &Subject,
+    was: &BackupRecord,
+) -> BackupRecord {
+    let Some(mut spread) = was.spread.clone() else { return BackupRecord::default() };
+    let holders = spread.holders.keys().filter(|friend| state.friends.contains_key(*friend));
+    let forgotten = holders.map(|friend| async move {
+        forget_shares(parts, state, subject, friend).await.map_err(|error| format!("{friend}: {error:#}"))
+    });
+    let results = join_all(forgotten).await;
+    let failures: Vec<&str> =
+        results.iter().filter_map(|result| result.as_ref().err()).map(String::as_str).collect();
+    let unfinished = results.iter().flatten().find(|record| is_unfinished(record));
+    if !failures.is_empty() && failures.len() == results.len() {
+        return was.after_failure(unix_ms(), FailureEnds::ByItself, failures.join("; "));
+    }
+    if failures.is_empty() && unfinished.is_none() {
+        return BackupRecord::default();
+    }
+    // Whoever still has shares stays known, with its number.
+    (spread.head, spread.bears) = (None, None);
+    for holder in spread.holders.values_mut() {
+        *holder =
+            HolderRecord { number: holder.number, is_former: holder.is_former, ..HolderRecord::default() };
+    }
+    let rest = BackupRecord {
+        spread: Some(spread),
+        tidied: unfinished.and_then(|record| record.tidied),
+        ..BackupRecord::default()
+    };
+    if failures.is_empty() {
+        rest
+    } else {
+        rest.after_failure(unix_ms(), FailureEnds::ByItself, failures.join("; "))
+    }
+}
+
+/// Deletes the shares of a friend that `spread:` no longer names, if it has any.
+pub(super) async fn forget_former_shares(
+    parts: &SpreadParts<'_>,
+    state: &State,
+    subject: &Subject,
+    friend: &HomeName,
+) -> anyhow::Result<()> {
+    let spread = state
+        .spread_of(subject)
+        .filter(|spread| spread.holders.get(friend).is_some_and(|holder| holder.is_former));
+    let Some(spread) = spread else { return Ok(()) };
+    anyhow::ensure!(
+        !spread.needs_filling(),
+        "the shares of {subject} at {friend} may be needed until all friends in `spread:` are filled: try again then"
+    );
+    let record = forget_shares(parts, state, subject, friend).await?;
+    anyhow::ensure!(
+        !is_unfinished(&record),
+        "{friend} deletes at most half of this home's data in two weeks: run the command again then, for the other shares"
+    );
+    Ok(())
+}
+
+async fn forget_shares(
+    parts: &SpreadParts<'_>,
+    state: &State,
+    subject: &Subject,
+    friend: &HomeName,
+) -> anyhow::Result<BackupRecord> {
+    let (connection, folder) = (connect_to_vault(parts.node, friend).await?, spread_folder(state, subject)?);
+    let round = VaultJob {
+        restic: parts.restic,
+        at: connection.local_address(),
+        kit: &connection.kit,
+        home: connection.home.clone(),
+        generation: state.generation,
+        vault: friend.clone(),
+        subject: subject.clone(),
+        folder_name: folder.to_string(),
+        challenges: challenge_file(parts.data, folder.as_str(), friend),
+    };
+    let mut record = round.forget(Forget::Everything, None, &BackupRecord::default(), unix_ms).await;
+    record.failure.take().map_or(Ok(record), |failure| Err(anyhow::Error::msg(failure.why)))
+}

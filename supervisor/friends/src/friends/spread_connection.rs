@@ -1,0 +1,106 @@
+//! Connects to a place that has backups: a friend's vault, or all friends of a spread backup at once.
+
+use super::vault_connection::{confirmation_hint, connect_to_vault, connect_with_kit, passes_of};
+use crate::backups::challenge_file;
+use crate::recovery_kit::{kit, previous_kit};
+use anyhow::Context as _;
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::path::Path;
+use thermidor_backup::recovery_kit::Kit;
+use thermidor_backup::spread::{HolderAccess, SpreadServer, SpreadSetup};
+use thermidor_backup::transport::DialError;
+use thermidor_backup::vault::Folder;
+use thermidor_backup::vault_connection::VaultConnection;
+use thermidor_model::backup::Subject;
+use thermidor_model::name::HomeName;
+use thermidor_model::spread::SpreadRecord;
+use thermidor_model::state::State;
+use thermidor_raft::Node;
+
+/// Every place that may have backups of a subject.
+pub fn places_of(state: &State, subject: &Subject) -> Vec<HomeName> {
+    let lenders = state.friends.iter().filter(|(_, friend)| friend.lends()).map(|(name, _)| name.clone());
+    lenders.chain(state.spread_of(subject).map(|_| HomeName::spread())).collect()
+}
+
+/// Connects to a place from which a subject's backups can be read. `data` is this radiator's data folder.
+pub async fn connect_to_place(
+    node: &Node,
+    data: &Path,
+    subject: &Subject,
+    place: &HomeName,
+) -> anyhow::Result<VaultConnection> {
+    let state = node.state().borrow();
+    if !state.is_spread(place) {
+        return connect_to_vault(node, place).await;
+    }
+    let connection = connect_to_spread(node, data, &state, subject, None).await?;
+    connection.spread().map_or(Ok(()), SpreadServer::ensure_readable)?;
+    Ok(connection)
+}
+
+/// Whether a spread backup still goes by the previous kit: a new one takes over when all of its friends have confirmed it.
+pub fn keeps_old_kit(state: &State, record: &SpreadRecord) -> bool {
+    record.present_holders().any(|(friend, _)| state.accepts_only_old_kit(friend))
+}
+
+pub fn spread_folder(state: &State, subject: &Subject) -> anyhow::Result<Folder> {
+    let name = state.backup_folder_at(subject, &HomeName::spread());
+    Folder::new(&name).with_context(|| format!("a vault can't have a folder `{name}`"))
+}
+
+pub fn access(connection: &VaultConnection, data: &Path, folder: &Folder) -> HolderAccess {
+    HolderAccess {
+        at: connection.local_address(),
+        home: connection.home.clone(),
+        kit: connection.kit.clone(),
+        read_only: connection.read_only,
+        challenges: challenge_file(data, folder.as_str(), &connection.vault),
+    }
+}
+
+/// Connects to the friends of a spread backup, however few of them answer. `new_kit` is tried where a friend may have
+/// confirmed it before the home has recorded that.
+pub async fn connect_to_spread(
+    node: &Node,
+    data: &Path,
+    state: &State,
+    subject: &Subject,
+    new_kit: Option<&Kit>,
+) -> anyhow::Result<VaultConnection> {
+    let record = state.spread_of(subject).with_context(|| format!("{subject} has no spread backup"))?;
+    let kit = if keeps_old_kit(state, &record) { previous_kit(node, state)? } else { kit(node)? };
+    let (kit, folder) = (kit.context("the home has no recovery kit")?, spread_folder(state, subject)?);
+    let home = state.home.clone().context("this home is not created yet")?;
+    let asked = record.holders.iter().filter(|(_, holder)| !holder.is_former || record.needs_filling());
+    let attempts = asked.map(|(friend, _)| async move {
+        let connected = match (connect_to_vault(node, friend).await, new_kit) {
+            (Err(_), Some(new)) if state.accepts_only_old_kit(friend) => {
+                connect_with_kit(state, friend, new).await
+            }
+            (connected, _) => connected,
+        };
+        (friend.clone(), connected)
+    });
+    let (mut reached, mut friends) = (BTreeMap::new(), Vec::new());
+    for (friend, connected) in join_all(attempts).await {
+        let way = connected.as_ref().map(|connection| access(connection, data, &folder)).map_err(|error| {
+            let there = state.name_at(&friend).unwrap_or(&home);
+            let hint = error.downcast_ref::<DialError>().map(|error| confirmation_hint(error, there));
+            (passes_of(error), format!("is not available ({error:#}{})", hint.unwrap_or_default()))
+        });
+        reached.insert(friend, way);
+        friends.extend(connected);
+    }
+    let setup = SpreadSetup {
+        home: home.clone(),
+        generation: state.generation,
+        kit: kit.clone(),
+        folder,
+        record,
+        reached,
+    };
+    let server = SpreadServer::open(setup).await.context("opening a local port for the spread backup")?;
+    Ok(VaultConnection::to_spread(server, friends, home, kit))
+}
