@@ -22,6 +22,7 @@ pub mod page;
 pub mod processes;
 pub mod scale;
 pub mod spread;
+pub mod spread_backup;
 pub mod vault;
 pub mod volumes;
 
@@ -46,6 +47,7 @@ pub const GROUPS: &[Group] = &[
     volumes::database::GROUP,
     volumes::sync::GROUP,
     backup::GROUP,
+    spread_backup::GROUP,
     friends::GROUP,
     footprint::GROUP,
     scale::GROUP,

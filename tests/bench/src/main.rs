@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use std::ffi::OsString;
 use std::process::ExitCode;
-use thermidor_bench::{backup, vault, volumes};
+use thermidor_bench::{backup, spread_backup, vault, volumes};
 
 /// Measure groups of figures.
 #[derive(Parser)]
@@ -42,6 +42,9 @@ enum Part {
     /// A home that backs up or restores.
     #[command(hide = true, name = backup::home::COMMAND)]
     Home(backup::home::HomeOrders),
+    /// A home that spreads a backup or restores it.
+    #[command(hide = true, name = spread_backup::home::COMMAND)]
+    SpreadHome(spread_backup::home::SpreadOrders),
     /// A volume process's watchdog.
     #[command(hide = true, name = volumes::WATCHDOG)]
     Watchdog {
@@ -57,6 +60,7 @@ fn run(arguments: Arguments) -> Result<()> {
         Some(Part::Replica { orders }) => volumes::run_replica(&orders),
         Some(Part::Vault { root, listen }) => vault::serve(&root, listen),
         Some(Part::Home(orders)) => backup::home::run(&orders),
+        Some(Part::SpreadHome(orders)) => spread_backup::home::run(&orders),
         Some(Part::Watchdog { arguments }) => volumes::run_watchdog(&arguments),
     }
 }

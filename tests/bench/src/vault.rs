@@ -44,6 +44,11 @@ pub fn bobs_kit() -> Result<Kit> {
 impl Vault {
     /// Starts the vault in a folder, with what an earlier one has stored there.
     pub fn start(place: &Path) -> Result<Self> {
+        Self::start_as(place, ALICE, None)
+    }
+
+    /// The same for a home of another name, which sends at most `down` bytes a second.
+    pub fn start_as(place: &Path, name: &str, down: Option<u64>) -> Result<Self> {
         for folder in ["config", "data", "run"] {
             std::fs::create_dir_all(place.join(folder)).context("a folder of the vault")?;
         }
@@ -56,12 +61,12 @@ impl Vault {
             keep_s: 1,
             up: None,
             up_by_hours: Vec::new(),
-            down: None,
+            down,
             windows: Vec::new(),
             calls_us: None,
         };
         let friends = [(HomeName::new(BOB)?, friend)].into();
-        VaultConfig::new(HomeName::new(ALICE)?, GENERATION, &alices_key()?, friends)
+        VaultConfig::new(HomeName::new(name)?, GENERATION, &alices_key()?, friends)
             .write(&place.join("config"))?;
         let at = free_port()?;
         let this = std::env::current_exe()?;

@@ -90,7 +90,7 @@ async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result
 }
 
 /// Lists the snapshots, asks which are complete, computes the space that the last one needs, and fetches it.
-async fn restore(job: &VaultJob<'_>, target: &Path, cache: &Path) -> Result<()> {
+pub(crate) async fn restore(job: &VaultJob<'_>, target: &Path, cache: &Path) -> Result<()> {
     let repository = job.repository(None)?;
     let snapshots = job.restic.snapshots(&repository).await?;
     let stream = TcpStream::connect(job.at).await?;

@@ -1,7 +1,7 @@
 //! `backup`: Thermidor's backup job and restore with a friend's vault, beside plain restic with a folder and with
 //! rest-server; the memory of all of them; and what a backup with nothing changed transfers.
 
-mod files;
+pub(crate) mod files;
 pub mod home;
 mod later;
 mod targets;

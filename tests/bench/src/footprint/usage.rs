@@ -77,7 +77,7 @@ pub fn ticks(stat: &str) -> Result<u64> {
 }
 
 /// The sum of that field and the next. The second field may contain spaces and parentheses.
-fn ticks_from(stat: &str, field: usize) -> Result<u64> {
+pub fn ticks_from(stat: &str, field: usize) -> Result<u64> {
     let (_, rest) = stat.rsplit_once(')').context("no name in stat")?;
     let number =
         |field: usize| rest.split_whitespace().nth(field - 3).and_then(|word| word.parse::<u64>().ok());
