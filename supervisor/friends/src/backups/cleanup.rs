@@ -27,9 +27,10 @@ pub(super) fn delete_orphans(
     }
     {
         let mut inner = queue.lock();
-        inner.ordered.retain(|(_, friend), _| friends.contains(friend));
-        inner.ended.retain(|(_, friend), _| friends.contains(friend));
-        inner.left.retain(|(_, friend), _| friends.contains(friend));
+        let exists = |place: &HomeName| friends.contains(place) || state.is_spread(place);
+        inner.ordered.retain(|(_, place), _| exists(place));
+        inner.ended.retain(|(_, place), _| exists(place));
+        inner.left.retain(|(_, place), _| exists(place));
     }
     let folder = paths.data.join("backup").join("challenges");
     match forget_all_but(&folder, &friends) {

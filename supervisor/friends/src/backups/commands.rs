@@ -145,7 +145,8 @@ pub async fn list(node: &Node, state: &State) -> Result<BackupList, CommandError
         let lately = doing.ended.iter().filter(|(_, _, (at, _))| at.abs_diff(doing.now_ms) < ENDED_SHOWN_MS);
         let busy = doing.running.iter().map(|(subject, friend, ..)| (subject, friend));
         let all = busy.chain(lately.map(|(subject, friend, _)| (subject, friend)));
-        let of_friends = all.filter(|(_, friend)| state.friends.contains_key(*friend));
+        let of_friends =
+            all.filter(|(_, friend)| state.friends.contains_key(*friend) || state.is_spread(friend));
         pairs.extend(of_friends.map(|(subject, friend)| (subject.clone(), friend.clone())));
     }
     let mut list = BackupList::default();
