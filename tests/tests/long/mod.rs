@@ -23,6 +23,7 @@ mod page_browser;
 mod router_forwards;
 mod search;
 mod shrinking_home;
+mod spread_backup;
 mod superseded_home;
 mod taken_port;
 mod tutorial;
