@@ -74,7 +74,8 @@ impl ForwardKeeper {
         wanted: &BTreeSet<Forward>,
         now: Instant,
     ) -> Result<ForwardOutcome, DnsError> {
-        self.leases.retain(|_, lease| lease.ends_at > now);
+        // By UPnP an old router makes a forward that never ends.
+        self.leases.retain(|_, lease| lease.by_upnp || lease.ends_at > now);
         self.keep_at(RouterContact::of_default_route(self.to)?, wanted, now).await
     }
 

@@ -8,6 +8,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use tokio::net::UdpSocket;
 
 const NO_SUCH_FORWARD: u16 = 714;
+/// How many of the lines that a router lists are looked at.
+const LINES_MAX: usize = 4;
 const ONLY_PERMANENT_LEASES: u16 = 725;
 
 /// The router's service for its line.
@@ -33,18 +35,21 @@ impl Upnp {
         let client = client.local_address(IpAddr::V4(contact.from)).pool_max_idle_per_host(0);
         let client = client.build().map_err(|e| DnsError::at("HTTP", &e))?;
         let description = web_client::body(client.get(location.clone())).await?.unwrap_or_default();
-        let line = description.split("<service>").find_map(|service| {
+        let lines = description.split("<service>").filter_map(|service| {
             let kind = element(service, "serviceType")?;
             let is_line = kind.contains(":WANIPConnection:") || kind.contains(":WANPPPConnection:");
             is_line.then_some((kind, element(service, "controlURL")?))
         });
-        let (kind, path) = line.ok_or_else(|| DnsError::new("it offers no service for its line"))?;
-        Ok(Self {
-            client,
-            from: contact.from,
-            kind: kind.to_owned(),
-            control: own(location.join(path).ok())?,
-        })
+        let service = |(kind, path): (&str, &str)| {
+            let control = own(location.join(path).ok())?;
+            Ok(Self { client: client.clone(), from: contact.from, kind: kind.to_owned(), control })
+        };
+        let mut all = lines.take(LINES_MAX).map(service).collect::<Result<Vec<Self>, DnsError>>()?;
+        // A router may also list a kind of line that it does not use.
+        while all.len() > 1 && !matches!(all[0].outer_address().await, Ok(Some(_))) {
+            all.remove(0);
+        }
+        all.into_iter().next().ok_or_else(|| DnsError::new("it offers no service for its line"))
     }
 
     /// `None`: it has none. miniupnpd also says so of a private one.

@@ -120,7 +120,7 @@ fn problem(
     outcome: Result<ForwardOutcome, DnsError>,
 ) -> Option<Problem> {
     let advised = |text, hint: &str| Some(Problem::new(ProblemCode::RouterForwards, text).advise(". ", hint));
-    let stay = "A forward ends by itself within an hour; to close it now, remove it in the router's settings";
+    let stay = "Most routers end a forward within an hour; to be sure, remove it in the router's settings";
     let friend = "let a friend with a public address pass connections on, with `gateway:` in home.yaml";
     let by_hand = format!("or forward the ports to {to} by hand and remove `router: forward` from home.yaml");
     let outcome = match outcome {
