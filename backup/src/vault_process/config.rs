@@ -156,6 +156,12 @@ impl VaultConfig {
         self.passes.iter().filter_map(terms).collect()
     }
 
+    /// Whether a friend knows this home by that name, and this home passes nothing on to another one of that name.
+    pub(super) fn is_called(&self, name: &str) -> bool {
+        self.friends.keys().any(|friend| self.name_at(friend).as_str() == name)
+            && !self.passes.keys().any(|passed| passed.as_str() == name)
+    }
+
     /// The name by which a friend knows this home.
     pub(super) fn name_at(&self, friend: &HomeName) -> &HomeName {
         self.friends.get(friend).and_then(|agreed| agreed.calls_us.as_ref()).unwrap_or(&self.home)

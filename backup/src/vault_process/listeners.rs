@@ -7,8 +7,8 @@ use super::status::{AnnouncedStatus, FriendStatus, Status};
 use super::{ActiveConfig, PAIRING_SOCKET, PATIENCE, WORK_SOCKET};
 use crate::gateway::Gateway;
 use crate::transport::{
-    AcceptedConnection, GATEWAY, TransportKey, WORK, Welcome, peek_server_name, refuse, serve_connections,
-    welcome,
+    AcceptedConnection, GATEWAY, TransportKey, WORK, Welcome, home_asked_for, peek_server_name, refuse,
+    serve_connections, welcome,
 };
 use crate::vault::{DeletionList, SignedStatement, Vault};
 use parking_lot::{Mutex, MutexGuard};
@@ -120,12 +120,14 @@ impl Listeners {
 
     async fn receive(&self, stream: TcpStream) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         const CROWDED: &str = "too many newer handshakes are under way";
-        let acceptor = self.present.borrow().as_ref().map(|present| present.acceptor.clone());
-        let Some(acceptor) = acceptor else { return Ok(()) };
+        let Some(present) = self.present.borrow().clone() else { return Ok(()) };
         let asked =
             self.handshakes.run(timeout(PATIENCE, peek_server_name(&stream))).await.ok_or(CROWDED)???;
-        let Some(stream) = self.gateway.pass_caller(&asked, stream)? else { return Ok(()) };
-        match self.handshakes.run(acceptor.accept(stream)).await.ok_or(CROWDED)?? {
+        // A caller that this home's own gateway has passed on still asks for it by name.
+        let is_own = home_asked_for(&asked).is_some_and(|name| present.config.is_called(name));
+        let kept = if is_own { Some(stream) } else { self.gateway.pass_caller(&asked, stream)? };
+        let Some(stream) = kept else { return Ok(()) };
+        match self.handshakes.run(present.acceptor.accept(stream)).await.ok_or(CROWDED)?? {
             AcceptedConnection::Friend { key, generation, mut stream } => {
                 let access = self.authorize(key, generation);
                 self.note_generation(key, generation);

@@ -36,7 +36,7 @@ use thermidor_model::ServiceName;
 pub async fn run(parts: MailParts) {
     tokio::select! {
         () = acme::run(&parts) => {}
-        () = acme::account::run(&parts) => {}
+        () = Box::pin(acme::account::run(&parts)) => {}
         () = dkim::run(&parts) => {}
         () = dns::run(&parts) => {}
         () = former_hosts::run(&parts) => {}

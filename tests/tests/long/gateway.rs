@@ -144,7 +144,7 @@ impl Commons {
         let (yaml, public) = (file(&self.porte, "home.yaml")?, self.gateway.to_string());
         std::fs::write(
             &yaml,
-            "home: porte\nradiators:\n  vps: { heats: room, power: 20 }\nvolumes:\n  vault: { size: 512m }\n",
+            "home: porte\nradiators:\n  vps: { heats: room, power: 20 }\nvolumes:\n  vault: { size: 1g }\n",
         )?;
         run(
             &self.porte,

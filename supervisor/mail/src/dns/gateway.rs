@@ -52,5 +52,6 @@ pub(super) async fn greeting_through(parts: &MailParts, server: SocketAddr) -> R
         let connected = async { Dialer::new(access)?.connect_mail(server.ip()).await };
         connected.await.map_err(|why| io::Error::other(format!("the gateway {name} {why}")))
     };
-    greeting::over(server, connecting).await
+    // Boxed, or each check that may take this way would have room for a handshake.
+    greeting::over(server, Box::pin(connecting)).await
 }

@@ -36,19 +36,20 @@ pub(super) async fn findings(
             false => None,
         }
     };
+    // Boxed: all of them together would not fit on a thread's stack.
     let (mut ipv4, ipv6, direct, through_gateway, of_domains, left_over) = tokio::join!(
-        ipv4(settings, resolver, addresses, record, is_at_router),
+        Box::pin(ipv4(settings, resolver, addresses, record, is_at_router)),
         ipv6(settings, resolver),
         greeting::of_large_provider(resolver, SMTP_PORT, greeting::of),
-        through_gateway,
-        domains(settings, resolver),
-        leftovers(settings, resolver),
+        Box::pin(through_gateway),
+        Box::pin(domains(settings, resolver)),
+        Box::pin(leftovers(settings, resolver)),
     );
     let are_open = [Some(&direct), through_gateway.as_ref()].map(|way| matches!(way, Some(Ok(Ok(_)))));
     let gateway = match gateway {
-        Some(gateway) => {
-            Some(gateway_facts(parts, settings, resolver, gateway, ipv4.as_mut().ok(), are_open).await)
-        }
+        Some(gateway) => Some(
+            Box::pin(gateway_facts(parts, settings, resolver, gateway, ipv4.as_mut().ok(), are_open)).await,
+        ),
         None => None,
     };
     let outgoing = through_gateway.unwrap_or(direct);

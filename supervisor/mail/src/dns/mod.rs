@@ -26,7 +26,7 @@ pub(super) async fn answer(
             let resolver = lookup::resolver(&settings).await.map_err(CommandError::new)?;
             let gateway = parts.node.state().borrow().mail_gateway();
             let addresses = lookup::addresses(&settings, gateway.as_ref(), &resolver).await;
-            return reply.with(line::findings(parts, &settings, &resolver, &addresses, None).await);
+            return reply.with(Box::pin(line::findings(parts, &settings, &resolver, &addresses, None)).await);
         }
         DnsRequest::Check(reply) => {
             return reply.with(ServiceDns::of(parts, &service).await?.check(true).await?);

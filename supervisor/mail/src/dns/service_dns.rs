@@ -195,7 +195,13 @@ impl<'a> ServiceDns<'a> {
             self.plan(&zones, &wanted(&self.settings, &self.inputs), false).await
         };
         let (mut all, records) = tokio::join!(
-            line::findings(self.parts, &self.settings, &self.resolver, &self.addresses, Some(&record)),
+            Box::pin(line::findings(
+                self.parts,
+                &self.settings,
+                &self.resolver,
+                &self.addresses,
+                Some(&record)
+            )),
             records
         );
         self.note_way(&records).await?;
