@@ -441,6 +441,13 @@ pub enum Command {
         /// The new kit's signing key.
         key: PublicKey,
     },
+    /// The kit with this key opens a spread backup.
+    KitOpensSpread {
+        /// [`State::backup_folder`](crate::state::State::backup_folder) of its subject, which outlasts a rename.
+        folder: String,
+        /// The new kit's signing key.
+        key: PublicKey,
+    },
     /// A friend reports a new kit, signed with the known one.
     HearKit {
         home: HomeName,

@@ -3,7 +3,7 @@
 use crate::name::{HomeName, UnixMs};
 use crate::state::{Sealed, State};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most addresses that are stored of one friend.
 pub const ADDRESSES_MAX: usize = 16;
@@ -135,6 +135,9 @@ pub struct KitChange {
     pub before: KitRecord,
     /// Friends that accept only the old kit.
     pub waiting: BTreeMap<HomeName, KitAcceptance>,
+    /// The spread backups that the new kit opens, by their folders. The old kit stays until that is all of them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub opens: BTreeSet<String>,
 }
 
 /// How far a friend is with accepting the new kit.

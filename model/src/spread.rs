@@ -22,6 +22,8 @@ pub struct SpreadRecord {
     pub holders: BTreeMap<HomeName, HolderRecord>,
     /// The number of the newest signed head.
     pub head: Option<u64>,
+    /// Heads up to this number are of an earlier backup in the same folder, which was deleted.
+    pub void_head: Option<u64>,
     /// How many more of the friends that answered can be lost before some pack is. Negative: one can't be read now.
     pub bears: Option<i16>,
     pub looked: UnixMs,
@@ -42,6 +44,11 @@ pub struct HolderRecord {
     pub lacks: u64,
     /// Damaged files that are not replaced yet, as `KIND/NAME`; at most [`DOUBTS_MAX`](crate::backup::DOUBTS_MAX).
     pub damaged: BTreeSet<String>,
+    /// Its vault has checked all files since the last damage was found.
+    #[serde(default)]
+    pub is_checked: bool,
+    /// Since when it leaves retention challenges unanswered. It counts as lost until it answers them rightly.
+    pub unanswered_since: Option<UnixMs>,
     /// Why it can't take its shares.
     pub trouble: Option<BackupFailure>,
     /// Whether it did not answer at the last look.
@@ -111,6 +118,7 @@ impl SpreadRecord {
     pub fn shortcoming(&self, holder: &HolderRecord) -> Option<String> {
         match (&holder.trouble, holder.lacks) {
             (Some(trouble), _) => Some(trouble.why.clone()),
+            _ if holder.unanswered_since.is_some() => Some("has not answered its last spot checks".into()),
             _ if self.head.is_none() || self.is_complete(holder) => None,
             (None, 0) => Some("waits to be filled".into()),
             (None, 1) => Some("lacks 1 file, and is being filled".into()),

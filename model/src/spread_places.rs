@@ -2,7 +2,7 @@
 
 use crate::backup::{BackupRecord, Subject};
 use crate::name::{HomeName, SPREAD};
-use crate::spread::{FOLDER_SUFFIX, SpreadRecord};
+use crate::spread::{FOLDER_SUFFIX, HolderRecord, SpreadRecord};
 use crate::state::State;
 
 impl State {
@@ -25,10 +25,11 @@ impl State {
 
     /// A subject's spread backup, if it has one or is to have one.
     pub fn spread_of(&self, subject: &Subject) -> Option<SpreadRecord> {
-        match (self.recorded_spread(subject), self.declared_spread(subject)) {
-            (known, []) => known.cloned(),
-            (known, friends) => Some(SpreadRecord::for_friends(known, friends)),
-        }
+        let record = match (self.recorded_spread(subject), self.declared_spread(subject)) {
+            (known, []) => known?.clone(),
+            (known, friends) => SpreadRecord::for_friends(known, friends),
+        };
+        Some(SpreadRecord { void_head: self.void_heads.get(self.backup_folder(subject)).copied(), ..record })
     }
 
     /// The record of a subject at a place. That of a spread backup has the friends that home.yaml names now.
@@ -44,15 +45,32 @@ impl State {
         format!("{}{suffix}", self.backup_folder(subject))
     }
 
-    /// For each backup of which a friend has all shares: how many other friends have, and how many are needed.
+    /// The other friends that had all of their shares when they last answered.
+    pub(crate) fn complete_besides<'a>(
+        &'a self,
+        record: &'a SpreadRecord,
+        friend: &'a HomeName,
+    ) -> impl Iterator<Item = &'a HolderRecord> {
+        let others = record
+            .holders
+            .iter()
+            .filter(move |(name, _)| *name != friend && self.friends.contains_key(*name));
+        others.map(|(_, holder)| holder).filter(|holder| record.is_complete(holder))
+    }
+
+    /// How many of those still answer.
+    pub(crate) fn dependable_besides(&self, record: &SpreadRecord, friend: &HomeName) -> usize {
+        self.complete_besides(record, friend)
+            .filter(|holder| !holder.is_away && holder.unanswered_since.is_none())
+            .count()
+    }
+
+    /// For each backup of which a friend has shares: how many other friends answer and have all, and how many are needed.
     pub fn spread_without(&self, friend: &HomeName) -> Vec<(&Subject, usize, usize)> {
         let left = |subject| {
             let record = self.recorded_spread(subject)?;
-            record.holders.get(friend).filter(|holder| record.is_complete(holder))?;
-            let others = record.holders.iter().filter(|(name, holder)| {
-                *name != friend && self.friends.contains_key(*name) && record.is_complete(holder)
-            });
-            Some((subject, others.count(), usize::from(record.needed)))
+            record.holders.get(friend).filter(|holder| holder.head.is_some())?;
+            Some((subject, self.dependable_besides(record, friend), usize::from(record.needed)))
         };
         self.backups.keys().filter_map(left).collect()
     }

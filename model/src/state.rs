@@ -148,6 +148,9 @@ pub struct State {
     /// The old kit, as long as a friend accepts only that one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kit_change: Option<KitChange>,
+    /// For the folder of each spread backup that was deleted: the number up to which its heads are void.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub void_heads: BTreeMap<String, u64>,
     /// Backup records, by friend.
     #[serde(default, with = "by_subject")]
     pub backups: BTreeMap<Subject, BTreeMap<HomeName, BackupRecord>>,
@@ -221,6 +224,7 @@ impl Default for State {
             pairing: None,
             kit: None,
             kit_change: None,
+            void_heads: BTreeMap::new(),
             backups: BTreeMap::new(),
             backup_days: Default::default(),
             backup_folders: BTreeMap::new(),

@@ -164,8 +164,9 @@ fn next_task(
     let fill =
         record.spread.as_deref().and_then(|spread| fill_due(wish, spread, now)).filter(|due| *due <= now);
     let fill = fill.map(|due| (Task::Fill, due, format!("a friend may lack shares of {subject}")));
-    // A backup that has failed may wait for that.
-    if let Some(fill) = fill.clone().filter(|_| record.failure.is_some()) {
+    // A backup that has failed may wait for that, but gets its turn when its own wait is over.
+    let waits = |failure: &BackupFailure| failure.at <= now && now < next_attempt(wish, failure);
+    if let Some(fill) = fill.clone().filter(|_| record.failure.as_ref().is_some_and(waits)) {
         return fill;
     }
     let Some(made) = plausible_time(made, now) else {

@@ -445,3 +445,16 @@ fn filling_starts_by_itself_and_asks_an_absent_friend_ever_less_often() {
     );
     assert!(!next(&behind, 0).1.fragile);
 }
+
+#[test]
+fn a_failed_backup_is_tried_again_while_friends_are_being_filled() {
+    let wish = wish(DAY, &["spread"]);
+    let spread = SpreadRecord::for_friends(None, &["a", "b", "c", "d", "e"].map(home));
+    let spread = Some(Box::new(SpreadRecord { is_filling: true, looked: NOW, ..spread }));
+    let record = BackupRecord { spread, ..made(NOW - DAY) };
+    let records = records_of(&[("spread", record.after_failure(NOW, FailureEnds::ByItself, "away".into()))]);
+    assert_eq!(
+        [0, wish.retry].map(|after| short(&wish, &records, NOW + after)[0].1),
+        [Task::Fill, Task::Backup]
+    );
+}

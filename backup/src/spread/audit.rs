@@ -18,7 +18,7 @@ impl Spread {
 
     async fn challenge_one(&self, holder: &Holder) -> Vec<bool> {
         let taken = self.change_challenges(holder, |store| store.take(&mut rand::rng())).unwrap_or_default();
-        let mut outcomes = Vec::new();
+        let (mut outcomes, is_asked) = (Vec::new(), !taken.is_empty());
         let noted = &mut outcomes;
         let asked = holder.visit(|mut client| async move {
             for challenge in &taken {
@@ -32,6 +32,14 @@ impl Spread {
         });
         if let Err(error) = asked.await {
             holder.note(&error);
+            holder.findings().evades_challenges |= is_asked;
+            // Once may be a broken line. It is named once for each time that this lasts.
+            let is_named = |since| holder.record.fault.as_ref().is_some_and(|(at, _)| *at >= since);
+            if is_asked && holder.record.unanswered_since.is_some_and(|since| !is_named(since)) {
+                holder.blame("answers other requests, but no spot checks about its shares".into());
+            }
+        } else if outcomes.contains(&true) {
+            holder.findings().evades_challenges = false;
         }
         outcomes
     }

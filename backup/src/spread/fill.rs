@@ -28,7 +28,7 @@ impl Spread {
     pub(super) async fn fill(&self, slice: Duration) -> Result<bool, SpreadError> {
         let writable: Vec<&Holder> = self.members().filter(|holder| holder.is_writable()).collect();
         let prepared = join_all(writable.iter().map(|holder| self.prepare(holder))).await;
-        let ready: Vec<&Holder> =
+        let mut ready: Vec<&Holder> =
             writable.into_iter().zip(prepared).filter_map(|(holder, is)| is.then_some(holder)).collect();
         let mut survey = self.survey().await?;
         self.blame_losses(&survey);
@@ -37,6 +37,8 @@ impl Spread {
             join_all(ready.iter().map(|holder| holder.look_for_more_damage(&survey))).await;
             is_cut_short = self.send_lacking(&ready, &survey, Instant::now() + slice).await;
             survey = self.survey().await?;
+            ready.retain(|holder| holder.keeps_what_it_got(&survey));
+            is_cut_short &= ready.iter().any(|holder| survey.lacking(holder).next().is_some());
         }
         let head = self.head();
         let settle = |holder| {
@@ -169,19 +171,39 @@ impl Spread {
             }
         };
         let sent = join_all(lacking.iter().map(|holder| content.send(holder, blob))).await;
-        for (holder, error) in
-            lacking.iter().zip(sent).filter_map(|(holder, sent)| Some((holder, sent.err()?)))
-        {
-            holder.note(&error);
-            stopped.lock().insert(holder.name.clone());
+        for (holder, sent) in lacking.iter().zip(sent) {
+            match sent {
+                Ok(()) => holder.findings().filled.push(blob),
+                Err(error) => {
+                    holder.note(&error);
+                    stopped.lock().insert(holder.name.clone());
+                }
+            }
         }
     }
 }
 
 impl Holder {
+    /// Whether it lists the files that it has acknowledged. Otherwise filling it would never end.
+    fn keeps_what_it_got(&self, survey: &Survey) -> bool {
+        let filled = std::mem::take(&mut self.findings().filled);
+        let Some(listed) = survey.listed.get(&self.name) else { return true };
+        let is_dropped =
+            |blob: &Blob| survey.whole.sizes.contains_key(blob) && !listed.sizes.contains_key(blob);
+        if !filled.iter().any(is_dropped) {
+            return true;
+        }
+        let what = "acknowledges files and does not keep them";
+        self.blame(what.into());
+        let why = format!("{what}. Put another friend in its place in `spread:`");
+        self.findings().trouble = Some((FailureEnds::ByAPerson, why));
+        false
+    }
+
     /// A disk that has damaged one file may have damaged more, so the vault is asked to check them all.
     async fn look_for_more_damage(&self, survey: &Survey) {
-        if self.findings().damaged.is_empty() {
+        let is_checked = self.findings().is_checked;
+        if is_checked || self.findings().damaged.is_empty() {
             return;
         }
         let checked = self.visit(|mut client| async move {
@@ -195,8 +217,9 @@ impl Holder {
             }
             Ok(())
         });
-        if let Err(error) = checked.await {
-            self.note(&error);
+        match checked.await {
+            Ok(()) => self.findings().is_checked = true,
+            Err(error) => self.note(&error),
         }
     }
 }

@@ -70,7 +70,8 @@ impl Spread {
     pub(super) async fn read_heads(&self) {
         let read = |holder| async move {
             let head = match Holder::read_head(holder, &holder.access.kit).await {
-                Ok(head) => head,
+                // A friend may have kept the head of a backup that was deleted.
+                Ok(head) => head.filter(|head| number_of(head) > self.record.void_head),
                 Err(error) => return holder.note(&error),
             };
             let number = head.as_ref().and_then(number_of);
@@ -122,7 +123,7 @@ impl Spread {
 
     /// Passes a job's head on to the friends that have all of its files.
     pub(super) async fn accept_head(&self, number: u64, mut head: Head) -> Result<(), SpreadError> {
-        if let Some(last) = self.head_number().filter(|last| *last >= number) {
+        if let Some(last) = self.head_number().max(self.record.void_head).filter(|last| *last >= number) {
             let stale = StatementError::Stale { given: number, last };
             return Err(SpreadError::Refused(StatusCode::CONFLICT, stale.to_string()));
         }
@@ -143,7 +144,7 @@ impl Spread {
     pub(super) async fn found(&self, config: Vec<u8>) -> Result<(), SpreadError> {
         let key =
             self.known.lock().first_key.clone().ok_or_else(|| SpreadError::bad("the key must come first"))?;
-        let number = thermidor_host::clock::unix_ms();
+        let number = thermidor_host::clock::unix_ms().max(self.record.void_head.map_or(0, |void| void + 1));
         let mut head = Head::of(number, [(BlobKind::Keys, BlobName::of(&key))]);
         head.spread =
             Some(SpreadHead { number, pack_lengths: Vec::new(), config, first_key: Some(key.to_vec()) });

@@ -21,8 +21,8 @@ use thermidor_model::name::HomeName;
 use thermidor_model::spread::HolderRecord;
 use tokio::net::TcpStream;
 
-/// The longest list that is read, in bytes: half a million names.
-const LIST_MAX: u64 = 64 << 20;
+/// The most bytes that a name takes in a list.
+const LISTED_FILE_MAX: u64 = 128;
 /// How often a statement is signed again because another one was faster.
 const REFUSED_MAX: u32 = 3;
 
@@ -64,6 +64,14 @@ pub(super) struct Findings {
     /// The common number of its head.
     pub head: Option<u64>,
     pub damaged: BTreeSet<Blob>,
+    /// Its vault has checked all files since the last damage was found.
+    pub is_checked: bool,
+    /// It has refused a file for lack of room.
+    pub is_full: bool,
+    /// It has left its last retention challenges unanswered.
+    pub evades_challenges: bool,
+    /// What it has acknowledged while it was filled.
+    pub filled: Vec<Blob>,
     /// Why it takes no shares, as words that follow its name.
     pub trouble: Option<(FailureEnds, String)>,
     /// What it has lost or changed, as words that follow its name.
@@ -102,8 +110,12 @@ impl Holder {
             let (kind, name) = text.split_once('/')?;
             BlobKind::of(kind).zip(BlobName::read(name))
         };
-        let mut findings =
-            Findings { damaged: record.damaged.iter().filter_map(blob).collect(), ..Findings::default() };
+        let mut findings = Findings {
+            damaged: record.damaged.iter().filter_map(blob).collect(),
+            is_checked: record.is_checked,
+            evades_challenges: record.unanswered_since.is_some(),
+            ..Findings::default()
+        };
         if access.read_only {
             let why = format!(
                 "accepts no backup until somebody there confirms the recovery of this home with `thermidor friend confirm {}`",
@@ -141,6 +153,7 @@ impl Holder {
     /// Its file counts as missing from now on, and is replaced by the next filling.
     pub fn blame_for(&self, blob @ (kind, name): Blob) {
         if self.findings().damaged.insert(blob) {
+            self.findings().is_checked = false;
             self.blame(format!("has lost or changed the file {}/{}", kind.as_str(), name.short()));
         }
     }
@@ -159,7 +172,9 @@ impl Holder {
             _ => (ByItself, error.to_string()),
         };
         tracing::info!(friend = %self.name, folder = %self.folder, "a friend of a spread backup {}", trouble.1);
-        self.findings().trouble = Some(trouble);
+        let mut findings = self.findings();
+        findings.is_full |= matches!(error, LineError::Refused(StatusCode::INSUFFICIENT_STORAGE, _));
+        findings.trouble = Some(trouble);
     }
 
     fn heard<T>(&self, answer: Result<T, LineError>) -> Result<T, LineError> {
@@ -205,12 +220,15 @@ impl Holder {
         &self,
         as_of: Option<u64>,
         kind: BlobKind,
+        names_max: u64,
     ) -> Result<BTreeMap<BlobName, u64>, LineError> {
-        let answer =
-            match self.ask(Call::get(self.path(as_of, &format!("{}/", kind.as_str())), LIST_MAX)).await {
-                Err(error) if error.is_not_found() => return Ok(BTreeMap::new()),
-                answer => answer,
-            };
+        let answer = match self
+            .ask(Call::get(self.path(as_of, &format!("{}/", kind.as_str())), names_max * LISTED_FILE_MAX))
+            .await
+        {
+            Err(error) if error.is_not_found() => return Ok(BTreeMap::new()),
+            answer => answer,
+        };
         let parse = |json: Bytes| {
             serde_json::from_slice(&json).map_err(|e| LineError::Silent(format!("an invalid list: {e}")))
         };

@@ -25,6 +25,8 @@ pub enum JoinError {
     TooFew { needed: usize, given: usize },
     #[error("these folders are not of the same backup: fewer than {0} have the same `config`")]
     Mixed(usize),
+    #[error("none of these folders has an intact file in `keys`, without which the backup can't be opened")]
+    NoKey,
     #[error("{} is not empty", .0.display())]
     NotEmpty(PathBuf),
 }
@@ -56,6 +58,7 @@ pub fn join(out: &Path, folders: &[PathBuf]) -> Result<Joined, JoinError> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(at(out)(error)),
         _ => {}
     }
+    let keys = keys(folders)?;
     for kind in BlobKind::ALL {
         fs::create_dir_all(out.join(kind.as_str())).map_err(at(out))?;
     }
@@ -66,7 +69,7 @@ pub fn join(out: &Path, folders: &[PathBuf]) -> Result<Joined, JoinError> {
             names(folder, kind)?.into_iter().for_each(|name| all.entry(name).or_default().push(folder));
         }
         for (name, holders) in all {
-            if holders.len() < needed {
+            if holders.len() < needed && !(kind == BlobKind::Keys && keys.contains(&name)) {
                 joined.left_out += 1;
             } else if let Some(pieces) = joined.restore(&holders, kind, name, needed) {
                 write(&path_of(out, kind, name), &pieces)?;
@@ -82,6 +85,21 @@ pub fn join(out: &Path, folders: &[PathBuf]) -> Result<Joined, JoinError> {
     flush()?;
     write(&out.join("config"), &[config])?;
     flush().map(|()| joined)
+}
+
+/// The keys that some folder has intact. One folder is enough, since a key refers to no other file. restic would stop at a
+/// file that is no key.
+fn keys(folders: &[PathBuf]) -> Result<BTreeSet<BlobName>, JoinError> {
+    let mut keys = BTreeSet::new();
+    for folder in folders {
+        let is_key = |name: &BlobName| {
+            let file = read(&path_of(folder, BlobKind::Keys, *name)).unwrap_or_default();
+            BlobName::of(&file) == *name
+                && serde_json::from_slice::<serde_json::Value>(&file).is_ok_and(|key| key["kdf"] == "scrypt")
+        };
+        keys.extend(names(folder, BlobKind::Keys)?.into_iter().filter(is_key));
+    }
+    if keys.is_empty() { Err(JoinError::NoKey) } else { Ok(keys) }
 }
 
 /// How many folders the shares need. Fails unless that many have shares of different numbers.

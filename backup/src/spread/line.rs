@@ -1,5 +1,5 @@
-//! HTTP to one friend's vault, for files and lists. Connections are used again. A transfer may take any time while bytes
-//! move.
+//! HTTP to one friend's vault, for files and lists. Connections are used again. An upload may take any time while bytes
+//! move, and a download while it keeps up a minimal rate.
 
 use crate::vault::response::V2;
 use bytes::buf::Chain;
@@ -14,6 +14,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use thermidor_model::name::HomeName;
@@ -25,6 +26,8 @@ use tokio::time::Instant;
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The same for an upload, whose last megabytes leave the buffers of a slow line unseen.
 const UPLOAD_SILENCE_MAX: Duration = Duration::from_secs(600);
+/// Bytes per second below which a download is given up, so that a friend can't hold a task by trickling.
+const RATE_MIN: u32 = 2048;
 /// Bytes of a refusal's text that are read.
 const REASON_MAX: usize = 500;
 
@@ -80,6 +83,8 @@ impl Call {
 pub struct VaultLine {
     at: SocketAddr,
     home: HomeName,
+    /// How far a download may fall behind [`RATE_MIN`].
+    lag_max: Duration,
     idle: Mutex<Vec<WatchedConnection>>,
 }
 
@@ -90,7 +95,7 @@ struct WatchedConnection {
 
 impl VaultLine {
     pub fn new(at: SocketAddr, home: HomeName) -> Self {
-        Self { at, home, idle: Mutex::default() }
+        Self { at, home, lag_max: SILENCE_MAX, idle: Mutex::default() }
     }
 
     /// Returns the answer's body. A broken connection is replaced once: the vault closes idle ones.
@@ -103,9 +108,12 @@ impl VaultLine {
                 Some(connection) => connection,
                 None => self.connect().await?,
             };
-            let moved = connection.moved.clone();
+            let (moved, received) = (connection.moved.clone(), AtomicU64::new(0));
             let answer = tokio::select! {
-                answer = self.exchange(&mut connection, call) => answer,
+                answer = self.exchange(&mut connection, call, &received) => answer,
+                () = lag(&received, self.lag_max), if call.method == Method::GET => {
+                    return Err(LineError::silent(format!("it sends less than {RATE_MIN} bytes a second")));
+                }
                 () = silence(&moved, patience) => {
                     return Err(LineError::silent(format!("nothing has moved for {} s", patience.as_secs())));
                 }
@@ -132,7 +140,12 @@ impl VaultLine {
         Ok(WatchedConnection { send, moved })
     }
 
-    async fn exchange(&self, connection: &mut WatchedConnection, call: &Call) -> Result<Bytes, LineError> {
+    async fn exchange(
+        &self,
+        connection: &mut WatchedConnection,
+        call: &Call,
+        received: &AtomicU64,
+    ) -> Result<Bytes, LineError> {
         let mut request = Request::builder()
             .method(&call.method)
             .uri(format!("/{}/{}", self.home, call.path))
@@ -157,6 +170,7 @@ impl VaultLine {
                 return Err(LineError::TooLong);
             }
             content.extend_from_slice(&piece);
+            received.store(content.len() as u64, Ordering::Relaxed);
         }
         if parts.status.is_success() {
             return Ok(content.into());
@@ -175,6 +189,15 @@ async fn silence(moved: &Mutex<Instant>, patience: Duration) {
     while since.elapsed() < patience {
         tokio::time::sleep_until(since + patience).await;
         since = since.max(*moved.lock());
+    }
+}
+
+/// Ends when a download is that far behind [`RATE_MIN`].
+async fn lag(received: &AtomicU64, most: Duration) {
+    let begun = Instant::now();
+    let end = || begun + most + Duration::from_secs(received.load(Ordering::Relaxed)) / RATE_MIN;
+    while Instant::now() < end() {
+        tokio::time::sleep_until(end()).await;
     }
 }
 
@@ -230,5 +253,28 @@ impl AsyncWrite for WatchedStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[tokio::test]
+    async fn a_download_that_trickles_is_given_up() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let line = VaultLine::new(listener.local_addr().unwrap(), HomeName::new("bob").unwrap());
+        let line = VaultLine { lag_max: Duration::from_millis(200), ..line };
+        tokio::spawn(async move {
+            let mut stream = listener.accept().await.unwrap().0;
+            stream.read_u8().await.unwrap();
+            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 200\r\n\r\n").await.unwrap();
+            while stream.write_all(b"x").await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        });
+        let error = line.ask(&Call::get("config".into(), 200)).await.unwrap_err();
+        assert_eq!(error.to_string(), "does not answer (it sends less than 2048 bytes a second)");
     }
 }

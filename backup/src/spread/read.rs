@@ -12,6 +12,9 @@ use rand::seq::SliceRandom;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+/// Upper limit of a key, a lock or a snapshot, which have a few hundred bytes.
+const SMALL_FILE_MAX: u64 = 4 << 20;
+
 impl Holder {
     /// A file or a part of it. A vault that answers with anything but its absence has damaged it.
     async fn fetch(&self, blob: Blob, call: Call) -> Option<Bytes> {
@@ -70,8 +73,10 @@ impl Spread {
         if let Some(key) = first_key.filter(|key| blob == (BlobKind::Keys, BlobName::of(key))) {
             return Ok(key);
         }
+        let listed = self.known.lock().file_sizes.get(&blob).copied();
+        let most = listed.unwrap_or(if blob.0 == BlobKind::Index { PACK_MAX } else { SMALL_FILE_MAX });
         for holder in self.sources(blob) {
-            match holder.fetch(blob, Call::get(holder.blob_path(as_of, blob), PACK_MAX)).await {
+            match holder.fetch(blob, Call::get(holder.blob_path(as_of, blob), most)).await {
                 Some(content) if BlobName::of(&content) == blob.1 => return Ok(content),
                 Some(_) => holder.blame_for(blob),
                 None => {}

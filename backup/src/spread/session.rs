@@ -78,6 +78,8 @@ pub(super) struct Known {
     /// The key of a repository that is being created.
     pub first_key: Option<Bytes>,
     pub pack_lengths: HashMap<BlobName, u64>,
+    /// The sizes of other files, where most friends list the same.
+    pub file_sizes: BTreeMap<Blob, u64>,
     /// The last answer that said too few friends were there.
     pub last_shortage: Option<String>,
 }

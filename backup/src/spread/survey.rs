@@ -16,6 +16,22 @@ const KINDS: [BlobKind; 5] =
     [BlobKind::Locks, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys];
 /// Packs whose headers are read at the same time.
 const HEADERS_AT_ONCE: usize = 8;
+/// The longest list that is read, in names.
+const NAMES_MAX: u64 = 1 << 19;
+
+/// How many names of a kind a friend may list, so that it can't use up the home's memory: twice those that are signed, and
+/// what a backup of terabytes adds.
+fn names_max(head: Option<&Head>, kind: BlobKind) -> u64 {
+    let signed = head.and_then(|head| head.blobs.get(&kind)).map_or(0, |names| names.len() as u64);
+    let further = match kind {
+        BlobKind::Data if signed == 0 => NAMES_MAX,
+        BlobKind::Data => 200_000,
+        BlobKind::Index => 30_000,
+        BlobKind::Keys => 500,
+        _ => 10_000,
+    };
+    (2 * signed + further).min(NAMES_MAX)
+}
 
 #[derive(Default)]
 pub(super) struct Survey {
@@ -98,8 +114,9 @@ impl Spread {
         let list = |holder| async move {
             let mut listing = Listing::default();
             for &kind in kinds {
+                let most = names_max(self.head().as_deref(), kind);
                 // The holder has noted the reason.
-                let listed = Holder::list(holder, as_of, kind).await.ok()?;
+                let listed = Holder::list(holder, as_of, kind, most).await.ok()?;
                 listing.sizes.extend(listed.into_iter().map(|(name, size)| ((kind, name), size)));
             }
             Some((holder.name.clone(), listing))
@@ -142,7 +159,13 @@ impl Spread {
             return Ok((blob, cut.length));
         }
         let sizes: Vec<u64> = self.holders.iter().filter_map(size_at).collect();
-        let size = match most_common(sizes.iter().copied()) {
+        let common = most_common(sizes.iter().copied());
+        if let Some((size, _)) =
+            common.filter(|(_, count)| *count >= self.needed() && 2 * count > sizes.len())
+        {
+            self.known.lock().file_sizes.insert(blob, size);
+        }
+        let size = match common {
             Some((size, count)) if count == sizes.len() => size,
             _ => self.read_file(as_of, blob).await?.len() as u64,
         };

@@ -67,6 +67,20 @@ impl SpreadServer {
         self.spread.ensure_quorum()
     }
 
+    /// Fails unless enough friends can take a further key. Filling is left to the radiator that makes the backups, which
+    /// knows when it prunes.
+    pub async fn prepare_adding_key(&self) -> Result<(), SpreadError> {
+        self.spread.fill(Duration::ZERO).await?;
+        self.spread.ensure_writers("a new key", self.spread.needed())
+    }
+
+    /// Whether a backup may prune, once writing is prepared. A friend that is behind would miss the repacked data, so
+    /// pruning waits for it, unless it is full: then pruning is what makes room.
+    pub fn may_prune(&self) -> bool {
+        let agrees = |holder: &Holder| holder.takes_new_files() || holder.findings().is_full;
+        self.spread.all_answer() && self.spread.members().all(agrees)
+    }
+
     /// Whether the friends show more than one key now.
     pub async fn has_several_keys(&self) -> bool {
         self.spread.survey_of(None, &[BlobKind::Keys]).await.is_ok_and(|keys| keys.whole.sizes.len() > 1)
@@ -157,8 +171,10 @@ impl Spread {
     /// How many more losses the worst signed pack bears.
     fn bears(&self, survey: &Survey) -> Option<i16> {
         let head = self.head()?;
+        let proved: Vec<&Holder> =
+            self.members().filter(|holder| !holder.findings().evades_challenges).collect();
         let holding =
-            |pack: &_| self.members().filter(|holder| survey.has(holder, (BlobKind::Data, *pack))).count();
+            |pack: &_| proved.iter().filter(|holder| survey.has(holder, (BlobKind::Data, *pack))).count();
         Some(head.blobs.get(&BlobKind::Data)?.iter().map(holding).min()? as i16 - self.needed() as i16)
     }
 
@@ -175,6 +191,9 @@ impl Spread {
         record.is_away = findings.is_silent;
         let damaged = findings.damaged.iter().map(|(kind, name)| format!("{}/{name}", kind.as_str()));
         record.damaged = damaged.take(DOUBTS_MAX).collect();
+        // What the record has no room for must be found again.
+        record.is_checked = findings.is_checked && (1..=DOUBTS_MAX).contains(&findings.damaged.len());
+        record.unanswered_since = findings.evades_challenges.then(|| record.unanswered_since.unwrap_or(now));
         record.fault = findings.fault.clone().map(|what| (now, what)).or(record.fault);
         record.trouble = match findings.trouble.clone() {
             Some((passes, why)) => Some(BackupFailure::next(record.trouble.as_ref(), now, passes, why)),

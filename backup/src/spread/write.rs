@@ -36,11 +36,11 @@ impl Spread {
     }
 
     pub(super) fn ensure_quorum(&self) -> Result<(), SpreadError> {
-        if self.writers().len() < self.quorum() {
-            Err(self.too_few("a backup", self.quorum()))
-        } else {
-            Ok(())
-        }
+        self.ensure_writers("a backup", self.quorum())
+    }
+
+    pub(super) fn ensure_writers(&self, what: &str, count: usize) -> Result<(), SpreadError> {
+        if self.writers().len() < count { Err(self.too_few(what, count)) } else { Ok(()) }
     }
 
     pub(super) async fn store(&self, blob @ (kind, name): Blob, content: Vec<u8>) -> Result<(), SpreadError> {
@@ -62,8 +62,9 @@ impl Spread {
                 Content::Whole(_) => {}
             }
         }
-        // A lock only has to be seen.
-        let count = if kind == BlobKind::Locks { self.needed() } else { self.quorum() };
+        // A lock only has to be seen, and a backup that can still be read must be able to take a new kit's key.
+        let count =
+            if matches!(kind, BlobKind::Locks | BlobKind::Keys) { self.needed() } else { self.quorum() };
         self.at_enough(self.writers(), count, |holder| content.send(holder, blob)).await
     }
 

@@ -340,6 +340,9 @@ impl State {
             self.backup_days.note(subject, friend, at);
         }
         self.backups.entry(subject.clone()).or_default().insert(friend.clone(), record.clone());
+        if is_spread {
+            self.note_forgotten_spread(at, subject, was, record);
+        }
         Ok(Outcome::Done)
     }
 }

@@ -294,6 +294,58 @@ fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
     refused(&mut state, 1000, meet("spread", 9), "`--as NAME`");
     let remove = |name| Command::RemoveFriend { home: home(name), delete_data: false };
     done(&mut state, remove("a"));
-    refused(&mut state, 1000, remove("b"), "b is one of the last 2 friends with all shares of mail");
+    refused(&mut state, 1000, remove("b"), "b is one of the last friends with shares of mail");
     done(&mut state, remove("d"));
+}
+
+/// Records a backup of mail that is spread over five friends, who have all of it until `change`.
+fn spread_over_five(change: impl Fn(&mut crate::spread::SpreadRecord)) -> State {
+    let (mut state, friends) = (joined(1), ["a", "b", "c", "d", "e"].map(home));
+    for (number, friend) in (1..).zip(&friends) {
+        done(&mut state, meet(friend.as_str(), number));
+    }
+    let mut spread = crate::spread::SpreadRecord::for_friends(None, &friends);
+    spread.head = Some(u64::MAX / 2);
+    spread.holders.values_mut().for_each(|holder| holder.head = Some(u64::MAX / 2));
+    change(&mut spread);
+    let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
+    let (subject, friend) = (Subject::Service(mail()), HomeName::spread());
+    done(&mut state, Command::NoteBackup { subject, friend, was: Box::default(), record });
+    state
+}
+
+#[test]
+fn friends_that_are_away_do_not_make_up_for_one_that_is_removed() {
+    let remove = |name| Command::RemoveFriend { home: home(name), delete_data: false };
+    for lacks in [0, 1] {
+        let mut state = spread_over_five(|spread| {
+            spread.holders.values_mut().skip(3).for_each(|holder| holder.is_away = true);
+            spread.holders.get_mut("a").unwrap().lacks = lacks;
+        });
+        for name in ["a", "b"] {
+            refused(&mut state, 1000, remove(name), "`thermidor backup forget mail --at spread`");
+        }
+        done(&mut state, remove("d"));
+    }
+    let mut state =
+        spread_over_five(|spread| spread.holders.values_mut().for_each(|holder| holder.is_away = true));
+    done(&mut state, remove("a"));
+    done(&mut state, remove("b"));
+    refused(&mut state, 1000, remove("c"), "c is one of the last friends");
+}
+
+#[test]
+fn the_heads_of_a_forgotten_spread_backup_stay_void() {
+    let (mut state, subject, friend) =
+        (spread_over_five(|_| {}), Subject::Service(mail()), HomeName::spread());
+    let mut note = |record: BackupRecord| {
+        let (was, record) = (Box::new(state.backups[&subject][&friend].clone()), Box::new(record));
+        done(
+            &mut state,
+            Command::NoteBackup { subject: subject.clone(), friend: friend.clone(), was, record },
+        );
+    };
+    note(BackupRecord::default());
+    note(BackupRecord { spread: Some(Box::default()), ..BackupRecord::default() });
+    assert_eq!(state.spread_of(&subject).unwrap().void_head, Some(u64::MAX / 2));
 }

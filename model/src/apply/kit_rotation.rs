@@ -3,18 +3,27 @@
 
 use super::friends::unknown_friend;
 use super::{Applied, advise, invalid, stale};
+use crate::backup::Subject;
 use crate::command::Outcome;
 use crate::friends::{
     KIT_CLAIMS_MAX, KIT_SECRET, KitAcceptance, KitChange, KitClaim, KitRecord, OLD_KIT_SECRET, PublicKey,
 };
 use crate::name::{HomeName, UnixMs};
 use crate::state::{Sealed, State, Weight};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
     /// Whether a friend still accepts only the old kit.
     pub fn accepts_only_old_kit(&self, friend: &HomeName) -> bool {
         self.kit_change.as_ref().is_some_and(|change| change.waiting.contains_key(friend))
+    }
+
+    /// The spread backups that may open only with the old kit.
+    pub fn closed_to_new_kit(&self) -> impl Iterator<Item = &Subject> {
+        self.backups.keys().filter(|subject| {
+            let is_closed = |change: &KitChange| !change.opens.contains(self.backup_folder(subject));
+            self.recorded_spread(subject).is_some() && self.kit_change.as_ref().is_some_and(is_closed)
+        })
     }
 
     /// The state for a friend that still accepts only the old kit: it holds the old kit, sealed as [`KIT_SECRET`], and
@@ -49,6 +58,15 @@ impl State {
             return invalid("this home was recovered elsewhere: replace the kit there");
         }
         if let Some(change) = &self.kit_change {
+            if let Some(subject) = self.closed_to_new_kit().next().filter(|_| change.waiting.is_empty()) {
+                return advise(
+                    format!(
+                        "the kit was replaced already, and does not open the spread backup of {subject} yet"
+                    ),
+                    ": ",
+                    "`thermidor backup ls` shows which of its friends don't answer",
+                );
+            }
             let who = names(&change.waiting);
             return advise(
                 format!("the kit was replaced already, and {who} must confirm that first"),
@@ -83,7 +101,8 @@ impl State {
                 names(&waiting)
             );
             self.secrets.insert(OLD_KIT_SECRET.into(), before.clone());
-            self.kit_change = Some(KitChange { begun_ms: at, before: before_record, waiting });
+            self.kit_change =
+                Some(KitChange { begun_ms: at, before: before_record, waiting, opens: BTreeSet::new() });
         }
         self.record_event(at, Weight::Mail, "kit", text);
         Ok(Outcome::Done)
@@ -114,11 +133,36 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// A friend has confirmed the new kit or was removed. After the last one the old kit is deleted.
+    pub(super) fn kit_opens_spread(&mut self, at: UnixMs, folder: &str, key: PublicKey) -> Applied {
+        let now = self.kit.as_ref().map(|kit| kit.key);
+        let Some(change) = self.kit_change.as_mut().filter(|_| now == Some(key)) else {
+            return stale("this kit is not replacing another one");
+        };
+        change.opens.insert(folder.into());
+        self.drop_unused_old_kit(at);
+        Ok(Outcome::Done)
+    }
+
+    /// A friend has confirmed the new kit or was removed.
     pub(super) fn finish_kit_change_for(&mut self, at: UnixMs, friend: &HomeName) {
         let Some(change) = &mut self.kit_change else { return };
-        change.waiting.remove(friend);
-        if change.waiting.is_empty() {
+        let was_last = change.waiting.remove(friend).is_some() && change.waiting.is_empty();
+        let closed: Vec<String> = self.closed_to_new_kit().map(ToString::to_string).collect();
+        if was_last && !closed.is_empty() {
+            let text = format!(
+                "keep the old recovery kit's paper: the new kit does not open the spread backup of {} yet. It will once \
+                 enough of its friends answer, and then another mail says so",
+                closed.join(", ")
+            );
+            self.record_event(at, Weight::Mail, "kit/spread", text);
+        }
+        self.drop_unused_old_kit(at);
+    }
+
+    /// Deletes the old kit once no friend and no spread backup needs it.
+    pub(super) fn drop_unused_old_kit(&mut self, at: UnixMs) {
+        let Some(change) = &self.kit_change else { return };
+        if change.waiting.is_empty() && self.closed_to_new_kit().next().is_none() {
             self.kit_change = None;
             self.secrets.remove(OLD_KIT_SECRET);
             let text = "no friend accepts the old recovery kit now: its paper opens nothing, destroy it";

@@ -148,6 +148,33 @@ fn removing_a_friend_ends_the_wait_for_its_acceptance() {
 }
 
 #[test]
+fn the_kit_before_stays_until_the_new_one_opens_each_spread_backup_or_that_is_forgotten() {
+    use crate::backup::{BackupRecord, Subject};
+    let spread = BackupRecord { spread: Some(Box::default()), ..BackupRecord::default() };
+    let note = |was: &BackupRecord, record: &BackupRecord| Command::NoteBackup {
+        subject: Subject::Service(crate::testing::mail()),
+        friend: HomeName::spread(),
+        was: Box::new(was.clone()),
+        record: Box::new(record.clone()),
+    };
+    let opens = |n| Command::KitOpensSpread { folder: "mail".into(), key: PublicKey([n; 32]) };
+    for end in [opens(2), note(&spread, &BackupRecord::default())] {
+        let mut state = with_friends();
+        done(&mut state, note(&BackupRecord::default(), &spread));
+        done(&mut state, replace(1, 2, &["alice", "carol"]));
+        done(&mut state, took("alice", 2));
+        done(&mut state, Command::RemoveFriend { home: home("carol"), delete_data: false });
+        assert!(state.secrets.contains_key(OLD_KIT_SECRET));
+        assert!(last_mail_event(&state).starts_with("keep the old"), "{}", last_mail_event(&state));
+        refused(&mut state, replace(2, 3, &["alice"]), "does not open the spread backup of mail yet");
+        refused(&mut state, opens(1), "not replacing");
+        done(&mut state, end);
+        assert!(state.kit_change.is_none() && !state.secrets.contains_key(OLD_KIT_SECRET));
+        assert!(last_mail_event(&state).contains("destroy it"), "{}", last_mail_event(&state));
+    }
+}
+
+#[test]
 fn a_kit_without_friends_is_replaced_at_once() {
     let mut state = joined(1);
     refused(&mut state, replace(1, 2, &[]), "`thermidor kit print` creates one");

@@ -216,6 +216,7 @@ impl State {
             }
             Command::AnnouncedKit { friend, key } => self.friend_received_kit_notice(at, friend, *key),
             Command::TookKit { friend, key } => self.friend_accepted_kit(at, friend, *key),
+            Command::KitOpensSpread { folder, key } => self.kit_opens_spread(at, folder, *key),
             Command::HearKit { home, claim } => self.record_friend_kit(at, home, claim),
             Command::ConfirmKit { home, words } => self.confirm_kit(at, home, words),
             Command::NoteBackup { subject, friend, was, record } => {

@@ -18,13 +18,46 @@ impl State {
 
     /// Why a friend can't be removed: a spread backup would be lost with it.
     pub fn removal_refusal(&self, friend: &HomeName) -> Option<String> {
-        let (subject, _, needed) =
-            self.spread_without(friend).into_iter().find(|(_, left, needed)| left + 1 == *needed)?;
+        let (subject, record) = self.backups.keys().find_map(|subject| {
+            let record = self.recorded_spread(subject)?;
+            let holder = record.holders.get(friend).filter(|holder| holder.head.is_some())?;
+            // One that is away may be gone for good. It stays only if too few were left even with all others back.
+            let is_needed = match holder.is_away {
+                true => {
+                    record.is_complete(holder)
+                        && self.complete_besides(record, friend).count() < record.needed.into()
+                }
+                false => self.dependable_besides(record, friend) < record.needed.into(),
+            };
+            is_needed.then_some((subject, record))
+        })?;
         Some(format!(
-            "{friend} is one of the last {needed} friends with all shares of {subject}, and that backup needs {needed}. \
-             Name other friends in its `spread:` and wait until they are filled; or remove `spread:`, and run `thermidor \
-             backup forget {subject} --at {SPREAD}`"
+            "{friend} is one of the last friends with shares of {subject}: that backup needs {}, and of the others only {} \
+             answer and have all of theirs. Name other friends in its `spread:` and wait until they are filled; or give the \
+             backup up: remove `spread:`, and run `thermidor backup forget {subject} --at {SPREAD}`",
+            record.needed,
+            self.dependable_besides(record, friend)
         ))
+    }
+
+    /// When a spread backup is deleted, its heads become void, and it no longer needs an old kit.
+    pub(super) fn note_forgotten_spread(
+        &mut self,
+        at: UnixMs,
+        subject: &Subject,
+        was: &BackupRecord,
+        record: &BackupRecord,
+    ) {
+        let head = |record: &BackupRecord| record.spread.as_ref()?.head;
+        if let (Some(last), None) = (head(was), head(record)) {
+            let folder = self.backup_folder(subject).to_owned();
+            if let Some(change) = &mut self.kit_change {
+                change.opens.remove(&folder);
+            }
+            // Heads are numbered by the clock, and an interrupted task may have signed one that is not recorded.
+            self.void_heads.insert(folder, last.max(at));
+        }
+        self.drop_unused_old_kit(at);
     }
 
     /// Mails about a friend that has lost or changed something, or needs a person to take its shares.

@@ -265,7 +265,7 @@ fn friends_are_removed(home: &Home) -> Result<()> {
         home.run_on("neuf", &["friend", "rm", friend, "--yes"])?;
     }
     let said = home.expect_refusal_on("neuf", &["friend", "rm", "lac", "--yes"])?;
-    ensure!(said.contains("lac is one of the last 3 friends with all shares of notes"), "{said}");
+    ensure!(said.contains("lac is one of the last friends with shares of notes"), "{said}");
     let said = home.expect_refusal_on("neuf", &["backup", "forget", "notes", "--at", "spread", "--yes"])?;
     ensure!(said.contains("are still spread"), "{said}");
     home.apply(&maison_yaml(""))?;

@@ -45,6 +45,12 @@ pub enum Door {
     Lying,
     /// Knows no folder of shares, like a released vault.
     Old,
+    /// Acknowledges each share, and drops it.
+    Dropping,
+    /// Lists its files, but hangs up at each challenge.
+    Evading,
+    /// Hangs up when it is to check a file.
+    Unchecking,
 }
 
 pub struct Friend {
@@ -356,10 +362,18 @@ impl Keeper {
             *self.door.lock() = Door::Closed;
             return Err(io::Error::other("away"));
         }
+        if door == Door::Evading && path.contains("/challenge")
+            || door == Door::Unchecking && path.contains("/verify")
+        {
+            return Err(io::Error::other("not this"));
+        }
         if door == Door::Old {
             path = path.replace(".spread", ".unknown");
         }
         let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+        if door == Door::Dropping && is_share && method == "POST" {
+            return Ok(Response::default());
+        }
         let header = |name| Some((name, parts.headers.get(name)?.to_str().unwrap()));
         let headers: Vec<_> = ["Accept", "Range"].into_iter().filter_map(header).collect();
         let is_change = method == "POST" && !path.contains("/locks/");

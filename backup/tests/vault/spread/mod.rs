@@ -1,6 +1,7 @@
 //! Backups that are spread over five real vaults, with the real restic: friends that are away, damaged or dishonest.
 
 mod circle;
+mod faults;
 mod long;
 mod without_home;
 

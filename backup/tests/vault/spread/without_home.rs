@@ -103,3 +103,21 @@ async fn join_goes_around_damage_and_refuses_what_cannot_work() {
     flip_last_byte(&bob.folder("alpes").join("config"));
     assert!(matches!(refusal(&folders(&bob, &FIVE[..3])), JoinError::Mixed(3)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_folder_with_the_key_is_enough_and_a_missing_share_is_reported() {
+    let mut bob = Circle::new().await;
+    bob.back_up().await;
+    let (out, three) = (|name: &str| bob.dir.path().join(name), folders(&bob, &FIVE[..3]));
+    let remove = |friend, kind| fs::remove_file(&bob.stored(friend, kind)[0]).unwrap();
+    let by_zfec = |name| python(program_of_the_manual(1)).arg(out(name)).args(&three).output().unwrap();
+    FIVE[..2].iter().for_each(|friend| remove(*friend, "keys"));
+    assert_eq!(join(&out("ours"), &three).unwrap().left_out, 0);
+    bob.stock_restic(&out("ours"), &["check"]);
+    assert!(by_zfec("theirs").status.success() && files_below(&out("ours")) == files_below(&out("theirs")));
+    remove(FIVE[0], "data");
+    assert_eq!(join(&out("short"), &three).unwrap().left_out, 1);
+    assert!(!by_zfec("short too").status.success());
+    remove(FIVE[2], "keys");
+    assert!(matches!(join(&out("closed"), &three), Err(JoinError::NoKey)));
+}

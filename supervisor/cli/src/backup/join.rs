@@ -35,13 +35,6 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
     for (folder, count) in &joined.damaged {
         eprintln!("warning: damaged files in {}: {count}", folder.display());
     }
-    if joined.left_out > 0 {
-        eprintln!(
-            "warning: files that too few of the folders have were left out: {}. If a backup is missing, add another \
-             friend's folder",
-            joined.left_out
-        );
-    }
     println!(
         "{} is a restic repository; snapshots: {}, packs: {}.",
         out.display(),
@@ -63,14 +56,18 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
             "Its password comes from the recovery kit; `--kit FILE` writes it beside the repository."
         ),
     }
-    match joined.lost.first() {
-        None => Ok(()),
-        Some(first) => Err(CommandError::new(format!(
+    eprintln!("`restic check` tells whether a file is missing from all of the folders.");
+    let why = match (joined.lost.first(), joined.left_out) {
+        (None, 0) => return Ok(()),
+        (None, count) => format!(
+            "snapshots may be missing or incomplete: files that too few of the folders have were left out: {count}"
+        ),
+        (Some(first), _) => format!(
             "files that are damaged in too many of the folders are missing: {}, such as {first}",
             joined.lost.len()
-        ))
-        .with_hint("join again into another folder, with the folders of more friends")),
-    }
+        ),
+    };
+    Err(CommandError::new(why).with_hint("join again into another folder, with the folders of more friends"))
 }
 
 fn password(kit: &Path, folders: &[PathBuf]) -> Result<Secret, CommandError> {
@@ -90,7 +87,7 @@ fn explained(error: JoinError) -> CommandError {
     let hint = match error {
         JoinError::Io(..) => return CommandError::new(error.to_string()),
         JoinError::NoShares(_) => "in a vault's volume that folder is `friends/HOME/repo/SERVICE.spread`",
-        JoinError::TooFew { .. } => "add the folders of more friends",
+        JoinError::TooFew { .. } | JoinError::NoKey => "add the folders of more friends",
         JoinError::Mixed(_) => "name the folder of the same service at each friend",
         JoinError::NotEmpty(_) => "name a new folder for the repository first, then the friends' folders",
     };

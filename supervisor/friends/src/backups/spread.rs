@@ -73,7 +73,7 @@ async fn without_old_keys(
     let now = parts.node.state().borrow();
     let is_newest = crate::recovery_kit::kit(parts.node).is_ok_and(|kit| kit.as_ref() == Some(round.kit));
     match now.spread_of(&round.subject) {
-        Some(spread) if is_newest && !keeps_old_kit(&now, &spread) => {
+        Some(spread) if is_newest && !keeps_old_kit(&now, &round.subject, &spread) => {
             round.replace_kit(round.kit, &record, unix_ms).await
         }
         _ => record,

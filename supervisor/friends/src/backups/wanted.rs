@@ -260,7 +260,7 @@ pub(super) mod tests {
         let was = content_hash(&state);
         let words = std::array::from_fn(|_| "word".to_owned());
         let waiting = [(home("alice"), KitAcceptance { words, announced_ms: None })].into();
-        state.kit_change = Some(KitChange { begun_ms: 1, before, waiting });
+        state.kit_change = Some(KitChange { begun_ms: 1, before, waiting, opens: Default::default() });
         assert_ne!(content_hash(&state), was, "it is left again at once");
         let subjects = subjects_at(&state, &home("alice"));
         assert_eq!(subjects, [Subject::HomeItself, Subject::Service(mail())].into());

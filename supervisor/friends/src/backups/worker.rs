@@ -321,7 +321,7 @@ impl JobContext<'_> {
             changes::tell_repaired(node, &pair.key(), &repaired, record.failure.is_none()).await;
             record
         } else if matches!(&pair.subject, Subject::Service(service) if state.is_being_restored(service))
-            || connection.spread().is_some_and(|server| server.ensure_all_answer().is_err())
+            || connection.spread().is_some_and(|server| !server.may_prune())
         {
             // The backup that is being restored may have expired, and what is deleted could return with an absent friend.
             round.back_up_files(&files, was, unix_ms).await

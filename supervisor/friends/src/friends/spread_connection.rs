@@ -40,9 +40,11 @@ pub async fn connect_to_place(
     Ok(connection)
 }
 
-/// Whether a spread backup still goes by the previous kit: a new one takes over when all of its friends have confirmed it.
-pub fn keeps_old_kit(state: &State, record: &SpreadRecord) -> bool {
+/// Whether a spread backup still goes by the previous kit: a new one takes over when all of its friends have confirmed it
+/// and it opens the repository.
+pub fn keeps_old_kit(state: &State, subject: &Subject, record: &SpreadRecord) -> bool {
     record.present_holders().any(|(friend, _)| state.accepts_only_old_kit(friend))
+        || record.head.is_some() && state.closed_to_new_kit().any(|closed| closed == subject)
 }
 
 pub fn spread_folder(state: &State, subject: &Subject) -> anyhow::Result<Folder> {
@@ -70,7 +72,7 @@ pub async fn connect_to_spread(
     new_kit: Option<&Kit>,
 ) -> anyhow::Result<VaultConnection> {
     let record = state.spread_of(subject).with_context(|| format!("{subject} has no spread backup"))?;
-    let kit = if keeps_old_kit(state, &record) { previous_kit(node, state)? } else { kit(node)? };
+    let kit = if keeps_old_kit(state, subject, &record) { previous_kit(node, state)? } else { kit(node)? };
     let (kit, folder) = (kit.context("the home has no recovery kit")?, spread_folder(state, subject)?);
     let home = state.home.clone().context("this home is not created yet")?;
     let asked = record.holders.iter().filter(|(_, holder)| !holder.is_former || record.needs_filling());

@@ -96,15 +96,11 @@ async fn bring_kit_to_friends(
     }
     let restic = queue.restic(paths).await?;
     // Whoever answers: the last friend that the change waits for may be removed instead of confirming it.
-    for subject in state.backups.keys().filter(|subject| state.recorded_spread(subject).is_some()) {
+    for subject in state.closed_to_new_kit() {
         let home = state.home.clone().context("this home is not created yet")?;
         let change = Change { node, paths, restic, state, home, before: &before, new: &new, key };
-        let entry = (HomeName::spread(), subject.clone(), key);
-        if !admitted.contains(&entry) {
-            match change.admit_to_spread(subject).await {
-                Ok(exists) => admitted.extend(exists.then_some(entry)),
-                Err(e) => warn!(%subject, "the new recovery kit can't open the spread backup yet: {e:#}"),
-            }
+        if let Err(e) = change.admit_to_spread(subject).await {
+            warn!(%subject, "the new recovery kit can't open the spread backup yet: {e:#}");
         }
     }
     let waiting = state.kit_change.iter().flat_map(|change| change.waiting.keys());
@@ -191,25 +187,30 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Lets the new kit open a spread backup. Returns whether it has a repository.
-    async fn admit_to_spread(&self, subject: &Subject) -> anyhow::Result<bool> {
+    /// Lets the new kit open a spread backup. The home keeps the old kit until that is recorded.
+    async fn admit_to_spread(&self, subject: &Subject) -> anyhow::Result<()> {
         let connection =
             connect_to_spread(self.node, &self.paths.data, self.state, subject, Some(self.new)).await?;
         let server = connection.spread().context("this is no spread backup")?;
-        // Filling is left to the radiator that makes the backups, which knows when it prunes.
-        server.prepare_writing(Duration::ZERO).await?;
-        Ok(self.round(&connection, &connection.vault, subject).add_password(self.before).await?)
+        server.prepare_adding_key().await?;
+        let exists = self.round(&connection, &connection.vault, subject).add_password(self.before).await?;
+        // While some friend waits, a repository may still be created with the old kit.
+        let is_unused = self.state.recorded_spread(subject).is_some_and(|spread| spread.head.is_none())
+            && self.state.kit_change.as_ref().is_some_and(|change| change.waiting.is_empty());
+        if exists || is_unused {
+            let folder = self.state.backup_folder(subject).to_owned();
+            self.note(Command::KitOpensSpread { folder, key: self.key }).await?;
+        }
+        Ok(())
     }
 
-    /// Signs the friend's heads of spread backups again. With the last of its friends a backup goes over to the new kit,
-    /// which must open it by then. The next backup deletes the old key.
+    /// Signs the friend's heads of spread backups again.
     async fn hand_shares_over(&self, connection: &VaultConnection) -> anyhow::Result<()> {
         let (state, friend) = (self.state, &connection.vault);
         for subject in state.backups.keys() {
-            let Some(spread) = state.recorded_spread(subject).filter(|it| it.holders.contains_key(friend))
-            else {
+            if !state.recorded_spread(subject).is_some_and(|spread| spread.holders.contains_key(friend)) {
                 continue;
-            };
+            }
             let folder = spread_folder(state, subject)?;
             sign_again(
                 friend,
@@ -219,13 +220,6 @@ impl Change<'_> {
                 state.generation,
             )
             .await?;
-            let now = self.node.state().borrow();
-            if spread.present_holders().all(|(other, _)| other == friend || !now.accepts_only_old_kit(other))
-            {
-                self.admit_to_spread(subject)
-                    .await
-                    .with_context(|| format!("the spread backup of {subject}"))?;
-            }
         }
         Ok(())
     }

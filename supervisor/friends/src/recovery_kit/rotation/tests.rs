@@ -85,6 +85,32 @@ impl KitHome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_friend_takes_the_new_kit_while_a_spread_backup_stays_with_the_old_one() {
+    use thermidor_model::spread::SpreadRecord;
+    let home = KitHome { home: SmallHome::new().await, queue: BackupQueue::default() };
+    let old = crate::recovery_kit::ensure_kit(&home.node).await.unwrap();
+    let (alpes, subject) = (home.pair("alpes", &old).await, Subject::Service(mail()));
+    // Its other friends are gone.
+    let holders = ["alpes", "lac", "port", "colline"].map(|name| HomeName::new(name).unwrap());
+    let spread = SpreadRecord { head: Some(1), ..SpreadRecord::for_friends(None, &holders) };
+    let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
+    let friend = HomeName::spread();
+    home.apply(Command::NoteBackup { subject: subject.clone(), friend, was: Box::default(), record }).await;
+
+    replace_kit(&home.node).await.unwrap();
+    let (new, begun) = (kit(&home.node).unwrap().unwrap(), Instant::now());
+    home.bring(&mut Admitted::new()).await;
+    alpes.confirm(&new, 1);
+    while home.state().accepts_only_old_kit(&alpes.name) {
+        assert!(begun.elapsed() < PATIENCE, "the friend's confirmation is not recorded");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        home.bring(&mut Admitted::new()).await;
+    }
+    let connection = connect_to_spread(&home.node, &home.paths.data, &home.state(), &subject, None).await;
+    assert_eq!(connection.unwrap().kit, old);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_has_confirmed() {
     let home = KitHome { home: SmallHome::new().await, queue: BackupQueue::default() };
     let none = replace_kit(&home.node).await.unwrap_err().text;
