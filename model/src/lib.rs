@@ -21,6 +21,7 @@ mod feature;
 pub mod folder_look;
 pub mod friends;
 pub mod gateway;
+pub mod gateway_use;
 pub mod heat;
 pub mod host_needs;
 pub mod image_name;

@@ -28,3 +28,14 @@ pub enum ResyncMode {
     /// Compare every extent.
     Compare,
 }
+
+/// A replica without which a volume was served again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PassedOver {
+    /// The position of the image that was served instead.
+    pub at: Position,
+    pub epoch: u64,
+    /// The replica was reachable since then, and does hold later writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_later: bool,
+}

@@ -12,7 +12,6 @@ use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::mail::MailRecords;
 use crate::memory::Memory;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
-use crate::replica::Position;
 use crate::restore::Restore;
 use crate::spec::{Arrival, HomeSpec, OnDegraded, PartName, ServiceSpec, VolumeDriver};
 use crate::superseded::NewerGeneration;
@@ -24,6 +23,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub use crate::event::{Event, Weight};
+pub use crate::replica::PassedOver;
 pub use crate::sealed::Sealed;
 
 /// Version of [`State`] on disk; an older program refuses to open a newer one.
@@ -441,17 +441,6 @@ pub struct Volume {
     /// For an app: the contents that have arrived or on which it may have run, also former ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settled: BTreeMap<String, Arrival>,
-}
-
-/// A replica without which a volume was served again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct PassedOver {
-    /// The position of the image that was served instead.
-    pub at: Position,
-    pub epoch: u64,
-    /// The replica was reachable since then, and does hold later writes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_later: bool,
 }
 
 impl Volume {

@@ -4,7 +4,7 @@ use super::frames::{self, ANSWER_MAX, Arrival, CONNECT_MAX, FromGateway, FromHom
 use super::proxy_header;
 use super::relay::relay;
 use super::send_counts::SendCounts;
-use super::switchboard::{Line, Switchboard};
+use super::switchboard::{GatewayLine, Switchboard};
 use crate::transport::{TransportKey, home_asked_for, set_socket_options};
 use crate::vault::Vault;
 use parking_lot::Mutex;
@@ -160,7 +160,7 @@ impl Gateway {
     }
 
     /// Serves a line that the vault has greeted, until a client has taken it.
-    pub async fn serve_line(&self, home: &PassedHome, mut line: Line) -> io::Result<()> {
+    pub async fn serve_line(&self, home: &PassedHome, mut line: GatewayLine) -> io::Result<()> {
         let served = async {
             let place = place_in(&home.new_lines)?;
             frames::write(&mut line, &FromGateway::Offer(home.terms.passage.clone())).await?;

@@ -1,6 +1,6 @@
 //! Copies a connection's bytes to and from a home's line, within the friend's `up` and `down`.
 
-use super::switchboard::Line;
+use super::switchboard::GatewayLine;
 use crate::vault::Vault;
 use std::io;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const CHUNKS: [usize; 2] = [4 << 10, 64 << 10];
 pub(super) async fn relay(
     vault: &Vault,
     home: &HomeName,
-    line: Line,
+    line: GatewayLine,
     outside: &mut TcpStream,
 ) -> io::Result<()> {
     let ((from_home, to_home), (from_outside, to_outside)) = (tokio::io::split(line), outside.split());

@@ -28,7 +28,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// A radiator that has said nothing on any line for so long is off, and its clients are disconnected.
 const RADIATOR_SILENT_MAX: Duration = Duration::from_secs(45);
 
-pub(super) type Line = Box<TlsStream<TcpStream>>;
+pub(super) type GatewayLine = Box<TlsStream<TcpStream>>;
 
 /// When one radiator of the home was last heard.
 pub(super) struct Radiator {
@@ -62,9 +62,9 @@ impl Radiator {
     }
 }
 
-enum Answer {
+enum OfferAnswer {
     Reached,
-    Ready(Line, Arc<Radiator>),
+    Ready(GatewayLine, Arc<Radiator>),
     Ended(NodeId),
 }
 
@@ -74,18 +74,18 @@ struct Offer {
     radiator: NodeId,
     has_spoken: watch::Receiver<bool>,
     /// It stays short: the client's task waits for nothing else, and each answer has taken a frame.
-    answers: mpsc::UnboundedSender<Answer>,
+    answers: mpsc::UnboundedSender<OfferAnswer>,
 }
 
 impl Offer {
-    fn answer(&self, answer: Answer) {
+    fn answer(&self, answer: OfferAnswer) {
         let _the_client_may_have_another_line = self.answers.send(answer);
     }
 }
 
 impl Drop for Offer {
     fn drop(&mut self) {
-        self.answer(Answer::Ended(self.radiator));
+        self.answer(OfferAnswer::Ended(self.radiator));
     }
 }
 
@@ -96,7 +96,7 @@ struct IdleLine {
 }
 
 #[derive(Default)]
-struct Lines {
+struct KnownLines {
     /// By their numbers, which grow.
     idle: BTreeMap<u64, IdleLine>,
     opened: u64,
@@ -105,14 +105,14 @@ struct Lines {
 
 #[derive(Default)]
 pub(super) struct Switchboard {
-    lines: Mutex<Lines>,
+    lines: Mutex<KnownLines>,
     changed: watch::Sender<()>,
 }
 
 /// Lists a line as idle until it is dropped.
-struct Listed<'s>(&'s Switchboard, u64);
+struct ListedLine<'s>(&'s Switchboard, u64);
 
-impl Drop for Listed<'_> {
+impl Drop for ListedLine<'_> {
     fn drop(&mut self) {
         self.0.lines.lock().idle.remove(&self.1);
     }
@@ -120,7 +120,7 @@ impl Drop for Listed<'_> {
 
 impl Switchboard {
     /// Keeps a line until a client is offered on it, or it is dead.
-    pub async fn keep(&self, mut line: Line, standing: Standing) -> io::Result<()> {
+    pub async fn keep(&self, mut line: GatewayLine, standing: Standing) -> io::Result<()> {
         frames::write(&mut line, &FromGateway::Pong).await?;
         let (take, mut taken) = oneshot::channel();
         let (listed, radiator) = self.list(standing, take);
@@ -147,14 +147,14 @@ impl Switchboard {
                 ready = until_ready(&mut line, &offer, &radiator) => ready,
             };
             match ready {
-                Ok(()) => offer.answer(Answer::Ready(line, radiator)),
+                Ok(()) => offer.answer(OfferAnswer::Ready(line, radiator)),
                 Err(error) => tracing::debug!(%error, "a radiator has not taken a client"),
             }
         });
         Ok(())
     }
 
-    fn list(&self, standing: Standing, take: oneshot::Sender<Offer>) -> (Listed<'_>, Arc<Radiator>) {
+    fn list(&self, standing: Standing, take: oneshot::Sender<Offer>) -> (ListedLine<'_>, Arc<Radiator>) {
         let mut lines = self.lines.lock();
         lines.radiators.retain(|_, radiator| radiator.strong_count() > 0);
         let id = standing.radiator;
@@ -168,7 +168,7 @@ impl Switchboard {
         lines.opened += 1;
         let number = lines.opened;
         lines.idle.insert(number, IdleLine { radiator: radiator.clone(), standing, take });
-        (Listed(self, number), radiator)
+        (ListedLine(self, number), radiator)
     }
 
     /// The newest line is the most likely to live, as after the home has got a new address.
@@ -187,7 +187,11 @@ impl Switchboard {
     }
 
     /// The line of the radiator that has taken this client; `None`: none has in time.
-    pub async fn connect(&self, arrival: Arrival, client: &TcpStream) -> Option<(Line, Arc<Radiator>)> {
+    pub async fn connect(
+        &self,
+        arrival: Arrival,
+        client: &TcpStream,
+    ) -> Option<(GatewayLine, Arc<Radiator>)> {
         let (spoke, has_spoken) = watch::channel(false);
         let (answers, mut answered) = mpsc::unbounded_channel();
         let (mut changed, mut asked, began) = (self.changed.subscribe(), BTreeSet::new(), Instant::now());
@@ -205,9 +209,9 @@ impl Switchboard {
             let is_silent = !*has_spoken.borrow();
             tokio::select! {
                 answer = answered.recv() => match answer? {
-                    Answer::Ready(line, radiator) => return Some((line, radiator)),
-                    Answer::Reached => offer_at = Instant::now() + HEAD_START,
-                    Answer::Ended(radiator) => {
+                    OfferAnswer::Ready(line, radiator) => return Some((line, radiator)),
+                    OfferAnswer::Reached => offer_at = Instant::now() + HEAD_START,
+                    OfferAnswer::Ended(radiator) => {
                         asked.remove(&radiator);
                         if asked.is_empty() {
                             offer_at = Instant::now() + RETRY_PAUSE;
@@ -228,7 +232,7 @@ impl Switchboard {
 
 /// Offers a client, and returns when the radiator has taken it. A radiator that has only parked it says nothing, so the
 /// offer then ends like one on a dead line, and is made again.
-async fn until_ready(line: &mut Line, offer: &Offer, radiator: &Radiator) -> io::Result<()> {
+async fn until_ready(line: &mut GatewayLine, offer: &Offer, radiator: &Radiator) -> io::Result<()> {
     frames::write(line, &FromGateway::Client(offer.arrival)).await?;
     let (mut has_spoken, mut has_go) = (offer.has_spoken.clone(), false);
     loop {
@@ -244,7 +248,7 @@ async fn until_ready(line: &mut Line, offer: &Offer, radiator: &Radiator) -> io:
         match frame {
             // A ping has crossed the offer.
             None | Some(FromHome::Idle(_)) => continue,
-            Some(FromHome::Reached) => offer.answer(Answer::Reached),
+            Some(FromHome::Reached) => offer.answer(OfferAnswer::Reached),
             Some(FromHome::Ready) => return Ok(()),
             Some(FromHome::Send(_)) => return Err(frames::out_of_turn()),
         }

@@ -1,0 +1,170 @@
+//! What a home uses of its gateway: only what its declaration and the gateway's offer both allow.
+
+use crate::friends::Friend;
+use crate::gateway::{MailGateway, PASSED_PORT, Passage, SMTP_PORT};
+use crate::name::{HomeName, ServiceName};
+use crate::spec::{HomeSpec, PortSpec, RecipeSpec, ServiceSpec, VAULT_PORT};
+use crate::state::State;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The gateway of this home, and what both have agreed to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UsedGateway<'s> {
+    pub name: &'s HomeName,
+    pub friend: &'s Friend,
+    /// The ports that it passes on and this home accepts. Empty until it has answered once.
+    pub ports: BTreeSet<u16>,
+    /// Whether outgoing mail leaves through it.
+    pub sends: bool,
+}
+
+impl Passage {
+    /// How a vault publishes these ports.
+    pub fn published(&self) -> impl Iterator<Item = PortSpec> {
+        self.ports.iter().map(|&published| PortSpec { published, target: PASSED_PORT, proxy_protocol: true })
+    }
+}
+
+impl HomeSpec {
+    /// The ports at which the gateway's clients are accepted, each with the published port that it leads to. Only the
+    /// vault's may differ: all homes share one port at the gateway.
+    pub fn ports_for_gateway(&self) -> BTreeMap<u16, u16> {
+        let Some(gateway) = &self.gateway else { return BTreeMap::new() };
+        let accepted = |service: &ServiceSpec, port: &PortSpec| {
+            let is_vault = matches!(service.recipe, Some(RecipeSpec::Vault(_))) && port.target == VAULT_PORT;
+            let is_usual =
+                is_vault || matches!(service.recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Web(_)));
+            let is_accepted =
+                gateway.ports.as_ref().map_or(is_usual, |named| named.contains(&port.published));
+            is_accepted.then_some((if is_vault { VAULT_PORT } else { port.published }, port.published))
+        };
+        let all =
+            self.services.values().flat_map(|service| service.ports.iter().map(move |port| (service, port)));
+        all.filter_map(|(service, port)| accepted(service, port)).collect()
+    }
+
+    /// The first key that needs [`Feature::Gateway`](crate::Feature::Gateway).
+    pub(crate) fn first_key_of_gateways(&self) -> Option<String> {
+        let passes = |(name, service): (&ServiceName, &ServiceSpec)| {
+            matches!(&service.recipe, Some(RecipeSpec::Vault(vault)) if !vault.passes.is_empty())
+                .then(|| format!("services.{name}.settings.passes"))
+        };
+        self.gateway.as_ref().map(|_| "gateway".to_owned()).or_else(|| self.services.iter().find_map(passes))
+    }
+}
+
+impl State {
+    /// `None` without `gateway:`, and while that names no confirmed friend with an address.
+    pub fn gateway(&self) -> Option<UsedGateway<'_>> {
+        let spec = self.spec()?;
+        let declared = spec.gateway.as_ref()?;
+        let friend = self.friends.get(&declared.via).filter(|friend| friend.lends())?;
+        let offered = self.gateway_offer.as_ref().filter(|offer| offer.via == declared.via);
+        let offered = offered.map(|offer| offer.passage.clone()).unwrap_or_default();
+        let accepted = spec.ports_for_gateway();
+        Some(UsedGateway {
+            name: &declared.via,
+            friend,
+            ports: offered.ports.into_iter().filter(|port| accepted.contains_key(port)).collect(),
+            sends: declared.sends.unwrap_or(offered.sends_a_day > 0),
+        })
+    }
+
+    /// Also before mail is declared, when the home accepts no port 25 yet. `None` without `gateway:`.
+    pub fn mail_gateway(&self) -> Option<MailGateway> {
+        let (declared, used) = (self.spec()?.gateway.as_ref()?, self.gateway());
+        let offer = self.gateway_offer.as_ref().filter(|offer| offer.via == declared.via && used.is_some());
+        let is_accepted = declared.ports.as_ref().is_none_or(|ports| ports.contains(&SMTP_PORT));
+        Some(MailGateway {
+            name: declared.via.clone(),
+            addresses: used.iter().flat_map(|used| used.friend.identity.addresses.clone()).collect(),
+            receives: offer.map(|offer| is_accepted && offer.passage.ports.contains(&SMTP_PORT)),
+            sends: used.map_or(declared.sends == Some(true), |used| used.sends),
+        })
+    }
+
+    /// The mail services whose outgoing connections go through the gateway.
+    pub fn senders_through_gateway(&self) -> Vec<&ServiceName> {
+        let sends = self.mail_gateway().is_some_and(|gateway| gateway.sends);
+        self.mail_services().filter(|_| sends).map(|(name, _)| name).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Command;
+    use crate::friends::{FriendIdentity, PublicKey};
+    use crate::gateway::{GatewayOffer, GatewaySpec};
+    use crate::spec::VaultSpec;
+    use crate::testing::{done, mail, plain_service, serving_home};
+
+    fn porte() -> HomeName {
+        "porte".parse().unwrap()
+    }
+
+    /// An app on 8080, a web server on 443, and a vault that is published on 17746.
+    fn closed_home(ports: Option<&[u16]>, sends: Option<bool>) -> State {
+        let service = |recipe, published, target| ServiceSpec {
+            recipe,
+            ports: vec![PortSpec { published, target, proxy_protocol: false }],
+            ..plain_service()
+        };
+        let mut state = serving_home(3, 1);
+        let spec = &mut state.declared.as_mut().unwrap().spec;
+        spec.gateway =
+            Some(GatewaySpec { via: porte(), ports: ports.map(|it| it.iter().copied().collect()), sends });
+        spec.services = [
+            (mail(), service(None, 8080, 80)),
+            ("web".parse().unwrap(), service(Some(RecipeSpec::Web(Default::default())), 443, 443)),
+            (
+                "vault".parse().unwrap(),
+                service(Some(RecipeSpec::Vault(VaultSpec::default())), 17746, VAULT_PORT),
+            ),
+        ]
+        .into();
+        let (key, addresses) = (PublicKey([1; 32]), vec!["porte.example.org".into()]);
+        let identity = FriendIdentity { key, transport: key, generation: 1, addresses, calls_us: None };
+        let friend = Friend {
+            identity,
+            words: Default::default(),
+            confirmed_ms: Some(1),
+            claims: None,
+            kit_claims: vec![],
+        };
+        state.friends.insert(porte(), friend);
+        state
+    }
+
+    #[test]
+    fn an_apps_port_is_open_to_the_gateway_only_if_it_is_named() {
+        let accepted = |ports| closed_home(ports, None).spec().unwrap().ports_for_gateway();
+        assert_eq!(accepted(None), [(443, 443), (VAULT_PORT, 17746)].into());
+        assert_eq!(accepted(Some(&[8080])), [(8080, 8080)].into());
+    }
+
+    #[test]
+    fn only_what_both_homes_want_is_used() {
+        let used = |sends, via: &str| {
+            let mut state = closed_home(None, sends);
+            let passage = Passage { ports: [443, 8080].into(), sends_a_day: 5 };
+            state.gateway_offer = Some(GatewayOffer { via: via.parse().unwrap(), passage });
+            state.gateway().map(|used| (used.ports, used.sends)).unwrap()
+        };
+        assert_eq!(used(None, "porte"), ([443].into(), true));
+        assert_eq!(used(Some(false), "porte"), ([443].into(), false));
+        assert_eq!(used(None, "former"), ([].into(), false));
+        assert_eq!(used(Some(true), "former"), ([].into(), true), "mail must not leave directly");
+    }
+
+    #[test]
+    fn a_removed_friend_is_no_gateway_and_its_offer_is_forgotten() {
+        let mut state = closed_home(None, Some(true));
+        let offer = GatewayOffer { via: porte(), passage: Passage::default() };
+        done(&mut state, Command::HearGateway { offer: offer.clone() });
+        assert_eq!(state.gateway_offer, Some(offer));
+        done(&mut state, Command::RemoveFriend { home: porte(), delete_data: false });
+        assert_eq!((state.gateway(), &state.gateway_offer), (None, &None));
+        assert!(state.mail_gateway().unwrap().sends, "mail must wait, and not leave directly");
+    }
+}
