@@ -7,6 +7,8 @@ my $server = IO::Socket::INET->new(LocalPort => $ARGV[0], Listen => 64, ReuseAdd
 my $block = "x" x (256 << 10);
 my $request;
 $SIG{PIPE} = "IGNORE";
+# Eight processes accept, so that a connection that is still open keeps nobody waiting.
+defined fork or die "can't fork: $!" for 1 .. 3;
 while (my $client = $server->accept) {
     setsockopt $client, IPPROTO_TCP, TCP_NODELAY, 1;
     syswrite $client, "220 ready\n";
