@@ -26,10 +26,12 @@ struct Commons {
     internet: Internet,
 }
 
+type Step = fn(&mut Commons) -> Result<()>;
+
 #[test]
 fn two_closed_homes_get_mail_backups_and_a_recovery_through_a_gateway() -> Result<()> {
     let (mut it, began) = (Commons::bare()?, Instant::now());
-    let steps: [(&str, fn(&mut Commons) -> Result<()>); 10] = [
+    let steps: [(&str, Step); 10] = [
         ("the gateway", Commons::add_gateway),
         ("mail", Commons::set_up_mail),
         ("the web", Commons::sites_see_their_clients),
@@ -344,6 +346,7 @@ impl Commons {
         self.client(&["arrives", "after the recovery"])?;
         // The web server's volume is new, and the records still name the account that has got this certificate.
         self.sites_see_their_clients()?;
+        let home = &self.maison;
         let accounts = "cat /srv/web/caddy/acme/*/users/*/*.json";
         let accounts = home
             .lab
