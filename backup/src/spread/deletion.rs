@@ -2,7 +2,7 @@
 //! packs. So at no moment does any friend have a file that refers to one which another has deleted.
 
 use super::holder::Holder;
-use super::line::LineError;
+use super::line::CallError;
 use super::share::HEADER;
 use super::survey::{Survey, is_in};
 use super::{Blob, Spread, SpreadError};
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 const ORDER: [BlobKind; 4] = [BlobKind::Keys, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data];
 
 impl Holder {
-    async fn capacity(&self) -> Result<Capacity, LineError> {
+    async fn capacity(&self) -> Result<Capacity, CallError> {
         self.visit(|mut client| async move { client.capacity().await }).await
     }
 }
@@ -69,9 +69,9 @@ impl Spread {
                 }))
                 .await;
             for ((holder, _), sent) in lists.into_iter().zip(sent) {
-                let refused = |error: LineError| {
+                let refused = |error: CallError| {
                     let status = match error {
-                        LineError::Refused(StatusCode::PRECONDITION_FAILED, _) => {
+                        CallError::Refused(StatusCode::PRECONDITION_FAILED, _) => {
                             StatusCode::PRECONDITION_FAILED
                         }
                         _ => StatusCode::BAD_GATEWAY,
@@ -109,7 +109,7 @@ impl Spread {
         listing: &Listing,
         going: &[Blob],
         named: &BTreeSet<Blob>,
-    ) -> Result<Vec<Blob>, LineError> {
+    ) -> Result<Vec<Blob>, CallError> {
         let mut going = going.to_vec();
         if going.iter().any(|blob| blob.0 == BlobKind::Data && !named.contains(blob)) {
             let accepted = listing.first_part(&going, holder.capacity().await?.deletable.unwrap_or_default());

@@ -3,7 +3,7 @@
 
 use super::heads::CONFIG_MAX;
 use super::holder::Holder;
-use super::line::{Call, LineError};
+use super::line::{Call, CallError};
 use super::survey::{Survey, blobs_of};
 use super::write::Content;
 use super::{Blob, PACKS_AT_ONCE, Spread, SpreadError};
@@ -69,7 +69,7 @@ impl Spread {
         let for_a_person = |why: &str| holder.findings().trouble = Some((FailureEnds::ByAPerson, why.into()));
         let created = match holder.ask(Call::get(holder.path(None, "config"), CONFIG_MAX)).await {
             Ok(there) if Some(&there) == config.as_ref() => return true,
-            Ok(_) | Err(LineError::TooLong) => {
+            Ok(_) | Err(CallError::TooLong) => {
                 for_a_person(&format!(
                     "has a config in its folder {} that is not this backup's: ask its person to delete that file",
                     self.folder

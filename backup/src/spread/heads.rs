@@ -2,7 +2,7 @@
 //! the newest one that any friend shows is the head of the whole.
 
 use super::holder::{Holder, HolderAccess};
-use super::line::{Call, LineError};
+use super::line::{Call, CallError};
 use super::{Spread, SpreadError, most_common};
 use crate::recovery_kit::Kit;
 use crate::vault::{
@@ -23,7 +23,7 @@ fn number_of(head: &Head) -> Option<u64> {
 
 impl Holder {
     /// Its head, if that is signed with `kit`.
-    async fn read_head(&self, kit: &Kit) -> Result<Option<Head>, LineError> {
+    async fn read_head(&self, kit: &Kit) -> Result<Option<Head>, CallError> {
         self.visit(|mut client| async move {
             let key = kit.signer().map_err(VaultClientError::Forged)?.public();
             match client.head(&self.folder, &key).await {
@@ -34,7 +34,7 @@ impl Holder {
         .await
     }
 
-    pub async fn give_head(&self, generation: u64, head: &Head) -> Result<(), LineError> {
+    pub async fn give_head(&self, generation: u64, head: &Head) -> Result<(), CallError> {
         self.state(generation, StatementBody::Head(head.clone()), None).await?;
         self.findings().head = number_of(head);
         Ok(())
@@ -54,7 +54,7 @@ pub async fn sign_again(
         let Some(head) = holder.read_head(before).await? else { return Ok(()) };
         holder.give_head(generation, &head).await
     };
-    signed.await.map_err(|error: LineError| anyhow::anyhow!("{friend} {error}"))
+    signed.await.map_err(|error: CallError| anyhow::anyhow!("{friend} {error}"))
 }
 
 impl Spread {

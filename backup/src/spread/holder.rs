@@ -1,6 +1,6 @@
 //! One friend of a spread backup during one task: the way to its vault, and what the task has found out about it.
 
-use super::line::{Call, LineError, SILENCE_MAX, VaultLine};
+use super::line::{Call, CallError, SILENCE_MAX, VaultLine};
 use super::share::HEADER;
 use crate::recovery_kit::Kit;
 use crate::vault::{
@@ -87,7 +87,7 @@ impl Drop for Busy<'_> {
     }
 }
 
-impl From<VaultClientError> for LineError {
+impl From<VaultClientError> for CallError {
     fn from(error: VaultClientError) -> Self {
         match error {
             VaultClientError::Refused { status, reason } => Self::Refused(status, reason),
@@ -146,14 +146,14 @@ impl Holder {
     }
 
     /// Records why it has not taken something.
-    pub fn note(&self, error: &LineError) {
+    pub fn note(&self, error: &CallError) {
         use FailureEnds::{ByAPerson, ByItself};
         let trouble = match error {
-            LineError::Refused(StatusCode::INSUFFICIENT_STORAGE, why) => (
+            CallError::Refused(StatusCode::INSUFFICIENT_STORAGE, why) => (
                 ByAPerson,
                 format!("has no room left ({why}): ask its person to raise `lend` or to make room"),
             ),
-            LineError::Refused(StatusCode::FORBIDDEN, _) => {
+            CallError::Refused(StatusCode::FORBIDDEN, _) => {
                 (ByAPerson, format!("{error}. Put another friend in its place in `spread:`"))
             }
             _ => (ByItself, error.to_string()),
@@ -162,15 +162,15 @@ impl Holder {
         self.findings().trouble = Some(trouble);
     }
 
-    fn heard<T>(&self, answer: Result<T, LineError>) -> Result<T, LineError> {
-        self.findings().is_silent = matches!(answer, Err(LineError::Silent(_)));
-        if let Err(error @ LineError::Silent(_)) = &answer {
+    fn heard<T>(&self, answer: Result<T, CallError>) -> Result<T, CallError> {
+        self.findings().is_silent = matches!(answer, Err(CallError::Silent(_)));
+        if let Err(error @ CallError::Silent(_)) = &answer {
             self.note(error);
         }
         answer
     }
 
-    pub async fn ask(&self, call: Call) -> Result<Bytes, LineError> {
+    pub async fn ask(&self, call: Call) -> Result<Bytes, CallError> {
         self.busy.fetch_add(1, Ordering::Relaxed);
         let _busy = Busy(&self.busy);
         self.heard(self.line.ask(&call).await)
@@ -180,10 +180,10 @@ impl Holder {
     pub async fn visit<T, Work: Future<Output = Result<T, VaultClientError>>>(
         &self,
         work: impl FnOnce(VaultClient) -> Work,
-    ) -> Result<T, LineError> {
+    ) -> Result<T, CallError> {
         let done = async {
             let stream =
-                TcpStream::connect(self.access.at).await.map_err(|e| LineError::Silent(e.to_string()))?;
+                TcpStream::connect(self.access.at).await.map_err(|e| CallError::Silent(e.to_string()))?;
             let (home, vault) = (self.access.home.clone(), self.name.clone());
             Ok(work(VaultClient::handshake(stream, home, vault, None, SILENCE_MAX).await?).await?)
         };
@@ -205,21 +205,21 @@ impl Holder {
         &self,
         as_of: Option<u64>,
         kind: BlobKind,
-    ) -> Result<BTreeMap<BlobName, u64>, LineError> {
+    ) -> Result<BTreeMap<BlobName, u64>, CallError> {
         let answer =
             match self.ask(Call::get(self.path(as_of, &format!("{}/", kind.as_str())), LIST_MAX)).await {
                 Err(error) if error.is_not_found() => return Ok(BTreeMap::new()),
                 answer => answer,
             };
         let parse = |json: Bytes| {
-            serde_json::from_slice(&json).map_err(|e| LineError::Silent(format!("an invalid list: {e}")))
+            serde_json::from_slice(&json).map_err(|e| CallError::Silent(format!("an invalid list: {e}")))
         };
         let listed: Vec<ListedFile> = answer.and_then(parse).inspect_err(|error| self.note(error))?;
         Ok(listed.into_iter().map(|entry| (entry.name, entry.size)).collect())
     }
 
     /// Stores a file, which has a header if it is a share.
-    pub async fn store(&self, blob: Blob, (header, content): (Bytes, Bytes)) -> Result<(), LineError> {
+    pub async fn store(&self, blob: Blob, (header, content): (Bytes, Bytes)) -> Result<(), CallError> {
         self.ask(Call::post(self.blob_path(None, blob), (header, content.clone()))).await?;
         self.findings().damaged.remove(&blob);
         if let (BlobKind::Data, name) = blob {
@@ -241,7 +241,7 @@ impl Holder {
         generation: u64,
         says: StatementBody,
         scope: Option<DeletionScope>,
-    ) -> Result<(), LineError> {
+    ) -> Result<(), CallError> {
         let (home, vault, folder) = (self.access.home.clone(), self.name.clone(), self.folder.to_string());
         let mut statement =
             Statement { version: VERSION, home, vault, generation, number: unix_ms(), folder, says, scope };

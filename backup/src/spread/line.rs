@@ -29,7 +29,7 @@ const UPLOAD_SILENCE_MAX: Duration = Duration::from_secs(600);
 const REASON_MAX: usize = 500;
 
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum LineError {
+pub enum CallError {
     #[error("does not answer ({0})")]
     Silent(String),
     #[error("answers {0}: {1}")]
@@ -38,7 +38,7 @@ pub enum LineError {
     TooLong,
 }
 
-impl LineError {
+impl CallError {
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused(StatusCode::NOT_FOUND, _))
     }
@@ -94,7 +94,7 @@ impl VaultLine {
     }
 
     /// Returns the answer's body. A broken connection is replaced once: the vault closes idle ones.
-    pub async fn ask(&self, call: &Call) -> Result<Bytes, LineError> {
+    pub async fn ask(&self, call: &Call) -> Result<Bytes, CallError> {
         let patience = if call.body.1.is_empty() { SILENCE_MAX } else { UPLOAD_SILENCE_MAX };
         let mut idle = self.idle.lock().pop();
         let mut may_repeat = true;
@@ -107,12 +107,12 @@ impl VaultLine {
             let answer = tokio::select! {
                 answer = self.exchange(&mut connection, call) => answer,
                 () = silence(&moved, patience) => {
-                    return Err(LineError::silent(format!("nothing has moved for {} s", patience.as_secs())));
+                    return Err(CallError::silent(format!("nothing has moved for {} s", patience.as_secs())));
                 }
             };
             match answer {
-                Err(LineError::Silent(_)) if std::mem::take(&mut may_repeat) => {}
-                Err(error @ (LineError::Silent(_) | LineError::TooLong)) => return Err(error),
+                Err(CallError::Silent(_)) if std::mem::take(&mut may_repeat) => {}
+                Err(error @ (CallError::Silent(_) | CallError::TooLong)) => return Err(error),
                 answer => {
                     self.idle.lock().push(connection);
                     return answer;
@@ -121,18 +121,18 @@ impl VaultLine {
         }
     }
 
-    async fn connect(&self) -> Result<WatchedConnection, LineError> {
-        let stream = TcpStream::connect(self.at).await.map_err(LineError::silent)?;
-        stream.set_nodelay(true).map_err(LineError::silent)?;
+    async fn connect(&self) -> Result<WatchedConnection, CallError> {
+        let stream = TcpStream::connect(self.at).await.map_err(CallError::silent)?;
+        stream.set_nodelay(true).map_err(CallError::silent)?;
         let moved = Arc::new(Mutex::new(Instant::now()));
         let watched = TokioIo::new(WatchedStream { stream, moved: moved.clone() });
-        let (send, connection) = handshake(watched).await.map_err(LineError::silent)?;
+        let (send, connection) = handshake(watched).await.map_err(CallError::silent)?;
         // Its errors are those of the requests.
         tokio::spawn(connection);
         Ok(WatchedConnection { send, moved })
     }
 
-    async fn exchange(&self, connection: &mut WatchedConnection, call: &Call) -> Result<Bytes, LineError> {
+    async fn exchange(&self, connection: &mut WatchedConnection, call: &Call) -> Result<Bytes, CallError> {
         let mut request = Request::builder()
             .method(&call.method)
             .uri(format!("/{}/{}", self.home, call.path))
@@ -145,16 +145,16 @@ impl VaultLine {
         if call.method == Method::POST {
             request = request.header(header::CONTENT_LENGTH, first.len() + second.len());
         }
-        let request = request.body(Full::new(first.chain(second))).map_err(LineError::silent)?;
-        connection.send.ready().await.map_err(LineError::silent)?;
+        let request = request.body(Full::new(first.chain(second))).map_err(CallError::silent)?;
+        connection.send.ready().await.map_err(CallError::silent)?;
         let (parts, mut body) =
-            connection.send.send_request(request).await.map_err(LineError::silent)?.into_parts();
+            connection.send.send_request(request).await.map_err(CallError::silent)?.into_parts();
         let most = if parts.status.is_success() { call.answer_max } else { 4 * REASON_MAX as u64 };
         let mut content = Vec::with_capacity(hyper::body::Body::size_hint(&body).lower().min(most) as usize);
         while let Some(frame) = body.frame().await {
-            let piece = frame.map_err(LineError::silent)?.into_data().unwrap_or_default();
+            let piece = frame.map_err(CallError::silent)?.into_data().unwrap_or_default();
             if (content.len() + piece.len()) as u64 > most {
-                return Err(LineError::TooLong);
+                return Err(CallError::TooLong);
             }
             content.extend_from_slice(&piece);
         }
@@ -162,7 +162,7 @@ impl VaultLine {
             return Ok(content.into());
         }
         let reason = String::from_utf8_lossy(&content);
-        Err(LineError::Refused(
+        Err(CallError::Refused(
             parts.status,
             reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect(),
         ))

@@ -2,7 +2,7 @@
 //! asked.
 
 use super::holder::Holder;
-use super::line::{Call, LineError};
+use super::line::{Call, CallError};
 use super::share::{Cut, HEADER, PACK_MAX, Pack, block_from};
 use super::{Blob, Spread, SpreadError, computed, most_common};
 use crate::vault::{BlobKind, BlobName};
@@ -17,7 +17,7 @@ impl Holder {
     async fn fetch(&self, blob: Blob, call: Call) -> Option<Bytes> {
         match self.ask(call).await {
             Ok(content) => return Some(content),
-            Err(LineError::Silent(_)) => {}
+            Err(CallError::Silent(_)) => {}
             Err(error) if error.is_not_found() => {}
             Err(_) => self.blame_for(blob),
         }

@@ -2,7 +2,7 @@
 //! friend gets an index before its packs, or a snapshot before its index.
 
 use super::holder::Holder;
-use super::line::{Call, LineError};
+use super::line::{Call, CallError};
 use super::share::Pack;
 use super::{Blob, Spread, SpreadError, computed};
 use crate::vault::{BlobKind, BlobName};
@@ -18,12 +18,12 @@ pub(super) enum Content {
 
 impl Content {
     /// Sends a friend the file, or its share of it.
-    pub async fn send(&self, to: &Holder, blob: Blob) -> Result<(), LineError> {
+    pub async fn send(&self, to: &Holder, blob: Blob) -> Result<(), CallError> {
         let parts = match self {
             Self::Whole(content) => (content.clone(), Bytes::new()),
             Self::Pack(pack) => {
                 let (pack, number) = (pack.clone(), to.record.number);
-                computed(move || pack.share(number)).await.map_err(|e| LineError::Silent(e.to_string()))?
+                computed(move || pack.share(number)).await.map_err(|e| CallError::Silent(e.to_string()))?
             }
         };
         to.store(blob, parts).await
@@ -80,7 +80,7 @@ impl Spread {
 
     /// Does something at several friends, of which `count` must succeed. Then the others are left out. Otherwise nobody
     /// is, since nothing was acknowledged: the same friends may still have to delete what fills their quotas.
-    pub(super) async fn at_enough<'a, Work: Future<Output = Result<(), LineError>>>(
+    pub(super) async fn at_enough<'a, Work: Future<Output = Result<(), CallError>>>(
         &'a self,
         holders: Vec<&'a Holder>,
         count: usize,
@@ -101,7 +101,7 @@ impl Spread {
             [StatusCode::INSUFFICIENT_STORAGE, StatusCode::SERVICE_UNAVAILABLE].into_iter().find(|status| {
                 failed
                     .iter()
-                    .any(|(_, error)| matches!(error, LineError::Refused(theirs, _) if theirs == status))
+                    .any(|(_, error)| matches!(error, CallError::Refused(theirs, _) if theirs == status))
             });
         if let Some(status) = told {
             return Err(SpreadError::Refused(status, error.to_string()));
