@@ -44,7 +44,7 @@ pub fn interpolate(known: &[(u8, impl AsRef<[u8]>)], wanted: u8) -> Vec<u8> {
     };
     let terms: Vec<([u8; 256], &[u8])> =
         known.iter().map(|(number, share)| (products(*number), share.as_ref())).collect();
-    let mut result = vec![0; terms.first().map_or(0, |(_, share)| share.len())];
+    let mut result = super::buffer::zeros(terms.first().map_or(0, |(_, share)| share.len()));
     for (index, part) in result.chunks_mut(STRIDE).enumerate() {
         for (products, share) in &terms {
             add_products(part, &share[index * STRIDE..][..part.len()], products);

@@ -163,7 +163,8 @@ impl VaultLine {
         let (parts, mut body) =
             connection.send.send_request(request).await.map_err(CallError::silent)?.into_parts();
         let most = if parts.status.is_success() { call.answer_max } else { 4 * REASON_MAX as u64 };
-        let mut content = Vec::with_capacity(hyper::body::Body::size_hint(&body).lower().min(most) as usize);
+        let mut content =
+            super::buffer::with_capacity(hyper::body::Body::size_hint(&body).lower().min(most) as usize);
         while let Some(frame) = body.frame().await {
             let piece = frame.map_err(CallError::silent)?.into_data().unwrap_or_default();
             if (content.len() + piece.len()) as u64 > most {

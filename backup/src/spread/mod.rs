@@ -2,6 +2,7 @@
 //! that restic, jobs and restores work as they do with a copy. It lives for one task.
 
 mod audit;
+mod buffer;
 pub mod coding;
 mod deletion;
 mod fill;

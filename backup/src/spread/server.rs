@@ -99,7 +99,8 @@ fn refused(error: SpreadError) -> Reply {
 
 async fn content(mut body: Incoming, most: u64) -> Result<Vec<u8>, SpreadError> {
     // With room for a pack's padding.
-    let mut content = Vec::with_capacity(body.size_hint().lower().min(most) as usize + usize::from(u8::MAX));
+    let mut content =
+        super::buffer::with_capacity(body.size_hint().lower().min(most) as usize + usize::from(u8::MAX));
     while let Some(frame) = body.frame().await {
         content.extend_from_slice(&frame.map_err(SpreadError::bad)?.into_data().unwrap_or_default());
         if content.len() as u64 > most {

@@ -140,7 +140,8 @@ impl Spread {
     pub fn too_few(&self, what: &str, count: usize) -> SpreadError {
         let reason = |holder: &Holder| {
             let trouble = holder.findings().trouble.clone().map(|(_, why)| why);
-            let is_behind = holder.findings().head != self.head_number();
+            let has_damage = !holder.findings().damaged.is_empty();
+            let is_behind = has_damage || holder.findings().head != self.head_number();
             let why = trouble.or_else(|| is_behind.then(|| "is not filled yet".into()))?;
             Some(format!("{} {why}", holder.name))
         };

@@ -2,7 +2,7 @@
 //! the vaults' disks after each request that changes one.
 
 use crate::fixture::{ask, home, listen, random_bytes};
-use crate::job::{ONE_A_DAY, clock};
+use crate::job::clock;
 use crate::restic_process::restic;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::{fs, io};
-use thermidor_backup::job::{FrozenFiles, VaultJob};
+use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::restic::Restic;
 use thermidor_backup::spread::{FILL_SLICE, HolderAccess, SpreadServer, SpreadSetup};
@@ -283,9 +283,9 @@ impl Circle {
     /// Deletes all snapshots but the last.
     pub async fn prune(&mut self) -> Option<String> {
         let server = self.open().await;
-        let record = server
-            .run(&self.record, clock, self.job(&server).delete_old_snapshots(&ONE_A_DAY, &self.record, clock))
-            .await;
+        let job =
+            async { self.job(&server).forget(Forget::Before(clock()), None, &self.record, clock).await };
+        let record = server.run(&self.record, clock, job).await;
         self.note(record)
     }
 

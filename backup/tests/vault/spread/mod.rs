@@ -6,13 +6,13 @@ mod long;
 mod without_home;
 
 use crate::fixture::ask;
-use crate::job::clock;
+use crate::job::{ONE_A_DAY, clock};
 use circle::{Circle, Door, FIVE, FOLDER, files_below, listed, triples};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 use thermidor_backup::vault::BlobName;
-use thermidor_model::backup::FailureEnds;
+use thermidor_model::backup::{BackupRecord, FailureEnds};
 
 fn flip_last_byte(path: &Path) {
     let mut content = fs::read(path).unwrap();
@@ -198,7 +198,7 @@ async fn nothing_is_pruned_without_all_friends_and_then_only_after_the_agreed_ti
     };
 
     bob.set(&["lac"], Door::Closed);
-    assert_eq!(bob.prune().await, None);
+    assert!(bob.open().await.ensure_all_answer().is_err() && bob.prune().await.is_some());
     for friend in FIVE {
         assert_eq!(snapshots(&bob, friend).await, 2, "{friend}");
     }
@@ -222,7 +222,12 @@ async fn nothing_is_pruned_without_all_friends_and_then_only_after_the_agreed_ti
     }
     assert!(!listed(bob.friends["lac"].direct, &format!("{FOLDER}/data")).await.contains_key(&left_over));
     assert_eq!((bob.spread().bears, bob.spread().needs_filling(), bob.named().len()), (Some(2), false, 0));
+    // The daily look for expired backups needs the friends' clocks.
     let server = bob.open().await;
+    let untidy = BackupRecord { tidied: None, ..bob.record.clone() };
+    let tidied =
+        server.run(&untidy, clock, bob.job(&server).delete_old_snapshots(&ONE_A_DAY, &untidy, clock)).await;
+    assert!(tidied.tidied.is_some() && tidied.failure.is_none(), "{tidied:?}");
     let past = listed(server.at(), &format!("-/as-of/{then}/{FOLDER}/snapshots")).await;
     assert!(past.len() == 1 && past.keys().all(|name| name.starts_with(&first)), "{past:?}");
     bob.assert_restores().await;
