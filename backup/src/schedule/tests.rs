@@ -396,6 +396,7 @@ fn backups_stay_regular_over_a_month() {
                 Task::Prove => record.proven = record.made,
                 Task::TestRestore | Task::Ask => panic!("no test restore is wanted, and no head was signed"),
                 Task::Forget(_) | Task::Repair => panic!("only a person requests that"),
+                Task::Fill => panic!("nothing is spread"),
             }
         }
         if minute > 10 {
