@@ -104,7 +104,11 @@ mod tests {
     const LINES: &str = "    dkim: true                  # signs\n    dns: { provider: x }\n";
 
     fn grown(text: &str) -> Option<String> {
-        let key = |key, value: &str, comment| NewKey { key: key.into(), value: value.into(), comment };
+        let key = |key: &'static str, value: &str, comment| NewKey {
+            key: key.into(),
+            value: value.into(),
+            comment,
+        };
         with_keys(text, &PATH, &[key("dkim", "true", "signs"), key("dns", "{ provider: x }", "")])
     }
 

@@ -101,7 +101,10 @@ impl StartedMail<'_> {
             other => format!("thermidor mail --service {other}"),
         };
         let mut steps = Vec::from_iter(
-            (!has_gateway).then(|| format!("On the router, forward the TCP ports {ports} to {to}.")),
+            (!has_gateway).then(|| match spec.router_forwards {
+                true => format!("See with `thermidor status` whether the router refuses to forward any of the TCP ports {ports}."),
+                false => format!("On the router, forward the TCP ports {ports} to {to}."),
+            }),
         );
         steps.extend((lacks_floating_address(spec) && !has_gateway).then(|| {
             format!("{to} is one radiator, and mail can't be reached while that is off. Give the home an address that \
