@@ -40,6 +40,8 @@ pub struct GatewaySpec {
 pub struct GatewayOffer {
     pub via: HomeName,
     pub passage: Passage,
+    /// The generation of this home that has heard it. A gateway refuses a new one until its person has confirmed it.
+    pub generation: u64,
 }
 
 /// What mail gets from the home's gateway.

@@ -148,7 +148,7 @@ mod tests {
         let used = |sends, via: &str| {
             let mut state = closed_home(None, sends);
             let passage = Passage { ports: [443, 8080].into(), sends_a_day: 5 };
-            state.gateway_offer = Some(GatewayOffer { via: via.parse().unwrap(), passage });
+            state.gateway_offer = Some(GatewayOffer { via: via.parse().unwrap(), passage, generation: 1 });
             state.gateway().map(|used| (used.ports, used.sends)).unwrap()
         };
         assert_eq!(used(None, "porte"), ([443].into(), true));
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn a_removed_friend_is_no_gateway_and_its_offer_is_forgotten() {
         let mut state = closed_home(None, Some(true));
-        let offer = GatewayOffer { via: porte(), passage: Passage::default() };
+        let offer = GatewayOffer { via: porte(), passage: Passage::default(), generation: 1 };
         done(&mut state, Command::HearGateway { offer: offer.clone() });
         assert_eq!(state.gateway_offer, Some(offer));
         done(&mut state, Command::RemoveFriend { home: porte(), delete_data: false });

@@ -170,7 +170,7 @@ impl State {
 
     /// The gateway alone decides about its offer, so a change is told to the household.
     pub(super) fn record_gateway_offer(&mut self, at: UnixMs, offer: &GatewayOffer) -> Applied {
-        let GatewayOffer { via, passage } = offer;
+        let GatewayOffer { via, passage, .. } = offer;
         if !self.has(crate::Feature::Gateway) || passage.ports.len() > PORTS_MAX {
             return invalid(format!("the home can't record the offer of {via}"));
         }
@@ -178,7 +178,7 @@ impl State {
             return unknown_friend(via);
         }
         let before = self.gateway_offer.replace(offer.clone());
-        if before.as_ref() != Some(offer) {
+        if before.as_ref().is_none_or(|it| (&it.via, &it.passage) != (via, passage)) {
             let weight = if before.is_some_and(|it| it.via == *via) { Weight::Mail } else { Weight::Note };
             self.record_event(
                 at,

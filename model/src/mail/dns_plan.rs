@@ -430,12 +430,12 @@ impl ZonePlanner<'_> {
     }
 
     /// A record that names the home's account replaces all that allow others.
-    fn bound_caa(&self, record: &WantedRecord, bound: &String) -> Result<PlannedRecord, Unseen> {
+    fn bound_caa(&self, record: &WantedRecord, bound: &str) -> Result<PlannedRecord, Unseen> {
         let there = self.values(&record.name, RecordKind::Caa)?;
         let is_ours = |value: &String| caa::issuer(value) == caa::issuer(bound);
         let mut goal =
             Vec::from_iter(there.iter().filter(|it| is_ours(it) || caa::issuer(it).is_none()).cloned());
-        goal.extend((!there.iter().any(is_ours)).then(|| bound.clone()));
+        goal.extend((!there.iter().any(is_ours)).then(|| bound.to_owned()));
         let planned = replacing(record, Vec::new(), there, &goal);
         if self.is_domain(&record.name) {
             let why =

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use thermidor_model::ServiceName;
+use thermidor_model::name::HomeName;
 use thermidor_model::spec::{HomeSpec, LAN_DOMAINS, MailSiteRole, WEB_HTTPS, WebSpec};
 use thermidor_network::{LanPrefix, lan_prefixes};
 
@@ -38,6 +39,8 @@ pub struct MailFacts {
     pub former_hosts: BTreeSet<String>,
     /// Whether CAA records may allow only the home's own ACME account.
     pub may_bind_account: bool,
+    /// The gateway that passes on the web server's ports, and the generation of the home that it has last accepted.
+    pub way_in: Option<(HomeName, u64)>,
 }
 
 /// Writes the files into the folder that the container sees as `/etc/thermidor`. Returns whether anything changed.
@@ -126,7 +129,11 @@ fn render(
     };
     let home_names: Vec<&str> =
         names.iter().copied().filter(|name| settings.is_signed_at_home(name)).collect();
-    let (keeper, signer) = (obtaining(&names), obtaining(&home_names));
+    let (mut keeper, signer) = (obtaining(&names), obtaining(&home_names));
+    if let Some((gateway, generation)) = &facts.way_in {
+        // Caddy ignores the label, but a change restarts it. Otherwise it would wait out its failures, for up to hours.
+        keeper["@id"] = format!("through-{gateway}-{generation}").into();
+    }
     let mut acme = acme_issuer(settings, &mut files);
     if facts.may_bind_account && settings.acme.is_none() {
         // After a failure Caddy would ask only the staging authority, whose account the CAA records don't allow.

@@ -32,6 +32,8 @@ struct WebReport {
     /// The friend that passes the web server's ports on.
     #[serde(skip_serializing_if = "Option::is_none")]
     gateway: Option<String>,
+    #[serde(skip)]
+    router_forwards: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -69,6 +71,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
     let radiator = state.members.values().find(|member| member.role == Role::Radiator);
     report.address = home.address.map(|floating| floating.ip).or(radiator.map(|member| member.address.ip()));
     (report.http_port, report.https_port) = (published(WEB_HTTP), published(WEB_HTTPS));
+    report.router_forwards = home.router_forwards;
     report.gateway = home
         .gateway
         .as_ref()
@@ -127,7 +130,13 @@ fn text(report: &WebReport) -> Result<String, CommandError> {
     } else if !public.is_empty() {
         lines.push("\nIn the public DNS:".into());
         lines.extend(public.iter().map(|site| format!("  {}  {kind}  your public address", site.name)));
-        lines.push("In the router, forward:".into());
+        lines.push(match report.router_forwards {
+            true => {
+                "The home asks the router for these forwards; `thermidor status` names any that it refuses:"
+                    .into()
+            }
+            false => "In the router, forward:".into(),
+        });
         lines.extend(report.http_port.map(|http| format!("  80/tcp to {}", SocketAddr::new(ip, http))));
         lines.push(format!("  443/tcp and 443/udp to {}", SocketAddr::new(ip, https)));
     }
@@ -175,6 +184,7 @@ mod tests {
             http_port: Some(80),
             https_port: Some(443),
             gateway: None,
+            router_forwards: false,
             sites: vec![site("notes.example.org", false), site("notes.lan", true)],
             root: Some(RootReport {
                 name: "Thermidor maison".into(),
@@ -203,6 +213,8 @@ SHA-256: AB CD
 Install it from "
         );
         assert_eq!(code, qr_code("http://192.168.1.50/").unwrap());
+        let asking = text(&WebReport { router_forwards: true, ..report }).unwrap();
+        assert!(asking.contains("asks the router for these forwards") && !asking.contains("In the router"));
         assert!(text(&WebReport::default()).unwrap().starts_with("The home has no sites"));
     }
 }

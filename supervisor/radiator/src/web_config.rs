@@ -23,10 +23,12 @@ const RECORD_MAX: Duration = Duration::from_secs(5);
 pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     let home = state.spec().context("no home.yaml was applied")?;
     let awaiting = state.mail_services().filter(|(name, _)| checks::certificate_awaits_records(state, name));
+    let way_in = state.gateway_offer.as_ref().filter(|_| state.gateway_passes_web() == Some(true));
     let facts = web_config::MailFacts {
         policies: state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect(),
         awaiting_records: awaiting.map(|(name, _)| name.clone()).collect(),
         may_bind_account: state.acme_account.is_some(),
+        way_in: way_in.map(|offer| (offer.via.clone(), offer.generation)),
         former_hosts: state
             .mail_services()
             .flat_map(|(name, _)| state.former_acme_hosts(name))

@@ -72,7 +72,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         let status = status.filter(|status| status.via == declared.via);
         if let Some(passage) = status.as_ref().and_then(|status| status.offer.clone()) {
             connected_at = Instant::now();
-            let offer = GatewayOffer { via: declared.via.clone(), passage };
+            let offer = GatewayOffer { via: declared.via.clone(), passage, generation: state.generation };
             let is_new =
                 state.gateway_offer.as_ref() != Some(&offer) && offer.passage.ports.len() <= PORTS_MAX;
             if is_new && Instant::now() >= record_at {
