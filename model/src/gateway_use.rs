@@ -2,6 +2,7 @@
 
 use crate::friends::Friend;
 use crate::gateway::{MailGateway, PASSED_PORT, Passage, SMTP_PORT};
+use crate::mail::caa::{CaaBinding, LETS_ENCRYPT};
 use crate::name::{HomeName, ServiceName};
 use crate::spec::{HomeSpec, PortSpec, RecipeSpec, ServiceSpec, VAULT_PORT};
 use crate::state::State;
@@ -80,6 +81,24 @@ impl State {
             addresses: used.iter().flat_map(|used| used.friend.identity.addresses.clone()).collect(),
             receives: offer.map(|offer| is_accepted && offer.passage.ports.contains(&SMTP_PORT)),
             sends: used.map_or(declared.sends == Some(true), |used| used.sends),
+        })
+    }
+
+    /// Whether the gateway passes on a port of the web server; `None`: it passes on none but the vault's.
+    pub fn gateway_passes_web(&self) -> Option<bool> {
+        let passed = Some(self.gateway()?.ports).filter(|ports| !ports.is_empty())?;
+        Some(self.spec()?.web_server()?.1.ports.iter().any(|port| passed.contains(&port.published)))
+    }
+
+    /// `None` until the web server has an account, and while no name needs to lead to a gateway. One that a name leads to
+    /// can answer an authority itself, whichever ports it passes on.
+    pub fn caa_binding(&self) -> Option<CaaBinding> {
+        let (.., settings) = self.gateway_passes_web().and(self.spec()?.web_server())?;
+        let names = self.spec()?.web_names().into_iter().map(|(_, name)| name);
+        Some(CaaBinding {
+            account: self.acme_account.clone()?,
+            authority: settings.acme.is_none().then_some(LETS_ENCRYPT),
+            names: names.filter(|name| !settings.is_signed_at_home(name)).collect(),
         })
     }
 

@@ -1,12 +1,10 @@
 //! CAA records that allow certificates to the home's ACME account only (RFC 8657). Without them, whoever receives the
 //! connections to ports 80 and 443, as a gateway does, can get a certificate for the home's names.
 
-use crate::state::State;
-
 /// The secret with the account's files. It is part of the home's own backup, so a recovered home has the same account.
 pub const ACCOUNT_SECRET: &str = "web/acme-account";
 
-const LETS_ENCRYPT: &str = "letsencrypt.org";
+pub(crate) const LETS_ENCRYPT: &str = "letsencrypt.org";
 
 /// The names that only the home's account is to get certificates for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,26 +25,6 @@ pub enum CaaStanding {
     Open,
     /// They name this other account. `true`: they don't allow ours.
     Other(String, bool),
-}
-
-impl State {
-    /// Whether the gateway passes on a port of the web server; `None`: it passes on none but the vault's.
-    pub fn gateway_passes_web(&self) -> Option<bool> {
-        let passed = Some(self.gateway()?.ports).filter(|ports| !ports.is_empty())?;
-        Some(self.spec()?.web_server()?.1.ports.iter().any(|port| passed.contains(&port.published)))
-    }
-
-    /// `None` until the web server has an account, and while no name needs to lead to a gateway. One that a name leads to
-    /// can answer an authority itself, whichever ports it passes on.
-    pub fn caa_binding(&self) -> Option<CaaBinding> {
-        let (.., settings) = self.gateway_passes_web().and(self.spec()?.web_server())?;
-        let names = self.spec()?.web_names().into_iter().map(|(_, name)| name);
-        Some(CaaBinding {
-            account: self.acme_account.clone()?,
-            authority: settings.acme.is_none().then_some(LETS_ENCRYPT),
-            names: names.filter(|name| !settings.is_signed_at_home(name)).collect(),
-        })
-    }
 }
 
 /// Whether a URL can stand in a record, and in a message.

@@ -26,6 +26,7 @@ mod retry_gate;
 mod routes;
 mod session_registry;
 mod session_threads;
+mod shared;
 mod splice_pipes;
 mod tcp;
 mod tickle;
@@ -33,7 +34,7 @@ mod tunnel;
 mod udp;
 
 pub use address_drain::DrainStatus;
-pub use gateway::GatewayStatus;
+pub use gateway::used_gateway::GatewayStatus;
 pub use heartbeat::{LastBeat, SILENT_INGRESS};
 pub use part_route::PartRoute;
 pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
@@ -41,16 +42,16 @@ pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, 
 use address_drain::AddressDrain;
 use client_sharing::ClientSharing;
 use client_sources::{ClientSources, source_towards};
-use gateway::{GatewayLines, GatewayWatch};
+use gateway::GatewayLines;
 use heartbeat::Heartbeat;
 use kernel_events::KernelEvents;
 use listeners::{ListenPort, Listeners, is_port};
 use open_clients::OpenClients;
-use retry_gate::Gates;
 use routes::RoutesFile;
 use serde::{Deserialize, Serialize};
 use session_registry::{Leases, SessionRegistry};
 use session_threads::SessionThreads;
+use shared::Shared;
 use splice_pipes::{PIPES_MAX, SplicePipes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -173,37 +174,6 @@ impl IngressStatus {
     /// The TCP ports that it can't open, and why: one entry for IPv4 and IPv6.
     pub fn failed_ports(self) -> BTreeMap<u16, String> {
         self.failed.into_iter().map(|(at, why)| (at.port(), why)).collect()
-    }
-}
-
-#[derive(Clone)]
-struct Shared {
-    link: PeerTls,
-    leases: Leases,
-    cuts: SessionRegistry,
-    table: watch::Receiver<Arc<Routes>>,
-    threads: Arc<SessionThreads>,
-    gates: Arc<Gates>,
-    pipes: Arc<SplicePipes>,
-    sources: Arc<ClientSources>,
-    udp: Arc<UdpRelay>,
-    clients: Arc<OpenClients>,
-    sharing: Arc<ClientSharing>,
-    gateway: GatewayWatch,
-    /// Cancelled when the waiting clients are to go to the next ingress.
-    handing_over: CancellationToken,
-    dials: Arc<Semaphore>,
-    /// Those on the tunnel port.
-    handshakes: UnfinishedHandshakes,
-    departures: RemovedAddresses,
-    /// [`IngressOptions::idle`]; whoever accepts a connection clears it.
-    idle: Arc<AtomicBool>,
-    ending: CancellationToken,
-}
-
-impl Shared {
-    fn routes(&self) -> Arc<Routes> {
-        self.table.borrow().clone()
     }
 }
 

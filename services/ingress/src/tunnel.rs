@@ -3,10 +3,11 @@
 
 use super::client_sharing::SHARING_OPENING;
 use super::connection::connect_to_container;
+use super::copy;
 use super::dial::{ANSWER_MAX, ConnectError, dial_member};
 use super::routes::Destination;
+use super::shared::Shared;
 use super::udp::LINK_OPENING;
-use super::{Shared, copy};
 use crate::session_registry::{SessionGuard, SessionLease};
 use serde::{Deserialize, Serialize};
 use std::io;

@@ -1,8 +1,8 @@
 //! Mail's connections to other servers, which the firewall redirects to the ingress. They leave from the gateway.
 
-use super::UsedGateway;
-use crate::Shared;
+use super::used_gateway::UsedGateway;
 use crate::connection_limits::{ClientLimits, ClientOrigin};
+use crate::shared::Shared;
 use socket2::SockRef;
 use std::io;
 use std::net::{IpAddr, SocketAddr};

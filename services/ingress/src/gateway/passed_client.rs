@@ -1,12 +1,12 @@
 //! A client that the gateway has passed on. It is parked and served like one of this radiator's own ports.
 
-use crate::Shared;
 use crate::connection::{Connected, ParkEnd, WaitingClient, park, reset};
 use crate::connection_limits::{ClientLimits, ClientOrigin};
 use crate::copy::{SessionEnd, copy_both_ways};
 use crate::open_clients::{ClientStage, ConnectionEnds, OpenClient};
 use crate::outsiders::{is_outsider, is_outsider_at_dns};
 use crate::rare_event::rare_event;
+use crate::shared::Shared;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;

@@ -1,0 +1,50 @@
+//! What all listeners and connections of an ingress share.
+
+use crate::client_sharing::ClientSharing;
+use crate::client_sources::ClientSources;
+use crate::gateway::used_gateway::GatewayWatch;
+use crate::open_clients::OpenClients;
+use crate::retry_gate::Gates;
+use crate::routes::Routes;
+use crate::session_registry::{Leases, SessionRegistry};
+use crate::session_threads::SessionThreads;
+use crate::splice_pipes::SplicePipes;
+use crate::udp::UdpRelay;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use thermidor_fence::peer_tls::PeerTls;
+use thermidor_network::floating_address::RemovedAddresses;
+use thermidor_tls::UnfinishedHandshakes;
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+
+#[derive(Clone)]
+pub(crate) struct Shared {
+    pub link: PeerTls,
+    pub leases: Leases,
+    pub cuts: SessionRegistry,
+    pub table: watch::Receiver<Arc<Routes>>,
+    pub threads: Arc<SessionThreads>,
+    pub gates: Arc<Gates>,
+    pub pipes: Arc<SplicePipes>,
+    pub sources: Arc<ClientSources>,
+    pub udp: Arc<UdpRelay>,
+    pub clients: Arc<OpenClients>,
+    pub sharing: Arc<ClientSharing>,
+    pub gateway: GatewayWatch,
+    /// Cancelled when the waiting clients are to go to the next ingress.
+    pub handing_over: CancellationToken,
+    pub dials: Arc<Semaphore>,
+    /// Those on the tunnel port.
+    pub handshakes: UnfinishedHandshakes,
+    pub departures: RemovedAddresses,
+    /// [`crate::IngressOptions::idle`]; whoever accepts a connection clears it.
+    pub idle: Arc<AtomicBool>,
+    pub ending: CancellationToken,
+}
+
+impl Shared {
+    pub fn routes(&self) -> Arc<Routes> {
+        self.table.borrow().clone()
+    }
+}
