@@ -32,6 +32,22 @@ impl VaultJob<'_> {
         Ok(true)
     }
 
+    /// The same at a friend that has confirmed this kit. That has cut off all jobs of `before`, which can't remove their
+    /// locks, and may go on retrying for minutes.
+    pub async fn add_password_despite_locks(&self, before: &Kit) -> Result<bool, JobError> {
+        match self.add_password(before).await {
+            Err(JobError::Restic(ResticError::Locked(_))) => {}
+            done => return done,
+        }
+        match self.restic.unlock_all(&self.repository(None)?).await {
+            Err(ResticError::WrongPassword) => {
+                self.restic.unlock_all(&self.repository_opened_by(before)?).await?
+            }
+            done => done?,
+        }
+        self.add_password(before).await
+    }
+
     /// Signs the last head of `before` again with this kit, then deletes all keys but this kit's. Missing files are
     /// reported as in any job. If the vault refuses the deletion for now, the keys' names stay in the record, and the
     /// next backup sends the list again.

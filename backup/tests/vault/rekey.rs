@@ -4,6 +4,8 @@
 use crate::fixture::{PATIENCE, START_MS, home, statement};
 use crate::job::{Bob, NOW, copy, why};
 use crate::restic::skip;
+use crate::restic_process::processes;
+use rustix::process::{Pid, Signal, kill_process};
 use std::time::Duration;
 use thermidor_backup::job::VaultJob;
 use thermidor_backup::recovery_kit::Kit;
@@ -94,6 +96,40 @@ async fn both_kits_open_a_repository_until_the_friend_accepts_the_new_one() {
     assert!(is_wrong(opens(&bob, &old, Some(before)).await), "the old kit no longer opens anything");
     assert_eq!(opens(&bob, &bob.kit, Some(before)).await.unwrap(), 1);
     assert_eq!(bob.round().prove(&third, || NOW + 6000).await.failure, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lock_of_a_job_that_the_confirmation_has_cut_off_does_not_hold_the_new_kit_up() {
+    if skip("the_lock_of_a_job_that_the_confirmation_has_cut_off_does_not_hold_the_new_kit_up") {
+        return;
+    }
+    let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
+    let first = bob.back_up(&BackupRecord::default(), NOW).await;
+    let send = |signal| {
+        for pid in processes(bob.dir.path()) {
+            // It may have ended already.
+            let _ = kill_process(Pid::from_raw(pid as i32).unwrap(), signal);
+        }
+    };
+    // The new password is missing the first time, and there the second time.
+    for _ in 0..2 {
+        let round = bob.round();
+        let mut proving = std::pin::pin!(round.prove(&first, || NOW + 500));
+        let locked = async {
+            while std::fs::read_dir(bob.kept().join("locks")).unwrap().count() == 0 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        let is_running = tokio::select! { () = locked => true, _ = &mut proving => false };
+        send(Signal::STOP);
+        let added = by(&bob, &new).add_password_despite_locks(&bob.kit).await;
+        send(Signal::KILL);
+        if is_running {
+            proving.await;
+        }
+        assert!(added.unwrap());
+    }
+    assert_eq!(keys(&bob).len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -229,7 +229,7 @@ impl Change<'_> {
         let connection = connect_with_kit(self.state, friend, self.new).await?;
         for subject in subjects_at(self.state, friend) {
             let round = self.round(&connection, friend, &subject);
-            if !round.add_password(self.before).await? {
+            if !round.add_password_despite_locks(self.before).await? {
                 continue;
             }
             let now = self.node.state().borrow();
