@@ -110,6 +110,16 @@ impl Spread {
 
     /// A whole pack, which matches its name.
     pub(super) async fn read_pack(&self, as_of: Option<u64>, name: BlobName) -> Result<Pack, SpreadError> {
+        self.read_pack_from(self.needed(), as_of, name).await
+    }
+
+    /// The same from so many friends at first. Each of them that sends a wrong share is named.
+    async fn read_pack_from(
+        &self,
+        first: usize,
+        as_of: Option<u64>,
+        name: BlobName,
+    ) -> Result<Pack, SpreadError> {
         let (cut, blob) = (self.cut_of(as_of, name).await?, (BlobKind::Data, name));
         let fetch = |holder| async move {
             let call = Call::get(Holder::blob_path(holder, as_of, blob), cut.share_length());
@@ -120,7 +130,7 @@ impl Spread {
             block
         };
         let (mut sources, mut got) = (self.sources(blob), Vec::new());
-        for count in [self.needed(), self.holders.len()] {
+        for count in [first, self.holders.len()] {
             Self::gather(&mut sources, &mut got, count, fetch).await;
             let blocks = numbered(&got);
             let joined = computed(move || {
@@ -156,6 +166,8 @@ impl Spread {
             if let Some(pieces) = join_all(parts).await.into_iter().collect::<Result<Option<Vec<_>>, _>>()? {
                 return Ok(pieces);
             }
+            // Only all shares show who is wrong.
+            return Ok(self.read_pack_from(self.holders.len(), as_of, name).await?.pieces(range));
         }
         Ok(self.read_pack(as_of, name).await?.pieces(range))
     }
