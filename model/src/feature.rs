@@ -84,6 +84,8 @@ pub enum Feature {
     Page,
     /// `gateway:`, a vault's `passes:`, and what a gateway offers.
     Gateway,
+    /// Apps that share folders and networks, paths in `web:`, one-off commands, and edits of an app's folder.
+    LivingApps,
 }
 
 impl Feature {
@@ -123,7 +125,8 @@ impl Feature {
             | Self::Verdict
             | Self::Work
             | Self::Page
-            | Self::Gateway => 10,
+            | Self::Gateway
+            | Self::LivingApps => 10,
         }
     }
 }
