@@ -163,6 +163,14 @@ pub enum Command {
         service: ServiceName,
         stopped: bool,
     },
+    /// From [`crate::Feature::LivingApps`] on.
+    HoldApp {
+        id: u64,
+        hold: crate::app_hold::AppHold,
+    },
+    ReleaseApp {
+        id: u64,
+    },
     /// From the active: the version of its image, which all radiators run from then on. From feature level 2 on.
     AgreeImageVersion {
         service: ServiceName,

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod app_data;
+pub mod app_hold;
 pub mod app_start;
 pub mod apply;
 pub mod auto_update;

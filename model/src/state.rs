@@ -329,6 +329,9 @@ pub struct Overrides {
     /// `thermidor service stop`
     #[serde(default)]
     pub stopped: BTreeSet<ServiceName>,
+    /// The commands that work on the volumes of apps, by random numbers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub holds: BTreeMap<u64, crate::app_hold::AppHold>,
     /// `thermidor mode`
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub mode: crate::heat::ModeOverride,

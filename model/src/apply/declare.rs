@@ -88,6 +88,9 @@ impl State {
         self.settle_declared_contents(spec);
         self.declare_contexts(spec, contexts);
         self.overrides.stopped.retain(|service| spec.services.contains_key(service));
+        self.overrides
+            .holds
+            .retain(|_, hold| spec.services.get(&hold.app).is_some_and(|it| it.app.is_some()));
         self.overrides.heat_off.retain(|radiator| spec.radiators.contains_key(radiator));
         if !keep_overrides {
             self.overrides.targets_c.retain(|name, _| !names_target(spec, name));
@@ -313,6 +316,9 @@ impl State {
     pub(super) fn set_stopped(&mut self, at: UnixMs, service: &ServiceName, stopped: bool) -> Applied {
         if !self.spec().is_some_and(|spec| spec.services.contains_key(service)) {
             return refuse(self.unknown_service(service));
+        }
+        if stopped {
+            self.overrides.holds.retain(|_, hold| hold.app != *service);
         }
         let changed = match stopped {
             true => self.overrides.stopped.insert(service.clone()),

@@ -2,6 +2,7 @@
 //! refused command changes nothing.
 
 mod app_data;
+mod app_hold;
 mod auto_update;
 mod backup_folders;
 mod context_pieces;
@@ -129,6 +130,8 @@ impl State {
             Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
+            Command::HoldApp { id, hold } => self.hold_app(*id, hold),
+            Command::ReleaseApp { id } => self.release_app(*id),
             Command::AgreeImageVersion { service, epoch, image } => {
                 self.agree_image_version(service, *epoch, image)
             }

@@ -355,6 +355,7 @@ fn service_line(
         // No lease is renewed.
         _ if leader.is_none() => ServiceState::Down,
         (_, Phase::Stop { .. }, _) => ServiceState::Stops,
+        _ if state.overrides.stopped.contains(name) && state.is_held(name) => ServiceState::Down,
         (_, _, Some(Instance { running: true, epoch, healthy, .. })) if *epoch == service.epoch => {
             match healthy {
                 _ if instance.is_some_and(apps::is_unsteady) => ServiceState::Sick,

@@ -5,6 +5,7 @@
 
 mod address_release;
 pub mod app_files;
+pub mod app_holds;
 mod app_steps;
 mod blocked_ports;
 pub mod build_contexts;

@@ -15,6 +15,7 @@ use thermidor_heat::shared::SharedHeat;
 use thermidor_host::paths::Paths;
 use thermidor_mail::{MailConfigs, MailParts};
 use thermidor_model::spec::RecipeSpec;
+use thermidor_radiator::app_holds::AppHolds;
 use thermidor_radiator::build_contexts::BuildContexts;
 use thermidor_radiator::container_specs::{ContainerSpecs, WriteFiles};
 use thermidor_radiator::containers::Containers;
@@ -53,6 +54,7 @@ pub struct Context {
     pub heat: SharedHeat,
     pub watch: HomeWatch,
     pub containers: Containers,
+    pub app_holds: AppHolds,
     pub volumes: Volumes,
     pub backups: Backups,
     pub restores: Restores,
@@ -144,6 +146,7 @@ impl Context {
         Ok(Self {
             logins: super::page::Logins::new(node.clone(), leader.clone()),
             mail_pauses: Arc::default(),
+            app_holds: AppHolds::new(node.clone()),
             node,
             leader,
             paths,

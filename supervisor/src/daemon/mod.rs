@@ -70,6 +70,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(api_server::run(context.clone(), listener));
+    tasks.spawn(context.app_holds.clone().run());
     tasks.spawn(notifier::run(node.clone(), context.leader.clone(), context.shared.clone()));
     tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone()));
     tasks.spawn(systemd::run(node.clone()));

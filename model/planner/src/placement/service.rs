@@ -3,7 +3,7 @@
 use super::feasible::{feasible, feasible_on_request};
 use super::heat_move::{REST_DAYS, Restraint, restraint};
 use super::rank::{rank, ranks, worth_on};
-use super::view::{View, within};
+use super::view::{View, silence_ms, within};
 use super::{
     AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, requests,
     volume_change,
@@ -15,6 +15,9 @@ use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Phase, Service};
 use thermidor_model::telemetry::{CRASHES_MAX, ENGINE_AWAY_MAX_MS, LeaseState, Readiness};
 use thermidor_model::{Command, NodeId, ServiceName};
+
+/// How long a member may be silent before its holds on apps end, ms.
+const HOLDER_SILENT_MAX_MS: u64 = 60_000;
 
 /// A service and what the decision about it depends on.
 pub(super) struct ServiceCase<'a> {
@@ -86,13 +89,14 @@ impl ServiceCase<'_> {
 }
 
 pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
+    release_abandoned(view, plan);
     let mut moving = view.state.services.values().any(|s| s.moving.is_some());
     for (name, service) in &view.state.services {
         let Some(spec) = view.spec.services.get(name) else {
             end_removed(view, name, service, plan);
             continue;
         };
-        if view.state.overrides.stopped.contains(name) {
+        if view.state.overrides.stopped.contains(name) && !view.state.is_held(name) {
             stop_as_requested(view, name, service, plan);
             continue;
         }
@@ -111,6 +115,14 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
         };
         plan.actions.extend(commands.into_iter().map(Action::Propose));
         plan.reasons.insert(name.clone(), reason);
+    }
+}
+
+fn release_abandoned(view: &View<'_>, plan: &mut Plan) {
+    for (id, hold) in &view.state.overrides.holds {
+        if silence_ms(view.observed, hold.holder).min(view.observed.leading_ms) >= HOLDER_SILENT_MAX_MS {
+            plan.actions.push(Action::Propose(Command::ReleaseApp { id: *id }));
+        }
     }
 }
 
@@ -276,6 +288,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     if let Some(i) = instance.filter(|i| i.ended_count >= CRASHES_MAX && i.healthy != Some(true))
         // A new version that crashes goes back instead.
         && !case.view.state.is_between_versions(name)
+        && !case.view.state.is_held(name)
     {
         return move_after_crashes(case, active, &i.detail);
     }
@@ -336,6 +349,9 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     // A move would interrupt the copy, and the project that is imported still has the ports.
     if let Some(words) = case.view.state.awaited_data_text(name) {
         return case.stay(active, format!("it {words}"));
+    }
+    if case.view.state.is_held(name) {
+        return case.stay(active, "a command is using its volume".into());
     }
     leave_blocked_port(case, active).unwrap_or_else(|| move_for_heat(case, active, moving))
 }

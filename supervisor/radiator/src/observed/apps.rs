@@ -169,7 +169,9 @@ impl Observed {
                 run = Some(next);
             }
             let Some(run) = run else { continue };
-            decisions.insert(name.clone(), decide_parts(app, &run, now_ms));
+            let mut decided = decide_parts(app, &run, now_ms);
+            decided.start.retain(|part| state.may_start_part(name, part));
+            decisions.insert(name.clone(), decided);
             runs.insert(name.clone(), run);
         }
         let mut is_news = false;

@@ -1,0 +1,31 @@
+//! Begins and ends the holds on apps.
+
+use super::{Applied, invalid};
+use crate::app_hold::AppHold;
+use crate::command::Outcome;
+use crate::state::{Phase, State};
+
+impl State {
+    pub(super) fn hold_app(&mut self, id: u64, hold: &AppHold) -> Applied {
+        let app = &hold.app;
+        if self.declared_app(app).is_none() {
+            return invalid(format!("there is no app {app}"));
+        }
+        // The leader may not have acted on the stop yet, and would not once the app is held.
+        if self.overrides.stopped.contains(app)
+            && !self.is_held(app)
+            && let Some(placed) = self.services.get_mut(app)
+            && placed.active.is_some()
+            && placed.phase == Phase::Run
+        {
+            placed.phase = Phase::Stop { next: None };
+        }
+        self.overrides.holds.insert(id, hold.clone());
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn release_app(&mut self, id: u64) -> Applied {
+        self.overrides.holds.remove(&id);
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,71 @@
+//! Holds apps for the commands that are given on this member: see [`thermidor_model::app_hold`].
+
+use crate::command_support::{older_member, propose_command};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_model::app_hold::AppHold;
+use thermidor_model::spec::PartName;
+use thermidor_model::{Command, Feature, ServiceName};
+use thermidor_raft::Node;
+use tokio::sync::watch;
+
+/// The pause after holds were released, or that has failed.
+const AGAIN: Duration = Duration::from_millis(500);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct AppHolds {
+    node: Node,
+    in_use: watch::Sender<BTreeSet<u64>>,
+}
+
+/// The hold lasts until this is dropped, or somebody runs `thermidor service stop`.
+pub struct HeldApp {
+    id: u64,
+    in_use: watch::Sender<BTreeSet<u64>>,
+}
+
+impl Drop for HeldApp {
+    fn drop(&mut self) {
+        self.in_use.send_if_modified(|ids| ids.remove(&self.id));
+    }
+}
+
+impl AppHolds {
+    pub fn new(node: Node) -> Self {
+        Self { node, in_use: watch::Sender::default() }
+    }
+
+    /// Returns once the home has recorded the hold. A stopped app gets its radiator and its mount a moment later.
+    pub async fn hold(&self, app: &ServiceName, parts: BTreeSet<PartName>) -> Result<HeldApp, CommandError> {
+        if !self.node.state().borrow().has(Feature::LivingApps) {
+            return Err(older_member());
+        }
+        let held = HeldApp { id: rand::random(), in_use: self.in_use.clone() };
+        self.in_use.send_if_modified(|ids| ids.insert(held.id));
+        let hold = AppHold { app: app.clone(), holder: self.node.id(), parts };
+        propose_command(&self.node, Command::HoldApp { id: held.id, hold }).await?;
+        Ok(held)
+    }
+
+    /// Releases this member's holds that no command uses, those of an earlier daemon too.
+    pub async fn run(self) {
+        let (mut states, mut in_use) = (self.node.state(), self.in_use.subscribe());
+        loop {
+            let mut unused = states.borrow_and_update().overrides.holds.clone();
+            let used = in_use.borrow_and_update().clone();
+            unused.retain(|id, hold| hold.holder == self.node.id() && !used.contains(id));
+            for (id, hold) in &unused {
+                if let Err(e) = propose_command(&self.node, Command::ReleaseApp { id: *id }).await {
+                    tracing::debug!(service = %hold.app, "can't release it yet: {e}");
+                }
+            }
+            tokio::select! {
+                () = tokio::time::sleep(AGAIN), if !unused.is_empty() => {}
+                changed = states.changed() => if changed.is_err() { return },
+                _ = in_use.changed() => {}
+            }
+        }
+    }
+}
