@@ -142,8 +142,11 @@ impl Engine {
         }
         let options = CreateContainerOptionsBuilder::default().name(name).build();
         let made =
-            self.call(&what, self.config.limits.act, client.create_container(Some(options), body)).await?;
-        for warning in made.warnings {
+            self.call(&what, self.config.limits.act, client.create_container(Some(options), body)).await;
+        for bind in plan.mounts.iter().filter(|bind| bind.subpath.is_some()) {
+            super::subpath::clear_unmounted(&bind.host);
+        }
+        for warning in made?.warnings {
             tracing::warn!(service = %plan.service, "{warning}");
         }
         Ok(())

@@ -2,12 +2,15 @@
 //! creates a container, and again at the start, when the volume is mounted.
 
 use super::{BindMount, EngineError};
-use rustix::fs::{IFlags, Mode, OFlags, ioctl_getflags, ioctl_setflags, mkdirat, open, openat};
+use rustix::fs::{
+    AtFlags, Dir, IFlags, Mode, OFlags, ioctl_getflags, ioctl_setflags, mkdirat, open, openat, unlinkat,
+};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Component, Path};
+use thermidor_host::mountinfo;
 
 /// Creates the folder of a mount, if it has one and it is missing.
 pub(super) fn create(bind: &BindMount) -> Result<(), EngineError> {
@@ -50,6 +53,44 @@ fn create_in(at: &OwnedFd, name: &OsStr) -> io::Result<()> {
         }
         (made, _) => Ok(made?),
     }
+}
+
+/// Removes the empty folders that were created for the engine in the mountpoint of a volume that is not mounted. Unlike
+/// the mountpoint they would take writes, which never reach the volume. A failure must not keep a service from starting.
+pub(super) fn clear_unmounted(point: &Path) {
+    let clear = || {
+        let at = open(point, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        let Some(flags) = ioctl_getflags(&at).ok().filter(|flags| flags.contains(IFlags::IMMUTABLE)) else {
+            return Ok(());
+        };
+        ioctl_setflags(&at, flags - IFlags::IMMUTABLE)?;
+        remove_empty_folders(&at).and(ioctl_setflags(&at, flags))
+    };
+    // A mounted volume is not touched: it may be frozen.
+    let cleared =
+        mountinfo::mount_at(point).and_then(|mount| if mount.is_some() { Ok(()) } else { Ok(clear()?) });
+    if let Err(e) = cleared {
+        tracing::warn!(path = %point.display(), "can't remove the folders in this mountpoint: {e}");
+    }
+}
+
+fn remove_empty_folders(at: &OwnedFd) -> rustix::io::Result<()> {
+    for entry in Dir::read_from(at)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        if matches!(name.to_bytes(), b"." | b"..") {
+            continue;
+        }
+        let below = openat(at, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+        match below
+            .and_then(|below| remove_empty_folders(&below))
+            .and_then(|()| unlinkat(at, name, AtFlags::REMOVEDIR))
+        {
+            Err(Errno::NOTDIR | Errno::LOOP | Errno::NOTEMPTY) => {}
+            removed => removed?,
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -96,7 +137,9 @@ mod tests {
         // Some file systems, and everybody but root, can't do that.
         let is_immutable = set_immutable(dir.path(), true).unwrap();
         let created = create_below(dir.path(), Path::new("one"));
-        let written = fs::write(dir.path().join("letter"), "");
+        clear_unmounted(dir.path());
+        let written =
+            fs::write(dir.path().join("letter"), "").or(fs::write(dir.path().join("one/letter"), ""));
         set_immutable(dir.path(), false).unwrap();
         created.unwrap();
         assert_eq!(written.is_err(), is_immutable);

@@ -1,8 +1,8 @@
 //! The files of an app that travel with `apply`. The same files give the same bytes.
 
 use super::attributes::{FileAttributes, RawPath};
-use super::source::{DataSource, WalkStep, open_file};
-use super::volume_files::read_piece;
+use super::source::{DataSource, WalkStep};
+use super::volume_files::{open_file, read_piece};
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -2,6 +2,8 @@
 //! and packs those that travel with `apply`.
 
 use super::archive::{EntryBody, FileArchive};
+use super::live::followed::{FolderBeginning, FollowedFolder};
+use super::media::host_advice;
 use super::origins::{AppOrigins, OriginKind, resolve};
 use super::source::DataSource;
 use anyhow::{bail, ensure};
@@ -36,6 +38,10 @@ pub struct Arrangement {
     pub changed: Vec<String>,
     /// New origins that do not exist.
     pub missing: Vec<String>,
+    /// New origins that are empty folders.
+    pub empty: Vec<String>,
+    /// The origins of data that the app has already.
+    pub followed: Vec<FollowedFolder>,
     pub warnings: Vec<String>,
 }
 
@@ -66,6 +72,7 @@ pub fn arrange(app: &mut AppSpec, around: &AppSurroundings<'_>) -> anyhow::Resul
     found.sort_by_key(|it| (!it.was.is_some_and(travels), !it.is_required(), it.kind != OriginKind::File));
     for it in found {
         let arrival = packer.arrival(&it)?;
+        packer.out.followed.extend(around.followed(&it, arrival));
         app.contents.insert(it.source.at, Content { arrival, ..it.content });
     }
     around.hold_for_import(app);
@@ -119,6 +126,22 @@ impl AppSurroundings<'_> {
     fn is_in_data(&self, at: &str) -> bool {
         let mut settled = self.origins.settled.iter();
         settled.any(|(folder, arrival)| folder != at && !travels(*arrival) && is_within(at, folder))
+    }
+
+    fn followed(&self, it: &FoundContent, arrival: Arrival) -> Option<FollowedFolder> {
+        let (at, settled) = (it.source.at.as_str(), self.origins.settled);
+        let is_data =
+            matches!(it.content.origin, Origin::Path(_)) && !travels(arrival) && it.kind.fills(arrival);
+        // An import has taken all folders, also those that were empty when the app was declared.
+        let was_copied = settled
+            .iter()
+            .any(|(folder, was)| was.is_copied_once() && (folder == UNNAMED || is_within(at, folder)));
+        let beginning = if was_copied { FolderBeginning::Copied } else { FolderBeginning::Empty };
+        (is_data && self.former.is_some() && self.is_settled(at)).then(|| FollowedFolder {
+            name: it.name(),
+            source: it.source.clone(),
+            beginning,
+        })
     }
 
     /// Other contents come by themselves, and data of former ones stays.
@@ -191,6 +214,28 @@ impl FoundContent {
         self.content.arrival == Arrival::File
     }
 
+    /// For a new mount from outside the project that has nothing in it.
+    fn absent_disk_warning(&self) -> Option<String> {
+        let Origin::Path(path) = &self.content.origin else { return None };
+        let is_bare = self.kind == OriginKind::EmptyFolder
+            || (self.kind == OriginKind::Missing && !looks_like_a_file(&self.source.origin));
+        if !is_bare || self.was.is_some() || is_within(&self.source.at, "folder") {
+            return None;
+        }
+        let name = self.name();
+        if path.starts_with('~') {
+            return Some(format!(
+                "{path} is {name} here, which has no files. Under sudo `~` is root's folder: write the full path if you mean your own"
+            ));
+        }
+        (self.content.read_only || self.kind == OriginKind::EmptyFolder).then(|| {
+            format!(
+                "{name} has no files: if it is a disk or a NAS, that is not mounted. {}",
+                host_advice(&self.source.origin)
+            )
+        })
+    }
+
     fn name(&self) -> String {
         match &self.content.origin {
             // Under sudo that is not the user's own.
@@ -225,6 +270,7 @@ impl ArchivePacker<'_> {
 
     fn first_arrival(&mut self, it: &FoundContent, is_settled: bool) -> anyhow::Result<Arrival> {
         let (name, is_required) = (it.name(), it.is_required());
+        self.out.warnings.extend(it.absent_disk_warning());
         let real = it.source.origin.canonicalize().ok();
         let holds = |path: &Path| {
             path.canonicalize().ok().zip(real.as_ref()).is_some_and(|(path, real)| path.starts_with(real))
@@ -262,14 +308,17 @@ impl ArchivePacker<'_> {
             return Ok(small);
         }
         ensure!(!is_required, "{name} is too large for a config or secret: make it a mount under `volumes:`");
+        if it.kind == OriginKind::EmptyFolder && it.was.is_none() {
+            self.out.empty.push(name.clone());
+        }
         // Only its owner and its mode travel.
         if it.kind == OriginKind::EmptyFolder && self.pack(it, TRAVELS_MAX)? {
             return Ok(Arrival::Empty);
         }
         if is_settled {
-            self.out
-                .warnings
-                .push(format!("{name} lies in a folder that the app has already, and is not copied"));
+            self.out.warnings.push(format!(
+                "{name} lies in a folder that the app has already, so only its edits are sent"
+            ));
         } else if holds(self.around.home_file) {
             self.out
                 .warnings
@@ -278,7 +327,7 @@ impl ArchivePacker<'_> {
         Ok(large)
     }
 
-    /// The app may have written there, so nothing is copied. But a file or settings that were forgotten may still come.
+    /// The app may have written there, so data comes only as edits. A file or settings that were forgotten may still come.
     fn after_empty_start(&mut self, it: &FoundContent) -> anyhow::Result<Arrival> {
         let at = it.source.at.as_str();
         let was_read_only = self.around.former_content(at).is_some_and(|former| former.read_only);
@@ -287,19 +336,7 @@ impl ArchivePacker<'_> {
             OriginKind::File if self.pack(it, TRAVELS_MAX)? => Ok(Arrival::File),
             OriginKind::Folder if is_settings && self.pack(it, TRAVELS_MAX)? => Ok(Arrival::SettingsFolder),
             kind => {
-                // An import has taken all folders, also those that were empty when the app was declared.
-                let was_imported = self.around.origins.settled.get(UNNAMED) == Some(&Arrival::CopiedOnce);
-                if kind == OriginKind::Folder && !is_settings && !was_imported && !self.around.is_in_data(at)
-                {
-                    self.out.warnings.push(format!(
-                        "{} has files here, but the app began with an empty folder and may have written to it, so they \
-                         are not copied. To add them to what the app has, use `docker cp` on the radiator that runs it. \
-                         To give it these files instead, rename the folder, also in the Compose file, and apply that: \
-                         what the app has now stays in its volume",
-                        it.name()
-                    ));
-                }
-                if kind == OriginKind::File || (kind == OriginKind::Folder && is_settings) {
+                if kind == OriginKind::File {
                     let name = it.name();
                     self.out
                         .warnings

@@ -44,13 +44,17 @@ pub struct FileAttributes {
 
 impl FileAttributes {
     pub fn of(held: &HeldEntry) -> io::Result<Self> {
-        let about = &held.about;
-        Ok(Self {
+        Ok(Self { extended: extended(&held.path())?, ..Self::plain(&held.about) })
+    }
+
+    /// Without the extended ones.
+    pub fn plain(about: &std::fs::Metadata) -> Self {
+        Self {
             owner: (about.uid(), about.gid()),
             mode: about.mode() & 0o7777,
             modified: (about.mtime(), about.mtime_nsec()),
-            extended: extended(&held.path())?,
-        })
+            extended: Vec::new(),
+        }
     }
 
     pub fn give_to(&self, held: &HeldEntry, accessed: FileTime) -> io::Result<()> {

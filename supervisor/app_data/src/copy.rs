@@ -43,15 +43,19 @@ impl DataCopy {
         self.surveys.iter().map(|survey| survey.bytes).sum()
     }
 
-    /// Why a volume of this size is too small.
-    pub fn size_refusal(&self, app: &ServiceName, size_bytes: u64) -> Option<String> {
+    /// Why a volume of this size is too small. `advice` says how to do without the copy of some folders.
+    pub fn size_refusal(&self, app: &ServiceName, size_bytes: u64, advice: &[String]) -> Option<String> {
         let stored: u64 = self.surveys.iter().map(|survey| survey.stored_bytes).sum();
         let entries: u64 = self.surveys.iter().map(|survey| survey.entries).sum();
         let needed = (stored + stored / 20).max(entries * BYTES_PER_FILE) + OVERHEAD_BYTES;
         let roomy_gib = (needed + needed / 4).div_ceil(1 << 30);
         (needed > size_bytes).then(|| {
+            let before = match advice {
+                [] => ":".to_owned(),
+                all => format!(". {}. To copy everything to each replica instead,", all.join(". ")),
+            };
             format!(
-                "`apps.{app}`: its data needs {} ({entries} files and folders), and its volume has {}: give it \
+                "`apps.{app}`: its data needs {} ({entries} files and folders), and its volume has {}{before} give it \
                  `size: {roomy_gib}g` or more",
                 bytes(needed),
                 bytes(size_bytes)

@@ -1,6 +1,7 @@
 //! What the command line and the radiator with the volume say during a copy. Every request has one answer.
 
 use super::attributes::{FileAttributes, FileTime, RawPath};
+use super::live_orders::{LiveAnswer, LiveOrder};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -41,6 +42,8 @@ pub enum CopyOrder {
     Seal(Vec<SealedEntry>),
     /// Moves these paths to their places, and records that these contents have arrived.
     Finish { paths: Vec<String>, contents: BTreeSet<String> },
+    /// For a volume that is in use, and outside any session: [`CopyAnswer::Live`].
+    Live(LiveOrder),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -118,6 +121,7 @@ pub enum CopyAnswer {
     Hashes(Vec<String>),
     /// The paths at which the volume had files already, and has kept these.
     Placed(Vec<String>),
+    Live(LiveAnswer),
     /// Why the copy has to begin again in a moment.
     Again(String),
     Refused(String),

@@ -6,8 +6,8 @@ use super::protocol::{
     CopyAnswer, CopyOrder, FilePiece, FileStamp, OfferedEntry, OfferedKind, PIECE_MAX, PresentCopy,
     SealedEntry,
 };
-use super::source::{DataSource, OpenSource, SourceEntry, WalkStep, extents, is_unchanged, open_file};
-use super::volume_files::read_piece;
+use super::source::{DataSource, OpenSource, SourceEntry, WalkStep, extents, is_unchanged};
+use super::volume_files::{open_file, read_piece};
 use anyhow::{Context as _, bail};
 use std::collections::HashMap;
 use std::ffi::OsString;

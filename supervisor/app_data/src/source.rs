@@ -1,15 +1,16 @@
 //! Reads a file or folder that is to get into a volume. A container may be changing it, so no link below it is followed.
 
 use super::protocol::FileStamp;
+use super::volume_files::open_file;
 use anyhow::Context as _;
-use rustix::fs::{OFlags, SeekFrom, seek};
+use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 use std::collections::{BTreeSet, HashSet};
 use std::ffi::OsString;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
-use std::path::PathBuf;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use thermidor_backup::restore::{HeldEntry, OpenFolder};
 
 /// The unit in which a volume stores files, bytes.
@@ -165,6 +166,30 @@ impl OpenSource<'_> {
         visit(WalkStep::Leave(entry))
     }
 
+    /// The entry with this path in the volume; `None`: it is gone.
+    pub fn entry(&self, at: &Path) -> anyhow::Result<Option<SourceEntry>> {
+        let below: PathBuf = self.name.iter().chain(at.strip_prefix(&self.source.at)?).collect();
+        match self.parent.hold(&below) {
+            Ok(held) => Ok(Some(SourceEntry { at: at.into(), below, about: held.about })),
+            Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+            Err(e) => {
+                Err(e).with_context(|| format!("can't read {}", self.parent_path.join(below).display()))
+            }
+        }
+    }
+
+    /// Deletes a file, unless it was written to or replaced since the walk.
+    pub fn delete_if_unchanged(&self, entry: &SourceEntry) -> io::Result<()> {
+        let (above, name) =
+            entry.below.parent().zip(entry.below.file_name()).ok_or(ErrorKind::InvalidInput)?;
+        let Some(folder) = self.parent.folder(above)? else { return Ok(()) };
+        let stamp = |about: &Metadata| (about.ino(), about.len(), about.mtime(), about.mtime_nsec());
+        match folder.about(name)? {
+            Some(now) if stamp(&now) == stamp(&entry.about) => std::fs::remove_file(folder.entry(name)),
+            _ => Ok(()),
+        }
+    }
+
     /// `None`: it is gone, or something of another kind has taken its place.
     pub fn hold(&self, entry: &SourceEntry) -> anyhow::Result<Option<HeldEntry>> {
         let is_gone = |e: &io::Error| {
@@ -198,14 +223,6 @@ impl OpenSource<'_> {
         let Some(held) = self.hold(entry)? else { return Ok(0) };
         let extents = open_file(&held).and_then(|file| extents(&file, &entry.about));
         Ok(extents.with_context(|| self.unreadable(entry))?.iter().map(|(from, to)| to - from).sum())
-    }
-}
-
-/// Opens a regular file, if possible without changing even the time of its last access.
-pub fn open_file(held: &HeldEntry) -> io::Result<File> {
-    match File::options().read(true).custom_flags(OFlags::NOATIME.bits() as i32).open(held.path()) {
-        Err(e) if e.kind() == ErrorKind::PermissionDenied => File::open(held.path()),
-        opened => opened,
     }
 }
 

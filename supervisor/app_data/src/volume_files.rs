@@ -1,14 +1,15 @@
 //! File operations in an app's volume that follow no link, and Thermidor's records there.
 
 use anyhow::Context as _;
+use rustix::fs::OFlags;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Component, Path};
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::restore::{HeldEntry, OpenFolder};
 use thermidor_host::durable_file;
 use thermidor_model::spec::APP_RECORDS;
 
@@ -52,6 +53,24 @@ pub fn is_vacant(folder: &OpenFolder, name: &OsStr) -> io::Result<bool> {
         }
     }
     Ok(true)
+}
+
+/// Opens a regular file, if possible without changing even the time of its last access.
+pub fn open_file(held: &HeldEntry) -> io::Result<File> {
+    match File::options().read(true).custom_flags(OFlags::NOATIME.bits() as i32).open(held.path()) {
+        Err(e) if e.kind() == ErrorKind::PermissionDenied => File::open(held.path()),
+        opened => opened,
+    }
+}
+
+/// Makes a file end with these bytes. If all are zero they become a hole.
+pub fn write_sparsely(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    let end = offset.saturating_add(bytes.len() as u64);
+    if bytes.iter().any(|byte| *byte != 0) {
+        file.write_all_at(bytes, offset)
+    } else {
+        file.set_len(end.max(file.metadata()?.len()))
+    }
 }
 
 /// Fewer bytes only at the end of the file.

@@ -2,6 +2,7 @@
 
 mod apps;
 mod changed_images;
+mod edited_folders;
 mod old_copy;
 mod reader;
 #[cfg(test)]
@@ -14,6 +15,7 @@ use crate::output::confirmed;
 use apps::{AppFolders, PendingCopies};
 use changed_images::{ChangedImageArgs, ChangedImages};
 use clap::Args;
+use edited_folders::{EditedFolders, FollowedApp};
 pub(crate) use old_copy::note_applied;
 use reader::{HomeReader, ParsedHome};
 use std::collections::BTreeMap;
@@ -26,11 +28,11 @@ use thermidor_api::status::{HomeStatus, RadiatorLine};
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
-use thermidor_model::VolumeName;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::{HomeSpec, VolumeSpec};
 use thermidor_model::state::{Overrides, Role, State};
+use thermidor_model::{ServiceName, VolumeName};
 use thermidor_network::PortHolder;
 use thermidor_services::recipe;
 use thermidor_yaml::{Difference, FormerDeclaration, Notice};
@@ -44,6 +46,9 @@ pub struct ApplyArgs {
     /// Change every service to the newest version of its image; without FILE, nothing else changes.
     #[arg(long, conflicts_with = "dry_run")]
     pull: bool,
+    /// Replace the files in this app's folders that both it and you have changed.
+    #[arg(long, value_name = "APP")]
+    overwrite: Vec<ServiceName>,
     #[command(flatten)]
     images: ChangedImageArgs,
     #[command(flatten)]
@@ -75,10 +80,11 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
             true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
             false => e,
         })?;
-        let proposal = Proposal::of(paths, file, text, args.consent.keep_overrides)?;
+        let mut proposal = Proposal::of(paths, file, text, args.consent.keep_overrides)?;
         if let Some(words) = old_copy::warning(paths, &proposal.state, file, &proposal.text) {
             eprintln!("warning: {words}");
         }
+        proposal.find_edits(paths, args)?;
         carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()))?;
     }
     if args.pull { renew_images(paths) } else { Ok(()) }
@@ -109,7 +115,12 @@ pub fn carry_out(
     if consent.dry_run {
         return proposal.ensure_not_refused();
     }
+    let edits = std::mem::take(&mut proposal.edits);
     if proposal.difference.is_empty() && proposal.contexts.is_empty() {
+        if edits.sends_files() {
+            proposal.confirm(consent)?;
+        }
+        edits.send(paths)?;
         return if proposal.keep_sources(paths) { applied() } else { Ok(()) };
     }
     if proposal.difference.is_empty() {
@@ -124,10 +135,13 @@ pub fn carry_out(
         .iter()
         .filter(|(name, new)| before.and_then(|old| old.services.get(*name)) != Some(new));
     let changed: Vec<String> = changed.map(|(name, _)| name.to_string()).collect();
+    // First, so that an app which restarts reads them.
+    let sent = edits.send(paths);
     proposal.execute(paths)?;
     applied()?;
     eprintln!("Applied.");
     updates.follow(paths, || copies.run(paths))?;
+    sent?;
     match changed.is_empty() {
         true => Ok(()),
         false => wait.until(paths, "`thermidor status` shows when the services run.", |home| {
@@ -180,6 +194,8 @@ pub struct Proposal {
     pub difference: Difference,
     /// To be run after [`Self::execute`].
     pub copies: PendingCopies,
+    followed: Vec<FollowedApp>,
+    edits: EditedFolders,
 }
 
 impl Proposal {
@@ -243,14 +259,33 @@ impl Proposal {
             keep_overrides,
             difference,
             copies,
+            followed: folders.followed,
+            edits: EditedFolders::default(),
         })
+    }
+
+    /// Only `apply` itself sends edits: other commands change home.yaml, and nothing beside it.
+    fn find_edits(&mut self, paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
+        if let Some(name) =
+            args.overwrite.iter().find(|name| self.followed.iter().all(|app| app.name != **name))
+        {
+            return Err(CommandError::new(format!(
+                "--overwrite: home.yaml has no app {name}; nothing was changed"
+            )));
+        }
+        if self.difference.refusals.is_empty() && !is_witness(paths) {
+            self.edits = EditedFolders::find(paths, &self.state, &self.followed, &args.overwrite);
+        }
+        self.edits.settle(!args.consent.yes && !args.consent.dry_run)
     }
 
     /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` are secrets that will
     /// be set before.
     pub fn show(&self, to_come: &[&str]) {
-        if self.difference.is_empty() || !self.difference.changes.is_empty() {
-            println!("{}", self.difference);
+        let mut shown = self.difference.clone();
+        shown.changes.extend(self.edits.changes());
+        if shown.is_empty() || !shown.changes.is_empty() {
+            println!("{shown}");
         }
         let known = self
             .state
@@ -317,7 +352,9 @@ impl Proposal {
     /// Fails if it can't be applied, or if a person does not agree.
     pub fn confirm(&self, consent: &Consent) -> Result<(), CommandError> {
         self.ensure_not_refused()?;
-        if !consent.yes && !agreed(!self.difference.needs_consent())? {
+        let question =
+            if self.copies.has_media { "Apply, and copy those folders all the same?" } else { "Apply?" };
+        if !consent.yes && !agreed(question, !self.difference.needs_consent())? {
             return Err(CommandError::new("nothing was changed"));
         }
         Ok(())
@@ -473,7 +510,7 @@ fn too_large(new: &HomeSpec, state: &State, home: &HomeStatus) -> Vec<String> {
     refused.map(words).collect()
 }
 
-fn agreed(plain: bool) -> Result<bool, CommandError> {
+fn agreed(question: &str, plain: bool) -> Result<bool, CommandError> {
     if !std::io::stdin().is_terminal() {
         return match plain {
             true => Ok(true),
@@ -482,7 +519,7 @@ fn agreed(plain: bool) -> Result<bool, CommandError> {
             )),
         };
     }
-    confirmed("Apply?")
+    confirmed(question)
 }
 
 #[cfg(test)]

@@ -9,13 +9,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_api::{Ask, client, request};
 use thermidor_app_data::copy::DataCopy;
+use thermidor_app_data::live::edits::FolderEdits;
+use thermidor_app_data::live::followed::FollowedFolder;
 use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_MAX, ORDER_MAX};
 use thermidor_app_data::sender::{CopyInterrupted, Destination};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
+use thermidor_model::{Feature, ServiceName, State};
 
 /// How long a copy waits for the app's radiator, which downloads the images first.
 const PATIENCE: Duration = Duration::from_secs(3600);
+
+const RECORD_PATIENCE: Duration = Duration::from_secs(15);
 
 const AGAIN_EVERY: Duration = Duration::from_millis(250);
 
@@ -48,18 +53,22 @@ pub struct CopyConnection<'a> {
 
 impl<'a> CopyConnection<'a> {
     pub fn new(paths: &'a Paths, app: &'a ServiceName, copy: &DataCopy) -> Self {
+        Self::waiting(paths, app, copy.bytes(), PATIENCE)
+    }
+
+    pub fn waiting(paths: &'a Paths, app: &'a ServiceName, total_bytes: u64, patience: Duration) -> Self {
         let now = Instant::now();
         Self {
             paths,
             app,
             stream: None,
             session: 0,
-            patience: PATIENCE,
+            patience,
             is_cancelled: Arc::default(),
             waiting: None,
             told: (String::new(), now),
             bar: ProgressBar::new(io::stderr().is_terminal()),
-            total_bytes: copy.bytes(),
+            total_bytes,
             began: now,
             drawn: now,
         }
@@ -69,6 +78,10 @@ impl<'a> CopyConnection<'a> {
     pub fn end_stage(&mut self) {
         say(self.bar.clear());
         self.waiting = None;
+    }
+
+    pub fn has_given_up(&self) -> bool {
+        self.waiting.is_some_and(|(first, last)| last - first >= self.patience)
     }
 
     /// Later passes go through everything, and send only what differs.
@@ -111,14 +124,14 @@ impl Destination for CopyConnection<'_> {
             .exchange(&request)
             .map_err(|e| CopyInterrupted(format!("no answer from the daemon: {e}")))?;
         let answer = serde_json::from_slice::<CopyAnswer>(&answer)?.into_result()?;
-        if !bytes.is_empty() {
+        if !bytes.is_empty() || matches!(answer, CopyAnswer::Live(_)) {
             self.waiting = None;
         }
         Ok(answer)
     }
 
     fn show_progress(&mut self, bytes: u64) {
-        if self.drawn.elapsed() < DRAW_EVERY {
+        if self.total_bytes == 0 || self.drawn.elapsed() < DRAW_EVERY {
             return;
         }
         self.drawn = Instant::now();
@@ -143,6 +156,24 @@ impl Destination for CopyConnection<'_> {
         }
         std::thread::sleep(AGAIN_EVERY);
         Ok(())
+    }
+}
+
+/// Records in the volume what a copy has brought, so that `apply` can tell later edits from the app's own changes.
+pub fn record_copied(paths: &Paths, name: &ServiceName, copy: &DataCopy) {
+    let record = || {
+        let state: State = client::ask(paths, request::State)?;
+        let Some(app) = state.declared_app(name).filter(|_| state.has(Feature::LivingApps)) else {
+            return Ok(());
+        };
+        let (mut line, now_ms) = (CopyConnection::waiting(paths, name, 0, RECORD_PATIENCE), unix_ms() as i64);
+        for folder in FollowedFolder::copied(app, &copy.sources, (now_ms / 1000, now_ms % 1000 * 1_000_000)) {
+            FolderEdits::find(&mut line, folder, &paths.data)?.send(&mut line, false)?;
+        }
+        anyhow::Ok(())
+    };
+    if let Err(e) = record() {
+        say(&format!("warning: {name}: can't record what was copied, which the next `apply` does: {e:#}\n"));
     }
 }
 

@@ -16,6 +16,7 @@ use thermidor_api::format::bytes;
 use thermidor_api::updates::Prepared;
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::copy::DataCopy;
+use thermidor_app_data::media::media_advice;
 use thermidor_app_data::origins::AppOrigins;
 use thermidor_app_data::project_images::{FirstVersions, first_versions};
 use thermidor_app_data::sender::{CopyInterrupted, Destination};
@@ -71,7 +72,8 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     first.shown.iter().for_each(|line| print_line(line));
     warn_of_skipped(name, &copy);
     let volume = state.volumes.get(name.as_str()).filter(|volume| !volume.driver.is_folder());
-    if let Some(why) = volume.and_then(|volume| copy.size_refusal(name, volume.size_bytes)) {
+    let advice = media_advice(app, Path::new("/"), &copy, volume.map(|it| it.size_bytes)).map_err(refused)?;
+    if let Some(why) = volume.and_then(|volume| copy.size_refusal(name, volume.size_bytes, &advice)) {
         return Err(
             CommandError::new(why).with_hint("then run `thermidor apply home.yaml`, and this command again")
         );
@@ -113,6 +115,7 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     imported.map_err(|e| {
         refused(e).with_hint(format!("`thermidor import {name}` goes on where this has ended"))
     })?;
+    crate::data_copy::record_copied(paths, name, &copy);
     say(&format!(
         "{name} has its data, and starts: `thermidor status` shows it. The old containers and their data are still \
          there; don't start them again.\n"

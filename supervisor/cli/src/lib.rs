@@ -13,6 +13,8 @@ mod backup_history;
 mod certificates;
 mod checks;
 pub mod compose_project;
+mod container_path;
+mod cp;
 mod data_copy;
 mod details;
 mod doctor;
@@ -184,6 +186,10 @@ enum CliCommand {
     },
     /// Move the data of a Compose project here into its app.
     Import(import::ImportArgs),
+    /// Copy files into an app or out of it.
+    ///
+    /// It works on any radiator, and also while the app is stopped. Folders are copied with all that is in them.
+    Cp(cp::CpArgs),
     /// Update apps and services to their newest images.
     ///
     /// It goes back where the new version fails.
@@ -449,6 +455,7 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Edit(args) => edit::main(paths, &args),
         CliCommand::Check { file } => apply::check(&file),
         CliCommand::Notify { verb } => notify::main(paths, verb),
+        CliCommand::Cp(args) => cp::main(paths, &args),
         CliCommand::Import(args) => import::main(paths, &args),
         CliCommand::Update(args) => update::main(paths, &args),
         CliCommand::HomeYaml(args) => home_yaml::main(paths, &args),

@@ -31,7 +31,7 @@ pub struct RestoreArgs {
     /// Restore only this part, and merge it with the current files.
     ///
     /// For mail an account or a folder of it, such as marie or marie/Archive/2024. For any service a file or folder as
-    /// the program in the container sees it, such as /data/photos.
+    /// the program in the container sees it, such as /data/photos; web:/data/photos names the container of an app too.
     #[arg(conflicts_with_all = ["path", "keep", "undo", "cancel"])]
     part: Option<String>,
     /// Name of the friend; the one with the newest backup if omitted.
@@ -82,7 +82,8 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     let path = match &args.part {
         Some(part) => {
             let state: State = client::ask(paths, request::State)?;
-            Some(state.path_of_part(&service, part).map_err(|e| CommandError::new(e.to_string()))?)
+            let part = crate::container_path::for_restore(paths, &state, &service, part)?;
+            Some(state.path_of_part(&service, &part).map_err(|e| CommandError::new(e.to_string()))?)
         }
         None => args.path,
     };

@@ -107,7 +107,9 @@ async fn respond(context: Context, mut line: ApiConnection, request: Request) ->
             restore_to(&context.restores, &mut line, service, wish, dir, reply).await
         }
         Request::RenewImages(reply) => image_versions::renew(&context.containers, &mut line, reply).await,
-        Request::CopyData { app, .. } => app_files::relay(&context.node, &context.leader, line, app).await,
+        Request::CopyData { app, .. } => {
+            app_files::relay(&context.node, &context.leader, &context.app_holds, line, app).await
+        }
         Request::Events { follow, .. } => events(&context.node, &mut line, follow).await,
         request => {
             let mut answer = std::pin::pin!(commands::answer(&context, request));

@@ -181,7 +181,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, from, ask| async move { c.upgrades().answer(from, ask).await })
         .with(|c, _, ask| async move { c.build_contexts.answer_read(ask).await })
         .with(|c, from, ask| async move { c.build_contexts.answer_hold(from, ask).await })
-        .with(|c, _, ask| async move { app_files::answer(&c.node, &c.paths, &c.shared, ask).await })
+        .with(|c, _, ask| async move { app_files::answer(&c.containers, ask).await })
         .with(|c, _, ask| async move { unfailing(heater_watch::answer(&c.heat, ask)) })
         .with(|c, _, _: ShowSensors| async move { unfailing(c.heat.lock().sensors.tests()) })
         .with(|c, _, ask| async move { history::answer(&c.paths.data, &c.heat, ask).await })

@@ -1,6 +1,7 @@
 //! Homes of real radiators for minutes, in ways that shorter tests and the demo go too. They take turns in CI.
 
 mod apps_backup;
+mod apps_folder;
 mod apps_uploads_long;
 mod database_under_load;
 mod fire_drill;

@@ -2,7 +2,7 @@
 //! have put one there that leads out of it.
 
 use super::plan::{AppPlan, PartPlan};
-use crate::docker::subpath::create_below;
+use crate::docker::subpath::{clear_unmounted, create_below};
 use crate::docker::{BindMount, EngineError, epoch_file};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat, unlinkat};
 use rustix::io::Errno;
@@ -145,6 +145,7 @@ pub(super) fn remove_holders(root: &Path, holders: &BTreeSet<PathBuf>) -> Result
         });
         removed.map_err(|e| epoch_file::files("remove", &root.join(path), e))?;
     }
+    clear_unmounted(root);
     Ok(())
 }
 

@@ -14,6 +14,7 @@ mod seed;
 mod start;
 mod status;
 mod stop;
+mod unnamed_volumes;
 mod wiring;
 
 #[cfg(test)]

@@ -32,6 +32,8 @@ impl Engine {
         if let Some(found) = self.find_app(service).await?
             && self.is_app_current(&found, plan).await
         {
+            // Earlier versions have left folders there.
+            crate::docker::subpath::clear_unmounted(&plan.folder);
             return Ok(Readiness::Ready);
         }
         if let Some(why) = unknown_folder(plan) {

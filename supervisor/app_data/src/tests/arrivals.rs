@@ -3,6 +3,7 @@
 use super::fixture::{TwoEnds, put, text};
 use crate::archive::FileArchive;
 use crate::arrivals::{AppSurroundings, Arrangement, arrange};
+use crate::live::followed::FolderBeginning;
 use crate::origins::AppOrigins;
 use crate::placing::never_copied;
 use std::collections::BTreeMap;
@@ -179,19 +180,19 @@ fn a_folder_in_another_comes_with_it_unless_a_link_leads_to_it() {
 }
 
 #[test]
-fn data_that_comes_after_an_empty_start_is_not_copied_and_apply_says_so() {
+fn data_that_comes_after_an_empty_start_arrives_as_edits() {
     let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
     home.apply(&ends, mounting(&["./data"])).unwrap();
     home.run();
     put(&ends.here, "data/page", "1");
-    let warnings = home.apply(&ends, mounting(&["./data"])).unwrap().warnings;
-    assert!(matches!(&warnings[..], [only] if only.starts_with("./data has files here")), "{warnings:?}");
-    assert!(warnings[0].contains("rename the folder") && !warnings[0].contains("delete"), "{warnings:?}");
+    let beginning =
+        |home: &mut AppliedApp| home.apply(&ends, mounting(&["./data"])).unwrap().followed[0].beginning;
+    assert_eq!(beginning(&mut home), FolderBeginning::Empty);
     assert_eq!(home.arrivals(), [Arrival::Empty]);
     assert!(home.origins(&ends).for_apply(home.declared()).unwrap().is_none());
 
     home.settled.insert(UNNAMED.into(), Arrival::CopiedOnce);
-    assert!(home.apply(&ends, mounting(&["./data"])).unwrap().warnings.is_empty(), "it was imported");
+    assert_eq!(beginning(&mut home), FolderBeginning::Copied, "it was imported");
 }
 
 #[test]

@@ -181,9 +181,9 @@ fn a_volume_that_is_too_small_is_told_the_size_that_will_do() {
     let (ends, wiki) = (TwoEnds::new(), "wiki".parse().unwrap());
     filled(&ends);
     let mut copy = ends.copy();
-    assert_eq!(copy.size_refusal(&wiki, 64 << 20), None);
+    assert_eq!(copy.size_refusal(&wiki, 64 << 20, &[]), None);
     copy.surveys[0].stored_bytes = 30 << 30;
-    assert!(copy.size_refusal(&wiki, 10 << 30).unwrap().ends_with("give it `size: 40g` or more"));
+    assert!(copy.size_refusal(&wiki, 10 << 30, &[]).unwrap().ends_with("give it `size: 40g` or more"));
     (copy.surveys[0].stored_bytes, copy.surveys[0].entries) = (0, 1_000_000);
-    assert!(copy.size_refusal(&wiki, 10 << 30).unwrap().contains("1000000 files"));
+    assert!(copy.size_refusal(&wiki, 10 << 30, &[]).unwrap().contains("1000000 files"));
 }

@@ -55,6 +55,7 @@ impl TwoEnds {
             written_bytes: 0,
             progress: Vec::new(),
             breaks: None,
+            is_patient: false,
             before: Box::new(|_| {}),
         }
     }
@@ -68,6 +69,7 @@ pub struct TestLine {
     pub progress: Vec<u64>,
     /// The number of the request that gets no answer, and whether it arrives.
     pub breaks: Option<(usize, bool)>,
+    pub is_patient: bool,
     pub before: Box<dyn FnMut(&CopyOrder)>,
 }
 
@@ -92,7 +94,7 @@ impl Destination for TestLine {
     }
 
     fn wait(&mut self, why: &CopyInterrupted) -> anyhow::Result<()> {
-        Err(anyhow::anyhow!("{why}"))
+        if self.is_patient { Ok(()) } else { Err(anyhow::anyhow!("{why}")) }
     }
 }
 

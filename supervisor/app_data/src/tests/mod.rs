@@ -2,6 +2,8 @@
 
 mod arrivals;
 mod copies;
+mod cp;
 mod deliveries;
+mod edits;
 mod fixture;
 mod imports;

@@ -1,8 +1,9 @@
 //! What `apply` does with the folders of apps: looks at them, shows what travels and what is copied, and copies it.
 
+use super::edited_folders::FollowedApp;
 use crate::arguments::refused;
 use crate::compose_project::{ProjectEngine, project_socket};
-use crate::data_copy::{CopyConnection, say, warn_of_kept, warn_of_skipped};
+use crate::data_copy::{CopyConnection, record_copied, say, warn_of_kept, warn_of_skipped};
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,6 +13,7 @@ use thermidor_app_data::archive::FileArchive;
 use thermidor_app_data::arrivals::{AppSurroundings, Arrangement, arrange};
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_app_data::copy::DataCopy;
+use thermidor_app_data::media::media_advice;
 use thermidor_app_data::origins::{AppOrigins, resolve};
 use thermidor_host::paths::Paths;
 use thermidor_model::app_data::{UNNAMED, needs_import};
@@ -28,6 +30,7 @@ pub struct AppFolders {
     /// By hash.
     pub archives: BTreeMap<String, SharedBytes>,
     pub copies: PendingCopies,
+    pub followed: Vec<FollowedApp>,
     /// What has changed in each app's archive.
     changed: BTreeMap<ServiceName, Vec<String>>,
     changes: Vec<Change>,
@@ -39,6 +42,8 @@ pub struct AppFolders {
 pub struct PendingCopies {
     copies: Vec<(ServiceName, DataCopy)>,
     imports: Vec<ServiceName>,
+    /// One of the folders would be better left where it is.
+    pub has_media: bool,
 }
 
 impl AppFolders {
@@ -97,13 +102,21 @@ impl AppFolders {
             former,
             former_archive: &former_archive,
         };
-        let Arrangement { archive, changed, missing, warnings } = arrange(app, &around)?;
+        let Arrangement { archive, changed, missing, empty, followed, warnings } = arrange(app, &around)?;
         warnings.iter().for_each(|words| eprintln!("warning: {name}: {words}"));
         self.archives.extend(app.files_hash.clone().zip(archive.map(SharedBytes::from)));
         self.changed.insert(name.clone(), changed);
         for source in missing {
             self.show(name, format!("{source}, an empty folder"), "it does not exist here");
         }
+        for source in empty {
+            self.show(name, format!("{source}, an empty folder"), "it has no files here");
+        }
+        self.followed.push(FollowedApp {
+            name: name.clone(),
+            project: resolve(base, &app.folder),
+            folders: followed,
+        });
         let awaited = app.awaited(settled);
         let is_import = needs_import(&awaited);
         let is_known =
@@ -114,8 +127,16 @@ impl AppFolders {
             false if state.is_restoring(name) => None,
             false => around.origins.for_apply(app)?,
         };
-        self.refusals
-            .extend(copy.as_ref().zip(size_bytes).and_then(|(copy, size)| copy.size_refusal(name, size)));
+        if let Some(copy) = &copy {
+            let advice = media_advice(app, base, copy, size_bytes)?;
+            self.copies.has_media |= !advice.is_empty();
+            match size_bytes.and_then(|size| copy.size_refusal(name, size, &advice)) {
+                Some(refusal) => self.refusals.push(refusal),
+                None => advice.iter().for_each(|words| {
+                    eprintln!("warning: {name}: {words}. Otherwise it is copied to each replica, and new files do not appear by themselves");
+                }),
+            }
+        }
         let waits = if settled.contains_key(UNNAMED) { "stops" } else { "waits" };
         match copy {
             Some(copy) if is_import => {
@@ -134,8 +155,7 @@ impl AppFolders {
                         .contents
                         .get(&source.at)
                         .map_or_else(|| source.at.clone(), |it| it.source_text(&source.at));
-                    let once =
-                        format!("copied once, while the app {waits}; later changes there do not follow");
+                    let once = format!("copied while the app {waits}; later edits arrive with `apply`");
                     self.show(name, format!("from {from}, {}", bytes(survey.bytes)), &once);
                 }
                 warn_of_skipped(name, &copy);
@@ -220,7 +240,10 @@ impl PendingCopies {
             to.end_stage();
             warn_of_kept(&name, &copy);
             match copied {
-                Ok(()) => say(&format!("{name} has its data.\n")),
+                Ok(()) => {
+                    record_copied(paths, &name, &copy);
+                    say(&format!("{name} has its data.\n"));
+                }
                 Err(e) => failures.push(format!("{name} still waits for its data: {e:#}")),
             }
         }

@@ -87,8 +87,8 @@ pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem>
             point.join(path).display()
         );
         let hint = format!(
-            "to go on with it, copy it over yours and run `thermidor apply home.yaml`; to use yours, move it out of the \
-             volume and run `thermidor service stop {name}` and then `start`"
+            "to go on with it, copy it over yours and run `thermidor apply home.yaml`; to use yours, copy it in with \
+             `thermidor cp` and run `thermidor restart {name}`"
         );
         Some(Problem::new(ProblemCode::FilesKept, text).about(name).advise(". ", hint).without_command())
     };

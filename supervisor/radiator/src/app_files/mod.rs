@@ -1,6 +1,7 @@
-//! The daemon's side of [`thermidor_app_data`]: delivers an app's files before it starts, and takes what is copied once.
+//! The daemon's side of [`thermidor_app_data`]: delivers an app's files before it starts, and answers copies in and out.
 
 mod deliver;
+mod in_use;
 mod mounted_volume;
 mod receive;
 mod relay;

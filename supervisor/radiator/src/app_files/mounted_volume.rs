@@ -1,11 +1,16 @@
 //! An app's volume where it is mounted.
 
+use crate::observed::SharedObserved;
 use anyhow::{Context as _, ensure};
+use rustix::io::Errno;
 use std::path::PathBuf;
+use thermidor_app_data::protocol::CopyAnswer;
 use thermidor_backup::restore::OpenFolder;
 use thermidor_host::mountinfo;
 use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
+use thermidor_model::reconcile::Device;
+use thermidor_model::state::Phase;
+use thermidor_model::{NodeId, ServiceName, State};
 
 pub fn mountpoint(paths: &Paths, app: &ServiceName) -> PathBuf {
     paths.volume(app.as_str()).join("mnt")
@@ -24,4 +29,43 @@ pub async fn in_volume<T: Send + 'static>(
         work(&root)
     });
     working.await?
+}
+
+/// The epoch in which an app's volume is attached here and will keep its files, or why it is not.
+pub(super) fn attached_epoch(
+    state: &State,
+    node: NodeId,
+    shared: &SharedObserved,
+    app: &ServiceName,
+) -> Result<u64, String> {
+    let is_here = state.services.get(app).is_some_and(|s| s.active == Some(node) && s.phase == Phase::Run);
+    let Some(volume) = state.volumes.get(app.as_str()).filter(|_| is_here) else {
+        return Err(format!("{app} is moving"));
+    };
+    if let Some(why) = state.blocked_by_restore(app) {
+        return Err(format!("{app} {why}"));
+    }
+    // Going back would discard the copy, which would still count as arrived.
+    if state.is_between_versions(app) {
+        return Err(format!("{app} is being updated; `thermidor update {app} --cancel` ends that"));
+    }
+    let found = shared.lock();
+    if found.devices.get(app.as_str()) != Some(&Device::Attached(volume.epoch)) {
+        return Err(format!("the volume of {app} is being attached"));
+    }
+    Ok(volume.epoch)
+}
+
+pub(super) fn failed(app: &ServiceName, error: &anyhow::Error, is_still_open: bool) -> CopyAnswer {
+    let number = error.chain().find_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
+    let text = format!("{error:#}");
+    match number {
+        Some(Errno::NOSPC) => CopyAnswer::Refused(format!(
+            "the volume of {app} is full ({text}): raise its `size:` in home.yaml, and run `thermidor apply home.yaml`"
+        )),
+        // As a volume fails when its lease ends.
+        Some(Errno::IO | Errno::ROFS) => CopyAnswer::Again(text),
+        _ if is_still_open => CopyAnswer::Refused(text),
+        _ => CopyAnswer::Again(text),
+    }
 }

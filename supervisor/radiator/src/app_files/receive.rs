@@ -1,21 +1,20 @@
 //! Takes a copy on the radiator where the app's volume is attached. Only radiators may send one, and they do so only for
 //! root on their own machines.
 
-use super::mounted_volume::in_volume;
+use super::in_use;
+use super::mounted_volume::{attached_epoch, failed, in_volume};
 use crate::command_support::COMMAND_TIMEOUT;
+use crate::containers::Containers;
 use crate::member_call::{Body, BodyError, MemberCall};
 use crate::observed::SharedObserved;
 use anyhow::bail;
 use bytes::Bytes;
-use rustix::io::Errno;
 use std::collections::BTreeSet;
 use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest};
 use thermidor_app_data::staging::AwaitedContents;
 use thermidor_app_data::{placing, staging};
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
-use thermidor_model::reconcile::Device;
-use thermidor_model::state::Phase;
 use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
 use thermidor_raft::Node;
 
@@ -53,12 +52,14 @@ impl MemberCall for EncodedCopyRequest {
 }
 
 pub async fn answer(
-    node: &Node,
-    paths: &Paths,
-    shared: &SharedObserved,
+    containers: &Containers,
     EncodedCopyRequest(body): EncodedCopyRequest,
 ) -> Result<EncodedCopyAnswer, BodyError> {
+    let Containers { node, paths, shared, .. } = containers;
     let answer = match CopyRequest::decode(&body) {
+        Ok((CopyRequest { app, order: CopyOrder::Live(order), .. }, from)) => {
+            in_use::answer(containers, &app, order, body.slice(from..)).await
+        }
         Ok((request, from)) => carry_out(node, paths, shared, request, body.slice(from..)).await,
         Err(e) => CopyAnswer::Refused(format!("invalid request: {e:#}")),
     };
@@ -128,41 +129,13 @@ fn open_epoch(
     shared: &SharedObserved,
     app: &ServiceName,
 ) -> Result<u64, String> {
-    let is_here = state.services.get(app).is_some_and(|s| s.active == Some(node) && s.phase == Phase::Run);
-    let Some(volume) = state.volumes.get(app.as_str()).filter(|_| is_here) else {
-        return Err(format!("{app} is moving"));
-    };
     if !state.awaits_data(app) {
         return Err(format!("{app} waits for no data"));
     }
-    if let Some(why) = state.blocked_by_restore(app) {
-        return Err(format!("{app} {why}"));
-    }
-    // Going back would discard the copy, which would still count as arrived.
-    if state.is_between_versions(app) {
-        return Err(format!("{app} is being updated; `thermidor update {app} --cancel` ends that"));
-    }
-    let found = shared.lock();
-    if found.devices.get(app.as_str()) != Some(&Device::Attached(volume.epoch)) {
-        return Err(format!("the volume of {app} is being attached"));
-    }
-    match found.containers.get(app).is_some_and(|seen| seen.found.running) {
+    let epoch = attached_epoch(state, node, shared, app)?;
+    match shared.lock().containers.get(app).is_some_and(|seen| seen.found.running) {
         true => Err(format!("{app} is stopping")),
-        false => Ok(volume.epoch),
-    }
-}
-
-fn failed(app: &ServiceName, error: &anyhow::Error, is_still_open: bool) -> CopyAnswer {
-    let number = error.chain().find_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
-    let text = format!("{error:#}");
-    match number {
-        Some(Errno::NOSPC) => CopyAnswer::Refused(format!(
-            "the volume of {app} is full ({text}): raise its `size:` in home.yaml, and run `thermidor apply home.yaml`"
-        )),
-        // As a volume fails when its lease ends.
-        Some(Errno::IO | Errno::ROFS) => CopyAnswer::Again(text),
-        _ if is_still_open => CopyAnswer::Refused(text),
-        _ => CopyAnswer::Again(text),
+        false => Ok(epoch),
     }
 }
 
@@ -199,6 +172,8 @@ pub async fn tell_restored(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::io::Errno;
+    use thermidor_model::reconcile::Device;
     use thermidor_model::spec::Arrival;
     use thermidor_model::testing::{app_with_contents, declare, done, home_with_app, joined};
     use thermidor_model::update::{Update, UpdateStage, UpdateWish};

@@ -1,12 +1,15 @@
 //! Passes the requests of a copy from the command line on to the radiator that has the app now.
 
 use super::receive::EncodedCopyRequest;
+use crate::app_holds::{AppHolds, HeldApp};
 use crate::command_support::{ApiConnection, COMMAND_TIMEOUT};
 use crate::leader::Leader;
 use crate::member_call::call;
 use bytes::Bytes;
+use futures::stream::FuturesUnordered;
 use futures::{SinkExt, StreamExt};
-use thermidor_app_data::protocol::{CopyAnswer, MESSAGE_MAX, ORDER_MAX};
+use thermidor_app_data::live_orders::LiveOrder;
+use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_MAX, ORDER_MAX};
 use thermidor_host::ticks::within;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, ServiceName, State};
@@ -17,19 +20,64 @@ use tokio_util::codec::LengthDelimitedCodec;
 pub async fn relay(
     node: &Node,
     leader: &Leader,
+    holds: &AppHolds,
     line: ApiConnection,
     app: ServiceName,
 ) -> anyhow::Result<()> {
     let mut messages =
         line.map_codec(|_| LengthDelimitedCodec::builder().max_frame_length(MESSAGE_MAX).new_codec());
+    let mut held = None;
     while let Some(request) = messages.next().await {
-        let answer = match pass_on(node, leader, &app, &EncodedCopyRequest(request?.freeze())).await {
+        let request = EncodedCopyRequest(request?.freeze());
+        let passing = async {
+            match CopyRequest::decode(&request.0).map(|(request, _)| request.order) {
+                Ok(CopyOrder::Live(LiveOrder::ImageVolumes)) => return ask_any(node, &app, &request).await,
+                Ok(CopyOrder::Live(_)) => hold_if_stopped(node, holds, &app, &mut held).await?,
+                // The app's radiator says what is wrong with a request.
+                _ => {}
+            }
+            pass_on(node, leader, &app, &request).await
+        };
+        let answer = match passing.await {
             Ok(answer) => answer,
             Err(own) => Bytes::from(serde_json::to_vec(&own)?),
         };
         messages.send(answer).await?;
     }
     Ok(())
+}
+
+/// A stopped app has its volume only while it is held.
+async fn hold_if_stopped(
+    node: &Node,
+    holds: &AppHolds,
+    app: &ServiceName,
+    held: &mut Option<HeldApp>,
+) -> Result<(), CopyAnswer> {
+    let state = node.state().borrow();
+    if state.overrides.stopped.contains(app) && (held.is_none() || !state.is_held(app)) {
+        let unheld = |e: thermidor_api::CommandError| match e.is_no_quorum() {
+            true => CopyAnswer::Again(e.text),
+            false => CopyAnswer::Refused(e.text),
+        };
+        *held = Some(holds.hold(app, Default::default()).await.map_err(unheld)?);
+    }
+    Ok(())
+}
+
+/// The first answer of a radiator that has the app's containers.
+async fn ask_any(node: &Node, app: &ServiceName, request: &EncodedCopyRequest) -> Result<Bytes, CopyAnswer> {
+    let holders = node.state().borrow().members_with_data(app);
+    let mut calls: FuturesUnordered<_> =
+        holders.into_iter().map(|member| call(node, member, request, COMMAND_TIMEOUT)).collect();
+    while let Some(answer) = calls.next().await {
+        if let Ok(answer) = answer
+            && matches!(serde_json::from_slice(&answer.0), Ok(CopyAnswer::Live(_)))
+        {
+            return Ok(answer.0);
+        }
+    }
+    Err(CopyAnswer::Again(format!("no radiator that has the containers of {app} answers")))
 }
 
 async fn pass_on(
@@ -62,7 +110,7 @@ async fn why_not_placed(node: &Node, leader: &Leader, app: &ServiceName) -> Copy
     if state.declared_app(app).is_none() {
         return CopyAnswer::Refused(format!("{app} is no longer an app of home.yaml"));
     }
-    if state.overrides.stopped.contains(app) {
+    if state.overrides.stopped.contains(app) && !state.is_held(app) && state.awaits_data(app) {
         return CopyAnswer::Refused(format!(
             "{app} is stopped, and the copy needs its volume: run `thermidor service start {app}`"
         ));

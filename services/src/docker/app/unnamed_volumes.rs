@@ -1,0 +1,25 @@
+//! Where an app's containers have volumes without a name. Those that an image declares are in no Compose file.
+
+use crate::docker::lifecycle::planned_mounts;
+use crate::docker::{Engine, EngineError};
+use std::collections::BTreeMap;
+use thermidor_model::ServiceName;
+use thermidor_model::app_data::{UNNAMED, is_within};
+use thermidor_model::spec::PartName;
+
+impl Engine {
+    /// For each part with a container here: paths in that container, and their places in the app's volume.
+    pub async fn unnamed_volumes(
+        &self,
+        app: &ServiceName,
+    ) -> Result<BTreeMap<PartName, BTreeMap<String, String>>, EngineError> {
+        let mut all = BTreeMap::new();
+        for part in self.found_parts(app).await? {
+            let places = planned_mounts(&part.inspected)?
+                .into_iter()
+                .filter_map(|bind| Some((bind.path, bind.subpath?)));
+            all.insert(part.name, places.filter(|(_, at)| is_within(at, UNNAMED)).collect());
+        }
+        Ok(all)
+    }
+}

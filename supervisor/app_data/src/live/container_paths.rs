@@ -1,0 +1,125 @@
+//! Translates a path in a part's container into its place in the app's volume.
+
+use crate::live_orders::ImageVolumes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Component, Path, PathBuf};
+use thermidor_model::spec::{AppSpec, MountSource, PartName};
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ContainerPathError {
+    #[error("it has no part `{part}`; its parts are {}", .parts.join(", "))]
+    UnknownPart { part: String, parts: Vec<PartName> },
+    #[error("{} is not in its volume, which has {}", .path.display(), listed(.mounted))]
+    Outside { path: PathBuf, mounted: BTreeSet<PathBuf> },
+    #[error("{} is not the same place in its parts {}", .path.display(), .parts.join(", "))]
+    Ambiguous { path: PathBuf, parts: Vec<PartName> },
+}
+
+fn listed(paths: &BTreeSet<PathBuf>) -> String {
+    let all: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
+    if all.is_empty() { "no mounts".into() } else { all.join(", ") }
+}
+
+/// Absolute, and without `.` and `..`.
+pub fn rooted(path: impl AsRef<Path>) -> PathBuf {
+    let mut whole = PathBuf::from("/");
+    for step in path.as_ref().components() {
+        match step {
+            Component::Normal(name) => whole.push(name),
+            Component::ParentDir => _ = whole.pop(),
+            _ => {}
+        }
+    }
+    whole
+}
+
+/// `Path::join`, but nothing adds no slash.
+pub(super) fn joined(folder: &Path, below: &Path) -> PathBuf {
+    if below.as_os_str().is_empty() { folder.to_owned() } else { folder.join(below) }
+}
+
+/// What one part sees of the volume.
+#[derive(Debug)]
+pub struct PartView {
+    /// By path in the container; `None`: a mount that is not in the volume.
+    mounts: BTreeMap<PathBuf, Option<PathBuf>>,
+    /// The files of the volume that any part mounts singly.
+    files: BTreeSet<PathBuf>,
+}
+
+impl PartView {
+    /// The view of the named part, or else of the parts that have this [`rooted`] path, if they agree on it.
+    pub fn containing(
+        app: &AppSpec,
+        images: &ImageVolumes,
+        part: Option<&str>,
+        path: &Path,
+    ) -> Result<Self, ContainerPathError> {
+        if let Some(part) = part.filter(|part| !app.parts.contains_key(*part)) {
+            let parts = app.parts.keys().cloned().collect();
+            return Err(ContainerPathError::UnknownPart { part: part.to_owned(), parts });
+        }
+        let meant = app.parts.keys().filter(|name| part.is_none_or(|part| part == *name));
+        let mut views: Vec<_> = meant.map(|name| (name, Self::of(app, images, name))).collect();
+        let mounted = views.iter().flat_map(|(_, view)| view.mounted()).collect();
+        views.retain(|(_, view)| view.place(path).is_ok());
+        if views.windows(2).any(|pair| pair[0].1.place(path) != pair[1].1.place(path)) {
+            let parts = views.into_iter().map(|(name, _)| name.clone()).collect();
+            return Err(ContainerPathError::Ambiguous { path: path.to_owned(), parts });
+        }
+        let fullest =
+            views.into_iter().map(|(_, view)| view).max_by_key(|view| view.mounts_below(path).count());
+        fullest.ok_or_else(|| ContainerPathError::Outside { path: path.to_owned(), mounted })
+    }
+
+    fn of(app: &AppSpec, images: &ImageVolumes, name: &PartName) -> Self {
+        let part = &app.parts[name];
+        let of_image = images.get(name).into_iter().flatten().map(|(path, at)| (path, Some(at)));
+        let declared = part.mounts.iter().map(|mount| match &mount.source {
+            MountSource::Volume { at, .. } => (&mount.path, Some(at)),
+            _ => (&mount.path, None),
+        });
+        let all = of_image.chain(declared).chain(part.options.tmpfs.keys().map(|path| (path, None)));
+        Self {
+            mounts: all.map(|(path, at)| (rooted(path), at.map(PathBuf::from))).collect(),
+            files: app
+                .contents
+                .iter()
+                .filter(|(_, it)| it.arrival.is_file())
+                .map(|(at, _)| at.into())
+                .collect(),
+        }
+    }
+
+    fn mounted(&self) -> impl Iterator<Item = PathBuf> {
+        self.mounts.iter().filter(|(_, at)| at.is_some()).map(|(path, _)| path.clone())
+    }
+
+    /// By the innermost mount that contains it.
+    pub fn place(&self, path: &Path) -> Result<PathBuf, ContainerPathError> {
+        match self.mounts.iter().rev().find_map(|(point, at)| Some((at, path.strip_prefix(point).ok()?))) {
+            Some((Some(at), below)) => Ok(joined(at, below)),
+            _ => {
+                Err(ContainerPathError::Outside { path: path.to_owned(), mounted: self.mounted().collect() })
+            }
+        }
+    }
+
+    /// The mount points inside a folder, each before those inside it.
+    pub fn mounts_below(&self, folder: &Path) -> impl Iterator<Item = &PathBuf> {
+        self.mounts.keys().filter(move |point| *point != folder && point.starts_with(folder))
+    }
+
+    pub(super) fn is_mount_point(&self, path: &Path) -> bool {
+        self.mounts.contains_key(path)
+    }
+
+    pub(super) fn is_mounted_file(&self, place: &Path) -> bool {
+        self.files.contains(place)
+    }
+}
+
+/// Whether a path names a place in the volume as such, like `/folder/data`. `contents` are those that it has or had.
+pub fn is_volume_path<'a>(path: &Path, mut contents: impl Iterator<Item = &'a String>) -> bool {
+    contents.any(|at| path.starts_with(rooted(at)) || rooted(at).starts_with(path))
+}

@@ -1,0 +1,193 @@
+//! `thermidor cp` into an app, and the emptying of an inbox.
+
+use super::asking::{entry_at, volume_facts};
+use super::container_paths::{PartView, joined};
+use super::upload::{Upload, UploadOutcome};
+use super::writers::open_for_writing;
+use crate::entry_version::EntryVersion;
+use crate::live_orders::{ListedKind, PlacingTerms};
+use crate::sender::Destination;
+use crate::some_paths::SomePaths;
+use crate::source::{DataSource, OpenSource, SourceEntry, WalkStep};
+use anyhow::{Context as _, bail, ensure};
+use std::collections::HashSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use thermidor_api::format::bytes;
+
+/// A file is taken from an inbox once it has not changed for so long, s.
+pub const QUIET_S: i64 = 30;
+
+/// What programs call a file until it is complete.
+const UNFINISHED: [&str; 5] = ["tmp", "part", "partial", "filepart", "crdownload"];
+
+/// What a `cp` has done.
+#[derive(Debug, Default)]
+pub struct CopyTally {
+    pub files: u64,
+    pub bytes: u64,
+    /// Not copied, because they changed meanwhile.
+    pub changing: SomePaths,
+    /// Not moved, because the app still has files of these names.
+    pub in_the_way: SomePaths,
+    /// Sockets, pipes, devices, links that lead out of a copy, and mounts that are not in the volume.
+    pub skipped: SomePaths,
+}
+
+/// The two paths of a `cp`, as they were typed.
+pub struct CopyEnds<'a> {
+    pub from: &'a Path,
+    pub to: &'a Path,
+    pub keeps_owners: bool,
+}
+
+impl CopyEnds<'_> {
+    /// The name that the copy gets inside the destination; empty if it becomes the destination. `is_to_folder` is `None`
+    /// if that does not exist.
+    pub(super) fn name_inside(
+        &self,
+        is_from_folder: bool,
+        is_to_folder: Option<bool>,
+    ) -> anyhow::Result<&Path> {
+        let ends_with =
+            |path: &Path, end: &str| path.as_os_str().as_encoded_bytes().ends_with(end.as_bytes());
+        let (to, must_be_folder) = (self.to.display(), ends_with(self.to, "/") || ends_with(self.to, "/."));
+        match is_to_folder {
+            Some(true) if is_from_folder && ends_with(self.from, "/.") => Ok(Path::new("")),
+            Some(true) => Ok(Path::new(self.from.file_name().unwrap_or_default())),
+            Some(false) if is_from_folder || must_be_folder => bail!("{to} is not a folder"),
+            None if must_be_folder && !is_from_folder => bail!("there is no folder {to}"),
+            _ => Ok(Path::new("")),
+        }
+    }
+}
+
+/// What is to be copied from this machine.
+pub struct Outgoing {
+    source: DataSource,
+    /// For an inbox: a file must not have changed since this time (s), nor be among those that are being written.
+    inbox: Option<(i64, HashSet<PathBuf>)>,
+    pub entries: u64,
+    pub bytes: u64,
+    /// Files of an inbox that may not be complete.
+    pub unfinished: SomePaths,
+}
+
+impl Outgoing {
+    /// With `quiet_since` it is an inbox: only its complete files are taken, and they are deleted here afterwards.
+    pub fn of(origin: &Path, quiet_since: Option<i64>) -> anyhow::Result<Self> {
+        let source =
+            DataSource { at: String::new(), origin: origin.to_owned(), left_out: Default::default() };
+        let open = source.open()?;
+        let inbox =
+            quiet_since.map(|since| open_for_writing(origin).map(|open| (since, open))).transpose()?;
+        let mut all =
+            Self { source: source.clone(), inbox, entries: 0, bytes: 0, unfinished: SomePaths::default() };
+        open.walk(&mut |step| {
+            let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
+            if all.takes(&open, entry) {
+                all.entries += 1;
+                all.bytes += if entry.about.is_file() { open.data_bytes(entry)? } else { 0 };
+            } else if entry.about.is_file() && !is_hidden(&entry.at) {
+                all.unfinished.add(&open.shown(entry));
+            }
+            Ok(())
+        })?;
+        Ok(all)
+    }
+
+    fn takes(&self, open: &OpenSource<'_>, entry: &SourceEntry) -> bool {
+        self.inbox.as_ref().is_none_or(|(quiet_since, written)| {
+            entry.about.is_file()
+                && entry.about.len() > 0
+                && entry.about.ctime() < *quiet_since
+                && !is_hidden(&entry.at)
+                && !UNFINISHED
+                    .iter()
+                    .any(|end| entry.at.extension().is_some_and(|it| it.eq_ignore_ascii_case(end)))
+                && !written.contains(&open.shown(entry))
+        })
+    }
+
+    pub fn send(
+        &self,
+        line: &mut dyn Destination,
+        view: &PartView,
+        ends: &CopyEnds<'_>,
+    ) -> anyhow::Result<CopyTally> {
+        let (target, is_new) = self.target(line, view, ends)?;
+        let (free_bytes, _) = volume_facts(line)?;
+        // Files that replace others free their space batch by batch.
+        ensure!(
+            self.bytes <= free_bytes || (!is_new && ends.from.is_dir()),
+            "that is {}, and its volume has {} free: raise its `size:` in home.yaml",
+            bytes(self.bytes),
+            bytes(free_bytes)
+        );
+        let (open, mut tally) = (self.source.open()?, CopyTally::default());
+        let mut count = |entry: &SourceEntry, outcome| {
+            match outcome {
+                UploadOutcome::Placed if entry.about.is_dir() => {}
+                UploadOutcome::Placed => {
+                    (tally.files, tally.bytes) = (tally.files + 1, tally.bytes + entry.about.len());
+                    if self.inbox.is_some() {
+                        let undeleted =
+                            || format!("can't delete {:?}, which the app has now", open.shown(entry));
+                        open.delete_if_unchanged(entry).with_context(undeleted)?;
+                    }
+                }
+                UploadOutcome::InTheWay => tally.in_the_way.add(&open.shown(entry)),
+                UploadOutcome::Changing => tally.changing.add(&open.shown(entry)),
+                UploadOutcome::Special => tally.skipped.add(&open.shown(entry)),
+            }
+            Ok(())
+        };
+        Upload::run(line, &open, &mut count, |upload| {
+            open.walk(&mut |step| match step {
+                WalkStep::Enter(entry, _) | WalkStep::Other(entry) if self.takes(&open, entry) => {
+                    let place = view.place(&joined(&target, &entry.at))?;
+                    let terms = PlacingTerms {
+                        expected: self.inbox.is_some().then_some(EntryVersion::Absent),
+                        keeps_owner: ends.keeps_owners,
+                        is_mounted: view.is_mounted_file(&place),
+                    };
+                    upload.add(entry, &place, terms)
+                }
+                _ => Ok(()),
+            })
+        })?;
+        Ok(tally)
+    }
+
+    /// The path that the source gets in the container, and whether nothing is there yet.
+    fn target(
+        &self,
+        line: &mut dyn Destination,
+        view: &PartView,
+        ends: &CopyEnds<'_>,
+    ) -> anyhow::Result<(PathBuf, bool)> {
+        let mut is_folder = |path: &Path| {
+            let place = view.place(path)?;
+            match entry_at(line, &place)?.map(|entry| entry.kind) {
+                Some(ListedKind::Link(to)) => {
+                    bail!("{} is a link to {:?}: give the real path", path.display(), to.as_path())
+                }
+                Some(kind) => Ok(Some(kind == ListedKind::Folder)),
+                // The app's first start would create it.
+                None => Ok(view.is_mount_point(path).then(|| !view.is_mounted_file(&place))),
+            }
+        };
+        let to = super::container_paths::rooted(ends.to);
+        let found = is_folder(&to)?;
+        if let Some(above) = to.parent().filter(|_| found.is_none()) {
+            ensure!(is_folder(above)? == Some(true), "there is no folder {}", above.display());
+        }
+        let target = joined(&to, ends.name_inside(ends.from.is_dir(), found)?);
+        let is_new = entry_at(line, &view.place(&target)?)?.is_none();
+        Ok((target, is_new))
+    }
+}
+
+fn is_hidden(path: &Path) -> bool {
+    path.iter().any(|name| name.as_encoded_bytes().starts_with(b"."))
+}

@@ -1,0 +1,258 @@
+//! `thermidor cp` out of an app. Root writes what the app has made, so no link is followed below the destination, and
+//! none is created that leads out of the copy.
+
+use super::asking::{UnexpectedAnswer, entry_at, read_pieces};
+use super::container_paths::{PartView, joined, rooted};
+use super::copy_in::{CopyEnds, CopyTally};
+use crate::attributes::{FileAttributes, RawPath};
+use crate::live_orders::{
+    BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, LiveAnswer, LiveOrder, WantedPiece,
+};
+use crate::sender::Destination;
+use crate::volume_files::{make_folder, parent_of, write_sparsely};
+use anyhow::{Context as _, bail, ensure};
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::mem::take;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Component, Path, PathBuf};
+use tempfile::NamedTempFile;
+use thermidor_backup::restore::OpenFolder;
+
+/// Most levels of folders.
+const DEPTH_MAX: usize = 200;
+
+/// How often a file is read that the app is changing.
+const ATTEMPTS: usize = 3;
+
+/// `owner` gets the copies, unless they keep their own.
+pub fn fetch(
+    line: &mut dyn Destination,
+    view: &PartView,
+    ends: &CopyEnds<'_>,
+    owner: (u32, u32),
+) -> anyhow::Result<CopyTally> {
+    let from = rooted(ends.from);
+    let top = entry_at(line, &view.place(&from)?)?
+        .with_context(|| format!("it has nothing at {}", from.display()))?;
+    match &top.kind {
+        ListedKind::Link(to) => {
+            bail!("{} is a link to {:?}: give the real path", from.display(), to.as_path())
+        }
+        ListedKind::Special => bail!("{} is a socket, a pipe or a device", from.display()),
+        _ => {}
+    }
+    let is_to_folder = ends.to.exists().then(|| ends.to.is_dir());
+    let inside = ends.name_inside(top.kind == ListedKind::Folder, is_to_folder)?;
+    ensure!(
+        is_to_folder != Some(false) || ends.to.is_file(),
+        "{} is neither a file nor a folder",
+        ends.to.display()
+    );
+    let to = if is_to_folder.is_some() { ends.to.canonicalize()? } else { std::path::absolute(ends.to)? };
+    let (folder, name) = match is_to_folder {
+        Some(true) => (to.as_path(), inside),
+        _ => to.parent().zip(to.file_name().map(Path::new)).context("the destination has no name")?,
+    };
+    let root = OpenFolder::open(folder).with_context(|| format!("can't open {}", folder.display()))?;
+    let owner = (!ends.keeps_owners).then_some(owner);
+    let (small, small_bytes, tally) = Default::default();
+    let mut download = Download { line, view, from: &from, root, name, owner, small, small_bytes, tally };
+    download.take(&from, top)?;
+    for point in view.mounts_below(&from) {
+        match view.place(point) {
+            Ok(place) => {
+                entry_at(download.line, &place)?.map_or(Ok(()), |entry| download.take(point, entry))?
+            }
+            Err(_) => download.tally.skipped.add(point),
+        }
+    }
+    download.flush()?;
+    Ok(download.tally)
+}
+
+/// Reads a file of the volume into an empty one. Returns `false` if it is not as it was listed.
+pub(super) fn read_file(
+    line: &mut dyn Destination,
+    place: &Path,
+    entry: &ListedEntry,
+    into: &File,
+) -> anyhow::Result<bool> {
+    let Some(whole) = whole_file(place, entry) else { return Ok(false) };
+    for offset in (0..whole.length).step_by(BYTES_MAX as usize) {
+        let piece = WantedPiece { offset, length: BYTES_MAX.min(whole.length - offset), ..whole.clone() };
+        let Some(bytes) = read_pieces(line, vec![piece])?.pop().flatten() else { return Ok(false) };
+        write_sparsely(into, offset, &bytes)?;
+    }
+    Ok(true)
+}
+
+fn whole_file(place: &Path, entry: &ListedEntry) -> Option<WantedPiece> {
+    let ListedKind::File { size, inode } = entry.kind else { return None };
+    Some(WantedPiece {
+        path: RawPath::of(place),
+        inode,
+        modified: entry.attributes.modified,
+        offset: 0,
+        length: size,
+    })
+}
+
+/// Whether a link that is so many folders deep stays in the copy. After a name, `..` might go up from another link.
+fn stays_inside(target: &Path, depth: usize) -> bool {
+    let steps = || target.components().filter(|step| *step != Component::CurDir);
+    let ups = steps().take_while(|step| *step == Component::ParentDir).count();
+    ups <= depth && steps().skip(ups).all(|step| matches!(step, Component::Normal(_)))
+}
+
+/// Its paths are those in the container.
+struct Download<'a> {
+    line: &'a mut dyn Destination,
+    view: &'a PartView,
+    from: &'a Path,
+    /// The copy of `from` has this name in this folder.
+    root: OpenFolder,
+    name: &'a Path,
+    owner: Option<(u32, u32)>,
+    /// Files that will be read together.
+    small: Vec<((PathBuf, FileAttributes), WantedPiece)>,
+    small_bytes: u64,
+    tally: CopyTally,
+}
+
+impl Download<'_> {
+    fn local(&self, path: &Path) -> anyhow::Result<PathBuf> {
+        Ok(joined(self.name, path.strip_prefix(self.from)?))
+    }
+
+    fn take(&mut self, path: &Path, entry: ListedEntry) -> anyhow::Result<()> {
+        let depth = path.strip_prefix(self.from)?.iter().count();
+        ensure!(depth <= DEPTH_MAX, "{} has more than {DEPTH_MAX} levels of folders", self.from.display());
+        let place = self.view.place(path)?;
+        match (&entry.kind, whole_file(&place, &entry)) {
+            (_, Some(whole)) if whole.length > BYTES_MAX => self.take_singly(path)?,
+            (_, Some(whole)) => {
+                if self.small.len() == ENTRIES_MAX || self.small_bytes + whole.length > BYTES_MAX {
+                    self.flush()?;
+                }
+                self.small_bytes += whole.length;
+                self.small.push(((path.to_owned(), entry.attributes), whole));
+            }
+            (ListedKind::Folder, _) => {
+                self.make_folder(path, &entry.attributes).with_context(|| unwritable(path))?;
+                self.take_entries(path, &place)?;
+            }
+            (ListedKind::Link(target), _) if stays_inside(target.as_path(), depth.saturating_sub(1)) => {
+                self.make_link(path, target.as_path(), &entry.attributes)
+                    .with_context(|| unwritable(path))?;
+            }
+            _ => self.tally.skipped.add(path),
+        }
+        Ok(())
+    }
+
+    fn take_entries(&mut self, folder: &Path, place: &Path) -> anyhow::Result<()> {
+        let mut position = Some(0);
+        while let Some(from) = position {
+            let answer = LiveOrder::List { path: RawPath::of(place), from }.ask(self.line, &[])?;
+            let LiveAnswer::Listed { entries, next } = answer else { bail!(UnexpectedAnswer) };
+            for entry in entries {
+                let path = folder.join(entry.name.as_path());
+                if !self.view.is_mount_point(&path) {
+                    self.take(&path, entry)?;
+                }
+            }
+            position = next;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> anyhow::Result<()> {
+        let (files, wanted): (Vec<_>, Vec<_>) = take(&mut self.small).into_iter().unzip();
+        self.small_bytes = 0;
+        for ((path, attributes), bytes) in files.into_iter().zip(read_pieces(self.line, wanted)?) {
+            match bytes {
+                Some(bytes) => {
+                    _ = self.write(&path, &attributes, |_, file| {
+                        Ok(write_sparsely(file, 0, &bytes).map(|()| true)?)
+                    })?
+                }
+                None => self.take_singly(&path)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn take_singly(&mut self, path: &Path) -> anyhow::Result<()> {
+        let place = self.view.place(path)?;
+        for _ in 0..ATTEMPTS {
+            let Some(entry) = entry_at(self.line, &place)? else { break };
+            if self.write(path, &entry.attributes, |line, file| read_file(line, &place, &entry, file))? {
+                return Ok(());
+            }
+        }
+        self.tally.changing.add(path);
+        Ok(())
+    }
+
+    /// The file gets its name only if `fill` returns `true`.
+    fn write(
+        &mut self,
+        path: &Path,
+        attributes: &FileAttributes,
+        fill: impl FnOnce(&mut dyn Destination, &File) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<bool> {
+        let (local, unwritable) = (self.local(path)?, || unwritable(path));
+        let (folder, name) = parent_of(&self.root, &local).with_context(unwritable)?;
+        let next = NamedTempFile::new_in(folder.entry("")).with_context(unwritable)?;
+        if !fill(self.line, next.as_file()).with_context(unwritable)? {
+            return Ok(false);
+        }
+        self.give(next.as_file(), attributes).with_context(unwritable)?;
+        let file = next.persist(folder.entry(name)).map_err(|e| e.error).with_context(unwritable)?;
+        self.tally.files += 1;
+        self.tally.bytes += file.metadata()?.len();
+        Ok(true)
+    }
+
+    fn make_folder(&self, path: &Path, attributes: &FileAttributes) -> anyhow::Result<()> {
+        let local = self.local(path)?;
+        if self.root.folder(&local)?.is_none() {
+            self.give(make_folder(&self.root, &local)?.as_file(), attributes)?;
+        }
+        Ok(())
+    }
+
+    fn make_link(&mut self, path: &Path, target: &Path, attributes: &FileAttributes) -> anyhow::Result<()> {
+        let local = self.local(path)?;
+        let (folder, name) = parent_of(&self.root, &local)?;
+        if folder.about(name)?.is_some() {
+            fs::remove_file(folder.entry(name))?;
+        }
+        std::os::unix::fs::symlink(target, folder.entry(name))?;
+        let (user, group) = self.owner.unwrap_or(attributes.owner);
+        self.tally.files += 1;
+        Ok(where_possible(std::os::unix::fs::lchown(folder.entry(name), Some(user), Some(group)))?)
+    }
+
+    fn give(&self, file: &File, attributes: &FileAttributes) -> io::Result<()> {
+        let (user, group) = self.owner.unwrap_or(attributes.owner);
+        where_possible(std::os::unix::fs::fchown(file, Some(user), Some(group)))?;
+        where_possible(file.set_permissions(Permissions::from_mode(attributes.mode & 0o777)))?;
+        let time =
+            rustix::fs::Timespec { tv_sec: attributes.modified.0, tv_nsec: attributes.modified.1 as _ };
+        Ok(rustix::fs::futimens(
+            file,
+            &rustix::fs::Timestamps { last_access: time, last_modification: time },
+        )?)
+    }
+}
+
+/// A USB stick or a NAS may have no owners and modes.
+fn where_possible(given: io::Result<()>) -> io::Result<()> {
+    given.or_else(|e| if e.kind() == io::ErrorKind::PermissionDenied { Ok(()) } else { Err(e) })
+}
+
+fn unwritable(path: &Path) -> String {
+    format!("can't write the copy of {path:?}")
+}

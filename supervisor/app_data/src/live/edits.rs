@@ -1,0 +1,318 @@
+//! Finds and sends what has changed in a folder since the last `apply`. The volume has a record of each entry as it was
+//! sent, so three versions are compared: that one, this machine's and the app's. Record and plan are files with a line
+//! for each entry, in the order of the walk, so neither is ever in memory.
+
+use super::asking::{UnexpectedAnswer, entry_at, volume_facts};
+use super::copy_out::read_file;
+use super::followed::{FolderBeginning, FollowedFolder};
+use super::upload::{Upload, UploadOutcome};
+use super::writers::open_for_writing;
+use crate::attributes::RawPath;
+use crate::entry_version::{EntryVersion, modified};
+use crate::live_orders::{ENTRIES_MAX, LiveAnswer, LiveOrder, PlacingTerms};
+use crate::sender::Destination;
+use crate::some_paths::SomePaths;
+use crate::source::{DataSource, OpenSource, SourceEntry, WalkStep};
+use anyhow::{Context as _, bail, ensure};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
+use std::fs::File;
+use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
+use std::path::{Path, PathBuf};
+use thermidor_model::spec::APP_RECORDS;
+
+#[derive(Serialize, Deserialize)]
+struct SentEntry {
+    path: RawPath,
+    version: EntryVersion,
+    /// It was missing at the last `apply`. It is remembered, so that another copy of the folder does not send it again.
+    is_gone: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PlannedEntry {
+    sent: SentEntry,
+    edit: Option<PlannedEdit>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PlannedEdit {
+    here: EntryVersion,
+    in_app: EntryVersion,
+    is_conflict: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct EditSummary {
+    pub added: SomePaths,
+    pub changed: SomePaths,
+    /// The app's version is not the one that was sent, or this machine's is older than that.
+    pub conflicts: SomePaths,
+    /// One of those is not text. Then a program has used the folder, and its files only make sense together.
+    pub has_diverged: bool,
+    /// Deleted here. They stay in the app.
+    pub deleted: SomePaths,
+    /// Open for writing here, and left for the next time.
+    pub busy: SomePaths,
+    pub bytes: u64,
+    /// By how much the app's files grow, and the room for that.
+    pub growth_bytes: u64,
+    pub free_bytes: u64,
+}
+
+pub struct FolderEdits {
+    pub folder: FollowedFolder,
+    pub summary: EditSummary,
+    plan: File,
+    scratch: PathBuf,
+    /// The record changes even if nothing is sent.
+    is_record_stale: bool,
+}
+
+fn record_place(folder: &FollowedFolder) -> PathBuf {
+    let name = blake3::hash(folder.source.at.as_bytes()).to_hex();
+    Path::new(APP_RECORDS).join(format!("sent-1-{}.jsonl", &name[..32]))
+}
+
+fn lines<T: DeserializeOwned>(mut file: &File) -> anyhow::Result<impl Iterator<Item = anyhow::Result<T>>> {
+    file.rewind()?;
+    let parsed = |line: String| serde_json::from_str(&line).context("the record of what was sent is damaged");
+    Ok(BufReader::new(file).lines().map(move |line| parsed(line?)))
+}
+
+fn write_line(to: &mut impl Write, value: &impl Serialize) -> anyhow::Result<()> {
+    serde_json::to_writer(&mut *to, value)?;
+    Ok(to.write_all(b"\n")?)
+}
+
+fn version_here(open: &OpenSource<'_>, entry: &SourceEntry) -> anyhow::Result<EntryVersion> {
+    Ok(match open.hold(entry)? {
+        Some(held) if held.about.is_dir() => EntryVersion::Folder,
+        Some(held) if held.about.is_file() => {
+            EntryVersion::of_file(&held).with_context(|| open.unreadable(entry))?
+        }
+        _ => open.link_target(entry)?.map(RawPath::of).map_or(EntryVersion::Absent, EntryVersion::Link),
+    })
+}
+
+impl FolderEdits {
+    /// Changes nothing. `scratch` is a folder on a disk.
+    pub fn find(line: &mut dyn Destination, folder: FollowedFolder, scratch: &Path) -> anyhow::Result<Self> {
+        let (free_bytes, filled) = volume_facts(line)?;
+        let (record, place) = (tempfile::tempfile_in(scratch)?, record_place(&folder));
+        let sent_until = match (folder.beginning, entry_at(line, &place)?) {
+            (FolderBeginning::CopiedAt(time), _) => Some(time),
+            (_, Some(entry)) => {
+                ensure!(read_file(line, &place, &entry, &record)?, "another `apply` is sending its files");
+                None
+            }
+            (FolderBeginning::Copied, None) => Some(filled.unwrap_or((i64::MAX, 0))),
+            (FolderBeginning::Empty, None) => None,
+        };
+        let (source, summary) = (folder.source.clone(), EditSummary { free_bytes, ..EditSummary::default() });
+        let plan = tempfile::tempfile_in(scratch)?;
+        let mut edits =
+            Self { folder, summary, plan, scratch: scratch.into(), is_record_stale: sent_until.is_some() };
+        let (open, written) = (source.open()?, open_for_writing(&source.origin)?);
+        let (mut recorded, mut batch) = (lines::<SentEntry>(&record)?.peekable(), Vec::new());
+        open.walk(&mut |step| {
+            let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
+            let mut sent =
+                SentEntry { path: RawPath::of(&entry.at), version: EntryVersion::Absent, is_gone: false };
+            while let Some(next) =
+                recorded.next_if(|it| !it.as_ref().is_ok_and(|it| it.path.as_path() > entry.at))
+            {
+                match next? {
+                    next if next.path == sent.path => sent = next,
+                    next => edits.add(line, &mut batch, next, EntryVersion::Absent)?,
+                }
+            }
+            let is_copied = sent_until.is_some_and(|until| modified(&entry.about) <= until);
+            let here = if sent.version.describes(&entry.about) {
+                sent.version.clone()
+            } else if !is_copied && written.contains(&open.shown(entry)) {
+                edits.summary.busy.add(&edits.folder.shown(&entry.at));
+                sent.version.clone()
+            } else {
+                version_here(&open, entry)?
+            };
+            if is_copied {
+                sent.version = here.clone();
+            }
+            edits.add(line, &mut batch, sent, here)
+        })?;
+        recorded.try_for_each(|rest| edits.add(line, &mut batch, rest?, EntryVersion::Absent))?;
+        edits.plan_batch(line, &mut batch)?;
+        Ok(edits)
+    }
+
+    fn add(
+        &mut self,
+        line: &mut dyn Destination,
+        batch: &mut Vec<(SentEntry, Option<EntryVersion>)>,
+        mut sent: SentEntry,
+        here: EntryVersion,
+    ) -> anyhow::Result<()> {
+        let is_left_out =
+            || self.folder.source.left_out.iter().any(|other| sent.path.as_path().starts_with(other));
+        let is_gone = here == EntryVersion::Absent;
+        if is_gone && (sent.is_gone || sent.version == here || is_left_out()) {
+            batch.push((sent, None));
+        } else if here.is_same(&sent.version) {
+            self.is_record_stale |= sent.is_gone || sent.version != here;
+            (sent.version, sent.is_gone) = (here, false);
+            batch.push((sent, None));
+        } else {
+            batch.push((sent, Some(here)));
+        }
+        if batch.len() == ENTRIES_MAX { self.plan_batch(line, batch) } else { Ok(()) }
+    }
+
+    /// Asks for the app's versions of those entries that have changed here.
+    fn plan_batch(
+        &mut self,
+        line: &mut dyn Destination,
+        batch: &mut Vec<(SentEntry, Option<EntryVersion>)>,
+    ) -> anyhow::Result<()> {
+        let paths: Vec<_> =
+            batch.iter().filter(|(_, here)| here.is_some()).map(|(sent, _)| sent.path.clone()).collect();
+        let mut in_app =
+            match (!paths.is_empty()).then(|| LiveOrder::Versions(paths).ask(line, &[])).transpose()? {
+                Some(LiveAnswer::Versions(all)) => all.into_iter(),
+                Some(_) => bail!(UnexpectedAnswer),
+                None => Vec::new().into_iter(),
+            };
+        let mut text = Vec::new();
+        for (mut sent, here) in batch.drain(..) {
+            let edit = match here {
+                Some(here) => self.decide(line, &mut sent, here, in_app.next().ok_or(UnexpectedAnswer)?)?,
+                None => None,
+            };
+            write_line(&mut text, &PlannedEntry { sent, edit })?;
+        }
+        Ok(self.plan.write_all(&text)?)
+    }
+
+    fn decide(
+        &mut self,
+        line: &mut dyn Destination,
+        sent: &mut SentEntry,
+        here: EntryVersion,
+        in_app: EntryVersion,
+    ) -> anyhow::Result<Option<PlannedEdit>> {
+        let (shown, summary) = (self.folder.shown(sent.path.as_path()), &mut self.summary);
+        let is_new = in_app == EntryVersion::Absent;
+        sent.is_gone = here == EntryVersion::Absent;
+        if sent.is_gone {
+            if !is_new {
+                summary.deleted.add(&shown);
+            }
+            self.is_record_stale = true;
+            return Ok(None);
+        }
+        // The second: the app has consumed it, and here it has only got a new time.
+        if here.is_same(&in_app) || (is_new && here.resembles(&sent.version)) {
+            (sent.version, self.is_record_stale) = (here, true);
+            return Ok(None);
+        }
+        let is_conflict = !is_new
+            && (!in_app.is_same(&sent.version)
+                || here.is_older_than(&sent.version)
+                || (in_app.is_binary() && has_sqlite_log(line, sent.path.as_path())?));
+        match (is_conflict, is_new) {
+            (true, _) => summary.conflicts.add(&shown),
+            (false, true) => summary.added.add(&shown),
+            (false, false) => summary.changed.add(&shown),
+        }
+        summary.has_diverged |= is_conflict && (here.is_binary() || in_app.is_binary());
+        summary.bytes += here.size();
+        summary.growth_bytes += here.size().saturating_sub(in_app.size());
+        Ok(Some(PlannedEdit { here, in_app, is_conflict }))
+    }
+
+    /// Whether [`Self::send`] would change the app's files.
+    pub fn sends_files(&self, overwrites: bool) -> bool {
+        let EditSummary { added, changed, conflicts, has_diverged, .. } = &self.summary;
+        (overwrites && !conflicts.is_empty()) || (!has_diverged && added.count + changed.count > 0)
+    }
+
+    /// Sends the edits and records them. Returns those that stay behind because either side has changed since [`Self::find`].
+    pub fn send(&self, line: &mut dyn Destination, overwrites: bool) -> anyhow::Result<SomePaths> {
+        let mut missed = SomePaths::default();
+        if !self.sends_files(overwrites) && !self.is_record_stale {
+            return Ok(missed);
+        }
+        let is_due = |edit: &PlannedEdit| overwrites || !(edit.is_conflict || self.summary.has_diverged);
+        let (open, mut outdated, mut unplaced, mut reached) =
+            (self.folder.source.open()?, HashSet::new(), HashSet::new(), PathBuf::new());
+        let mut note = |entry: &SourceEntry, outcome| {
+            match outcome {
+                UploadOutcome::Placed => reached.clone_from(&entry.at),
+                _ => _ = unplaced.insert(entry.at.clone()),
+            }
+            Ok(())
+        };
+        let uploaded = Upload::run(line, &open, &mut note, |upload| {
+            for planned in lines::<PlannedEntry>(&self.plan)? {
+                let PlannedEntry { sent, edit } = planned?;
+                let (Some(edit), at) = (edit.filter(is_due), sent.path.as_path()) else { continue };
+                let is_mounted = at == Path::new(&self.folder.source.at);
+                match open.entry(at)?.filter(|it| !it.about.is_file() || edit.here.describes(&it.about)) {
+                    Some(entry) => upload.add(
+                        &entry,
+                        at,
+                        PlacingTerms { expected: Some(edit.in_app), keeps_owner: false, is_mounted },
+                    )?,
+                    None => _ = outdated.insert(at.to_owned()),
+                }
+            }
+            Ok(())
+        });
+        // Also after a failure: the app may consume what has arrived.
+        let recorded = self.record(line, |at, edit| {
+            let is_missed = outdated.contains(at) || unplaced.contains(at);
+            if is_missed {
+                missed.add(&self.folder.shown(at));
+            }
+            is_due(edit) && !is_missed && at <= reached
+        });
+        uploaded.and(recorded).map(|()| missed)
+    }
+
+    fn record(
+        &self,
+        line: &mut dyn Destination,
+        mut has_arrived: impl FnMut(&Path, &PlannedEdit) -> bool,
+    ) -> anyhow::Result<()> {
+        let file = tempfile::NamedTempFile::new_in(&self.scratch)?;
+        let mut record = BufWriter::new(file.as_file());
+        for planned in lines::<PlannedEntry>(&self.plan)? {
+            let PlannedEntry { mut sent, edit } = planned?;
+            if let Some(edit) = edit.filter(|edit| has_arrived(sent.path.as_path(), edit)) {
+                sent.version = edit.here;
+            }
+            if sent.version != EntryVersion::Absent {
+                write_line(&mut record, &sent)?;
+            }
+        }
+        record.flush()?;
+        let source =
+            DataSource { at: String::new(), origin: file.path().into(), left_out: Default::default() };
+        let (open, unrecorded) = (source.open()?, "can't record what was sent");
+        let entry = open.entry(Path::new(""))?.context(unrecorded)?;
+        let mut check =
+            |_: &SourceEntry, outcome| (outcome == UploadOutcome::Placed).then_some(()).context(unrecorded);
+        Upload::run(line, &open, &mut check, |upload| {
+            upload.add(&entry, &record_place(&self.folder), PlacingTerms::default())
+        })
+    }
+}
+
+/// SQLite keeps the app's latest changes beside the database, which then looks untouched.
+fn has_sqlite_log(line: &mut dyn Destination, database: &Path) -> anyhow::Result<bool> {
+    const NAME_MAX: usize = 255;
+    let mut name = database.file_name().unwrap_or_default().to_owned();
+    name.push("-wal");
+    Ok(name.len() <= NAME_MAX && entry_at(line, &database.with_file_name(name))?.is_some())
+}

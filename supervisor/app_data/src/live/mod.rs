@@ -1,0 +1,11 @@
+//! Files that go into and out of a volume which its app already uses: `thermidor cp`, and the edits that `apply` sends.
+
+pub mod asking;
+pub mod container_paths;
+pub mod copy_in;
+pub mod copy_out;
+pub mod edits;
+pub mod followed;
+mod upload;
+pub mod volume_end;
+pub mod writers;

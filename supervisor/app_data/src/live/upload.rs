@@ -1,0 +1,121 @@
+//! Sends entries to a volume in batches. The app sees a file only when it is whole and durable.
+
+use super::asking::UnexpectedAnswer;
+use crate::attributes::{FileAttributes, RawPath};
+use crate::live_orders::{
+    BYTES_MAX, ENTRIES_MAX, LiveAnswer, LiveOrder, PlacedBody, Placement, PlacingTerms, StagedPiece,
+};
+use crate::protocol::{CopyOrder, PIECE_MAX};
+use crate::sender::Destination;
+use crate::source::{OpenSource, SourceEntry, is_unchanged};
+use crate::volume_files::{open_file, read_piece};
+use anyhow::{Context as _, bail};
+use std::hash::{BuildHasher, RandomState};
+use std::mem::take;
+use std::path::Path;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UploadOutcome {
+    Placed,
+    /// The app has something else there than was expected.
+    InTheWay,
+    /// Its source changed while it was read.
+    Changing,
+    /// A socket, pipe or device.
+    Special,
+}
+
+type OutcomeListener<'a> = dyn FnMut(&SourceEntry, UploadOutcome) -> anyhow::Result<()> + 'a;
+
+pub struct Upload<'a> {
+    line: &'a mut dyn Destination,
+    source: &'a OpenSource<'a>,
+    listener: &'a mut OutcomeListener<'a>,
+    id: u64,
+    step: u64,
+    files: u64,
+    sent_bytes: u64,
+    pieces: Vec<StagedPiece>,
+    bytes: Vec<u8>,
+    complete: Vec<(SourceEntry, Placement)>,
+}
+
+impl<'a> Upload<'a> {
+    /// Sends what `fill` adds. The listener hears once of each entry.
+    pub fn run(
+        line: &'a mut dyn Destination,
+        source: &'a OpenSource<'a>,
+        listener: &'a mut OutcomeListener<'a>,
+        fill: impl FnOnce(&mut Self) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let id = RandomState::new().hash_one(std::process::id());
+        let (pieces, bytes, complete) = Default::default();
+        let mut upload =
+            Self { line, source, listener, id, step: 0, files: 0, sent_bytes: 0, pieces, bytes, complete };
+        let sent = fill(&mut upload).and_then(|()| upload.flush());
+        if upload.step > 0 {
+            let _discarded_later_as_abandoned =
+                upload.line.ask(CopyOrder::Live(LiveOrder::Discard { upload: id }), &[]);
+        }
+        sent
+    }
+
+    pub fn add(&mut self, entry: &SourceEntry, to: &Path, terms: PlacingTerms) -> anyhow::Result<()> {
+        let body = match entry.about.file_type() {
+            kind if kind.is_dir() => Some(PlacedBody::Folder),
+            kind if kind.is_file() => self.stage(entry)?,
+            kind if kind.is_symlink() => {
+                self.source.link_target(entry)?.map(RawPath::of).map(PlacedBody::Link)
+            }
+            _ => return (self.listener)(entry, UploadOutcome::Special),
+        };
+        let Some(body) = body else { return (self.listener)(entry, UploadOutcome::Changing) };
+        let attributes = FileAttributes::plain(&entry.about);
+        self.complete.push((entry.clone(), Placement { path: RawPath::of(to), body, attributes, terms }));
+        if self.complete.len() >= ENTRIES_MAX { self.flush() } else { Ok(()) }
+    }
+
+    /// `None`: it has changed meanwhile.
+    fn stage(&mut self, entry: &SourceEntry) -> anyhow::Result<Option<PlacedBody>> {
+        let source = self.source;
+        let unreadable = || source.unreadable(entry);
+        let Some(held) = source.hold(entry)? else { return Ok(None) };
+        let (file, size) = (open_file(&held).with_context(unreadable)?, entry.about.len());
+        self.files += 1;
+        for offset in (0..size.max(1)).step_by(PIECE_MAX as usize) {
+            let bytes = read_piece(&file, offset, PIECE_MAX.min(size - offset)).with_context(unreadable)?;
+            if !is_unchanged(&file, entry).with_context(unreadable)? {
+                return Ok(None);
+            }
+            if (self.bytes.len() + bytes.len()) as u64 > BYTES_MAX {
+                self.flush()?;
+            }
+            self.pieces.push(StagedPiece { number: self.files, offset, length: bytes.len() as u64 });
+            self.bytes.extend_from_slice(&bytes);
+        }
+        Ok(Some(PlacedBody::Staged(self.files)))
+    }
+
+    fn flush(&mut self) -> anyhow::Result<()> {
+        if self.pieces.is_empty() && self.complete.is_empty() {
+            return Ok(());
+        }
+        self.step += 1;
+        let (upload, step) = (self.id, self.step);
+        LiveOrder::Stage { upload, step, pieces: take(&mut self.pieces) }.ask(self.line, &self.bytes)?;
+        self.sent_bytes += self.bytes.len() as u64;
+        self.line.show_progress(self.sent_bytes);
+        self.bytes.clear();
+        if self.complete.is_empty() {
+            return Ok(());
+        }
+        let (sources, entries): (Vec<_>, Vec<_>) = take(&mut self.complete).into_iter().unzip();
+        let placed = match (LiveOrder::Place { upload, step, entries }).ask(self.line, &[])? {
+            LiveAnswer::Placed(placed) if placed.len() == sources.len() => placed,
+            _ => bail!(UnexpectedAnswer),
+        };
+        sources.iter().zip(placed).try_for_each(|(entry, is_placed)| {
+            (self.listener)(entry, if is_placed { UploadOutcome::Placed } else { UploadOutcome::InTheWay })
+        })
+    }
+}

@@ -1,0 +1,246 @@
+//! Carries out a [`LiveOrder`] in a volume. The app may change anything there at any moment, so no link is followed.
+
+use crate::attributes::{FileAttributes, FileTime, RawPath};
+use crate::entry_version::{EntryVersion, link_target, modified};
+use crate::live_orders::{
+    BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, LiveAnswer, LiveOrder, PlacedBody, Placement,
+    StagedPiece, WantedPiece,
+};
+use crate::placing;
+use crate::volume_files::{make_folder, open_file, read_piece, sync_volume, write_sparsely};
+use anyhow::{Context as _, bail, ensure};
+use rustix::fs::{CWD, RawDir, RenameFlags, SeekFrom};
+use rustix::io::Errno;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::mem::MaybeUninit;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::spec::APP_RECORDS;
+
+/// Among the records: a folder for each upload.
+const UPLOADS: &str = "uploads";
+
+/// In such a folder: its length is the last step. So an upload notices if a restore has taken its files away.
+const STEP: &str = "step";
+
+/// An upload that has been idle for so long has lost its command.
+const ABANDONED: Duration = Duration::from_secs(900);
+
+pub fn answer(root: &OpenFolder, order: LiveOrder, bytes: &[u8]) -> anyhow::Result<LiveAnswer> {
+    Ok(match order {
+        LiveOrder::ImageVolumes => bail!("only the container engine knows the volumes of images"),
+        LiveOrder::Facts => {
+            discard_abandoned(root)?;
+            let space = rustix::fs::fstatvfs(root.as_file())?;
+            LiveAnswer::Facts { free_bytes: space.f_bavail * space.f_frsize, filled: filled(root)? }
+        }
+        LiveOrder::Versions(paths) => {
+            let all = paths.iter().map(|path| EntryVersion::at(root, path.as_path()));
+            LiveAnswer::Versions(all.collect::<io::Result<_>>()?)
+        }
+        LiveOrder::Entry(path) => LiveAnswer::Entry(entry(root, path.as_path())?),
+        LiveOrder::List { path, from } => list(&root.existing_folder(path.as_path())?, from)?,
+        LiveOrder::Read(pieces) => {
+            let total = pieces.iter().fold(0, |sum, piece| piece.length.saturating_add(sum));
+            ensure!(total <= BYTES_MAX, "{total} bytes are too many for one answer");
+            LiveAnswer::Pieces(pieces.iter().map(|piece| read(root, piece)).collect::<io::Result<_>>()?)
+        }
+        LiveOrder::Stage { upload, step, pieces } => {
+            let staging = staging(root, upload, step.saturating_sub(1))?;
+            stage(&staging, &pieces, bytes)?;
+            open_or_create(&staging, STEP)?.set_len(step)?;
+            sync_volume(root)?;
+            LiveAnswer::Done
+        }
+        LiveOrder::Place { upload, step, entries } => {
+            let staging = staging(root, upload, step)?;
+            let placed = entries.iter().map(|it| {
+                place(root, &staging, it)
+                    .with_context(|| format!("can't put {:?} into the volume", it.path.as_path()))
+            });
+            let placed = placed.collect::<anyhow::Result<_>>()?;
+            sync_volume(root)?;
+            LiveAnswer::Placed(placed)
+        }
+        LiveOrder::Discard { upload } => {
+            if let Some(all) = root.folder(uploads())? {
+                remove(&all.entry(upload.to_string()))?;
+            }
+            LiveAnswer::Done
+        }
+    })
+}
+
+fn uploads() -> PathBuf {
+    Path::new(APP_RECORDS).join(UPLOADS)
+}
+
+fn discard_abandoned(root: &OpenFolder) -> io::Result<()> {
+    let Some(all) = root.folder(uploads())? else { return Ok(()) };
+    for name in all.names()? {
+        let last = all.hold(Path::new(&name).join(STEP)).or_else(|_| all.hold(&name))?;
+        if last.about.modified()?.elapsed().is_ok_and(|idle| idle > ABANDONED) {
+            remove(&all.entry(name))?;
+        }
+    }
+    Ok(())
+}
+
+fn filled(root: &OpenFolder) -> io::Result<Option<FileTime>> {
+    let Some(records) = root.folder(APP_RECORDS)? else { return Ok(None) };
+    if let Some(about) = records.about(placing::RECORD)? {
+        return Ok(Some(modified(&about)));
+    }
+    // Not every file system knows when a folder was created.
+    let created =
+        records.as_file().metadata()?.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    Ok(created.map(|at| (at.as_secs() as i64, at.subsec_nanos().into())))
+}
+
+fn entry(folder: &OpenFolder, path: &Path) -> io::Result<Option<ListedEntry>> {
+    let about = match folder.hold(path) {
+        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(e) if Errno::from_io_error(&e) == Some(Errno::LOOP) => {
+            return Err(io::Error::other(
+                "the path leads through a link, which is not followed: give the real path",
+            ));
+        }
+        held => held?.about,
+    };
+    let kind = match about.file_type() {
+        kind if kind.is_dir() => ListedKind::Folder,
+        kind if kind.is_file() => ListedKind::File { size: about.len(), inode: about.ino() },
+        kind if kind.is_symlink() => ListedKind::Link(link_target(folder, path)?),
+        _ => ListedKind::Special,
+    };
+    let name = RawPath::of(path.file_name().unwrap_or_default());
+    Ok(Some(ListedEntry { name, kind, attributes: FileAttributes::plain(&about) }))
+}
+
+/// Goes on at the file system's own position, so a large folder is read only once.
+fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveAnswer> {
+    rustix::fs::seek(folder.as_file(), SeekFrom::Start(from))?;
+    let mut buffer = [MaybeUninit::uninit(); 8192];
+    let (mut names, mut entries) = (RawDir::new(folder.as_file(), &mut buffer), Vec::new());
+    while let Some(found) = names.next().transpose()? {
+        let name = found.file_name().to_bytes();
+        if !matches!(name, b"." | b"..") {
+            entries.extend(entry(folder, Path::new(OsStr::from_bytes(name)))?);
+        }
+        if entries.len() == ENTRIES_MAX {
+            return Ok(LiveAnswer::Listed { entries, next: Some(found.next_entry_cookie()) });
+        }
+    }
+    Ok(LiveAnswer::Listed { entries, next: None })
+}
+
+fn read(root: &OpenFolder, piece: &WantedPiece) -> io::Result<Option<SharedBytes>> {
+    let held = match root.hold(piece.path.as_path()) {
+        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+        held => held?,
+    };
+    if !held.about.is_file() || held.about.ino() != piece.inode {
+        return Ok(None);
+    }
+    let file = open_file(&held)?;
+    let bytes = read_piece(&file, piece.offset, piece.length)?;
+    let is_whole = bytes.len() as u64 == piece.length && modified(&file.metadata()?) == piece.modified;
+    Ok(is_whole.then(|| bytes.into()))
+}
+
+/// The folder of an upload that must have come so far.
+fn staging(root: &OpenFolder, upload: u64, step: u64) -> anyhow::Result<OpenFolder> {
+    let folder = make_folder(root, &uploads().join(upload.to_string()))?;
+    rustix::fs::fchmod(folder.as_file(), rustix::fs::Mode::RWXU).map_err(io::Error::from)?;
+    let reached = folder.about(STEP)?.map_or(0, |about| about.len());
+    ensure!(reached >= step, "the volume no longer has the beginning of this copy: run the command again");
+    Ok(folder)
+}
+
+fn open_or_create(staging: &OpenFolder, name: &str) -> io::Result<File> {
+    match File::create_new(staging.entry(name)) {
+        Err(e) if e.kind() == ErrorKind::AlreadyExists => staging.file(name, true),
+        created => created,
+    }
+}
+
+fn stage(staging: &OpenFolder, pieces: &[StagedPiece], mut bytes: &[u8]) -> anyhow::Result<()> {
+    for piece in pieces {
+        let now = bytes.split_off(..usize::try_from(piece.length)?).context("the request lacks bytes")?;
+        write_sparsely(&open_or_create(staging, &piece.number.to_string())?, piece.offset, now)?;
+    }
+    Ok(())
+}
+
+/// Opens a folder. One that is missing is created with the owner and mode of the one above it.
+fn folder_like_parent(root: &OpenFolder, path: &Path) -> anyhow::Result<OpenFolder> {
+    if let Some(folder) = root.folder(path)? {
+        return Ok(folder);
+    }
+    let (above, name) = path.parent().zip(path.file_name()).context("it has no name")?;
+    let above = folder_like_parent(root, above)?;
+    ensure!(above.about(name)?.is_none(), "{name:?} is a file or a link there, not a folder");
+    let folder = make_folder(&above, Path::new(name))?;
+    let like = FileAttributes::plain(&above.as_file().metadata()?);
+    like.give_to(&folder.hold("")?, like.modified)?;
+    Ok(folder)
+}
+
+fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Result<bool> {
+    let path = it.path.as_path();
+    let staged = match &it.body {
+        PlacedBody::Staged(number) if staging.about(number.to_string())?.is_none() => return Ok(true),
+        PlacedBody::Staged(number) => number.to_string(),
+        PlacedBody::Folder if root.folder(path)?.is_some() => return Ok(true),
+        body => {
+            let next = staging.entry("next");
+            remove(&next)?;
+            match body {
+                PlacedBody::Link(target) => std::os::unix::fs::symlink(target.as_path(), next)?,
+                _ => fs::create_dir(next)?,
+            }
+            "next".to_owned()
+        }
+    };
+    if let Some(expected) = &it.terms.expected
+        && !EntryVersion::at(root, path)?.is_same(expected)
+    {
+        return Ok(false);
+    }
+    let (above, name) = path.parent().zip(path.file_name()).context("it has no name")?;
+    let folder = folder_like_parent(root, above)?;
+    let present = folder.about(name)?;
+    if let Some(present) = &present {
+        ensure!(!present.is_dir(), "the app has a folder there");
+        ensure!(!matches!(it.body, PlacedBody::Folder), "the app has a file or a link there");
+    }
+    let model = present.clone().or(Some(folder.as_file().metadata()?).filter(|about| about.uid() != 0));
+    let owner =
+        model.filter(|_| !it.terms.keeps_owner).map_or(it.attributes.owner, |it| (it.uid(), it.gid()));
+    let attributes = FileAttributes { owner, ..it.attributes.clone() };
+    if it.terms.is_mounted && present.is_some() {
+        let held = folder.hold(name)?;
+        ensure!(held.about.is_file(), "it is not a file there");
+        let mut file = File::options().write(true).open(held.path())?;
+        let length = io::copy(&mut staging.file(&staged, false)?, &mut file)?;
+        file.set_len(length)?;
+        attributes.give_to(&held, attributes.modified)?;
+        file.sync_all()?;
+        remove(&staging.entry(staged))?;
+        return Ok(true);
+    }
+    attributes.give_to(&staging.hold(&staged)?, attributes.modified)?;
+    let is_new = it.terms.expected == Some(EntryVersion::Absent);
+    let flags = if is_new { RenameFlags::NOREPLACE } else { RenameFlags::empty() };
+    match rustix::fs::renameat_with(CWD, staging.entry(staged), CWD, folder.entry(name), flags) {
+        Ok(()) => Ok(true),
+        Err(Errno::EXIST) => Ok(false),
+        Err(e) => Err(io::Error::from(e).into()),
+    }
+}

@@ -1,0 +1,137 @@
+//! What the command line asks of a volume that is in use. The daemon remembers nothing between two orders, and each can
+//! be repeated, also on the radiator to which the app has moved meanwhile. Paths are those in the volume.
+
+use crate::attributes::{FileAttributes, FileTime, RawPath};
+use crate::entry_version::EntryVersion;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::spec::PartName;
+
+/// Most entries in one order or answer.
+pub const ENTRIES_MAX: usize = 512;
+
+/// Most bytes of files in one order or answer.
+pub const BYTES_MAX: u64 = 4 << 20;
+
+/// For each part, the paths in its container that its image declares as volumes, and their places in the app's volume.
+pub type ImageVolumes = BTreeMap<PartName, BTreeMap<String, String>>;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LiveOrder {
+    /// Any radiator that has the app's containers answers this one, without the volume.
+    ImageVolumes,
+    Facts,
+    Versions(Vec<RawPath>),
+    Entry(RawPath),
+    /// The next entries of a folder, from a position that the last answer has given, or 0.
+    List {
+        path: RawPath,
+        from: u64,
+    },
+    Read(Vec<WantedPiece>),
+    /// Writes the bytes that follow to numbered files which no part sees, and makes them durable. Steps count from 1.
+    Stage {
+        upload: u64,
+        step: u64,
+        pieces: Vec<StagedPiece>,
+    },
+    /// Moves entries to their places. A file that is no longer staged was placed before, and the app may have consumed it.
+    Place {
+        upload: u64,
+        step: u64,
+        entries: Vec<Placement>,
+    },
+    Discard {
+        upload: u64,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LiveAnswer {
+    Done,
+    ImageVolumes(ImageVolumes),
+    /// `filled` is when data was last copied into the volume for an app that waited, or else when the app first started.
+    Facts {
+        free_bytes: u64,
+        filled: Option<FileTime>,
+    },
+    Versions(Vec<EntryVersion>),
+    Entry(Option<ListedEntry>),
+    /// Without `next` the folder has no more.
+    Listed {
+        entries: Vec<ListedEntry>,
+        next: Option<u64>,
+    },
+    /// `None`: the file has changed since it was listed.
+    Pieces(Vec<Option<SharedBytes>>),
+    /// For each entry; `false`: what is there is not what was expected, and stays.
+    Placed(Vec<bool>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedEntry {
+    pub name: RawPath,
+    pub kind: ListedKind,
+    /// Without the extended ones.
+    pub attributes: FileAttributes,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ListedKind {
+    Folder,
+    File { size: u64, inode: u64 },
+    Link(RawPath),
+    Special,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct WantedPiece {
+    pub path: RawPath,
+    pub inode: u64,
+    pub modified: FileTime,
+    pub offset: u64,
+    pub length: u64,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct StagedPiece {
+    pub number: u64,
+    pub offset: u64,
+    pub length: u64,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Placement {
+    pub path: RawPath,
+    pub body: PlacedBody,
+    pub attributes: FileAttributes,
+    pub terms: PlacingTerms,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PlacedBody {
+    Folder,
+    Staged(u64),
+    Link(RawPath),
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct PlacingTerms {
+    /// What it may replace; `None`: any file or link.
+    pub expected: Option<EntryVersion>,
+    /// Else it gets the owner of the file that it replaces, or of its folder unless that is root.
+    pub keeps_owner: bool,
+    /// A part mounts this very file, and would not see another one under its name.
+    pub is_mounted: bool,
+}
+
+impl LiveOrder {
+    pub fn writes(&self) -> bool {
+        matches!(self, Self::Stage { .. } | Self::Place { .. })
+    }
+}

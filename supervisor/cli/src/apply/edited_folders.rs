@@ -1,0 +1,186 @@
+//! Shows and sends what was edited in the folders that apps have as their data.
+
+use crate::arguments::refused;
+use crate::data_copy::CopyConnection;
+use crate::output::confirmed;
+use std::path::PathBuf;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::format::bytes;
+use thermidor_app_data::live::edits::FolderEdits;
+use thermidor_app_data::live::followed::FollowedFolder;
+use thermidor_app_data::media::{LARGE_BYTES, MediaFolder, host_advice};
+use thermidor_host::paths::Paths;
+use thermidor_model::{Feature, ServiceName, State};
+use thermidor_yaml::{Change, Kind};
+
+/// How long to wait for an app's volume. `apply` may be what mends an app that has none.
+const LOOK_PATIENCE: Duration = Duration::from_secs(30);
+const SEND_PATIENCE: Duration = Duration::from_secs(120);
+
+pub struct FollowedApp {
+    pub name: ServiceName,
+    /// The folder of its Compose file.
+    pub project: PathBuf,
+    pub folders: Vec<FollowedFolder>,
+}
+
+struct EditedFolder {
+    app: ServiceName,
+    edits: FolderEdits,
+    overwrites: bool,
+}
+
+#[derive(Default)]
+pub struct EditedFolders(Vec<EditedFolder>);
+
+impl EditedFolders {
+    /// An app that can't be asked gets a warning, and its edits wait for the next `apply`.
+    pub fn find(paths: &Paths, state: &State, apps: &[FollowedApp], overwritten: &[ServiceName]) -> Self {
+        let (mut all, mut patience) = (Vec::new(), LOOK_PATIENCE);
+        for app in apps.iter().filter(|app| !app.folders.is_empty()) {
+            let mut line = CopyConnection::waiting(paths, &app.name, 0, patience);
+            let overwrites = overwritten.contains(&app.name);
+            for folder in &app.folders {
+                match app.edits(paths, state, folder, &mut line) {
+                    Ok(edits) => all.push(EditedFolder { app: app.name.clone(), edits, overwrites }),
+                    Err(e) => {
+                        eprintln!("warning: {}: edits in {} are not sent: {e:#}", app.name, folder.name)
+                    }
+                }
+            }
+            // Without a majority every app would take as long.
+            if line.has_given_up() {
+                patience = LOOK_PATIENCE / 6;
+            }
+        }
+        Self(all)
+    }
+
+    pub fn sends_files(&self) -> bool {
+        self.0.iter().any(|it| it.edits.sends_files(it.overwrites))
+    }
+
+    pub fn changes(&self) -> Vec<Change> {
+        let mut all = Vec::new();
+        for it in self.0.iter().filter(|it| it.edits.sends_files(it.overwrites)) {
+            let summary = &it.edits.summary;
+            let replaced = it.overwrites.then_some((
+                Kind::Changed,
+                &summary.conflicts,
+                "replaces the app's own version",
+            ));
+            let rows = [(Kind::Added, &summary.added, ""), (Kind::Changed, &summary.changed, "")]
+                .into_iter()
+                .chain(replaced);
+            all.extend(rows.filter(|(_, files, _)| !files.is_empty()).map(|(kind, files, consequence)| {
+                Change {
+                    kind,
+                    what: format!("apps.{}.data", it.app),
+                    from: String::new(),
+                    to: files.to_string(),
+                    consequence: consequence.into(),
+                    loses: false,
+                }
+            }));
+        }
+        all
+    }
+
+    /// Warns of what is not sent. With `may_ask`, a person on a terminal decides about conflicts.
+    pub fn settle(&mut self, may_ask: bool) -> Result<(), CommandError> {
+        for EditedFolder { app, edits, overwrites } in &mut self.0 {
+            let summary = &edits.summary;
+            if !summary.deleted.is_empty() {
+                eprintln!(
+                    "warning: {app} keeps what was deleted here: {}. To delete it there too, run `rm` with `thermidor exec`",
+                    summary.deleted
+                );
+            }
+            if !summary.busy.is_empty() {
+                eprintln!(
+                    "warning: {app}: not sent, because a program here is still writing: {}",
+                    summary.busy
+                );
+            }
+            if summary.conflicts.is_empty() || *overwrites {
+                continue;
+            }
+            eprintln!(
+                "warning: {app} keeps its own version of {}, which has changed both there and here. `thermidor cp \
+                 {app}:PATH .` fetches the app's; `thermidor apply --overwrite {app}` replaces it with yours",
+                summary.conflicts
+            );
+            if summary.has_diverged {
+                eprintln!(
+                    "warning: {app}: nothing else in {} is sent either: it may hold a database, which a mix of two versions would damage",
+                    edits.folder.name
+                );
+            }
+            *overwrites = may_ask && confirmed("Replace the app's version with yours?")?;
+        }
+        Ok(())
+    }
+
+    /// One folder's failure does not hold up the others.
+    pub fn send(self, paths: &Paths) -> Result<(), CommandError> {
+        let mut failures = Vec::new();
+        for EditedFolder { app, edits, overwrites } in self.0 {
+            let mut line = CopyConnection::waiting(paths, &app, edits.summary.bytes, SEND_PATIENCE);
+            let (sent, folder) = (edits.send(&mut line, overwrites), &edits.folder.name);
+            line.end_stage();
+            match (sent, edits.sends_files(overwrites)) {
+                (Ok(_), false) => {}
+                (Err(e), false) => eprintln!("warning: {app}: can't record the state of {folder}: {e:#}"),
+                (Ok(missed), true) if missed.is_empty() => eprintln!(
+                    "{app} has the edits in {folder}. If it reads them only when it starts, run `thermidor restart {app}`."
+                ),
+                (Ok(missed), true) => {
+                    failures.push(format!("{app}: not sent, because they changed meanwhile: {missed}"))
+                }
+                (Err(e), true) => failures.push(format!("{app} lacks edits in {folder}: {e:#}")),
+            }
+        }
+        match failures.is_empty() {
+            true => Ok(()),
+            false => {
+                Err(refused(failures.join("\n"))
+                    .with_hint("the rest is applied; run `thermidor apply` again"))
+            }
+        }
+    }
+}
+
+impl FollowedApp {
+    fn edits(
+        &self,
+        paths: &Paths,
+        state: &State,
+        folder: &FollowedFolder,
+        line: &mut CopyConnection<'_>,
+    ) -> anyhow::Result<FolderEdits> {
+        let (name, origin) = (&self.name, &folder.source.origin);
+        anyhow::ensure!(state.has(Feature::LivingApps), "a radiator has an older version: upgrade it first");
+        anyhow::ensure!(
+            !state.is_restoring(name) && !state.is_between_versions(name) && !state.awaits_data(name),
+            "a restore, an update or a copy is under way: run `thermidor apply` again after it"
+        );
+        let edits = FolderEdits::find(line, folder.clone(), &paths.data)?;
+        let (more, free) = (edits.summary.growth_bytes, edits.summary.free_bytes);
+        let content = state.declared_app(name).and_then(|app| app.contents.get(&folder.source.at));
+        if more >= LARGE_BYTES
+            && let Some(media) =
+                MediaFolder::recognise(origin, &self.project, more, content.is_some_and(|it| it.read_only))?
+        {
+            anyhow::bail!("{}. To copy the new files all the same, use `thermidor cp`", media.advice());
+        }
+        anyhow::ensure!(
+            more <= free,
+            "they need {}, and the volume has {} free. {}. Or raise the app's `size:`, and apply again once it has grown",
+            bytes(more),
+            bytes(free),
+            host_advice(origin)
+        );
+        Ok(edits)
+    }
+}
