@@ -106,9 +106,18 @@ impl Options {
     }
 
     /// Uses a seed with the stand-ins for the images of `examples/apps/`.
-    pub fn with_stand_ins(mut self, say: &dyn Fn(&str)) -> Result<Self, LabError> {
-        let images = stand_ins::stand_ins();
-        self.seed = Some(images::seed_apart(&self.base, "stand-ins", &images, &self.reaper(), say)?);
+    pub fn with_stand_ins(self, say: &dyn Fn(&str)) -> Result<Self, LabError> {
+        self.with_images_apart("stand-ins", &stand_ins::stand_ins(), say)
+    }
+
+    /// For large images that few labs need: they are kept in a folder of their own.
+    pub fn with_images_apart(
+        mut self,
+        folder: &str,
+        images: &[images::Image],
+        say: &dyn Fn(&str),
+    ) -> Result<Self, LabError> {
+        self.seed = Some(images::seed_apart(&self.base, folder, images, &self.reaper(), say)?);
         Ok(self)
     }
 }

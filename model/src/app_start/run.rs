@@ -176,6 +176,17 @@ impl AppRun {
         }
     }
 
+    /// A part's container is to be replaced: it starts again, also if it had ended for good.
+    pub fn note_replacement(&mut self, part: &str) {
+        let Some(record) = self.parts.get_mut(part) else { return };
+        (record.has_completed, record.lacks_test, record.failures) = (false, false, 0);
+        match record.stage {
+            PartStage::Running => record.is_being_stopped = true,
+            PartStage::Succeeded | PartStage::Failed => record.interrupt(),
+            PartStage::Unstarted => {}
+        }
+    }
+
     /// A part could not be started. It is tried again after a pause.
     pub fn note_refusal(&mut self, part: &str, why: &str, now_ms: u64) {
         let record = self.parts.entry(part.to_owned()).or_default();

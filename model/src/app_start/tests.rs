@@ -121,6 +121,19 @@ fn parts_start_together_as_soon_as_their_conditions_are_met() {
 }
 
 #[test]
+fn replaced_parts_start_again_in_their_order_and_the_others_keep_running() {
+    let mut tried = TriedApp::running();
+    tried.run.note_replacement("migrate");
+    tried.run.note_replacement("web");
+    assert_eq!(tried.decide().stop, BTreeSet::from(["web".to_owned()]));
+    assert_eq!(tried.obey(), ["migrate"]);
+    assert!(tried.obey().is_empty());
+    tried.end("migrate", 0);
+    assert_eq!(tried.obey(), ["web"]);
+    assert_eq!(Vec::from_iter(tried.app.needed_by("web")), ["cache", "db", "migrate"]);
+}
+
+#[test]
 fn a_job_runs_once_for_each_start_of_the_app_and_not_for_one_of_the_daemon() {
     let mut tried = TriedApp::usual(Restart::OnFailure);
     tried.obey();

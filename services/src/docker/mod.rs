@@ -37,6 +37,7 @@ mod stand_in;
 mod subpath;
 mod test_restore;
 
+pub use app::attached::{AttachedCommand, CommandId, CommandOutput, UserCommand};
 pub use app::plan::{AppPlan, PartPlan};
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};

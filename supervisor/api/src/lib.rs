@@ -8,6 +8,7 @@ pub mod backup_change;
 pub mod backups;
 pub mod client;
 mod command_error;
+pub mod command_stream;
 pub mod energy;
 pub mod format;
 pub mod friends;

@@ -67,6 +67,8 @@ requests! {
         CopyData { app: ServiceName } -> (),
         /// Changes every service to the newest version of its image; the replies are lines of progress.
         RenewImages -> (),
+        /// Runs a command in a service: the connection goes on with the messages of [`crate::command_stream`].
+        Attach -> (),
         Update { ask: UpdateRequest },
         /// Lets this member look for another one at an address.
         TryAddress {

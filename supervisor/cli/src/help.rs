@@ -20,7 +20,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     (
         "Mail and apps",
         &[
-            "mail", "ps", "start", "stop", "restart", "move", "explain", "exec", "cp", "update", "import",
+            "mail", "ps", "start", "stop", "restart", "move", "explain", "exec", "run", "cp", "update", "import",
             "web", "service", "volume",
         ],
     ),

@@ -8,6 +8,7 @@ mod standard_streams;
 mod add;
 mod apply;
 pub mod arguments;
+mod attach;
 mod backup;
 mod backup_history;
 mod certificates;
@@ -517,6 +518,9 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Heat(args) => heat_control::heat(paths, args),
         CliCommand::Sensor { verb } => sensor_test::main(paths, verb),
         CliCommand::Mode(args) => mode::main(paths, &args),
+        CliCommand::Process(ProcessCommand::Run(args)) if args.one_off.is_given() => {
+            exec::one_off(paths, &args.one_off)
+        }
         CliCommand::Process(process) => run_process(paths, process),
         CliCommand::Completions { shell } => {
             help::completions(shell);

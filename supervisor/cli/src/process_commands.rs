@@ -10,8 +10,11 @@ pub type RunProcess = fn(&Paths, ProcessCommand) -> Result<(), CommandError>;
 
 #[derive(Debug, Subcommand)]
 pub enum ProcessCommand {
-    /// Run this radiator's daemon.
-    #[command(hide = true)]
+    /// Run a one-off command in a new container of an app.
+    ///
+    /// The container has the image, mounts, variables and networks of a part. The app may be stopped or crashing.
+    ///
+    /// Without an app, this runs the radiator's daemon, as its systemd unit does.
     Run(RunArgs),
     /// Run the guard, which stops this radiator's services when their lease ends.
     #[command(hide = true)]
@@ -55,11 +58,19 @@ pub enum ProcessCommand {
 
 #[derive(Debug, Args)]
 pub struct RunArgs {
+    #[command(flatten)]
+    pub one_off: Box<crate::exec::OneOffArgs>,
     /// Address and port to listen on; those given to `init` or `join` if omitted.
-    #[arg(long, value_name = "IP:PORT")]
+    #[arg(long, value_name = "IP:PORT", help_heading = "Daemon", conflicts_with = "target")]
     pub listen: Option<SocketAddr>,
     /// Socket of the container engine; Docker's if omitted, or Podman's if Docker is not installed.
-    #[arg(long, env = "THERMIDOR_DOCKER", hide_env_values = true, value_name = "SOCKET")]
+    #[arg(
+        long,
+        env = "THERMIDOR_DOCKER",
+        hide_env_values = true,
+        value_name = "SOCKET",
+        help_heading = "Daemon"
+    )]
     pub docker: Option<String>,
 }
 

@@ -3,7 +3,7 @@
 use super::containers::Containers;
 use super::networks;
 use super::observed::uptime_ms;
-use crate::app_files;
+use crate::{app_files, part_gates};
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -56,6 +56,7 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
     containers.shared.lock().note_start(service);
+    decided.start.iter().for_each(|part| part_gates::close(containers, service, part));
     let started = join_all(decided.start.iter().map(|part| start_part(containers, plan, part, epoch))).await;
     containers.shared.lock().note_start_returned(service);
     containers.refresh().await;
@@ -103,7 +104,7 @@ async fn start_part(
     }
 }
 
-fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
+pub fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
     let state = containers.node.state().borrow();
     containers.has_lease(service, epoch)
         && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
@@ -113,7 +114,11 @@ fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool
 
 /// Tells the guard where the app's control group is. If all that was started has ended already, the guard goes on
 /// knowing it by its id.
-async fn register_group(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+pub async fn register_group(
+    containers: &Containers,
+    service: &ServiceName,
+    epoch: u64,
+) -> anyhow::Result<()> {
     let parts = running_parts(containers, service);
     let group = parts.values().find_map(|part| part.pid.and_then(|pid| Some((cgroup_of(pid).ok()?, pid))));
     let registered = match group {
@@ -129,7 +134,7 @@ async fn register_group(containers: &Containers, service: &ServiceName, epoch: u
     registered.context("registering the app with the guard")
 }
 
-fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap<PartName, ContainerStatus> {
+pub fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap<PartName, ContainerStatus> {
     let found = containers.shared.lock();
     let parts = found.containers.get(service).into_iter().flat_map(|seen| &seen.found.parts);
     parts.filter(|(_, part)| part.running).map(|(name, part)| (name.clone(), part.clone())).collect()
@@ -155,6 +160,7 @@ pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u
 fn note_stop(containers: &Containers, service: &ServiceName) {
     let mut found = containers.shared.lock();
     found.stopping.insert(service.clone());
+    *found.app_stops.entry(service.clone()).or_default() += 1;
     found.apps.note(service, AppRun::note_stop);
 }
 

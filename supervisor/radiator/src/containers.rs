@@ -20,6 +20,7 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, within};
 use thermidor_machine::guard::FenceRegistry;
 use thermidor_model::host_needs::is_lack;
+use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{ServiceName, State};
 use thermidor_network::Firewall;
@@ -100,6 +101,13 @@ impl<'a> Planned<'a> {
             Self::Service(plan) => engine.is_current(found, plan).await,
             Self::App(plan) => engine.is_app_current(found, plan).await,
         }
+    }
+
+    async fn parts_to_replace(self, engine: &Engine, found: &ContainerStatus) -> Option<BTreeSet<PartName>> {
+        let (Self::App(plan), true) = (self, found.running) else { return None };
+        let parts = engine.parts_to_replace(found, plan).await;
+        let parts = parts.inspect_err(|e| debug!(service = %found.service, "all its parts start again: {e}"));
+        parts.ok().filter(|parts| !parts.is_empty())
     }
 
     /// Which devices or paths of an app this radiator lacks. Other errors show when it is prepared.
@@ -221,9 +229,14 @@ impl Containers {
         let mut current = BTreeSet::new();
         let mut stand_ins = BTreeSet::new();
         let mut lacking = BTreeMap::new();
+        let mut to_replace = BTreeMap::new();
         for found in &listed {
             let Some(Ok(plan)) = Planned::of(&plans, &found.service) else { continue };
             let mut is_current = plan.is_current(&self.engine, found).await;
+            if !is_current && let Some(parts) = plan.parts_to_replace(&self.engine, found).await {
+                to_replace.insert(found.service.clone(), parts);
+                is_current = true;
+            }
             let stands_in = !is_current && self.may_stand_in(&state, plan, found).await;
             if !is_current && (found.running || stands_in) {
                 // What runs is not stopped for an image of which the engine says nothing.
@@ -278,7 +291,10 @@ impl Containers {
             };
             s.iter().map(told).collect::<Vec<_>>()
         };
-        let news = told(&found.containers) != told(&seen) || found.engine_trouble.is_some();
+        let news = told(&found.containers) != told(&seen)
+            || found.engine_trouble.is_some()
+            || found.parts_to_replace != to_replace;
+        found.parts_to_replace = to_replace;
         found.apps.note_list_time(asked.elapsed());
         found.update_containers(seen, Instant::now());
         drop(found);

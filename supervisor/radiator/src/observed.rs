@@ -15,6 +15,7 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_ingress::LeavingAddress;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::reconcile::{Actual, Container, Device};
+use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{
     ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport, Serving,
 };
@@ -119,6 +120,12 @@ pub struct Observed {
     /// Why this radiator does not get the build contexts of these services.
     pub missing_contexts: BTreeMap<ServiceName, String>,
     pub apps: AppRuns,
+    /// How often each app was stopped or killed here.
+    pub app_stops: BTreeMap<ServiceName, u64>,
+    /// The parts that get a new container while their app keeps running, and counts as current.
+    pub parts_to_replace: BTreeMap<ServiceName, BTreeSet<PartName>>,
+    /// The parts whose clients have to wait, each with a random number for its start.
+    pub closed_gates: BTreeMap<(ServiceName, PartName), u64>,
     /// What the features have found wrong here.
     feature_problems: BTreeMap<ProblemCode, Vec<Problem>>,
     ends: BTreeMap<ServiceName, CrashHistory>,
@@ -217,6 +224,10 @@ impl Observed {
     pub fn note_start(&mut self, service: &ServiceName) {
         self.starting.insert(service.clone());
         self.start_asked.insert(service.clone());
+    }
+
+    pub fn is_start_asked(&self, service: &ServiceName) -> bool {
+        self.start_asked.contains(service)
     }
 
     /// That request was answered, or its time is over.

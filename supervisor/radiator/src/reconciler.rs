@@ -176,7 +176,11 @@ fn next_steps(
         found.reset_backoff(name, service.epoch);
     }
     let actual = found.actual(leases, now);
-    let steps = reconcile(state, node, &actual);
+    let mut steps = reconcile(state, node, &actual);
+    // A one-off command starts outside of these steps, and is not listed yet.
+    steps.retain(|service, step| {
+        !(matches!(step, Step::Detach { force: false, .. }) && found.is_start_asked(service))
+    });
     // If a service has nothing left to do, the trouble of its last step is over.
     found.step_troubles.retain(|service, _| !matches!(steps.get(service), None | Some(Step::Rest(_))));
     (steps, found.next_retry(now))

@@ -59,7 +59,10 @@ async fn write_tables(
         seen.borrow_and_update();
         let mut table = draw(&home, node.id(), |service| shared.lock().backend(service));
         parts.add_to(&mut table, &home, node.id(), |service, part| {
-            RunningPart::of(&shared.lock(), service, part)
+            let found = shared.lock();
+            let is_closed =
+                part.is_some_and(|part| found.closed_gates.contains_key(&(service.clone(), part.clone())));
+            RunningPart::of(&found, service, part).filter(|_| !is_closed)
         });
         // Clients that have waited for the web server must arrive with their own addresses.
         if parts.has_new_web_server() && parts.give_ipv6().await {

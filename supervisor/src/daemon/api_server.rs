@@ -17,7 +17,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use thermidor_radiator::service_logs::{LINES_MAX, LogRequest, lines};
-use thermidor_radiator::{app_files, image_versions, no_quorum};
+use thermidor_radiator::{app_files, image_versions, no_quorum, user_commands};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use tokio::net::{UnixListener, UnixStream};
@@ -102,6 +102,9 @@ async fn respond(context: Context, mut line: ApiConnection, request: Request) ->
             let after = since_ms.and_then(thermidor_api::format::timestamp).map(|at| format!("{at:.9}"));
             let asked = LogRequest { service, part, tail, after };
             logs(&context.node, &context.engine, &mut line, asked, follow).await
+        }
+        Request::Attach(_) => {
+            user_commands::relay(&context.node, &context.leader, &context.app_holds, line).await
         }
         Request::RestoreTo { service, wish, dir, reply } => {
             restore_to(&context.restores, &mut line, service, wish, dir, reply).await

@@ -257,6 +257,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(propose(Command::RemoveVolume { volume }).await?)
         }
         Request::Logs { .. }
+        | Request::Attach(_)
         | Request::Events { .. }
         | Request::RestoreTo { .. }
         | Request::RenewImages(_)

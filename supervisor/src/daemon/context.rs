@@ -24,6 +24,7 @@ use thermidor_radiator::image_handover::ImageHandover;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::lease_page::GuardLeasePage;
 use thermidor_radiator::observed::{AppRuns, SharedObserved};
+use thermidor_radiator::user_commands::CommandSessions;
 use thermidor_radiator::volumes::Volumes;
 use thermidor_radiator::web_config;
 use thermidor_raft::Node;
@@ -61,6 +62,7 @@ pub struct Context {
     pub build_contexts: BuildContexts,
     pub images: Arc<ImageHandover>,
     pub updates: Updates,
+    pub command_sessions: CommandSessions,
     pub logins: super::page::Logins,
     mail_configs: MailConfigs,
     mail_pauses: Arc<parking_lot::Mutex<thermidor_mail::LoginPauses>>,
@@ -144,6 +146,7 @@ impl Context {
             leaderless: Arc::default(),
         };
         Ok(Self {
+            command_sessions: CommandSessions::new(containers.clone()),
             logins: super::page::Logins::new(node.clone(), leader.clone()),
             mail_pauses: Arc::default(),
             app_holds: AppHolds::new(node.clone()),

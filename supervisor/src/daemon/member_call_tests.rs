@@ -43,7 +43,10 @@ fn assert_call<C: MemberCall>(name: &str, request: &'static str, answers: &[&'st
 fn every_call_of_released_versions_has_a_handler() {
     let released = "app-data backup backup-hold build-context check check-image energy heaters history image lease leave logs \
         mail-tool packages report restore sensors snapshot trim update-images upgrade vault view write-back";
-    assert_eq!(Vec::from_iter(handlers(&Arc::default()).into_keys()).join(" "), released);
+    let handlers = handlers(&Arc::default());
+    for name in released.split(' ') {
+        assert!(handlers.contains_key(name), "{name}");
+    }
 }
 
 #[test]

@@ -99,6 +99,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(thermidor_mail::run(context.mail()));
     tasks.spawn(page::run(api_server::for_page(&context)));
     tasks.spawn(thermidor_work::run(context.work()));
+    tasks.spawn(context.command_sessions.clone().run());
     let Context {
         node,
         leader,
@@ -197,6 +198,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { snapshots::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { write_back::answer(&c.paths, ask).await })
         .with(|c, _, ask: LogRequest| async move { service_logs::local_lines(&c.engine, &ask).await })
+        .with(|c, _, ask| async move { c.command_sessions.answer(ask).await })
         .with(|c, _, ask| async move { scrub::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { failed_volume::answer(&c.paths, ask).await })
         .by_name()

@@ -23,7 +23,7 @@ const READ_MAX: usize = 16 << 10;
 const ANSWER_MAX: usize = 4 << 20;
 
 /// The engine may know the exit code a moment after the output has ended.
-const CODE_EVERY: Duration = Duration::from_millis(10);
+pub(super) const CODE_EVERY: Duration = Duration::from_millis(10);
 
 enum ExecEnd {
     Code(i64, String),
@@ -153,19 +153,34 @@ impl Engine {
         {
             return ended;
         }
-        let late: serde_json::Value = self.get(what, &format!("/exec/{id}/json")).await?;
-        let pid = late["Pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 0);
+        self.signal_exec(&id, container, Signal::KILL).await?;
+        Ok(ExecEnd::Late)
+    }
+
+    /// Sends a signal to a command in the container with that id, unless it has ended.
+    pub(super) async fn signal_exec(
+        &self,
+        id: &str,
+        container: &str,
+        signal: Signal,
+    ) -> Result<(), EngineError> {
+        let found: serde_json::Value = self.get("find a command", &format!("/exec/{id}/json")).await?;
+        let pid = found["Pid"]
+            .as_i64()
+            .filter(|_| found["Running"] != false)
+            .and_then(|pid| i32::try_from(pid).ok())
+            .filter(|pid| *pid > 0);
         // The number may belong to another process by now.
         let is_inside = |pid: &i32| {
             std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
                 .is_ok_and(|groups| groups.contains(container))
         };
         if let Some(pid) = pid.filter(is_inside).and_then(Pid::from_raw)
-            && let Err(e) = kill_process(pid, Signal::KILL)
+            && let Err(e) = kill_process(pid, signal)
         {
-            tracing::debug!("can't kill the command that was to {what}: {e}");
+            tracing::debug!("can't signal a command: {e}");
         }
-        Ok(ExecEnd::Late)
+        Ok(())
     }
 
     async fn follow_exec(
@@ -184,10 +199,14 @@ impl Engine {
                 said.drain(..said.len().saturating_sub(output_max));
             }
         }
+        Ok(ExecEnd::Code(self.exec_code(id, what).await?, String::from_utf8_lossy(&said).trim().to_owned()))
+    }
+
+    pub(super) async fn exec_code(&self, id: &str, what: &str) -> Result<i64, EngineError> {
         loop {
             let found: serde_json::Value = self.get(what, &format!("/exec/{id}/json")).await?;
             if let Some(code) = found["ExitCode"].as_i64().filter(|_| found["Running"] == false) {
-                return Ok(ExecEnd::Code(code, String::from_utf8_lossy(&said).trim().to_owned()));
+                return Ok(code);
             }
             tokio::time::sleep(CODE_EVERY).await;
         }

@@ -10,6 +10,9 @@ use thermidor_model::spec::PartName;
 /// Label: a [`PartLabel`] as JSON.
 pub(super) const LABEL_CREATION: &str = "thermidor.creation";
 
+/// Label: it runs a one-off command, in this epoch.
+pub(super) const LABEL_ONE_OFF: &str = "thermidor.one-off";
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct PartLabel {
@@ -23,6 +26,8 @@ pub(super) struct PartLabel {
     pub is_on_host: bool,
     /// A hash of its networks' ids, addresses and names.
     pub wiring: String,
+    /// The `surroundings_hash` of its plan. Earlier versions recorded none.
+    pub surroundings: String,
     /// The [`device_number`] of its devices and of the files that it mounts only where they exist. Podman keeps the numbers
     /// that devices had when the container was created.
     pub paths: BTreeMap<String, Option<u64>>,
@@ -47,6 +52,11 @@ impl FoundPart {
         // One that can't be read is created again, because its wiring differs.
         let label = inspected.label(LABEL_CREATION).and_then(|text| serde_json::from_str(text).ok());
         Some(Self { name, inspected, label: label.unwrap_or_default() })
+    }
+
+    /// `None` for a part of the Compose file.
+    pub(super) fn one_off_epoch(&self) -> Option<u64> {
+        self.inspected.label(LABEL_ONE_OFF)?.parse().ok()
     }
 
     /// A container is created with one network, and joins the others afterwards.

@@ -1,5 +1,6 @@
 //! Apps: several containers, their parts, that lie below one control group and count as one.
 
+pub(super) mod attached;
 mod epochs;
 mod exec;
 mod folders;
@@ -7,8 +8,10 @@ mod label;
 pub(super) mod memory;
 mod needs;
 mod networks;
+mod one_off;
 pub(super) mod plan;
 mod prepare;
+mod replace;
 mod request;
 mod seed;
 mod start;

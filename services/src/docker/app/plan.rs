@@ -107,6 +107,17 @@ impl AppPlan {
         if self.sync_writes { short_hash(&(hash, "sync_writes")) } else { hash }
     }
 
+    /// The same without its variables, command, health test and labels, which concern no other part.
+    pub(super) fn surroundings_hash(&self, part: &PartPlan) -> String {
+        let mut bare = part.clone();
+        let (container, spec) = (&mut bare.container, &mut bare.spec);
+        (container.environment, container.command, container.entrypoint, container.healthcheck) =
+            Default::default();
+        (spec.environment, spec.command, spec.entrypoint, spec.healthcheck) = Default::default();
+        spec.options.labels.clear();
+        self.part_hash(&bare)
+    }
+
     /// A hash of what a network is created from.
     pub(super) fn network_hash(&self, key: &str) -> String {
         short_hash(&(self.networks.get(key), self.prefix(key)))

@@ -2,9 +2,9 @@
 
 use super::folders::{image_volumes, place_holders, remove_holders};
 use super::needs::unknown_folder;
-use super::plan::{AppPlan, short_hash};
+use super::plan::{AppPlan, PartPlan, short_hash};
 use super::request::NewPart;
-use super::wiring::wire;
+use super::wiring::{PartWiring, wire};
 use crate::docker::create::{older_one_runs, readiness};
 use crate::docker::inspect::quoted;
 use crate::docker::lifecycle::{not_prepared, planned_mounts};
@@ -87,6 +87,8 @@ impl Engine {
             }
             stale.insert(name);
         }
+        stale
+            .extend(found.iter().filter(|part| part.one_off_epoch().is_some()).map(|part| part.name.clone()));
         // Podman removes no network that a container uses.
         self.remove_with_sharers(&plan.service, &mut found, stale).await?;
         let (networks, facts) = (self.ensure_app_networks(plan).await?, self.facts().await?);
@@ -97,27 +99,12 @@ impl Engine {
         let rewired: BTreeSet<PartName> = rewired.map(|part| part.name.clone()).collect();
         self.remove_with_sharers(&plan.service, &mut found, rewired).await?;
 
-        let configured = self.config.cgroup_parent.as_deref();
-        let group = facts.group_of_app(&self.app_id(&plan.service), configured);
-        // The weight of a restore test only counts beside other containers.
-        let cgroup_parent = if self.is_trial { configured.map(String::from) } else { Some(group) };
         let mut ids: BTreeMap<PartName, String> =
             found.into_iter().map(|part| (part.name, part.inspected.id)).collect();
         while let Some(name) = next_to_create(plan, &ids)? {
             let (part, wiring) = (&plan.parts[name], &wirings[name]);
-            let image = self.local_name(&part.container.image).await?;
-            let inspected: Value =
-                self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
-            let mut binds = part.container.mounts.clone();
-            let mut lent = Vec::new();
-            for (lender, _) in &part.spec.volumes_from {
-                let found = self.inspect_named(&ids[lender]).await?;
-                lent.push(planned_mounts(&found.ok_or_else(|| not_prepared(lender))?)?);
-            }
-            binds.extend(image_volumes(plan, name, part, &inspected["Config"]["Volumes"], &lent));
-            let new =
-                NewPart { plan, name, part, binds, wiring, ids: &ids, cgroup_parent: cgroup_parent.clone() };
-            let id = self.create_part(&new, &image).await?;
+            let (new, image) = self.new_part(plan, name, part, wiring, &ids).await?;
+            let id = self.create_part(&new, &image, name, |_| {}).await?;
             ids.insert(name.clone(), id);
         }
         for older in replaced {
@@ -126,10 +113,42 @@ impl Engine {
         Ok(())
     }
 
-    /// `image` is the name that its image has here. Returns the container's id.
-    async fn create_part(&self, new: &NewPart<'_>, image: &str) -> Result<String, EngineError> {
+    /// Also returns the name that its image has here.
+    pub(super) async fn new_part<'a>(
+        &self,
+        plan: &'a AppPlan,
+        name: &'a str,
+        part: &'a PartPlan,
+        wiring: &'a PartWiring,
+        ids: &'a BTreeMap<PartName, String>,
+    ) -> Result<(NewPart<'a>, String), EngineError> {
+        let configured = self.config.cgroup_parent.as_deref();
+        let group = self.facts().await?.group_of_app(&self.app_id(&plan.service), configured);
+        // The weight of a restore test only counts beside other containers.
+        let cgroup_parent = if self.is_trial { configured.map(String::from) } else { Some(group) };
+        let image = self.local_name(&part.container.image).await?;
+        let inspected: Value =
+            self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
+        let mut binds = part.container.mounts.clone();
+        let mut lent = Vec::new();
+        for (lender, _) in &part.spec.volumes_from {
+            let found = self.inspect_named(&self.part_container(&plan.service, lender)).await?;
+            lent.push(planned_mounts(&found.ok_or_else(|| not_prepared(lender))?)?);
+        }
+        binds.extend(image_volumes(plan, name, part, &inspected["Config"]["Volumes"], &lent));
+        Ok((NewPart { plan, name, part, binds, wiring, ids, cgroup_parent }, image))
+    }
+
+    /// Creates a container under the name of that part, with the request as `adjust` leaves it. Returns its id.
+    pub(super) async fn create_part(
+        &self,
+        new: &NewPart<'_>,
+        image: &str,
+        part: &str,
+        adjust: impl FnOnce(&mut Value),
+    ) -> Result<String, EngineError> {
         let (service, options) = (&new.plan.service, &new.part.spec.options);
-        let (client, name) = (self.client().await?, self.part_container(service, new.name));
+        let (client, name) = (self.client().await?, self.part_container(service, part));
         let (what, version) = (format!("create {name}"), client.client_version());
         let api = format!("/v{}.{}", version.major_version, version.minor_version);
         for mount in &new.part.spec.mounts {
@@ -143,6 +162,7 @@ impl Engine {
         let mut body = serde_json::to_value(self.part_body(new)?)
             .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
         body["Image"] = json!(image);
+        adjust(&mut body);
         if options.mac_address.is_some() && (version.major_version, version.minor_version) < MAC_BY_NETWORK {
             body["MacAddress"] = json!(options.mac_address);
         }

@@ -65,7 +65,7 @@ impl Engine {
     ) -> Result<Option<FoundPart>, EngineError> {
         let service = &plan.service;
         let _alone = self.apps.lock(self.container(service)).await;
-        let parts = self.found_parts(service).await?;
+        let parts = self.with_part_replaced(plan, name).await?;
         let part = parts.iter().find(|part| part.name == name);
         let (Some(app), Some(part)) = (self.app_status(service, &parts), part) else {
             return Err(not_prepared(&format!("{service}/{name}")));
@@ -80,25 +80,7 @@ impl Engine {
         if part.inspected.state.running {
             return Ok(None);
         }
-        demand_mounted(service, plan.mountpoint.as_deref())?;
-        if !app.running {
-            if let Err(e) = reset_app_group(app.id.clone()).await {
-                tracing::warn!(%service, "can't reset its control group: {e}");
-            }
-            self.seed_app(plan, &parts).await?;
-        } else if plan.parts.get(name).is_some_and(|planned| planned.container.cpus_max.is_some()) {
-            // Version 1 of control groups would refuse its limit while filler's quota for the app is lower.
-            for other in &parts {
-                other.inspected.lift_quota();
-            }
-        }
-        self.check_folders_of(plan, name).await?;
-        if let Some(mountpoint) = plan.mountpoint.clone().filter(|_| !self.is_trial) {
-            let (wanted, what) =
-                (plan.sync_writes, format!("can't apply `sync_writes` to the volume of {service}"));
-            let set = blocking(move || set_sync_writes(&mountpoint, wanted)).await;
-            set.map_err(|source| EngineError::Files { what, source })?;
-        }
+        self.ready_volume(plan, name, &app, &parts).await?;
         let (binds, files, epochs) =
             (planned_mounts(&part.inspected)?, plan.files.clone(), self.epochs.clone());
         let empty = blocking(move || -> Result<Vec<BindMount>, EngineError> {
@@ -109,6 +91,37 @@ impl Engine {
         .await?;
         self.apps.were_empty.lock().insert(self.part_container(service, name), empty);
         Ok(Some(part.clone()))
+    }
+
+    /// Makes the volume and the control group ready for a container of this part.
+    pub(super) async fn ready_volume(
+        &self,
+        plan: &AppPlan,
+        name: &str,
+        app: &ContainerStatus,
+        parts: &[FoundPart],
+    ) -> Result<(), EngineError> {
+        let service = &plan.service;
+        demand_mounted(service, plan.mountpoint.as_deref())?;
+        if !app.running {
+            if let Err(e) = reset_app_group(app.id.clone()).await {
+                tracing::warn!(%service, "can't reset its control group: {e}");
+            }
+            self.seed_app(plan, parts).await?;
+        } else if plan.parts.get(name).is_some_and(|planned| planned.container.cpus_max.is_some()) {
+            // Version 1 of control groups would refuse its limit while filler's quota for the app is lower.
+            for other in parts {
+                other.inspected.lift_quota();
+            }
+        }
+        self.check_folders_of(plan, name).await?;
+        if let Some(mountpoint) = plan.mountpoint.clone().filter(|_| !self.is_trial) {
+            let (wanted, what) =
+                (plan.sync_writes, format!("can't apply `sync_writes` to the volume of {service}"));
+            let set = blocking(move || set_sync_writes(&mountpoint, wanted)).await;
+            set.map_err(|source| EngineError::Files { what, source })?;
+        }
+        Ok(())
     }
 
     /// A folder is filled before those in it, and of the parts that share one, by the first to start that has files there.

@@ -46,6 +46,17 @@ impl Engine {
         self.is_current(&as_service, &part.container).await
     }
 
+    /// The TCP ports that a part's image exposes.
+    pub async fn exposed_ports(&self, service: &ServiceName, part: &str) -> Result<Vec<u16>, EngineError> {
+        let Some(found) = self.inspect_named(&self.part_container(service, part)).await? else {
+            return Ok(Vec::new());
+        };
+        let image: serde_json::Value =
+            self.get("inspect an image", &format!("/images/{}/json", found.image)).await?;
+        let ports = image["Config"]["ExposedPorts"].as_object().into_iter().flatten();
+        Ok(ports.filter_map(|(port, _)| port.trim_end_matches("/tcp").parse().ok()).collect())
+    }
+
     /// Whether the images of all parts are on this machine.
     pub async fn has_app_images(&self, plan: &AppPlan) -> Result<bool, EngineError> {
         for part in plan.parts.values() {
@@ -95,9 +106,13 @@ impl Engine {
             return None;
         }
         let epochs = AppEpochs::read(&self.epochs, service);
-        let mut parts = BTreeMap::new();
+        let (mut parts, mut one_offs) = (BTreeMap::new(), Vec::new());
         for part in found {
             let mut status = self.container_status(service.clone(), &part.inspected);
+            if let Some(epoch) = part.one_off_epoch() {
+                one_offs.push(ContainerStatus { epoch, address: None, ..status });
+                continue;
+            }
             status.epoch = epochs.of(&status);
             status.addresses = if status.running { addresses(part, found) } else { Vec::new() };
             status.address = status.addresses.first().copied();
@@ -108,7 +123,7 @@ impl Engine {
             }
             parts.insert(part.name.clone(), status);
         }
-        Some(whole(service.clone(), self.app_id(service), parts))
+        Some(whole(service.clone(), self.app_id(service), parts, &one_offs))
     }
 }
 
@@ -138,8 +153,13 @@ fn addresses<'a>(mut part: &'a FoundPart, all: &'a [FoundPart]) -> Vec<IpAddr> {
     addresses
 }
 
-fn whole(service: ServiceName, id: String, parts: BTreeMap<PartName, ContainerStatus>) -> ContainerStatus {
-    let running = || parts.values().filter(|part| part.running);
+fn whole(
+    service: ServiceName,
+    id: String,
+    parts: BTreeMap<PartName, ContainerStatus>,
+    one_offs: &[ContainerStatus],
+) -> ContainerStatus {
+    let running = || parts.values().chain(one_offs).filter(|part| part.running);
     let oldest = running().min_by_key(|part| part.started_at.clone());
     let last_epoch = parts.values().map(|part| part.epoch).max().unwrap_or(0);
     let last_run = || parts.values().filter(|part| part.epoch == last_epoch);

@@ -149,7 +149,7 @@ impl Engine {
     }
 }
 
-fn own_grace(container: &Inspected) -> Duration {
+pub(super) fn own_grace(container: &Inspected) -> Duration {
     let seconds = container.config.stop_timeout.and_then(|seconds| u64::try_from(seconds).ok());
     Duration::from_secs(seconds.unwrap_or(USUAL_GRACE_S))
 }

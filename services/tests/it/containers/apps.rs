@@ -3,6 +3,7 @@
 use super::set;
 use super::{FOREVER, Shared, built};
 use crate::engine::{BASE, PATIENCE, TestEngine, name};
+use futures::StreamExt;
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,8 +17,11 @@ use thermidor_model::spec::{
 };
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::testing::{box_volume, service_on};
-use thermidor_services::docker::{AppPlan, ContainerStatus, Engine, EngineError, ImageSource, cgroup_of};
+use thermidor_services::docker::{
+    AppPlan, CommandOutput, ContainerStatus, Engine, EngineError, ImageSource, UserCommand, cgroup_of,
+};
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
+use tokio::io::AsyncWriteExt;
 
 fn joined(part: &str, networks: &[&str]) -> PartNetwork {
     let attachment = Attachment { names: [part.to_owned()].into(), ..Attachment::default() };
@@ -134,6 +138,39 @@ async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
     stage.until(diary, "killed", |found| !found.running).await;
     restarted.remove_unless_it_has_data(diary).await.unwrap();
     assert!(restarted.list().await.unwrap().is_empty() && !group.folder().exists());
+}
+
+#[tokio::test]
+async fn a_command_has_the_mounts_and_networks_of_its_part() {
+    let Some(stage) = set("a_command_has_the_mounts_and_networks_of_its_part").await else { return };
+    let (plan, _) = prepared(&stage, &app(&[("db", FOREVER), ("web", FOREVER)])).await;
+    let words = shell("cat > /data/in; sleep 0.2; getent hosts db >&2 && cat /data/in; exit 3");
+    let (engine, command) = (&stage.engine, UserCommand { words, ..UserCommand::default() });
+    let one_off = engine.start_one_off(&plan, "web", &command, 4, || true).await.unwrap();
+    let found = engine.find(&plan.service).await.unwrap().unwrap();
+    assert!(found.running && found.epoch == 4 && engine.is_app_current(&found, &plan).await);
+    assert!(!FenceTarget::Container(found.id).is_empty().unwrap());
+    start_all(engine, &plan, 4).await;
+    let exec =
+        engine.start_exec(&engine.part_container(&plan.service, "web"), &command).await.unwrap().unwrap();
+    for mut attached in [one_off, exec] {
+        attached.input.write_all(b"typed\n").await.unwrap();
+        attached.input.shutdown().await.unwrap();
+        let mut printed = Vec::new();
+        while let Some(piece) = attached.output.next().await {
+            if let CommandOutput::Stdout(data) = piece.unwrap() {
+                printed.extend(data);
+            }
+        }
+        assert_eq!((printed, engine.exit_code(&attached.id).await.unwrap()), (b"typed\n".to_vec(), 3));
+        engine.end_command(&attached.id).await.unwrap();
+    }
+    assert_eq!(written(&plan, "in").await, "typed");
+    let unleased = engine.start_one_off(&plan, "web", &command, 4, || false).await;
+    assert!(
+        matches!(unleased, Err(EngineError::LeaseEnded { .. }))
+            && engine.one_offs().await.unwrap().is_empty()
+    );
 }
 
 #[tokio::test]

@@ -166,6 +166,11 @@ impl Observed {
                 let mut next =
                     run.filter(|_| !begins_again).unwrap_or_else(|| AppRun::begin(service.epoch, &seen));
                 next.observe(app, &seen, self.apps.has_gap, now_ms);
+                self.parts_to_replace
+                    .get(name)
+                    .into_iter()
+                    .flatten()
+                    .for_each(|part| next.note_replacement(part));
                 run = Some(next);
             }
             let Some(run) = run else { continue };

@@ -1,10 +1,11 @@
 //! Apps that need a device or the network of their radiator.
 
 use super::fixture::*;
-use thermidor_model::NodeId;
+use thermidor_model::app_hold::AppHold;
 use thermidor_model::host_needs::lack_words;
 use thermidor_model::spec::{AppSpec, DeviceMapping, HomeSpec, PartNetwork, PartSpec};
 use thermidor_model::telemetry::Readiness;
+use thermidor_model::{Command, NodeId};
 
 const STICK: &str = "/dev/ttyUSB0";
 
@@ -28,6 +29,25 @@ fn plug_into(home: &mut Home, holder: Option<NodeId>) {
         let lacks = Readiness::Failed(lack_words(&[STICK.into()]));
         home.images.insert(node, if holder == Some(node) { Readiness::Ready } else { lacks });
     }
+}
+
+#[test]
+fn a_held_app_has_a_radiator_and_keeps_it_until_its_holder_is_gone() {
+    let mut home = Home::declared(|spec| make_app(spec, PartSpec::default()));
+    home.run(5_000);
+    home.apply(Command::SetStopped { service: mail(), stopped: true });
+    home.run(5_000);
+    assert_eq!(home.active(), None);
+    home.demand_w = [(SALON, 200.0), (BUREAU, 0.0), (CAVE, 0.0)].into();
+    home.apply(Command::HoldApp { id: 7, hold: AppHold { app: mail(), holder: CAVE, parts: [].into() } });
+    home.run(5_000);
+    assert!(!home.state.may_start_part(&mail(), "hub"));
+    home.deadly.insert(SALON, 9);
+    home.run(5_000);
+    assert_eq!(home.sentence(), "mail stays on salon: a command is using its volume");
+    home.alive.remove(&CAVE);
+    home.run(90_000);
+    assert_eq!((home.state.is_held(&mail()), home.active()), (false, None));
 }
 
 #[test]

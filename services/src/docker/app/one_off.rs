@@ -1,0 +1,130 @@
+//! The container of a one-off command is a copy of a part's, in the app's control group. It is no part of the app's
+//! status, but the app counts as running while it does, and so whatever stops or fences the app ends it too.
+
+use super::attached::{AttachedCommand, CommandId, DETACH_KEYS, UserCommand};
+use super::folders::make_mountable;
+use super::label::{FoundPart, LABEL_ONE_OFF};
+use super::plan::{AppPlan, PartPlan};
+use super::wiring::{PartWiring, wire};
+use crate::docker::lifecycle::{demand_lease, not_prepared, planned_mounts};
+use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
+use bollard::query_parameters::AttachContainerOptionsBuilder;
+use serde_json::{Value, json};
+use std::net::Ipv4Addr;
+use thermidor_host::threads::blocking;
+use thermidor_model::spec::Attachment;
+
+impl Engine {
+    /// Starts a command with the image, mounts, variables and networks of a prepared part. The lease is checked last.
+    pub async fn start_one_off(
+        &self,
+        plan: &AppPlan,
+        name: &str,
+        command: &UserCommand,
+        epoch: u64,
+        has_lease: impl FnOnce() -> bool,
+    ) -> Result<AttachedCommand, EngineError> {
+        let (service, shown) = (&plan.service, format!("{}/{name}", plan.service));
+        let _alone = self.apps.lock(self.container(service)).await;
+        let parts = self.found_parts(service).await?;
+        let (Some(app), Some(part)) = (self.app_status(service, &parts), plan.parts.get(name)) else {
+            return Err(not_prepared(&shown));
+        };
+        self.ready_volume(plan, name, &app, &parts).await?;
+        let id = self.create_one_off(plan, name, &with_command(part, command), epoch, &parts).await?;
+        let starting = async {
+            let found = self.inspect_named(&id).await?.ok_or_else(|| not_prepared(&shown))?;
+            let (binds, files) = (planned_mounts(&found)?, plan.files.clone());
+            blocking(move || make_mountable(&binds, &files)).await?;
+            let all = AttachContainerOptionsBuilder::default().stdin(true).stdout(true).stderr(true);
+            let (client, all) = (self.client().await?, all.stream(true).detach_keys(DETACH_KEYS).build());
+            let attaching = client.attach_container(&id, Some(all));
+            let streams = self.call("attach to the command", self.config.limits.act, attaching).await?;
+            demand_lease(service, has_lease())?;
+            self.start_inspected(&found, "the command").await?;
+            Ok::<_, EngineError>(AttachedCommand::new(CommandId::OneOff(id.clone()), streams))
+        };
+        let started = starting.await;
+        if started.is_err()
+            && let Err(e) = self.remove_named(&id, &shown, true).await
+        {
+            tracing::warn!(%service, "the container of a one-off command stays: {e}");
+        }
+        started
+    }
+
+    async fn create_one_off(
+        &self,
+        plan: &AppPlan,
+        name: &str,
+        part: &PartPlan,
+        epoch: u64,
+        parts: &[FoundPart],
+    ) -> Result<String, EngineError> {
+        let wiring = self.wire_one_off(plan, name, parts).await?;
+        let ids = parts.iter().map(|part| (part.name.clone(), part.inspected.id.clone())).collect();
+        let (new, image) = self.new_part(plan, name, part, &wiring, &ids).await?;
+        let own_name = format!("{name}-run-{:x}", thermidor_host::clock::boottime_ns());
+        let adjust = |body: &mut Value| {
+            body["Labels"][LABEL_PART] = json!(own_name);
+            body["Labels"][LABEL_ONE_OFF] = json!(epoch.to_string());
+            body["Healthcheck"] = json!({ "Test": ["NONE"] });
+            // Its output may be a dump.
+            body["HostConfig"]["LogConfig"] = json!({ "Type": "none" });
+            for key in ["OpenStdin", "StdinOnce", "AttachStdin", "AttachStdout", "AttachStderr"] {
+                body[key] = json!(true);
+            }
+        };
+        self.create_part(&new, &image, &own_name, adjust).await
+    }
+
+    /// It has none of the part's names. Where addresses are fixed, it must not take that of a part that starts later.
+    async fn wire_one_off(
+        &self,
+        plan: &AppPlan,
+        name: &str,
+        parts: &[FoundPart],
+    ) -> Result<PartWiring, EngineError> {
+        let (networks, facts) = (self.ensure_app_networks(plan).await?, self.facts().await?);
+        let mut wirings = wire(plan, &networks, facts.is_podman)?;
+        let fixed = wirings.values().flat_map(|it| &it.endpoints).filter_map(|it| it.attachment.ipv4_address);
+        let joined = parts.iter().flat_map(|part| part.inspected.network_settings.networks.iter().flatten());
+        let used = joined.filter_map(|(_, network)| network.ip_address.as_ref()?.parse().ok());
+        let taken: Vec<Ipv4Addr> = fixed.chain(used).collect();
+        let mut wiring = wirings.remove(name).unwrap_or_default();
+        for endpoint in &mut wiring.endpoints {
+            let network = networks.values().filter(|network| network.id == endpoint.network_id);
+            let subnets = network.flat_map(|network| network.subnets());
+            let hosts = subnets.flat_map(|(subnet, gateway)| subnet.hosts().filter(move |it| *it != gateway));
+            let full = || EngineError::Unfit(format!("the network {} has no free address", endpoint.network));
+            let free = || hosts.filter(|address| !taken.contains(address)).last().ok_or_else(full);
+            let ipv4_address = endpoint.attachment.ipv4_address.is_some().then(free).transpose()?;
+            endpoint.attachment = Attachment { ipv4_address, ..Attachment::default() };
+        }
+        Ok(wiring)
+    }
+
+    /// The one-off commands of all apps that have a container here.
+    pub async fn one_offs(&self) -> Result<Vec<CommandId>, EngineError> {
+        let all = self.labelled(LABEL_HOME).await?.into_iter();
+        Ok(all.filter(|it| it.label(LABEL_ONE_OFF).is_some()).map(|it| CommandId::OneOff(it.id)).collect())
+    }
+}
+
+fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {
+    let mut part = part.clone();
+    let (container, options) = (&mut part.container, &mut part.spec.options);
+    if let Some(entrypoint) = &command.entrypoint {
+        (container.entrypoint, container.command) = (Some(vec![entrypoint.clone()]), None);
+    }
+    if !command.words.is_empty() {
+        container.command = Some(command.words.clone());
+    }
+    container.user = command.user.clone().or(container.user.take());
+    container.working_dir = command.working_dir.clone().or(container.working_dir.take());
+    container.environment.extend(command.environment.clone());
+    (options.tty, options.mac_address) = (command.has_terminal, None);
+    // A proxy that routes by labels must not find it.
+    options.labels.clear();
+    part
+}

@@ -1,0 +1,181 @@
+//! Connects the command line with a session on the radiator that has the service.
+
+use super::sessions::{POLL_MAX, SILENT_MAX, SessionCall, failure};
+use crate::app_holds::AppHolds;
+use crate::command_support::{ApiConnection, COMMAND_TIMEOUT, older_member};
+use crate::leader::Leader;
+use crate::member_call::call;
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
+use futures::stream::{SplitSink, SplitStream};
+use futures::{SinkExt, StreamExt};
+use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
+use thermidor_api::command_stream::{CommandOrder, CommandPlace, STREAM_MESSAGE_MAX, StreamMessage};
+use thermidor_host::slowness;
+use thermidor_model::state::Phase;
+use thermidor_model::{Feature, NodeId, State};
+use thermidor_raft::Node;
+use tokio::net::UnixStream;
+use tokio::time::{sleep, timeout};
+use tokio_util::codec::{Framed, LengthDelimitedCodec};
+
+/// How long a command waits for its start, and how often it asks.
+const START_MAX: Duration = Duration::from_secs(300);
+const START_EVERY: Duration = Duration::from_millis(200);
+
+type ToCaller = SplitSink<Framed<UnixStream, LengthDelimitedCodec>, Bytes>;
+type FromCaller = SplitStream<Framed<UnixStream, LengthDelimitedCodec>>;
+
+/// After its first line the connection has [`StreamMessage`]s.
+pub async fn relay(
+    node: &Node,
+    leader: &Leader,
+    holds: &AppHolds,
+    line: ApiConnection,
+) -> anyhow::Result<()> {
+    let codec = LengthDelimitedCodec::builder().max_frame_length(STREAM_MESSAGE_MAX).new_codec();
+    let (mut to, mut from): (ToCaller, FromCaller) = line.map_codec(|_| codec).split();
+    let last = serve(node, leader, holds, &mut to, &mut from).await;
+    tell(&mut to, &last.unwrap_or_else(failure)).await
+}
+
+async fn tell(caller: &mut ToCaller, message: &StreamMessage) -> anyhow::Result<()> {
+    Ok(caller.send(message.encode()?.into()).await?)
+}
+
+async fn next(caller: &mut FromCaller) -> anyhow::Result<StreamMessage> {
+    Ok(StreamMessage::decode(&caller.next().await.context("the command line has gone")??)?)
+}
+
+/// Returns the last message.
+async fn serve(
+    node: &Node,
+    leader: &Leader,
+    holds: &AppHolds,
+    to: &mut ToCaller,
+    from: &mut FromCaller,
+) -> anyhow::Result<StreamMessage> {
+    let StreamMessage::Open(order) = timeout(COMMAND_TIMEOUT, next(from)).await?? else {
+        bail!("there is no command")
+    };
+    let (state, service) = (node.state().borrow(), &order.service);
+    ensure!(state.has(Feature::LivingApps), older_member());
+    let _held = match order.place {
+        CommandPlace::Exec => None,
+        CommandPlace::OneOff { with_dependencies } => {
+            let part = state.declared_app(service).zip(order.part.as_ref()).filter(|_| with_dependencies);
+            let held =
+                holds.hold(service, part.map(|(app, part)| app.needed_by(part)).unwrap_or_default()).await?;
+            let mut states = node.state();
+            let applied = async { states.wait_for(|now| now.is_held(service)).await.is_ok() };
+            timeout(COMMAND_TIMEOUT, applied).await.context("this member is behind the others")?;
+            Some(held)
+        }
+    };
+    let session = open(node, leader, &order, to).await?;
+    let last = tokio::select! {
+        last = session.pass_output(to) => last,
+        failed = session.pass_input(from) => failed,
+        failed = session.keep_alive() => failed,
+    };
+    if let Err(e) = session.ask(StreamMessage::Close, POLL_MAX).await {
+        tracing::debug!(%service, "its radiator will end the command by itself: {e:#}");
+    }
+    last
+}
+
+/// Waits until the command has started.
+async fn open<'a>(
+    node: &'a Node,
+    leader: &Leader,
+    order: &CommandOrder,
+    caller: &mut ToCaller,
+) -> anyhow::Result<RemoteSession<'a>> {
+    let (began, service, mut states) = (Instant::now(), &order.service, node.state());
+    let place = |state: &State| state.services.get(service).and_then(|it| Some((it.active?, it.epoch)));
+    loop {
+        let state = states.borrow_and_update();
+        ensure!(
+            order.place == CommandPlace::Exec || state.is_held(service),
+            "{service} was stopped meanwhile"
+        );
+        let why = match place(&state).filter(|_| state.services[service].phase == Phase::Run) {
+            Some((active, _)) => {
+                let session = RemoteSession { node, active, number: rand::random() };
+                let has_left = async { states.wait_for(|now| place(now) != place(&state)).await.is_ok() };
+                let answer = tokio::select! {
+                    answer = session.ask(StreamMessage::Open(order.clone().into()), START_MAX) => answer?,
+                    _ = has_left => bail!("{service} has left {} while the command was starting", state.name_of(active)),
+                };
+                let StreamMessage::Waits(why) = answer else { return Ok(session) };
+                why
+            }
+            None if order.place == CommandPlace::Exec => {
+                bail!("{service} is stopping or moving: try again once it runs")
+            }
+            None => {
+                let reason = leader
+                    .ask_view()
+                    .await
+                    .and_then(|view| Some(view.reasons.get(service)?.sentence.clone()));
+                reason.unwrap_or_else(|| "the home has no leader".into())
+            }
+        };
+        if began.elapsed() >= START_MAX {
+            bail!(
+                CommandError::new(format!("the command has not started: {why}"))
+                    .with_hint(format!("see `thermidor explain {service}`"))
+            );
+        }
+        tell(caller, &StreamMessage::Waits(why)).await?;
+        sleep(START_EVERY).await;
+    }
+}
+
+struct RemoteSession<'a> {
+    node: &'a Node,
+    active: NodeId,
+    number: u64,
+}
+
+impl RemoteSession<'_> {
+    /// No call is repeated, so no byte is lost or doubled without an error.
+    async fn ask(&self, message: StreamMessage, limit: Duration) -> anyhow::Result<StreamMessage> {
+        let answer =
+            call(self.node, self.active, &SessionCall(self.number, message), slowness::stretched(limit))
+                .await;
+        let radiator = || self.node.state().borrow().name_of(self.active);
+        let answer =
+            answer.with_context(|| format!("the command may not have finished: lost {}", radiator()))?;
+        match StreamMessage::decode(&answer.0)? {
+            StreamMessage::Failed(error) => Err(error.into()),
+            answer => Ok(answer),
+        }
+    }
+
+    async fn pass_output(&self, caller: &mut ToCaller) -> anyhow::Result<StreamMessage> {
+        let mut message = StreamMessage::Started;
+        while !matches!(message, StreamMessage::Exit(_)) {
+            tell(caller, &message).await?;
+            message = self.ask(StreamMessage::Poll, SILENT_MAX).await?;
+        }
+        Ok(message)
+    }
+
+    /// Ends only with an error.
+    async fn pass_input(&self, caller: &mut FromCaller) -> anyhow::Result<StreamMessage> {
+        loop {
+            let message = next(caller).await?;
+            while let StreamMessage::Waits(_) = self.ask(message.clone(), SILENT_MAX).await? {}
+        }
+    }
+
+    /// Nothing is polled while the output waits for a pager. Ends only with an error.
+    async fn keep_alive(&self) -> anyhow::Result<StreamMessage> {
+        loop {
+            sleep(SILENT_MAX / 6).await;
+            self.ask(StreamMessage::Idle, SILENT_MAX).await?;
+        }
+    }
+}

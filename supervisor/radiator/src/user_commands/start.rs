@@ -1,0 +1,148 @@
+//! Starts a person's command on the radiator that has its service.
+
+use crate::containers::Containers;
+use crate::{app_files, app_steps, image_versions, networks};
+use anyhow::{Context as _, anyhow, bail};
+use thermidor_api::CommandError;
+use thermidor_api::command_stream::{CommandOrder, CommandPlace};
+use thermidor_model::app_start::PartState;
+use thermidor_model::reconcile::Device;
+use thermidor_model::state::Phase;
+use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::AttachedCommand;
+
+pub(super) enum CommandStart {
+    Started(AttachedCommand),
+    Waits(String),
+}
+
+pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyhow::Result<CommandStart> {
+    let (state, service) = (containers.node.state().borrow(), &order.service);
+    let placed = state.services.get(service);
+    let here = placed.filter(|it| it.active == Some(containers.node.id()) && it.phase == Phase::Run);
+    let Some(epoch) = here.map(|it| it.epoch).filter(|epoch| containers.has_lease(service, *epoch)) else {
+        return Ok(CommandStart::Waits(format!("{service} is starting")));
+    };
+    let CommandPlace::OneOff { with_dependencies } = order.place else {
+        return exec(containers, order).await;
+    };
+    let part = order.part.as_deref().context("only an app has one-off commands")?;
+    let awaited = || awaited(containers, service, epoch, with_dependencies.then_some(part));
+    if let Some(why) = awaited()? {
+        return Ok(CommandStart::Waits(why));
+    }
+    let mut outcome = None;
+    let starting = async {
+        // This may have waited for the start of a part, or for a restore.
+        outcome = Some(match awaited()? {
+            Some(why) => CommandStart::Waits(why),
+            None => CommandStart::Started(one_off(containers, &state, order, part, epoch).await?),
+        });
+        anyhow::Ok(())
+    };
+    (containers.hooks.around_start)(
+        &containers.paths,
+        &containers.shared,
+        &state,
+        service,
+        Box::pin(starting),
+    )
+    .await?;
+    outcome.context("the command was not started")
+}
+
+async fn exec(containers: &Containers, order: &CommandOrder) -> anyhow::Result<CommandStart> {
+    let (engine, service) = (&containers.engine, &order.service);
+    let container = match &order.part {
+        Some(part) => engine.part_container(service, part),
+        None => engine.container(service),
+    };
+    match (engine.start_exec(&container, &order.command).await?, &order.part) {
+        (Some(attached), _) => Ok(CommandStart::Started(attached)),
+        (None, Some(part)) => bail!(
+            CommandError::new(format!("{service}/{part} is not running"))
+                .with_hint(format!("`thermidor run {service}/{part} COMMAND` uses a new container"))
+        ),
+        (None, None) => bail!(
+            CommandError::new(format!("{service} is not running"))
+                .with_hint(format!("see `thermidor explain {service}`"))
+        ),
+    }
+}
+
+/// What a one-off command has to wait for, including the dependencies of this part. Fails if waiting is of no use.
+fn awaited(
+    containers: &Containers,
+    app: &ServiceName,
+    epoch: u64,
+    part: Option<&str>,
+) -> anyhow::Result<Option<String>> {
+    let state = containers.node.state().borrow();
+    if let Some(problem) = state.awaited_data_problem(app) {
+        bail!(CommandError::from(problem));
+    }
+    if let Some(why) = state.blocked_by_restore(app).or(state.blocked_by_update(app)) {
+        return Ok(Some(format!("{app} {why}")));
+    }
+    let volume = state.volumes.get(app.as_str()).context("it has no volume")?;
+    containers.follow_apps();
+    let may_run = may_run(containers, app, epoch) && state.is_held(app);
+    let found = containers.shared.lock();
+    let is_ready = found.devices.get(app.as_str()) == Some(&Device::Attached(volume.epoch))
+        && found.containers.get(app).is_some_and(|seen| seen.current)
+        && !found.paused_for_backup.contains(app)
+        && !volume.stops_its_service()
+        && !state.awaits_snapshot(app);
+    if !may_run || !is_ready {
+        return Ok(Some(format!("the volume or the containers of {app} are not ready")));
+    }
+    match part.and_then(|part| found.apps.decisions().get(app)?.parts.get_key_value(part)) {
+        Some((part, report)) if report.state == PartState::Waits => Ok(Some(format!("{part} {report}"))),
+        Some((part, report)) if report.state == PartState::Blocked => {
+            bail!(
+                CommandError::new(format!("{part} {report}"))
+                    .with_hint("`--no-deps` runs the command anyway")
+            )
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Whether the app is to run here in this epoch, and is not being stopped.
+fn may_run(containers: &Containers, app: &ServiceName, epoch: u64) -> bool {
+    app_steps::is_wanted(containers, app, epoch)
+        && containers.shared.lock().apps.run(app).is_some_and(|run| !run.is_stopping())
+}
+
+/// The same steps as for a part.
+async fn one_off(
+    containers: &Containers,
+    state: &State,
+    order: &CommandOrder,
+    part: &str,
+    epoch: u64,
+) -> anyhow::Result<AttachedCommand> {
+    let (app, plans) = (&order.service, containers.specs.app_plans());
+    let plan = plans
+        .get(app)
+        .context("it is not declared in home.yaml")?
+        .as_ref()
+        .map_err(|why| anyhow!("{why}"))?;
+    image_versions::ensure_not_outdated(containers, state, app).await?;
+    if app_steps::running_parts(containers, app).is_empty() {
+        app_files::deliver(containers, app).await?;
+    }
+    networks::before_start(containers).await;
+    containers.register_container(app, epoch).await.context("registering the app with the guard")?;
+    containers.shared.lock().note_start(app);
+    let may_run = || may_run(containers, app, epoch);
+    let started = containers.engine.start_one_off(plan, part, &order.command, epoch, may_run).await;
+    containers.refresh().await;
+    containers.shared.lock().note_start_returned(app);
+    let registered = app_steps::register_group(containers, app, epoch).await;
+    let attached = started?;
+    if registered.is_err() {
+        containers.engine.end_command(&attached.id).await?;
+    }
+    registered.map(|()| attached)
+}

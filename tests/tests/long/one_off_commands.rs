@@ -1,0 +1,180 @@
+//! `thermidor run` and `exec` from another radiator than the app's, and a changed variable.
+
+use anyhow::{Context, Result, ensure};
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Stdio};
+use thermidor_lab::command::output;
+use thermidor_lab::home::Home;
+use thermidor_lab::{Lab, Options, Radiator};
+use thermidor_tests::homes::apps::{
+    APP_PATIENCE_S, container_of, declare_apps, eventually, move_app, radiator_of, wait_until_whole,
+    write_project_file,
+};
+
+const APP: &str = "notes: { compose: ./apps/notes, size: 128m }";
+const SEAT: &str = "salon";
+
+/// `web` crashes until it has a key.
+const COMPOSE: &str = r#"services:
+  web:
+    image: debian:bookworm-slim
+    command: sh -c 'test -s /data/key && exec sleep infinity'
+    environment: { COLOUR: red }
+    volumes: [ "data:/data" ]
+    depends_on: { db: { condition: service_healthy } }
+  db:
+    image: debian:bookworm-slim
+    command: sleep infinity
+    environment: { PASSWORD: only-for-the-database }
+    healthcheck: { test: "true" }
+volumes:
+  data:
+"#;
+
+#[test]
+fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Result<()> {
+    let options = Options::beside(&thermidor_tests::program("thermidor")?)
+        .with_images(&[], &|text| eprintln!("{text}"))?;
+    let home = Home::new(
+        Lab::new(&format!("one-off-{}", std::process::id()), &[SEAT, "bureau", "cave"], options)?,
+        SEAT,
+    );
+    home.form_with(&["--slow=3"])?;
+    write_project_file(&home, "notes/compose.yaml", COMPOSE)?;
+    declare_apps(&home, &[APP])?;
+    shell(&home, "echo open | $T run --rm notes/web sh -c 'getent hosts db && cat > /data/key'")?;
+    away_from_seat(&home)?;
+    for verb in ["exec", "run"] {
+        streams_and_codes_arrive(&home, verb)?;
+    }
+    a_variable_restarts_only_its_part(&home)?;
+    a_stopped_app_starts_only_dependencies(&home)?;
+    no_command_is_left_behind(&home)
+}
+
+/// Runs a script in which `$T` is `thermidor`.
+fn shell(home: &Home, script: &str) -> Result<String> {
+    println!("  # {script}");
+    let mut command = home.lab.radiator(SEAT)?.command("timeout")?;
+    command.args(["300", "sh", "-c", script]).env("T", thermidor_tests::program("thermidor")?);
+    Ok(output(&mut command)?.trim().to_owned())
+}
+
+fn away_from_seat(home: &Home) -> Result<&Radiator> {
+    eventually("the move", || move_app(home, "notes", "bureau"))?;
+    radiator_of(home, "notes")
+}
+
+fn streams_and_codes_arrive(home: &Home, verb: &str) -> Result<()> {
+    let (web, sum) = (format!("$T {verb} notes/web"), shell(home, "head -c 20000000 $T | cksum")?);
+    for (script, expected) in [
+        (format!("head -c 20000000 $T | {web} cat | cksum"), sum.as_str()),
+        (format!("{web} sh -c 'echo out; echo err >&2; exit 7' 2>&1 >/dev/null; echo $?"), "err\n7"),
+        (format!("yes | {web} head -1; echo $?"), "y\n0"),
+        (format!("{web} yes | head -1"), "y"),
+        (format!("{web} no-such-program >/dev/null || echo failed"), "failed"),
+        (
+            format!(
+                "B=b $T {verb} -u 33 -w /data -e A=a -e B notes/web sh -c 'echo $(id -u) $A$B $COLOUR $(cat key)'"
+            ),
+            "33 ab red open",
+        ),
+    ] {
+        assert_eq!(shell(home, &script)?, expected, "{script}");
+    }
+    let typed = r#"until [ "$(stty size)" = "31 97" ]; do sleep 0.1; done; exit 9"#;
+    let script =
+        format!("echo '{typed}' | script -qec 'stty rows 31 cols 97; {web} sh' /dev/null >&2; echo $?");
+    assert_eq!(shell(home, &script)?, "9");
+    Ok(())
+}
+
+fn a_variable_restarts_only_its_part(home: &Home) -> Result<()> {
+    let active = radiator_of(home, "notes")?;
+    let started =
+        || active.run("docker", &["inspect", "-f", "{{.State.StartedAt}}", &container_of("notes", "db")]);
+    let before = started()?;
+    write_project_file(home, "notes/compose.yaml", &COMPOSE.replace("red", "blue"))?;
+    declare_apps(home, &[APP])?;
+    eventually("the variable", || shell(home, "$T exec notes/web printenv COLOUR | grep blue"))?;
+    wait_until_whole(home, "notes")?;
+    assert_eq!(started()?, before);
+    Ok(())
+}
+
+fn a_stopped_app_starts_only_dependencies(home: &Home) -> Result<()> {
+    shell(home, "$T stop notes")?;
+    let stopped = || {
+        home.wait(APP_PATIENCE_S, "the stop", |s| s.service("notes").is_some_and(|it| it.active.is_none()))
+    };
+    stopped()?;
+    assert!(
+        home.expect_refusal_on(SEAT, &["exec", "notes/web", "true"])?.contains("thermidor run notes/web")
+    );
+    for (options, expected) in [(&[][..], &["db"][..]), (&["--no-deps"], &[])] {
+        let mut command = begin(home, options)?;
+        let mut running = containers(home.lab.radiators(), "--all=false")?;
+        running.retain(|name| !name.contains("-run-"));
+        assert_eq!(running, Vec::from_iter(expected.iter().map(|part| container_of("notes", part))));
+        drop(command.stdin.take());
+        assert!(command.wait()?.success());
+        stopped()?;
+    }
+    shell(home, "$T run notes/web sh -c 'echo stopped > /data/key' && $T start notes")?;
+    away_from_seat(home)?;
+    assert_eq!(shell(home, "$T exec notes/web cat /data/key")?, "stopped");
+    Ok(())
+}
+
+/// Starts a command that succeeds at the end of its input, and at SIGTERM.
+fn begin(home: &Home, options: &[&str]) -> Result<Child> {
+    let mut command =
+        home.lab.radiator(SEAT)?.command(&thermidor_tests::program("thermidor")?.to_string_lossy())?;
+    command.arg("run").args(options).args([
+        "notes/web",
+        "sh",
+        "-c",
+        "trap 'exit 0' TERM; echo begun; read line; true",
+    ]);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let line = BufReader::new(child.stdout.as_mut().context("its output")?).lines().next().transpose()?;
+    ensure!(line.as_deref() == Some("begun"), "{line:?}");
+    Ok(child)
+}
+
+fn containers<'a>(radiators: impl IntoIterator<Item = &'a Radiator>, option: &str) -> Result<Vec<String>> {
+    let mut all = Vec::new();
+    for radiator in radiators {
+        all.extend(
+            radiator.run("docker", &["ps", option, "--format", "{{.Names}}"])?.lines().map(String::from),
+        );
+    }
+    Ok(all)
+}
+
+fn no_command_is_left_behind(home: &Home) -> Result<()> {
+    let none = |option| {
+        eventually("the command's end", || {
+            let names = containers(home.lab.radiators(), option)?;
+            ensure!(!names.iter().any(|name| name.contains("-run-")), "{names:?}");
+            Ok(())
+        })
+    };
+    let fails = |mut command: Child| {
+        eventually("its exit", || command.try_wait()?.context("it runs")).map(|it| !it.success())
+    };
+    let command = begin(home, &[])?;
+    move_app(home, "notes", "cave")?;
+    assert!(fails(command)?, "an interrupted command is no success");
+    none("--all")?;
+
+    // Only the guard can end it now.
+    let (command, active) = (begin(home, &[])?, radiator_of(home, "notes")?);
+    ensure!(active.unit("run", |daemon| daemon.signal(rustix::process::Signal::STOP))?);
+    home.lab.cut_all(active.name())?;
+    none("--all=false")?;
+    assert!(fails(command)?);
+    active.unit("run", |daemon| daemon.kill9())?;
+    home.lab.heal()?;
+    none("--all")
+}

@@ -1,0 +1,15 @@
+# It has no `depends_on`, so Apache listens before MariaDB does.
+services:
+  wordpress:
+    image: debian/wordpress:12
+    restart: always
+    ports: [ "8080:80" ]
+    volumes:
+      - ./config:/etc/wordpress
+  db:
+    image: debian/mariadb:12
+    restart: always
+    volumes:
+      - db:/var/lib/mysql
+volumes:
+  db:
