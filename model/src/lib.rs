@@ -46,6 +46,7 @@ pub mod rewind;
 pub mod scrub;
 mod sealed;
 pub mod sentences;
+mod shared_folders;
 pub mod spec;
 pub mod spread;
 mod spread_places;

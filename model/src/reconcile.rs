@@ -1,6 +1,8 @@
 //! What one radiator has to do next to match the home's state: one step for each service. The executor decides nothing;
 //! each step carries the epoch in which it was decided.
 
+mod folders;
+
 use crate::name::{NodeId, ServiceName, VolumeName};
 use crate::state::{Phase, Service, State, Volume};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +29,8 @@ pub struct Actual {
     pub awaiting_image: BTreeSet<ServiceName>,
     /// Services that must not run while a backup captures their volumes.
     pub stopped_for_backup: BTreeSet<ServiceName>,
+    /// The shared folders that are mounted by the containers of each app that runs, or is being started.
+    pub used_folders: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
     /// Services that have fallen silent: they are stopped, and then start as usual.
     pub to_restart: BTreeSet<ServiceName>,
     /// What the parts of each app that is active here need.
@@ -132,14 +136,23 @@ pub fn reconcile(state: &State, node: NodeId, actual: &Actual) -> BTreeMap<Servi
 }
 
 fn step(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Step {
-    match state.services.get(name) {
+    if running(actual, name).is_some() && folders::has_lost_one(state, node, actual, name) {
+        return Step::Kill;
+    }
+    let step = match state.services.get(name) {
         Some(service) if service.active == Some(node) => match service.phase {
             Phase::Run => run(state, node, actual, name, service),
             Phase::Stop { .. } => stop(state, actual, name, service),
         },
         Some(_) => stand_by(state, node, actual, name),
         None => remove_undeclared(state, node, actual, name),
-    }
+    };
+    folders::after_its_users(actual, name, step)
+}
+
+/// A shared folder needs no container.
+fn is_prepared(state: &State, actual: &Actual, name: &ServiceName) -> bool {
+    state.is_shared_folder(name) || actual.containers.get(name).is_some_and(|c| c.current)
 }
 
 /// The state of a service's attached volumes on this radiator.
@@ -218,7 +231,7 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     if fenced && !found.attached.is_empty() {
         return Step::Detach { volumes: found.attached, force: true };
     }
-    let is_current = actual.containers.get(name).is_some_and(|c| c.current);
+    let is_current = is_prepared(state, actual, name);
     let has_lease = actual.leases.get(name) == Some(&epoch);
     // The home starts a service here again only if it is ready, and its container may have been removed meanwhile.
     let end_epoch = match has_lease || is_current || !actual.engine_answers || actual.lacks_guard {
@@ -253,7 +266,8 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     let for_data = state.awaits_data(name).then_some("waits for its data");
     let for_restart = runs.filter(|_| actual.to_restart.contains(name)).map(|_| "is being restarted");
     let held = state.blocked_by_restore(name).or(state.blocked_by_update(name));
-    let held = held.or(for_backup).or(for_data).or(for_restart);
+    let for_folder = folders::awaits_one(state, node, actual, name).then_some("waits for a shared folder");
+    let held = held.or(for_backup).or(for_data).or(for_folder).or(for_restart);
     // While its new volumes are not ready on any radiator, the service runs as it was declared before.
     let changes = state.is_to_change_volumes(name);
     let lacks = state.volumes_of(name).any(|(_, v)| v.service != *name || v.active.is_none());
@@ -266,6 +280,7 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     };
     match runs {
         Some(_) if due == Some(PartsDue::StopAll) => Step::Stop { epoch },
+        Some(_) if folders::must_leave_one(state, node, actual, name) => Step::Stop { epoch },
         // Building an image takes minutes and may fail, so the running container stays until then.
         Some(c) if !c.current && !found.degraded && actual.awaiting_image.contains(name) => {
             // Each start interrupts the download of an image that may be the cure.
@@ -320,8 +335,7 @@ fn stand_by(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) ->
     };
     let me = state.members.get(&node).map(|m| &m.name);
     let allowed = me.is_some_and(|me| spec.place.allows(me));
-    let current =
-        actual.containers.get(name).is_some_and(|c| c.current) && !actual.awaiting_image.contains(name);
+    let current = is_prepared(state, actual, name) && !actual.awaiting_image.contains(name);
     match (allowed, current, actual.engine_answers) {
         (false, ..) => Step::Rest("is not allowed here"),
         (_, true, _) => Step::Rest("is on standby"),

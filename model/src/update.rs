@@ -386,7 +386,10 @@ impl State {
         let parts = self.declared_app(service).into_iter().flat_map(|app| app.parts.values());
         let mounts = parts.flat_map(|part| &part.mounts).filter(|mount| !mount.read_only);
         let places = mounts.filter_map(|mount| match &mount.source {
-            MountSource::Host { path: place, .. } | MountSource::Remote { name: place, .. } => Some(place),
+            MountSource::Host { path: place, .. } | MountSource::Remote { name: place, .. } => {
+                Some(place.clone())
+            }
+            MountSource::Shared { folder, .. } => Some(format!("the shared folder {folder}")),
             _ => None,
         });
         places
@@ -406,6 +409,9 @@ impl State {
         let Some(placed) = self.services.get(service).filter(|_| is_declared) else {
             return Some(self.unknown_service(service).to_string());
         };
+        if self.is_shared_folder(service) {
+            return Some(format!("{service} is a shared folder, and has no image to update"));
+        }
         if self.is_update_in_the_way(service) || self.awaits_snapshot(service) {
             return Some(format!("an update of {service} is under way: see `thermidor status`"));
         }

@@ -155,7 +155,9 @@ impl State {
         let Some(from) = present.active else {
             return stale(format!("{service} runs nowhere"));
         };
+        let group = self.spec().map(|spec| spec.group_of(service)).unwrap_or_default();
         let compelled = present.wish.is_some()
+            || group.iter().any(|other| self.services.get(*other).is_some_and(|it| it.wish.is_some()))
             || self.is_to_change_volumes(service)
             || present.avoid.contains_key(&from)
             || self.members.get(&from).is_some_and(|m| m.off.is_some());

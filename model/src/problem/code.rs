@@ -31,6 +31,10 @@ crate::open_enum! {
         PartUnwell = "part-unwell",
         DeviceMissing = "device-missing",
         DataAwaited = "data-awaited",
+        /// An app does not run, because it can't use a shared folder now.
+        FolderAwaited = "folder-awaited",
+        /// Apps that share a network or a folder are on different radiators.
+        AppsApart = "apps-apart",
         NoStandby = "no-standby",
         ImagesDiffer = "images-differ",
         ImageAwaited = "image-awaited",

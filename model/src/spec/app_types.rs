@@ -1,6 +1,7 @@
 //! The types of an app: a Compose project that the home treats as one service with one volume of the same name.
 
 use super::declaration::{BuildSpec, EnvValue, HealthSpec, SecretName, is_default};
+use crate::name::ServiceName;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +33,9 @@ pub struct AppSpec {
     /// The paths under `host:` with `shared: true`: every radiator has the same files at and below them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub shared_paths: BTreeSet<String>,
+    /// It is a folder that other apps share: it has no parts, and one content at [`super::sharing::FOLDER_CONTENT`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_folder: bool,
     /// Whether each write to its volume returns only once the in-sync replicas have it, as if it were fsynced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sync_writes: bool,
@@ -141,6 +145,8 @@ pub enum MountSource {
         /// Whether it is filled from the image while it is empty, as Docker does with volumes but not with folders.
         seed: bool,
     },
+    /// A path in the volume of a shared folder.
+    Shared { folder: ServiceName, at: String },
     /// A path of the radiator. The app runs only where it exists.
     Host {
         path: String,
@@ -216,6 +222,9 @@ pub struct AppNetwork {
     /// `ipam.config:`; empty: each radiator chooses.
     pub subnets: Vec<AppSubnet>,
     pub mtu: Option<u32>,
+    /// The name under which other apps join it too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,6 +19,8 @@ mod page;
 mod sealed_values;
 mod secrets;
 mod sensor_list;
+mod shared_networks;
+pub mod sharing;
 pub mod suggest;
 pub mod system_paths;
 pub mod units;

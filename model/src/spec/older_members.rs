@@ -89,6 +89,10 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
     let of_safeguards = first(|s| s.app.as_ref().is_some_and(|app| app.sync_writes))
         .map(|name| format!("apps.{name}.sync_writes"))
         .or_else(|| {
+            first(|s| s.app.as_ref().is_some_and(|app| app.is_folder))
+                .map(|name| format!("apps.{name}.folder"))
+        })
+        .or_else(|| {
             first(|s| s.app.as_ref().is_some_and(|app| !app.shared_paths.is_empty()))
                 .map(|name| format!("apps.{name}.host.shared"))
         })

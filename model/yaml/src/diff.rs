@@ -10,6 +10,7 @@ pub(crate) mod networks;
 mod page;
 mod registries;
 mod settings;
+mod sharing;
 mod sites;
 mod value_text;
 mod volumes;
@@ -188,6 +189,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     placement(old, new, &mut out);
     services(old, new, state, &mut out);
     apps::of_home(old, new, state, &mut out);
+    sharing::of_home(old, new, state, &mut out);
     sites::sites(old, new, &mut out);
     volumes::of_home(old, new, state, &mut out);
     notify(old, new, &mut out);

@@ -111,9 +111,8 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         })
         .collect();
     let home_facts = app::HomeFacts { inputs: outside, radiators: count, ip: address.map(|a| a.ip) };
-    for (key, node) in section(&mut fields, "apps", findings) {
-        app::add(key, node, &home_facts, &mut services, &mut volumes, findings);
-    }
+    let apps = section(&mut fields, "apps", findings);
+    app::add_all(&apps, &home_facts, &mut services, &mut volumes, findings);
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify::read(k, n, findings));
     let silence = fields.take("silence").map(|n| notify::silence(n, findings)).unwrap_or_default();
     let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));

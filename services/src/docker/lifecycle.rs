@@ -9,7 +9,7 @@ use bollard::query_parameters::{
     KillContainerOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
     StopContainerOptionsBuilder,
 };
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -52,6 +52,8 @@ pub struct ContainerStatus {
     pub error: String,
     /// The image's own volumes that may hold data: they stay on this radiator, with this container.
     pub unkept: Vec<OwnVolume>,
+    /// The shared folders that it mounts.
+    pub folders: BTreeSet<ServiceName>,
     /// Where the ingress reaches a part of an app while it runs, IPv4 first.
     pub addresses: Vec<IpAddr>,
     /// The containers of an app; none for a service.
@@ -296,6 +298,7 @@ impl Engine {
             address: addresses.find_map(|text| text.parse().ok()).filter(|_| running),
             error: self.masked(state.error.as_deref().unwrap_or_default()),
             unkept: inspected.own_volumes(),
+            folders: BTreeSet::new(),
             addresses: Vec::new(),
             parts: BTreeMap::new(),
             id,

@@ -37,7 +37,7 @@ pub fn resolve(
             entrypoint: part.entrypoint.clone(),
             environment: revealed_all(&part.environment, inputs)?,
             ports: Vec::new(),
-            mounts: binds(app, part, place),
+            mounts: [binds(app, part, place), shared_binds(service, part, inputs)?].concat(),
             tmpfs: options.tmpfs.clone(),
             healthcheck: part.healthcheck.clone(),
             user: options.user.clone(),
@@ -122,6 +122,29 @@ fn binds(app: &AppSpec, part: &PartSpec, place: &VolumePlace) -> Vec<BindMount> 
         })
     });
     binds.collect()
+}
+
+/// Nothing of an image is copied into a shared folder.
+fn shared_binds(
+    service: &ServiceName,
+    part: &PartSpec,
+    inputs: &ResolveInputs<'_>,
+) -> Result<Vec<BindMount>, RecipeError> {
+    let mut binds = Vec::new();
+    for mount in &part.mounts {
+        let MountSource::Shared { folder, at } = &mount.source else { continue };
+        let missing = || RecipeError::NoSharedFolder { service: service.clone(), folder: folder.clone() };
+        let place = inputs.volumes.get(folder.as_str()).ok_or_else(missing)?;
+        binds.push(BindMount {
+            host: place.folder.clone(),
+            subpath: Some(at.clone()),
+            path: mount.path.clone(),
+            read_only: mount.read_only,
+            mountpoint: place.mountpoint.clone(),
+            seed: false,
+        });
+    }
+    Ok(binds)
 }
 
 /// Changes with the files that come with `apply`, if the part mounts any, and with the texts that it mounts.

@@ -34,6 +34,8 @@ use thermidor_model::{ServiceName, VolumeName};
 /// Why a service's container cannot be planned.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecipeError {
+    #[error("{service} mounts the shared folder {folder}, which is not in home.yaml")]
+    NoSharedFolder { service: ServiceName, folder: ServiceName },
     #[error("{0} has neither `image`, `build` nor `recipe`")]
     NoImage(ServiceName),
     #[error(

@@ -366,7 +366,9 @@ fn service_line(
             }
         }
         _ if stays_ended => ServiceState::Down,
-        _ if degraded || state.awaits_data(name) => ServiceState::Waits,
+        _ if degraded || state.awaits_data(name) || state.awaited_folder_text(name).is_some() => {
+            ServiceState::Waits
+        }
         _ => ServiceState::Starts,
     };
     let ready = leader.into_iter().flat_map(|l| &l.reports);

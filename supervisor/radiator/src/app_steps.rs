@@ -1,9 +1,9 @@
 //! Carries out the steps of an app. Which parts they concern is decided in `thermidor_model::app_start`.
 
 use super::containers::Containers;
-use super::networks;
 use super::observed::uptime_ms;
 use crate::{app_files, part_gates};
+use super::{networks, shared_folders};
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -52,6 +52,7 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     if running_parts(containers, service).is_empty() {
         app_files::deliver(containers, service).await?;
     }
+    shared_folders::before_start(containers, service).await?;
     networks::before_start(containers).await;
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
@@ -97,7 +98,7 @@ async fn start_part(
             tokio::time::sleep(WANTED_EVERY).await;
         }
     };
-    let has_lease = || containers.has_lease(service, epoch);
+    let has_lease = || containers.has_lease(service, epoch) && shared_folders::are_open(containers, service);
     tokio::select! {
         started = containers.engine.start_leased_part(plan, part, epoch, has_lease) => started.map(drop),
         () = is_in_the_way => Ok(()),
@@ -109,6 +110,7 @@ pub fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> 
     containers.has_lease(service, epoch)
         && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
         && state.blocked_by_restore(service).or(state.blocked_by_update(service)).is_none()
+        && state.awaited_folder_text(service).is_none()
         && !containers.shared.lock().stopped_for_backup.contains(service)
 }
 

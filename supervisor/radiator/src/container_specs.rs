@@ -106,7 +106,12 @@ impl ContainerSpecs {
 
     fn app_plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppPlan> {
         let (config, run) = (self.paths.service(name.as_str()).join("config"), run_folder(&self.paths, name));
-        let plan = self.app_plan_on(state, name, spec, &self.places(spec)?, [&config, &run])?;
+        let mut places = self.places(spec)?;
+        let folders = spec.app.iter().flat_map(|app| app.shared_folders());
+        for folder in folders.filter_map(|folder| state.spec()?.services.get(folder)) {
+            places.extend(self.places(folder)?);
+        }
+        let plan = self.app_plan_on(state, name, spec, &places, [&config, &run])?;
         Ok(AppPlan { host_folders: state.least_in_host_folders(name, self.node.id()), ..plan })
     }
 
@@ -121,6 +126,7 @@ impl ContainerSpecs {
     ) -> anyhow::Result<AppPlan> {
         let spec = &self.sealed.service(state, spec)?;
         let app = spec.app.as_deref().context("it is not an app")?;
+        let app = &state.spec().map_or_else(|| app.clone(), |home| home.on_shared_networks(app));
         let mut packed = BTreeMap::new();
         for hash in app.parts.values().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
             packed.insert(hash, self.build_contexts.for_build(state, hash)?);

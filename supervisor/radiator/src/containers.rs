@@ -399,6 +399,12 @@ impl Containers {
                 healthy: None,
                 address: None,
                 error: String::new(),
+                folders: state
+                    .declared_app(service)
+                    .into_iter()
+                    .flat_map(|app| app.shared_folders())
+                    .cloned()
+                    .collect(),
                 unkept: vec![],
                 addresses: vec![],
                 parts: Default::default(),

@@ -50,6 +50,7 @@ mod sealed_declaration;
 pub mod service_hooks;
 pub mod service_logs;
 mod set_aside;
+pub mod shared_folders;
 mod shared_listing;
 pub mod silence;
 pub mod silent_services;

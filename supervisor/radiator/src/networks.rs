@@ -106,7 +106,9 @@ fn wanted_rules(containers: &Containers, firewall: &Firewall) -> Option<Firewall
 /// The bridges of a service or an app. `bridge` names that of a network.
 fn bridges_of(name: &ServiceName, service: &ServiceSpec, bridge: &impl Fn(&str) -> String) -> Vec<String> {
     match &service.app {
-        Some(app) => app.networks.keys().map(|network| bridge(&format!("{name}/{network}"))).collect(),
+        Some(app) => {
+            app.networks.iter().map(|(key, network)| bridge(&network.bridge_key(name, key))).collect()
+        }
         None => vec![bridge(name.as_str())],
     }
 }
@@ -140,12 +142,14 @@ fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRul
     };
     let senders =
         BTreeSet::from_iter(state.senders_through_gateway().into_iter().map(|name| bridge(name.as_str())));
+    let bridges = |with_lan: bool| -> BTreeSet<String> {
+        let chosen = services().filter(|(_, service)| service.reaches_lan() == with_lan);
+        chosen.flat_map(|(name, service)| bridges_of(name, service, &bridge)).collect()
+    };
     FirewallRules {
         senders: (!senders.is_empty()).then_some((senders, thermidor_model::gateway::OUTGOING_PORT)),
-        lan: services()
-            .filter(|(_, service)| service.reaches_lan())
-            .flat_map(|(name, service)| bridges_of(name, service, &bridge))
-            .collect(),
+        // A shared network must not be a way around `lan: false`.
+        lan: &bridges(true) - &bridges(false),
         home: addresses.filter_map(ipv4).collect(),
         published: services().flat_map(|(_, service)| recipe::ports(service)).map(|p| p.published).collect(),
         routes: Vec::new(),
@@ -191,8 +195,12 @@ pub async fn remove_unused(containers: Containers) {
         let state = containers.node.state().borrow();
         let mut used: BTreeSet<ServiceName> = state.services.keys().cloned().collect();
         used.extend(containers.shared.lock().containers.keys().cloned());
+        let apps = state.services.keys().filter_map(|name| state.declared_app(name));
+        let shared: BTreeSet<String> = apps.flat_map(|app| app.shared_networks()).map(String::from).collect();
+        let used = (used, shared);
         if state.spec().is_some() && kept.as_ref() != Some(&used) {
-            match containers.engine.remove_networks_except(&used).await {
+            let removed = containers.engine.remove_shared_networks_except(&used.1).await;
+            match removed.and(containers.engine.remove_networks_except(&used.0).await) {
                 Ok(()) => kept = Some(used),
                 Err(e) if e.is_temporary() => debug!("{e}"),
                 Err(e) => warn!("{e}"),

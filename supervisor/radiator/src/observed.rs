@@ -1,6 +1,7 @@
 //! The observed state of this radiator: several tasks write it, the reconciler reads it.
 
 mod apps;
+mod folders;
 mod started;
 
 pub use apps::{AppRuns, seen_parts, uptime_ms};
@@ -360,6 +361,7 @@ impl Observed {
             ended_by_itself: self.ended_by_itself.clone(),
             awaiting_image: awaiting.map(|(name, _)| name.clone()).collect(),
             stopped_for_backup: self.stopped_for_backup.clone(),
+            used_folders: self.used_folders().map(|(app, folders)| (app.clone(), folders.clone())).collect(),
             to_restart: self.to_restart.clone(),
             apps: self.apps.due(),
         }

@@ -119,6 +119,7 @@ mod tests {
             error: String::new(),
             addresses: vec![],
             parts: Default::default(),
+            folders: Default::default(),
             unkept: paths
                 .iter()
                 .map(|path| OwnVolume { name: "f00d".into(), path: path.to_string() })

@@ -165,6 +165,7 @@ mod tests {
             healthy: None,
             address: None,
             error: String::new(),
+            folders: Default::default(),
             unkept: vec![],
             addresses: vec![],
             parts: Default::default(),

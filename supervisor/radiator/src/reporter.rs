@@ -76,8 +76,9 @@ async fn another_leads(leadership: &mut watch::Receiver<Leadership>, told: Optio
 fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) -> Report {
     let at = Instant::now();
     let declared = || state.services.keys();
-    let images: BTreeMap<ServiceName, Readiness> =
-        declared().map(|s| (s.clone(), found.readiness(s, at))).collect();
+    let readiness = |s| if state.is_shared_folder(s) { Readiness::Ready } else { found.readiness(s, at) };
+    let instance = |s| found.folder_instance(state, node, s).or_else(|| found.instance(s, at));
+    let images: BTreeMap<ServiceName, Readiness> = declared().map(|s| (s.clone(), readiness(s))).collect();
     let radiator = ProblemSubject::Radiator { name: state.name_of(node) };
     let mut problems = found.problems(&radiator);
     let own = |code, text: String| Problem::new(code, text).about(radiator.clone());
@@ -109,7 +110,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
             .collect(),
         image_age_days: image_age::days(found, unix_ms()),
         host_folders: found.host_folders.clone(),
-        instances: declared().filter_map(|s| Some((s.clone(), found.instance(s, at)?))).collect(),
+        instances: declared().filter_map(|s| Some((s.clone(), instance(s)?))).collect(),
         replicas: found.replicas.clone(),
         probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),
         missing_guard: found.missing_guard.clone(),

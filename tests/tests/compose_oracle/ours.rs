@@ -47,6 +47,7 @@ pub fn facts(app: &AppSpec, beside: &Path, home: &Path) -> Facts {
                     None => format!("{at}, which the app does not have"),
                 },
                 MountSource::Host { path, .. } | MountSource::HostIfThere(path) => whole(path),
+                MountSource::Shared { folder, at } => format!("{at} of {folder}"),
                 MountSource::EngineSocket => SOCKET.to_owned(),
                 MountSource::Remote { options, .. } => format!("remote {}", json!(options)),
             };

@@ -2,6 +2,7 @@
 
 mod apps_backup;
 mod apps_folder;
+mod apps_together;
 mod apps_uploads_long;
 mod database_under_load;
 mod fire_drill;

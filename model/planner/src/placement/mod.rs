@@ -15,6 +15,9 @@ mod rank;
 mod replicas;
 mod requests;
 mod service;
+mod site;
+mod time;
+mod together;
 mod view;
 mod volume_change;
 
@@ -22,60 +25,18 @@ pub use floating_address::moves_with_address;
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;
 pub use requests::{MoveObstacle, confined_services, move_obstacle};
+pub use time::{
+    AVOID_MS, FIRST_START_WAIT_MS, Now, PORT_BLOCKED_MAX_MS, REPEATED_LOSS_MS, REPLICA_RETRY_MAX_MS,
+    REPLICA_RETRY_MS, START_GRACE_MS, UNREACHABLE_MAX_MS,
+};
 pub(crate) use view::{principal, silence_ms};
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_model::name::UnixMs;
 use thermidor_model::telemetry::Observed;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State};
+use time::DAY_MS;
 use view::View;
-
-/// How long a new leader waits for reports of all radiators before it starts a service for the first time, ms: so that
-/// the coldest room is chosen, and not the first that reported.
-pub const FIRST_START_WAIT_MS: u64 = 3_000;
-
-/// How long a new active may take to ask for its lease, ms.
-pub const START_GRACE_MS: u64 = 2_000;
-
-/// After so long an unreachable active is recorded as stopped if no other radiator can run the service, ms.
-pub const UNREACHABLE_MAX_MS: u64 = 10_000;
-
-/// An active that loses its lease again within this time is replaced by another radiator, ms.
-pub const REPEATED_LOSS_MS: u64 = 30_000;
-
-/// After so long a service, or the floating address, leaves a radiator on which a port is not open, ms. A restart of the
-/// ingress takes less, and must move nothing.
-pub const PORT_BLOCKED_MAX_MS: u64 = 10_000;
-
-/// How long a service avoids a radiator on which it kept crashing, ms.
-pub const AVOID_MS: u64 = 10 * 60 * 1000;
-
-/// Pause before a removed replica is created again on the same radiator, ms. Each further removal there within a day
-/// makes it four times as long, because every copy takes the whole volume. Applying home.yaml ends the pause.
-pub const REPLICA_RETRY_MS: u64 = 10_000;
-
-/// The longest such pause, ms.
-pub const REPLICA_RETRY_MAX_MS: u64 = 3_600_000;
-
-const DAY_MS: u64 = 24 * 3600 * 1000;
-
-/// The time for which is planned.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Now {
-    /// The leader's wall clock, ms. It measures waits of minutes; safety never depends on it.
-    pub unix_ms: UnixMs,
-    /// Minute of the local day, 0..1440, for comfort schedules.
-    pub minute_of_day: u16,
-    /// Monday is 0.
-    pub weekday: u16,
-}
-
-impl Now {
-    pub fn minute_of_week(self) -> u16 {
-        self.weekday * thermidor_model::spec::DAY_MINUTES + self.minute_of_day
-    }
-}
 
 /// Something for the leader to do.
 #[derive(Debug, Clone, PartialEq)]

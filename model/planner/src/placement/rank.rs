@@ -48,8 +48,11 @@ pub fn worth_w(demand_w: Option<f64>, others_w: f64, power_w: f64, heats: Heats)
 /// Heat that other services already give on a radiator, W. Filler and elastic services yield to a steady one.
 fn others_w(view: &View<'_>, service: &ServiceName, node: NodeId) -> f64 {
     let load = view.load(node);
-    let yielding_w = if load.elastic_w > 0.0 && !view.yields(service, node) { load.elastic_w } else { 0.0 };
-    load.heat_w - yielding_w - view.heat_w(service, node)
+    // The heat of its group would move with it.
+    let group = view.group_load(service, node);
+    let elastic_w = load.elastic_w - group.map_or(0.0, |group| group.elastic_w);
+    let yielding_w = if elastic_w > 0.0 && !view.yields(service, node) { elastic_w } else { 0.0 };
+    load.heat_w - yielding_w - group.map_or_else(|| view.heat_w(service, node), |group| group.heat_w)
 }
 
 /// What a radiator's limit leaves for a service, W; `None`: it may take its full power now.

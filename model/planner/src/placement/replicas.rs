@@ -5,6 +5,7 @@ use super::feasible::feasible;
 use super::rank::rank;
 use super::view::{View, within};
 use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use thermidor_model::host_needs::has_needs;
 use thermidor_model::spec::ServiceSpec;
@@ -272,16 +273,41 @@ impl DeclaredVolume<'_> {
             let active = view.state.services.get(self.service()).and_then(|s| s.active);
             let elsewhere = |n: NodeId| active.is_some_and(|a| a != n);
             able.retain(|n| !alone(*n) && self.meets_needs(*n));
-            able.sort_by_key(|n| (elsewhere(*n), unready(*n), rank(view, self.service(), self.spec, *n)));
+            able.sort_by_cached_key(|n| {
+                (
+                    elsewhere(*n),
+                    unready(*n),
+                    self.nearness_to_group(*n),
+                    rank(view, self.service(), self.spec, *n),
+                )
+            });
         } else {
             let is_tank = |n: NodeId| view.heats_water(n) && view.heat(n).is_some();
             let lacks_tank = !self.volume.replicas.keys().any(|n| is_tank(*n));
             let lacks = |n: NodeId| view.lack(self.service(), n).is_some();
             able.sort_by_key(|n| {
-                (is_off(*n), alone(*n), lacks(*n), !(lacks_tank && is_tank(*n)), held(*n), *n)
+                (
+                    is_off(*n),
+                    alone(*n),
+                    lacks(*n),
+                    self.nearness_to_group(*n),
+                    !(lacks_tank && is_tank(*n)),
+                    held(*n),
+                    *n,
+                )
             });
         }
         able
+    }
+
+    /// First where the app's group is active, then where it has the most replicas: it can only move as one to a radiator
+    /// that has them all.
+    fn nearness_to_group(&self, node: NodeId) -> Reverse<(usize, usize)> {
+        let view = self.view;
+        let volumes =
+            view.group_of(self.service()).iter().filter_map(|app| view.state.volumes.get(app.as_str()));
+        let active = view.group_load(self.service(), node).map_or(0, |load| load.services);
+        Reverse((active, volumes.filter(|volume| volume.replicas.contains_key(&node)).count()))
     }
 
     /// Whether a radiator is known to have the devices and paths that an app needs. A first replica elsewhere would stay

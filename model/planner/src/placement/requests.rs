@@ -2,6 +2,7 @@
 
 use super::Now;
 use super::feasible::{Remedy, feasible_on_request};
+use super::site::obstacle_of_group;
 use super::view::{View, is_avoided};
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::telemetry::{Observed, Readiness};
@@ -49,7 +50,8 @@ pub fn move_obstacle(
     if present.active.is_some() && present.avoid.get(&to).is_some_and(|until| is_avoided(now, *until)) {
         return lasting("it kept crashing there a short while ago".into(), explain);
     }
-    let obstacle = feasible_on_request(&view, service, spec, to).err()?;
+    let obstacle = feasible_on_request(&view, service, spec, to).err();
+    let obstacle = obstacle.or_else(|| obstacle_of_group(&view, service, to))?;
     let why = obstacle.words;
     let hint = match obstacle.remedy {
         Remedy::Allow => "change that in home.yaml, and run `thermidor apply home.yaml`".into(),

@@ -6,7 +6,7 @@ use super::rank::{rank, ranks, worth_on};
 use super::view::{View, silence_ms, within};
 use super::{
     AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, requests,
-    volume_change,
+    together, volume_change,
 };
 use thermidor_model::command::ActivationReason;
 use thermidor_model::host_needs::tie;
@@ -91,6 +91,7 @@ impl ServiceCase<'_> {
 pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
     release_abandoned(view, plan);
     let mut moving = view.state.services.values().any(|s| s.moving.is_some());
+    let sites = together::sites(view, &mut moving);
     for (name, service) in &view.state.services {
         let Some(spec) = view.spec.services.get(name) else {
             end_removed(view, name, service, plan);
@@ -101,11 +102,9 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
             continue;
         }
         let case = ServiceCase { view, name, service, spec, ranks: ranks(view, name, spec) };
-        let lease = view.observed.leases.get(name).copied().unwrap_or_default();
-        let (commands, sentence) = match (service.active, lease) {
-            (None, _) => decide_start(&case),
-            (Some(active), LeaseState::Ended) => failover::decide(&case, active),
-            (Some(active), LeaseState::MayBeHeld) => decide_running(&case, active, moving),
+        let (commands, sentence) = match sites.get(name) {
+            Some(site) => together::decide(&case, site),
+            None => decide_alone(&case, moving),
         };
         moving |= commands.iter().any(|c| matches!(c, Command::Stop { .. }));
         let reason = if sentence.is_empty() {
@@ -115,6 +114,15 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
         };
         plan.actions.extend(commands.into_iter().map(Action::Propose));
         plan.reasons.insert(name.clone(), reason);
+    }
+}
+
+/// `moving`: something else moves, so this does not move for heat.
+pub(super) fn decide_alone(case: &ServiceCase<'_>, moving: bool) -> ServiceDecision {
+    match (case.service.active, case.view.observed.leases.get(case.name).copied().unwrap_or_default()) {
+        (None, _) => decide_start(case),
+        (Some(active), LeaseState::Ended) => failover::decide(case, active),
+        (Some(active), LeaseState::MayBeHeld) => decide_running(case, active, moving),
     }
 }
 
@@ -353,7 +361,11 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     if case.view.state.is_held(name) {
         return case.stay(active, "a command is using its volume".into());
     }
-    leave_blocked_port(case, active).unwrap_or_else(|| move_for_heat(case, active, moving))
+    leave_blocked_port(case, active).unwrap_or_else(|| match move_for_heat(case, active, moving) {
+        (Some(to), why) => case
+            .stop(to, format!("{name} moves from {} to {}: {why}", case.radiator(active), case.radiator(to))),
+        (None, why) => case.stay(active, why),
+    })
 }
 
 /// One of the service's ports has not been open here for a while: moves it to a radiator on which all are.
@@ -442,22 +454,27 @@ fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecis
 }
 
 /// Gives up a requested move; the reason becomes an event, for the person who asked.
-fn cancel_request(case: &ServiceCase<'_>, to: NodeId, why: String) -> Command {
+pub(super) fn cancel_request(case: &ServiceCase<'_>, to: NodeId, why: String) -> Command {
     Command::ForgetWish { service: case.name.clone(), to, why: Some(why) }
 }
 
-/// Nothing forces the service to leave: it moves only if the gain in heat is worth a move.
-fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> ServiceDecision {
+/// Nothing forces the service to leave: it moves only if the gain in heat is worth a move. Returns where to, and
+/// the reason.
+pub(super) fn move_for_heat(
+    case: &ServiceCase<'_>,
+    active: NodeId,
+    moving: bool,
+) -> (Option<NodeId>, String) {
     let (view, name, policy) = (case.view, case.name, &case.view.spec.placement);
     if view.state.is_being_restored(name) {
         // After a move the restore would read again all that it has fetched.
-        return case.stay(active, "its data is being restored".into());
+        return (None, "its data is being restored".into());
     }
     if view.state.open_update(name).is_some() {
-        return case.stay(active, "it is being updated".into());
+        return (None, "it is being updated".into());
     }
     if case.spec.recipe == Some(thermidor_model::spec::RecipeSpec::Jobs) {
-        return case.stay(active, "its tasks make the heat, and a move would interrupt them".into());
+        return (None, "its tasks make the heat, and a move would interrupt them".into());
     }
     if let Some(app) = case.spec.app.as_deref()
         && let Some(tie) = tie(app)
@@ -465,11 +482,11 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
         let member = view.state.members.get(&active).filter(|_| app.uses_host_network());
         let at =
             member.map(|member| format!(" and is reached at {}", member.address.ip())).unwrap_or_default();
-        return case.stay(active, format!("it {tie}{at}, so it moves only after a failure or by command"));
+        return (None, format!("it {tie}{at}, so it moves only after a failure or by command"));
     }
     let Some(here_w) = worth_on(view, name, active) else {
-        return case.stay(
-            active,
+        return (
+            None,
             format!("no sensor says whether {} wants heat, so heat does not move it", view.name(active)),
         );
     };
@@ -477,8 +494,8 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
     let best = case.others(active).filter(|r| case.is_suitable(r.node)).find(known);
     let Some(best) = best else {
         let why = explanation::obstacles(&case.ranks, Some(active));
-        return case.stay(
-            active,
+        return (
+            None,
             format!("{} {}; {why}", view.name(active), explanation::heat_text(view, name, active)),
         );
     };
@@ -487,8 +504,7 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
     let but = match restraint(view, (name, case.service), best.node, gain_w) {
         Some(Restraint::NoGain) => {
             let heat = explanation::heat_text(view, name, active);
-            return case
-                .stay(active, format!("{} {heat}, and no other radiator is better", view.name(active)));
+            return (None, format!("{} {heat}, and no other radiator is better", view.name(active)));
         }
         Some(Restraint::SmallGain) => {
             format!("a move needs {} W (`move_gain_w`)", policy.move_gain_w.round())
@@ -510,10 +526,7 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
             format!("heat has moved it {times} in 24 hours (`moves_per_day`)")
         }
         None if moving => "another service is moving".into(),
-        None => {
-            let from = case.radiator(active);
-            return case.stop(best.node, format!("{name} moves from {from} to {}: {more}", best.name));
-        }
+        None => return (Some(best.node), more),
     };
-    case.stay(active, format!("{more}, but {but}"))
+    (None, format!("{more}, but {but}"))
 }

@@ -18,6 +18,10 @@ pub(super) struct View<'a> {
     /// Whether no radiator that is on is known to want heat, and at least one is known to want none.
     pub is_summer: bool,
     loads: BTreeMap<NodeId, Load>,
+    /// The apps that belong on one radiator, without those that are stopped.
+    pub groups: Vec<Vec<&'a ServiceName>>,
+    group_numbers: BTreeMap<&'a ServiceName, usize>,
+    group_loads: BTreeMap<(usize, NodeId), Load>,
 }
 
 /// Sums over all services or volumes of a radiator. They are made once for a plan, because every rank needs them.
@@ -55,8 +59,51 @@ pub(crate) fn silence_ms(observed: &Observed, node: NodeId) -> u64 {
 
 impl<'a> View<'a> {
     pub fn new(state: &'a State, observed: &'a Observed, now: Now, spec: &'a HomeSpec) -> Self {
-        let view = Self { state, observed, now, spec, is_summer: false, loads: BTreeMap::new() };
-        Self { is_summer: view.nobody_wants_heat(), loads: view.sum_loads(), ..view }
+        let is_wanted = |app: &&ServiceName| {
+            state.services.contains_key(*app)
+                && (!state.overrides.stopped.contains(*app) || state.is_held(app))
+        };
+        let groups =
+            spec.groups().into_iter().map(|group| group.into_iter().filter(is_wanted).collect::<Vec<_>>());
+        let groups: Vec<_> = groups.filter(|group| group.len() > 1).collect();
+        let numbered = groups.iter().enumerate();
+        let group_numbers =
+            numbered.flat_map(|(number, group)| group.iter().map(move |app| (*app, number))).collect();
+        let (loads, group_loads) = Default::default();
+        let view =
+            Self { state, observed, now, spec, is_summer: false, loads, groups, group_numbers, group_loads };
+        Self {
+            is_summer: view.nobody_wants_heat(),
+            loads: view.sum_loads(),
+            group_loads: view.sum_group_loads(),
+            ..view
+        }
+    }
+
+    /// The app with those that belong on its radiator; empty if there are none.
+    pub fn group_of(&self, app: &ServiceName) -> &[&'a ServiceName] {
+        self.group_numbers.get(app).map_or(&[], |number| &self.groups[*number])
+    }
+
+    /// What an app's group adds to a radiator's load; `None`: none of it is active there.
+    pub fn group_load(&self, app: &ServiceName, node: NodeId) -> Option<Load> {
+        self.group_loads.get(&(*self.group_numbers.get(app)?, node)).copied()
+    }
+
+    fn sum_group_loads(&self) -> BTreeMap<(usize, NodeId), Load> {
+        let mut loads = BTreeMap::new();
+        for (app, number) in &self.group_numbers {
+            let Some(node) = self.state.services[*app].active else { continue };
+            self.add_load(loads.entry((*number, node)).or_default(), app, node);
+        }
+        loads
+    }
+
+    fn add_load(&self, load: &mut Load, service: &ServiceName, node: NodeId) {
+        let heat_w = self.heat_w(service, node);
+        load.services += 1;
+        load.heat_w += heat_w;
+        load.elastic_w += if self.yields(service, node) { heat_w } else { 0.0 };
     }
 
     fn nobody_wants_heat(&self) -> bool {
@@ -72,11 +119,7 @@ impl<'a> View<'a> {
         let mut loads = BTreeMap::<NodeId, Load>::new();
         for (name, service) in &self.state.services {
             let Some(node) = service.active else { continue };
-            let load = loads.entry(node).or_default();
-            load.services += 1;
-            let heat_w = self.heat_w(name, node);
-            load.heat_w += heat_w;
-            load.elastic_w += if self.yields(name, node) { heat_w } else { 0.0 };
+            self.add_load(loads.entry(node).or_default(), name, node);
         }
         for (name, volume) in self.state.volumes.iter().filter(|(_, v)| !v.driver.is_folder()) {
             let used = self.used_bytes(name, volume);

@@ -4,6 +4,7 @@ use super::entry::{AppEntry, SOCKET_CONSENT};
 use super::mounts::{DraftSource, MountDraft};
 use super::part::PartDraft;
 use super::project::{ComposeProject, MachinePath};
+use super::shared_folders::{self, SharedFolder};
 use super::variables::with_example;
 use crate::diagnostics::Findings;
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ pub(super) fn place(
     drafts: &mut BTreeMap<PartName, PartDraft>,
     entry: &AppEntry,
     project: &ComposeProject<'_>,
+    folders: &[SharedFolder],
     findings: &mut Findings,
 ) -> BTreeMap<String, Content> {
     let mut mounts: Vec<(PartName, MountDraft)> = Vec::new();
@@ -23,6 +25,7 @@ pub(super) fn place(
         mounts.extend(std::mem::take(&mut draft.mounts).into_iter().map(|mount| (name.clone(), mount)));
     }
     settle_those_of_the_radiator(&mut mounts, entry, project, findings);
+    mounts.iter_mut().for_each(|(_, mount)| shared_folders::settle(mount, folders, findings));
     let data: Vec<(String, String)> = mounts
         .iter()
         .filter_map(|(_, mount)| path_of(mount))

@@ -21,6 +21,8 @@ mod port_lines;
 mod ports;
 pub(crate) mod project;
 mod resources;
+mod shared_folders;
+mod shared_networks;
 mod tree;
 mod values;
 mod variables;
@@ -34,8 +36,12 @@ use super::service::{Draft, SpecInputs, heat_class, read_place, refuse_reserved_
 use super::yaml_tree::{Key, Node, Value};
 use super::{backup, volumes};
 use entry::AppEntry;
+use networks::NetworkName;
+use parts::AppDraft;
+use shared_folders::{FOLDER_KEYS, SharedFolder};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use thermidor_model::backup::BackupMode;
 use thermidor_model::spec::{HeatClass, MountSpec, PortSpec, ServiceSpec, VolumeSpec};
 use thermidor_model::{ServiceName, VolumeName};
 
@@ -72,11 +78,34 @@ pub(super) struct HomeFacts<'a> {
     pub ip: Option<IpAddr>,
 }
 
-/// Reads one entry of `apps:`, and adds its service and its volume.
-pub(super) fn add<'n>(
+/// What the entries of `apps:` know of one another.
+struct Sharing {
+    folders: Vec<SharedFolder>,
+    networks: Vec<(ServiceName, NetworkName)>,
+}
+
+/// Reads the entries of `apps:`, and adds a service and a volume for each.
+pub(super) fn add_all<'n>(
+    entries: &[(&'n Key, &Node)],
+    home: &HomeFacts<'_>,
+    services: &mut BTreeMap<ServiceName, Draft>,
+    volumes: &mut BTreeMap<VolumeName, (&'n Key, Option<VolumeSpec>)>,
+    findings: &mut Findings,
+) {
+    let mut sharing =
+        Sharing { folders: shared_folders::read(entries, home.inputs, findings), networks: Vec::new() };
+    for (key, node) in entries {
+        add(key, node, home, &mut sharing, services, volumes, findings);
+    }
+    shared_networks::join(&sharing.networks, services, findings);
+    shared_folders::warn(services, home.inputs, findings);
+}
+
+fn add<'n>(
     key: &'n Key,
     node: &Node,
     home: &HomeFacts<'_>,
+    sharing: &mut Sharing,
     services: &mut BTreeMap<ServiceName, Draft>,
     volumes: &mut BTreeMap<VolumeName, (&'n Key, Option<VolumeSpec>)>,
     findings: &mut Findings,
@@ -92,7 +121,8 @@ pub(super) fn add<'n>(
             .help("an app is a service with a volume of the same name: rename one of them");
         return;
     }
-    if let Some((draft, spec)) = read(key, node, &volume, home, findings) {
+    if let Some((draft, spec, networks)) = read(key, node, &volume, home, &sharing.folders, findings) {
+        sharing.networks.extend(networks.into_iter().map(|network| (service.clone(), network)));
         services.insert(service, draft);
         volumes.insert(volume, (key, spec));
     }
@@ -103,11 +133,14 @@ fn read(
     node: &Node,
     volume_name: &VolumeName,
     home: &HomeFacts<'_>,
+    folders: &[SharedFolder],
     findings: &mut Findings,
-) -> Option<(Draft, Option<VolumeSpec>)> {
+) -> Option<(Draft, Option<VolumeSpec>, Vec<NetworkName>)> {
+    let is_folder = tree::get(node, "folder").is_some();
     let path = format!("apps.{}", key.text);
     let (mut fields, files) = match node.value {
         Value::Text(_) | Value::List(_) => (Fields::empty(key.place, &path), Some(node)),
+        Value::Map(_) if is_folder => (fields_of_folder(key, node, &path, findings)?, None),
         Value::Map(_) | Value::Null => {
             let mut fields = Fields::of(node, key.place, &path, findings)?;
             let files = fields.need("compose", &format!("./{}/compose.yaml", key.text), findings);
@@ -115,7 +148,7 @@ fn read(
         }
     };
     let entry = AppEntry::take(&key.text, files, &mut fields, findings);
-    // An app's volume is never a shared folder.
+    // An app's volume is never a folder of a NAS.
     for of_shared in ["driver", "path"] {
         if let Some((key, _)) = fields.take_entry(of_shared) {
             unknown(key, &path, KEYS, findings);
@@ -126,15 +159,29 @@ fn read(
     let heat = fields.take("heat").and_then(|n| heat_class(n, &path, findings));
     let (place, radiators) = fields.take("place").map(|n| read_place(n, &path, findings)).unwrap_or_default();
     let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
+    if is_folder
+        && backup.as_ref().and_then(|backup| backup.mode).is_some_and(|mode| mode != BackupMode::Running)
+    {
+        findings
+            .error(
+                key.place,
+                format!("`{path}.backup.while`: a shared folder is backed up while its apps run"),
+            )
+            .help("leave the key out: the backup is made from a snapshot of one moment");
+    }
     let lan = fields.take("lan").and_then(|n| boolean(n, &fields.at("lan"), findings));
     // Keys that were not reached after an error are known all the same.
     for known in KEYS {
         fields.take(known);
     }
-    fields.finish(KEYS, findings);
+    fields.finish(if is_folder { FOLDER_KEYS } else { KEYS }, findings);
 
     // An app that can't be read is still declared, so that what names it has no error too.
-    let app = parts::read(&entry, home.inputs, home.ip, findings).unwrap_or_default();
+    let app = match folders.iter().find(|folder| folder.name.as_str() == key.text) {
+        Some(folder) => AppDraft { spec: folder.as_app(), ..AppDraft::default() },
+        None if is_folder => AppDraft::default(),
+        None => parts::read(&entry, home.inputs, home.ip, folders, findings).unwrap_or_default(),
+    };
     findings.end_sums(&key.text);
     findings.variables.end(&key.text);
     let tcp = app.ports.iter().filter(|(port, _)| !port.udp).map(|(port, place)| {
@@ -154,5 +201,28 @@ fn read(
         app: Some(Box::new(app.spec)),
         ..ServiceSpec::bare()
     };
-    Some((Draft { spec, ports, mounts: vec![(mount, key.place)], radiators, place: key.place }, volume))
+    Some((
+        Draft { spec, ports, mounts: vec![(mount, key.place)], radiators, place: key.place },
+        volume,
+        app.networks,
+    ))
+}
+
+/// The keys of an entry with `folder:`, without those that only an app has.
+fn fields_of_folder<'n>(
+    key: &Key,
+    node: &'n Node,
+    path: &str,
+    findings: &mut Findings,
+) -> Option<Fields<'n>> {
+    let mut fields = Fields::of(node, key.place, path, findings)?;
+    fields.take("folder");
+    for of_app in KEYS.iter().filter(|known| !FOLDER_KEYS.contains(known)) {
+        if let Some((key, _)) = fields.take_entry(of_app) {
+            findings
+                .error(key.place, format!("`{path}` is a shared folder, and can't have `{of_app}:`"))
+                .help(format!("its keys are {}", FOLDER_KEYS.join(", ")));
+        }
+    }
+    Some(fields)
 }

@@ -12,8 +12,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use thermidor_model::spec::{AppNetwork, AppSubnet, Attachment, EngineOptions, PartNetwork};
 
-const EXTERNAL: &str =
-    "these networks join only this app's parts: %; other apps are reached at the home's address";
+const BY_MODE: &str = "these networks of `network_mode:` join only this app's parts: %; to share one, name it under `networks:`";
+
+/// A network of an app, as other projects know it.
+pub(super) struct NetworkName {
+    pub key: String,
+    pub in_docker: String,
+    pub is_external: bool,
+    pub place: Place,
+}
+
+pub(super) fn name_of(key: &str, project: &ComposeProject<'_>) -> NetworkName {
+    // Its errors were reported when it was declared, and `default` needs no definition.
+    let again = &mut Findings::default();
+    let mut fields = project.definition("networks", key, project.root.place, again);
+    let (is_external, name) = fields.as_mut().map(|fields| external(fields, again)).unwrap_or_default();
+    let usual = if is_external { key.to_owned() } else { format!("{}_{key}", project.name) };
+    let place = fields.map_or(project.root.place, |fields| fields.place);
+    NetworkName { key: key.to_owned(), in_docker: name.unwrap_or(usual), is_external, place }
+}
 
 /// Adds the networks that the part joins to `networks`.
 pub(super) fn read(
@@ -48,7 +65,7 @@ pub(super) fn read(
                     .map_or(PartNetwork::Off, PartNetwork::OfPart);
             }
             // The name of a network in Docker.
-            other => findings.sum_up(place, EXTERNAL, other),
+            other => findings.sum_up(place, BY_MODE, other),
         }
     }
 
@@ -115,7 +132,6 @@ fn network(name: &str, mut fields: Fields<'_>, findings: &mut Findings) -> AppNe
                 ),
             );
         }
-        _ if is_external => findings.sum_up(fields.place, EXTERNAL, name),
         _ => {}
     }
     let mut driver_options = child(&mut fields, "driver_opts", findings);
@@ -129,6 +145,7 @@ fn network(name: &str, mut fields: Fields<'_>, findings: &mut Findings) -> AppNe
         ipv6: flag(&mut fields, "enable_ipv6", findings),
         subnets,
         mtu: integer(&mut driver_options, "com.docker.network.driver.mtu", findings),
+        shared: None,
     };
     let why = "Thermidor sets up an app's networks";
     for (key, _) in driver_options.take_all() {

@@ -1,9 +1,11 @@
 //! A whole project: its parts, and what ties them together.
 
 use super::entry::AppEntry;
+use super::networks::{NetworkName, name_of};
 use super::part::{self, PartDraft};
 use super::part_names::PartNames;
 use super::project::ComposeProject;
+use super::shared_folders::SharedFolder;
 use super::tree::{entries, entries_mut};
 use super::values::{child, close, refuse};
 use super::variables::refuse_secrets;
@@ -24,12 +26,14 @@ pub(super) struct AppDraft {
     pub ports: Vec<(AppPort, Place)>,
     /// How long stopping all its parts may take.
     pub stop_grace_s: u64,
+    pub networks: Vec<NetworkName>,
 }
 
 pub(super) fn read(
     entry: &AppEntry,
     inputs: &SpecInputs<'_>,
     home_ip: Option<IpAddr>,
+    folders: &[SharedFolder],
     findings: &mut Findings,
 ) -> Option<AppDraft> {
     let mut project = load::load(entry, inputs, findings)?;
@@ -50,7 +54,7 @@ pub(super) fn read(
         drafts.extend(draft.map(|draft| (key.text.clone(), draft)));
     }
     share_builds(&mut drafts);
-    let contents = contents::place(&mut drafts, entry, &project, findings);
+    let contents = contents::place(&mut drafts, entry, &project, folders, findings);
     let order = start_order(&drafts, findings);
     for name in &order {
         inherit_mounts(name, &mut drafts);
@@ -73,7 +77,8 @@ pub(super) fn read(
     };
     add_link_names(&mut spec, links);
     say_what_is_not_used(&project, entry, findings);
-    Some(AppDraft { stop_grace_s: stop_grace_s(&spec, &order), spec, ports })
+    let networks = spec.networks.keys().map(|key| name_of(key, &project)).collect();
+    Some(AppDraft { stop_grace_s: stop_grace_s(&spec, &order), spec, ports, networks })
 }
 
 /// Everywhere but in a service's `environment:`, which checks its values itself.

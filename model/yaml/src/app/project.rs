@@ -20,6 +20,19 @@ use thermidor_model::spec::nearest;
 /// takes no relative path, and a relative and an absolute path are never the same.
 pub const HOME_FOLDER_VARIABLE: &str = "THERMIDOR_HOME_FOLDER";
 
+fn without_tilde(inputs: &SpecInputs<'_>, path: &str) -> String {
+    match (path.strip_prefix('~'), inputs.env.get("HOME")) {
+        (Some(rest), Some(home)) => clean(&format!("{home}/{rest}")),
+        _ => clean(path),
+    }
+}
+
+/// See [`ComposeProject::whole`].
+pub(super) fn whole_path(inputs: &SpecInputs<'_>, path: &str) -> String {
+    let folder = inputs.env.get(HOME_FOLDER_VARIABLE).map_or(".", String::as_str);
+    resolve(folder, &without_tilde(inputs, path))
+}
+
 /// What the paths and variables of one file mean.
 #[derive(Default)]
 pub(super) struct FileScope {
@@ -87,16 +100,12 @@ impl<'a> ComposeProject<'a> {
     }
 
     pub fn without_tilde(&self, path: &str) -> String {
-        match (path.strip_prefix('~'), self.inputs.env.get("HOME")) {
-            (Some(rest), Some(home)) => clean(&format!("{home}/{rest}")),
-            _ => clean(path),
-        }
+        without_tilde(self.inputs, path)
     }
 
     /// A path from home.yaml as an absolute one, if that is known.
     pub fn whole(&self, path: &str) -> String {
-        let folder = self.inputs.env.get(HOME_FOLDER_VARIABLE).map_or(".", String::as_str);
-        resolve(folder, &self.without_tilde(path))
+        whole_path(self.inputs, path)
     }
 
     pub fn machine_path(&self, written: &str, place: Place) -> MachinePath {

@@ -5,6 +5,7 @@ use super::{Difference, Kind, backup_text, set, value_text};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::app_data::is_within;
+use thermidor_model::spec::sharing::FOLDER_CONTENT;
 use thermidor_model::spec::{
     AppPort, AppSpec, Arrival, DeviceMapping, HomeSpec, MountSource, Origin, PartMount, PartSpec, ServiceSpec,
 };
@@ -199,6 +200,9 @@ fn source_text(app: &AppSpec, mount: &PartMount) -> String {
             app.contents.get(at).map_or_else(|| at.clone(), |c| c.source_text(at))
         }
         MountSource::Host { path, .. } | MountSource::HostIfThere(path) => format!("{path} of the radiator"),
+        MountSource::Shared { folder, at } => {
+            format!("the shared folder {folder}{}", at.strip_prefix(FOLDER_CONTENT).unwrap_or(at))
+        }
         MountSource::EngineSocket => "the socket of the radiator's engine".into(),
         MountSource::Remote { name, .. } => format!("the remote volume {name}"),
     }
@@ -229,7 +233,7 @@ fn data_path<'a>(
 fn leaves_data_outside(was: &PartMount, now: &PartMount) -> bool {
     !was.read_only
         && matches!(was.source, MountSource::Host { .. } | MountSource::Remote { .. })
-        && matches!(now.source, MountSource::Volume { .. })
+        && matches!(now.source, MountSource::Volume { .. } | MountSource::Shared { .. })
 }
 
 fn mounts(
@@ -253,6 +257,19 @@ fn mounts(
         let is_still =
             |at: &String| matches!(&mount.source, MountSource::Volume { at: now, .. } if now == at);
         match data_path(old, before, settled).filter(|at| !is_still(at)) {
+            Some(at) if matches!(mount.source, MountSource::Shared { .. }) => {
+                let hidden = format!(
+                    "{APP_RESTARTS} without its own copy, which stays at {at} in its volume. To share what it has \
+                     written, copy that out first"
+                );
+                out.lose(what, mount_text(old, before), to, hidden);
+            }
+            None if matches!(before.source, MountSource::Shared { .. }) && before.source != mount.source => {
+                let hidden = format!(
+                    "{APP_RESTARTS} without the files that it has there now: they stay in the shared folder's volume"
+                );
+                out.lose(what, mount_text(old, before), to, hidden);
+            }
             Some(at) => {
                 let hidden = format!(
                     "{APP_RESTARTS} without the data that it has there now: that stays at {at} in its volume, and is \

@@ -12,6 +12,27 @@ pub(super) enum AppOrFiles {
     /// Compose files, of which a later one changes the earlier ones.
     Many(Vec<String>),
     Long(Box<App>),
+    Folder(Box<SharedFolder>),
+}
+
+/// A replicated folder that apps share. All that mount it, or a path in it, run on one radiator.
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub(super) struct SharedFolder {
+    /// Makes this entry a folder that apps share, instead of an app; relative to this file.
+    folder: String,
+    /// Size of its volume: `40g`. Default: 25g.
+    size: Option<TextOrNumber>,
+    /// Number of radiators that hold its data. Default: 3, or all if there are fewer.
+    replicas: Option<u32>,
+    /// With fewer replicas in sync than this its volume is degraded. Default: 2, or `replicas` if that is less.
+    durability: Option<u32>,
+    /// What to do while fewer than `durability` replicas are in sync. Default: `continue`.
+    on_degraded: Option<Degraded>,
+    /// The radiators on which it may run.
+    place: Option<PlaceShape>,
+    /// Backups to friends.
+    backup: Option<Backup>,
 }
 
 /// An app: a Compose project with one volume, which moves as a whole.

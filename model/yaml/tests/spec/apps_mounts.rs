@@ -11,6 +11,7 @@ fn sources(app: &AppSpec, part: &str) -> Vec<String> {
             format!("{at}{}", if *seed { " seeded" } else { "" })
         }
         MountSource::Host { path, .. } => format!("host {path}"),
+        MountSource::Shared { folder, at } => format!("{at} of {folder}"),
         MountSource::HostIfThere(path) => format!("if there {path}"),
         MountSource::EngineSocket => "socket".to_string(),
         MountSource::Remote { name, options } => format!("{} {name}", options["type"]),

@@ -4,6 +4,7 @@ mod apps;
 mod apps_errors;
 mod apps_loading;
 mod apps_mounts;
+mod apps_sharing;
 mod backup_checks;
 mod difference;
 mod errors;

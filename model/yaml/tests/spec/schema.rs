@@ -115,6 +115,7 @@ fn the_schema_has_the_keys_that_are_read() {
         ),
         ("/$defs/Gateway", format!("home: a\ngateway: {{ {z} }}\n"), "gateway"),
         ("/$defs/App", format!("home: a\napps: {{ w: {{ {z} }} }}\n"), "apps.w"),
+        ("/$defs/SharedFolder", format!("home: a\napps: {{ w: {{ folder: f, {z} }} }}\n"), "apps.w"),
         ("/$defs/HostPath", format!("home: a\napps: {{ w: {{ host: [{{ {z} }}] }} }}\n"), "apps.w.host"),
         ("/$defs/Volume", format!("home: a\nvolumes: {{ v: {{ {z} }} }}\n"), "volumes.v"),
         ("/$defs/HomeBackup", format!("home: a\nbackup: {{ {z} }}\n"), "backup"),

@@ -110,11 +110,11 @@ fn kind_or_folder(root: &Path, below: &Path) -> io::Result<FileType> {
 }
 
 /// The engine creates no container whose mounts lead nowhere, but takes a folder in place of a file. Creates the folders
-/// that are missing, and returns the paths at which no empty folder may stay. Blocks.
+/// that are missing, and returns the paths at which no empty folder may stay, each after its volume's root. Blocks.
 pub(super) fn place_holders(
     binds: &[BindMount],
     files: &BTreeSet<String>,
-) -> Result<BTreeSet<PathBuf>, EngineError> {
+) -> Result<BTreeSet<(PathBuf, PathBuf)>, EngineError> {
     let mut holders = BTreeSet::new();
     for bind in binds {
         let mut path = PathBuf::new();
@@ -123,19 +123,19 @@ pub(super) fn place_holders(
             let kind = VolumeEntry::at(&bind.host, &path).and_then(|entry| entry.kind());
             if kind.map_err(|e| cant_mount(bind, e))?.is_none() {
                 create_below(&bind.host, &path).map_err(|e| cant_mount(bind, e))?;
-                holders.insert(path.clone());
+                holders.insert((bind.host.clone(), path.clone()));
             }
         }
         // An interrupted creation may have left one.
-        holders.extend(is_file(bind, files).then_some(path));
+        holders.extend(is_file(bind, files).then(|| (bind.host.clone(), path)));
     }
     Ok(holders)
 }
 
 /// The volume may be mounted. Then such a folder would be in a file's way, or keep the one above it from being filled.
 /// Blocks.
-pub(super) fn remove_holders(root: &Path, holders: &BTreeSet<PathBuf>) -> Result<(), EngineError> {
-    for path in holders.iter().rev() {
+pub(super) fn remove_holders(holders: &BTreeSet<(PathBuf, PathBuf)>) -> Result<(), EngineError> {
+    for (root, path) in holders.iter().rev() {
         let removed = VolumeEntry::at(root, path).and_then(|entry| {
             match unlinkat(&entry.folder, entry.name, AtFlags::REMOVEDIR) {
                 // The last: the mountpoint of a volume that is not mounted is immutable.

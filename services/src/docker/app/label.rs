@@ -5,6 +5,7 @@ use crate::docker::inspect::Inspected;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
+use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
 
 /// Label: a [`PartLabel`] as JSON.
@@ -23,6 +24,8 @@ pub(super) struct PartLabel {
     /// The engine's names of its networks; those that lead outside come first.
     pub networks: Vec<String>,
     pub network_of: Option<PartName>,
+    /// The shared folders that it mounts.
+    pub folders: BTreeSet<ServiceName>,
     pub is_on_host: bool,
     /// A hash of its networks' ids, addresses and names.
     pub wiring: String,

@@ -14,6 +14,7 @@ mod prepare;
 mod replace;
 mod request;
 mod seed;
+mod shared;
 mod start;
 mod status;
 mod stop;

@@ -1,9 +1,10 @@
 //! The engine's networks of an app: one bridge for each that it declares.
 
 use super::plan::AppPlan;
+use super::shared::LABEL_SHARED;
 use crate::docker::listed_network::ListedNetwork;
 use crate::docker::network::{NewNetwork, routes, used_subnets, with_gateway};
-use crate::docker::{Engine, EngineError, LABEL_PLAN};
+use crate::docker::{Engine, EngineError, LABEL_PLAN, LABEL_SERVICE};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppNetwork, AppSubnet};
@@ -20,8 +21,12 @@ impl Engine {
     ) -> Result<BTreeMap<String, ListedNetwork>, EngineError> {
         let _one_at_a_time = self.networking.lock().await;
         let mut own = BTreeMap::new();
-        for network in self.networks_of(Some(&plan.service)).await? {
-            let key = plan.networks.keys().find(|key| self.network_name(&plan.service, key) == network.name);
+        for network in self.networks_of(None).await? {
+            let key = plan.networks.keys().find(|key| self.network_name(plan, key) == network.name);
+            let [_, owner] = self.owner_labels();
+            if key.is_none() && network.label(owner).is_none_or(|owner| owner != plan.service.as_str()) {
+                continue;
+            }
             match key.filter(|key| network.label(LABEL_PLAN) == Some(&plan.network_hash(key))) {
                 Some(key) => {
                     own.insert(key.clone(), network);
@@ -65,13 +70,16 @@ impl Engine {
         Ok(all)
     }
 
-    fn network_name(&self, service: &ServiceName, key: &str) -> String {
-        format!("{}_{key}", self.container(service))
+    fn network_name(&self, plan: &AppPlan, key: &str) -> String {
+        match plan.shared_name(key) {
+            Some(name) => self.shared_network_name(name),
+            None => format!("{}_{key}", self.container(&plan.service)),
+        }
     }
 
     fn new_app_network(&self, plan: &AppPlan, key: &str, used: &[Subnet]) -> Result<NewNetwork, EngineError> {
         let service = &plan.service;
-        let mut bridge = self.bridge(&format!("{service}/{key}"));
+        let mut bridge = self.bridge(&plan.networks[key].bridge_key(service, key));
         if self.is_trial {
             bridge.replace_range(..TRIAL_BRIDGES.len(), TRIAL_BRIDGES);
         }
@@ -88,7 +96,11 @@ impl Engine {
         }
         let mut labels = self.labels_of(service);
         labels.insert(LABEL_PLAN.to_owned(), plan.network_hash(key));
-        let (name, is_sealed) = (self.network_name(service, key), self.is_trial);
+        if let Some(name) = &settings.shared {
+            labels.remove(LABEL_SERVICE);
+            labels.insert(LABEL_SHARED.to_owned(), name.clone());
+        }
+        let (name, is_sealed) = (self.network_name(plan, key), self.is_trial);
         Ok(NewNetwork { name, bridge, settings, has_name_server: !is_sealed, is_sealed, labels })
     }
 }

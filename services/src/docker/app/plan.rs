@@ -28,6 +28,9 @@ const HARMLESS_CAPABILITIES: [&str; 16] = [
     "SYS_CHROOT",
 ];
 
+/// The prefix of a shared network. It is fixed, because another subnet would restart every app on it.
+const SHARED_PREFIX: u8 = 24;
+
 /// An app on this radiator.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AppPlan {
@@ -123,8 +126,16 @@ impl AppPlan {
         short_hash(&(self.networks.get(key), self.prefix(key)))
     }
 
+    /// The name under which other apps join a network.
+    pub(super) fn shared_name(&self, key: &str) -> Option<&str> {
+        self.networks.get(key)?.shared.as_deref()
+    }
+
     /// The length of the prefix of a subnet that the radiator chooses. Small apps can grow without another one.
     pub(super) fn prefix(&self, key: &str) -> u8 {
+        if self.shared_name(key).is_some() {
+            return SHARED_PREFIX;
+        }
         let members = self.parts.values().filter(|part| part.networks().any(|joined| joined == key)).count();
         // The subnet's own address, the gateway and broadcast.
         let addresses = (members + 3).next_power_of_two().max(32);

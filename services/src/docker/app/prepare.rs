@@ -56,6 +56,10 @@ impl Engine {
         }
         self.mark_test_restore().await?;
         match self.renew_parts(plan, found.map(|found| found.parts).unwrap_or_default()).await {
+            // 403: other apps have yet to leave a shared network that has changed.
+            Err(e) if e.is_status(403) && plan.networks.values().any(|it| it.shared.is_some()) => {
+                Ok(Readiness::Preparing(e.to_string()))
+            }
             Err(e) if e.is_status(409) => Ok(Readiness::Preparing(e.to_string())),
             renewed => renewed.map(|()| Readiness::Ready),
         }
@@ -170,11 +174,11 @@ impl Engine {
         if let Some(platform) = &options.platform {
             path = format!("{path}&platform={}", quoted(platform));
         }
+        let _folders = self.lock_shared_folders(new.plan).await;
         let (binds, files) = (new.binds.clone(), new.plan.files.clone());
         let holders = blocking(move || place_holders(&binds, &files)).await?;
         let made = self.post::<Value>(&what, &path, &body).await;
-        let root = new.plan.folder.clone();
-        blocking(move || remove_holders(&root, &holders)).await?;
+        blocking(move || remove_holders(&holders)).await?;
         let made = made?;
         for warning in made["Warnings"].as_array().into_iter().flatten() {
             tracing::warn!(%service, part = new.name, "{warning}");

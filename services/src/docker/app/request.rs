@@ -15,6 +15,7 @@ use bollard::models::{
 };
 use std::collections::{BTreeMap, HashMap};
 use thermidor_model::ServiceName;
+use thermidor_model::spec::sharing::TRAEFIK_NETWORK;
 use thermidor_model::spec::{EngineOptions, MountSource, PartMount, PartName, PartNetwork};
 
 /// Docker's command line turns this entry of `security_opt:` into other fields; the engine does not know it.
@@ -65,6 +66,7 @@ impl NewPart<'_> {
                 PartNetwork::OfPart(owner) => Some(owner.clone()),
                 _ => None,
             },
+            folders: spec.shared_folders().cloned().collect(),
             is_on_host: spec.network == PartNetwork::Host,
             wiring: short_hash(self.wiring),
             surroundings: self.plan.surroundings_hash(self.part),
@@ -114,6 +116,11 @@ impl Engine {
     fn part_labels(&self, new: &NewPart<'_>) -> Result<HashMap<String, String>, EngineError> {
         let mut labels: HashMap<String, String> = new.part.spec.options.labels.clone().into_iter().collect();
         labels.retain(|name, _| !name.starts_with("thermidor."));
+        if let Some(name) = labels.get_mut(TRAEFIK_NETWORK)
+            && new.part.networks().any(|key| new.plan.shared_name(key) == Some(name.as_str()))
+        {
+            *name = self.shared_network_name(name);
+        }
         labels.extend(self.labels_of(&new.plan.service));
         let creation = serde_json::to_string(&new.label())
             .map_err(|e| EngineError::Garbled { what: "describe a part".into(), why: e.to_string() })?;
@@ -140,7 +147,7 @@ impl Engine {
             ..Default::default()
         };
         Ok(match &mount.source {
-            MountSource::Volume { .. } => None,
+            MountSource::Volume { .. } | MountSource::Shared { .. } => None,
             MountSource::Host { path, propagation } => {
                 let propagation = parsed("propagation", propagation)?;
                 let options = MountBindOptions { propagation, ..Default::default() };

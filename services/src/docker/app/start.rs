@@ -83,6 +83,10 @@ impl Engine {
         self.ready_volume(plan, name, &app, &parts).await?;
         let (binds, files, epochs) =
             (planned_mounts(&part.inspected)?, plan.files.clone(), self.epochs.clone());
+        for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
+            demand_mounted(service, bind.mountpoint.as_deref())?;
+        }
+        let _folders = self.lock_shared_folders(plan).await;
         let empty = blocking(move || -> Result<Vec<BindMount>, EngineError> {
             make_mountable(&binds, &files)?;
             AppEpochs::begin(&epochs, &app, epoch)?;

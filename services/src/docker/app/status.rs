@@ -118,6 +118,7 @@ impl Engine {
             status.address = status.addresses.first().copied();
             // Its only volumes are those of other machines.
             status.unkept.clear();
+            status.folders.clone_from(&part.label.folders);
             if !is_intact(part, found) {
                 status.plan_hash.clear();
             }
@@ -186,6 +187,7 @@ fn whole(
             .cloned()
             .unwrap_or_default(),
         unkept: Vec::new(),
+        folders: parts.values().flat_map(|part| part.folders.iter().cloned()).collect(),
         addresses: Vec::new(),
         parts,
     }

@@ -303,7 +303,7 @@ fn place_holders_leave_nothing_and_a_start_needs_its_files_and_follows_no_link()
     let files = BTreeSet::from(["folder/app.conf".to_owned()]);
     let holders = place_holders(&binds, &files).unwrap();
     assert!(binds.iter().all(|bind| bind.source().exists()));
-    remove_holders(root, &holders).unwrap();
+    remove_holders(&holders).unwrap();
     assert_eq!(fs::read_dir(root).unwrap().count(), 0);
 
     assert!(make_mountable(&binds, &files).unwrap_err().to_string().contains("app.conf"));

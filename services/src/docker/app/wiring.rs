@@ -52,7 +52,9 @@ pub(super) fn wire(
     in_hosts_file: bool,
 ) -> Result<BTreeMap<PartName, PartWiring>, EngineError> {
     let mut ordered: Vec<_> = networks.iter().collect();
-    ordered.sort_by_key(|(key, _)| plan.networks.get(*key).is_some_and(|declared| declared.internal));
+    ordered.sort_by_key(|(key, _)| {
+        plan.networks.get(*key).map(|declared| (declared.internal, &declared.shared))
+    });
     let mut all = BTreeMap::new();
     for (name, part) in &plan.parts {
         let first = ordered.iter().find(|(key, _)| part.networks().any(|joined| joined == *key));
@@ -105,7 +107,8 @@ fn members(
         }
     }
     let mut taken: Vec<Ipv4Addr> = members.values().filter_map(|member| member.ipv4_address).collect();
-    if taken.is_empty() && !needs_addresses {
+    // Only the engine knows which addresses other apps have.
+    if plan.shared_name(key).is_some() || (taken.is_empty() && !needs_addresses) {
         return Ok(members);
     }
     taken.extend(network.subnets().map(|(_, gateway)| gateway));

@@ -31,7 +31,7 @@ pub(super) fn line(state: &State, name: &ServiceName, instance: Option<&Instance
     let app = state.spec()?.services.get(name)?.app.as_deref()?;
     let active = state.services.get(name)?.active.and_then(|node| state.members.get(&node));
     let parts = instance.into_iter().flat_map(|instance| &instance.parts);
-    let awaits_data = state.awaits_data(name);
+    let awaits_data = state.awaits_data(name) || state.awaited_folder_text(name).is_some();
     Some(AppLine {
         parts: parts.map(|(name, report)| part_line(name, report, awaits_data)).collect(),
         host_address: active.filter(|_| app.uses_host_network()).map(|member| member.address.ip()),
@@ -48,7 +48,7 @@ fn part_line(name: &str, report: &PartReport, awaits_data: bool) -> PartLine {
 
 /// What keeps an app from working, in sentences.
 pub fn app_obstacles(state: &State, leader: &LeaderView, name: &ServiceName) -> Vec<String> {
-    if let Some(words) = state.awaited_data_text(name) {
+    if let Some(words) = state.awaited_data_text(name).or_else(|| state.awaited_folder_text(name)) {
         return vec![format!("{name} {words}")];
     }
     let active = state.services.get(name).and_then(|service| service.active);

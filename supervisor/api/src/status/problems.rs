@@ -55,6 +55,7 @@ fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]
     all.extend(state.services.iter().filter_map(|(name, service)| ended(state, leader?, name, service)));
     all.extend(names().filter_map(|name| different_images::warning(state, leader?, name)));
     all.extend(names().filter_map(|name| state.awaited_data_problem(name)));
+    all.extend(state.sharing_problems());
     all.extend(names().filter_map(|name| old_image::warning(state, leader?, name)));
     all.extend(names().filter_map(|name| Some(missing_image::warnings(state, leader?, name))).flatten());
     all

@@ -19,7 +19,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::app_data::{UNNAMED, needs_import};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::{AppSpec, HomeSpec, Origin};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{Feature, ServiceName, State};
 use thermidor_services::docker::EngineError;
 use thermidor_services::docker::compose_project::ComposeProject;
 use thermidor_yaml::{Change, Difference, Kind};
@@ -55,6 +55,11 @@ impl AppFolders {
         state: Option<&State>,
     ) -> Result<Self, CommandError> {
         let mut folders = Self::default();
+        if state.is_some_and(|state| !state.has(Feature::LivingApps)) && spec.unshare_networks() {
+            eprintln!(
+                "warning: apps share no networks until all radiators are upgraded: apply this again then"
+            );
+        }
         for (name, service) in &mut spec.services {
             let Some(app) = service.app.as_deref_mut() else { continue };
             let size =
@@ -79,16 +84,29 @@ impl AppFolders {
         let base = home_file.parent().context("home.yaml is in no folder")?;
         let (settled, former) = (state.settled_contents(name), state.declared_app(name));
         app.keep_places(settled, &|path| resolve(base, path).display().to_string())?;
+        anyhow::ensure!(
+            !app.is_folder || !resolve(base, &app.folder).is_file(),
+            "{} is a file: share the folder that has it",
+            app.folder
+        );
         let is_new_volume = |at: &String, origin: &Origin| {
             matches!(origin, Origin::DockerVolume(_)) && !settled.contains_key(at)
         };
         let may_import = !settled.contains_key(UNNAMED)
             || app.contents.iter().any(|(at, it)| is_new_volume(at, &it.origin));
-        let project = if is_live && may_import {
+        let project = if is_live && may_import && !app.is_folder {
             project_of(paths, name, app, base)?
         } else {
             ComposeProject::default()
         };
+        if project.containers.iter().any(|container| container.is_running) {
+            for folder in app.shared_folders() {
+                eprintln!(
+                    "warning: {name} runs under Docker Compose, and `thermidor import` does not copy what it writes to \
+                     the shared folder {folder}: stop the project before that folder is copied"
+                );
+            }
+        }
         let former_archive =
             match former.and_then(|former| ContextFiles::of(paths).read(former.files_hash.as_ref()?)) {
                 Some(packed) => FileArchive::unpack(&packed)?,

@@ -61,7 +61,7 @@ impl Restores {
         let attached = state
             .volumes_of(service)
             .all(|(name, volume)| found.devices.get(name) == Some(&Device::Attached(volume.epoch)));
-        let runs = found.containers.get(service).is_some_and(|c| c.found.running);
+        let runs = found.is_in_use(service);
         attached && !(stage.holds() && runs)
     }
 

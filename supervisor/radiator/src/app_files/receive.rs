@@ -133,7 +133,7 @@ fn open_epoch(
         return Err(format!("{app} waits for no data"));
     }
     let epoch = attached_epoch(state, node, shared, app)?;
-    match shared.lock().containers.get(app).is_some_and(|seen| seen.found.running) {
+    match shared.lock().is_in_use(app) {
         true => Err(format!("{app} is stopping")),
         false => Ok(epoch),
     }

@@ -22,6 +22,7 @@ pub(super) fn seen(running: bool, started_at: Option<&str>) -> BTreeMap<ServiceN
         healthy: None,
         address: None,
         error: String::new(),
+        folders: Default::default(),
         unkept: vec![],
         addresses: vec![],
         parts: Default::default(),

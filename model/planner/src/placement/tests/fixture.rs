@@ -92,6 +92,8 @@ pub struct Home {
     pub demand_w: BTreeMap<NodeId, f64>,
     pub heat: BTreeMap<NodeId, HeatReport>,
     pub images: BTreeMap<NodeId, Readiness>,
+    /// The same for one service.
+    pub images_of: BTreeMap<(ServiceName, NodeId), Readiness>,
     /// Services whose new image no radiator has.
     pub awaited_images: BTreeSet<ServiceName>,
     /// What radiators find in the folders that mail has under `host:`.
@@ -130,6 +132,7 @@ impl Home {
             demand_w: BTreeMap::new(),
             heat: BTreeMap::new(),
             images: BTreeMap::new(),
+            images_of: BTreeMap::new(),
             awaited_images: BTreeSet::new(),
             host_folders: BTreeMap::new(),
             deadly: BTreeMap::new(),
@@ -255,6 +258,9 @@ impl Home {
         let mut healthy = healthy_report(&self.state, node);
         if let Some(ready) = self.images.get(&node) {
             healthy.images.values_mut().for_each(|image| image.clone_from(ready));
+        }
+        for ((service, _), ready) in self.images_of.iter().filter(|((_, at), _)| *at == node) {
+            healthy.images.insert(service.clone(), ready.clone());
         }
         for service in &self.awaited_images {
             healthy.images.insert(service.clone(), Readiness::Preparing("it is being built".into()));

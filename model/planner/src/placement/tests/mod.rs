@@ -18,4 +18,5 @@ mod removed_volume;
 mod replicas_and_voters;
 mod simulated;
 mod small_disk;
+mod together;
 mod wrong_clock;

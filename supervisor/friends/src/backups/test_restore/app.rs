@@ -20,7 +20,9 @@ const EPOCH: u64 = 1;
 
 /// Whether a second copy can run beside the app. Declared subnets are taken by the first.
 pub fn may_start(app: &AppSpec) -> bool {
-    !reaches_host(app) && app.networks.values().all(|network| network.subnets.is_empty())
+    // It may need the apps on a shared network, and a shared folder has nothing to start.
+    let is_whole = !app.is_folder && app.shared_networks().next().is_none();
+    is_whole && !reaches_host(app) && app.networks.values().all(|network| network.subnets.is_empty())
 }
 
 /// Returns how long the app took until it worked. `engine` and `plan` are those for tests.

@@ -1,0 +1,189 @@
+//! Keeps the apps that share networks or folders on one radiator. Each keeps its own lease, epoch and volume, so nothing
+//! that protects data depends on this.
+
+use super::feasible::feasible_on_request;
+use super::rank::ranks;
+use super::service::{ServiceCase, ServiceDecision, cancel_request, decide_alone, move_for_heat};
+use super::site::{self, can_stay, folders_of, location, obstacle, obstacle_of_group};
+use super::view::View;
+use std::collections::BTreeMap;
+use thermidor_model::host_needs::tie;
+use thermidor_model::state::Phase;
+use thermidor_model::telemetry::LeaseState;
+use thermidor_model::{Command, NodeId, ServiceName};
+
+/// How many other apps a sentence names.
+const NAMED_MAX: usize = 3;
+
+/// Where a group belongs now.
+#[derive(Clone)]
+pub(super) struct Site {
+    node: NodeId,
+    why: String,
+}
+
+/// The site of each app in a group. `moving`: whether anything moves, which keeps others from moving for heat.
+pub(super) fn sites<'a>(view: &View<'a>, moving: &mut bool) -> BTreeMap<&'a ServiceName, Site> {
+    let mut all = BTreeMap::new();
+    for group in &view.groups {
+        let present = site::present(view, group);
+        let site = requested(view, group)
+            .or_else(|| forced(view, group, present))
+            .or_else(|| Some(for_heat(view, group, present?, *moving)));
+        let Some(site) = site else { continue };
+        *moving |= present.is_some_and(|node| node != site.node);
+        all.extend(group.iter().map(|app| (*app, site.clone())));
+    }
+    all
+}
+
+/// What is in the way of a person's `move`, and whether it may pass.
+fn wish_obstacle(view: &View<'_>, app: &ServiceName, to: NodeId) -> Option<(String, bool)> {
+    if view.state.members.get(&to).is_some_and(|member| member.off.is_some()) {
+        return Some(("it is off".into(), false));
+    }
+    let own = feasible_on_request(view, app, &view.spec.services[app], to).err();
+    own.or_else(|| obstacle_of_group(view, app, to)).map(|found| (found.words, found.passing))
+}
+
+fn requested(view: &View<'_>, group: &[&ServiceName]) -> Option<Site> {
+    group.iter().find_map(|app| {
+        let node = view.state.services[*app].wish.filter(|to| wish_obstacle(view, app, *to).is_none())?;
+        Some(Site { node, why: format!("a move of {app} was requested") })
+    })
+}
+
+fn forced(view: &View<'_>, group: &[&ServiceName], present: Option<NodeId>) -> Option<Site> {
+    let node = site::better(view, group, present)?;
+    let why = present.map_or("the most of them can run there".into(), |from| {
+        let here = view.name(from);
+        let unable = group.iter().find_map(|app| {
+            let found = obstacle(view, app, from).filter(|it| !it.passing && can_stay(view, app, node))?;
+            Some(format!("{app} can't run on {here} ({})", found.words))
+        });
+        unable.unwrap_or_else(|| format!("{here} is off"))
+    });
+    Some(Site { node, why })
+}
+
+/// Why an app keeps its group from moving for heat.
+fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String> {
+    let (state, service) = (view.state, &view.state.services[app]);
+    let instance = view.report(here).and_then(|report| report.instances.get(app));
+    let why = if service.moving.is_some() || service.wish.is_some() {
+        "is to move"
+    } else if service.active? != here {
+        "is on another radiator"
+    } else if state.is_being_restored(app) || state.awaits_data(app) || state.is_held(app) {
+        "has a command at work in its volume"
+    } else if state.open_update(app).is_some() {
+        "is being updated"
+    } else if instance.is_some_and(|it| it.stays_ended(&view.spec.services[app], service.epoch)) {
+        "has ended, and would run again"
+    } else {
+        return tie(state.declared_app(app)?);
+    };
+    Some(why.into())
+}
+
+/// The first app decides as if it were alone, among the radiators that can take all.
+fn for_heat(view: &View<'_>, group: &[&ServiceName], here: NodeId, moving: bool) -> Site {
+    let restrained = group.iter().find_map(|app| Some(format!("{app} {}", restraint(view, app, here)?)));
+    let first = group.iter().find(|app| view.state.services[**app].active == Some(here));
+    let Some(&name) = first.filter(|_| restrained.is_none()) else {
+        return Site { node: here, why: restrained.unwrap_or_default() };
+    };
+    let spec = &view.spec.services[name];
+    let mut ranks = ranks(view, name, spec);
+    for ranked in ranks.iter_mut().filter(|it| it.node != here && it.rank.is_some()) {
+        if let Some(found) = obstacle_of_group(view, name, ranked.node) {
+            (ranked.rank, ranked.words) = (None, found.words);
+        }
+    }
+    let case = ServiceCase { view, name, service: &view.state.services[name], spec, ranks };
+    let (to, why) = move_for_heat(&case, here, moving);
+    Site { node: to.unwrap_or(here), why }
+}
+
+/// "jellyfin, media, sonarr and 2 more"
+fn companions(case: &ServiceCase<'_>) -> String {
+    let group = case.view.group_of(case.name);
+    let named: Vec<&str> =
+        group.iter().filter(|app| **app != case.name).take(NAMED_MAX).map(|app| app.as_str()).collect();
+    match group.len() - 1 - named.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+/// Decides for an app of a group. One that can't be at the site is placed on its own, where its replicas can catch up, and
+/// follows later.
+pub(super) fn decide(case: &ServiceCase<'_>, site: &Site) -> ServiceDecision {
+    let (view, name) = (case.view, case.name);
+    // It can do without the others' network, but not without its folder.
+    let stray_folder = folders_of(view, name).find(|folder| !can_stay(view, folder, site.node));
+    let to = stray_folder.and_then(|folder| location(view.state.services.get(folder)?)).unwrap_or(site.node);
+    let has_lease = view.observed.leases.get(name) != Some(&LeaseState::Ended);
+    let running = case
+        .service
+        .active
+        .filter(|node| has_lease && case.service.phase == Phase::Run && view.report(*node).is_some());
+    match running {
+        Some(active) if view.state.is_to_change_volumes(name) => decide_towards(case, active),
+        Some(active) => {
+            answer_wish(case, active).unwrap_or_else(|| decide_running(case, active, to, &site.why))
+        }
+        None => decide_towards(case, to),
+    }
+}
+
+/// The usual decision, with only this radiator to choose from if the app can start there.
+fn decide_towards(case: &ServiceCase<'_>, to: NodeId) -> ServiceDecision {
+    let mut ranks = case.ranks.clone();
+    if case.feasible(to) {
+        ranks.retain(|ranked| ranked.node == to);
+    }
+    decide_alone(&ServiceCase { ranks, ..*case }, true)
+}
+
+/// `None`: there is no wish, or the site follows it.
+fn answer_wish(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
+    let (name, wish) = (case.name, case.service.wish?);
+    let to = case.view.name(wish);
+    if wish == active {
+        let done = Command::ForgetWish { service: name.clone(), to: wish, why: None };
+        return Some((vec![done], format!("{name} stays on {to}, as requested")));
+    }
+    let (why, _) = wish_obstacle(case.view, name, wish).filter(|(_, passes)| !passes)?;
+    let words = format!("{name} can't move to {to}: {why}");
+    Some((vec![cancel_request(case, wish, words.clone())], words))
+}
+
+fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, why: &str) -> ServiceDecision {
+    let (view, name) = (case.view, case.name);
+    let (here, there, others) = (view.name(active), view.name(to), companions(case));
+    let is_well_here = can_stay(view, name, active);
+    if active == to && is_well_here {
+        let waits = view.state.awaited_data_text(name).or_else(|| view.state.awaited_folder_text(name));
+        let wish = case.service.wish.and_then(|wish| {
+            Some(format!(
+                "will move to {} as requested, but has to wait: {}",
+                view.name(wish),
+                wish_obstacle(view, name, wish)?.0
+            ))
+        });
+        let why = wish.or(waits).map_or_else(|| why.to_owned(), |words| format!("it {words}"));
+        return (vec![], format!("{name} stays on {here} with {others}: {why}"));
+    }
+    // Its port may be taken on both radiators.
+    let follows_anyway = active != to && !is_well_here && case.feasible(to);
+    let Some(found) = obstacle(view, name, to).filter(|_| !follows_anyway) else {
+        return case.stop(to, format!("{name} moves from {here} to {there} to be with {others}: {why}"));
+    };
+    match decide_alone(case, true) {
+        (commands, _) if commands.is_empty() && active != to => {
+            case.stay(active, format!("it can't follow {others} to {there} ({})", found.words))
+        }
+        decided => decided,
+    }
+}

@@ -1,0 +1,62 @@
+//! Which apps come to run together, or no longer do.
+
+use super::{Difference, Kind};
+use std::collections::BTreeSet;
+use thermidor_model::spec::{HomeSpec, ServiceSpec};
+use thermidor_model::{RadiatorName, ServiceName, State};
+
+type Group<'a> = BTreeSet<&'a ServiceName>;
+
+pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+    let (before, now) = (old.map(HomeSpec::groups).unwrap_or_default(), new.groups());
+    let names = |group: &Group<'_>| group.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
+    let bonds = new.bonds();
+    for group in &now {
+        let limit = limit(new, state, group);
+        if old.is_some_and(|old| before.contains(group) && limit == self::limit(old, state, group)) {
+            continue;
+        }
+        let shared =
+            bonds.iter().filter(|(_, apps)| !apps.is_disjoint(group)).map(|(bond, _)| bond.to_string());
+        let shared = shared.collect::<Vec<_>>().join(" and ");
+        out.add(
+            "together",
+            names(group),
+            format!("they share {shared}, so they run, move and fail over together{limit}"),
+        );
+    }
+    for group in before.iter().filter(|group| now.iter().all(|other| other.is_disjoint(group))) {
+        out.push(Kind::Changed, "together", names(group), "each on its own", "");
+    }
+    let is_folder = |service: &ServiceSpec| service.app.as_ref().is_some_and(|app| app.is_folder);
+    for (name, service) in &new.services {
+        if old.and_then(|old| old.services.get(name)).is_some_and(|was| is_folder(was) != is_folder(service))
+        {
+            out.refusals.push(format!(
+                "{name} can't change to or from a shared folder, because its volume has other files: choose another name"
+            ));
+        }
+    }
+}
+
+/// What to add if `place:` and the existing replicas leave the group fewer than two radiators.
+fn limit(spec: &HomeSpec, state: &State, group: &Group<'_>) -> String {
+    let takes = |radiator: &RadiatorName, app: &ServiceName| {
+        let place = &spec.services[app].place;
+        let volume = state.volumes.get(app.as_str()).zip(spec.volumes.get(app.as_str()));
+        let has_data = volume.is_none_or(|(volume, wanted)| {
+            let holders = volume.replicas.keys().filter_map(|node| Some(&state.members.get(node)?.name));
+            let holders: Vec<_> = holders.filter(|name| place.allows(name)).collect();
+            holders.contains(&radiator) || holders.len() < wanted.replicas as usize
+        });
+        place.allows(radiator) && has_data
+    };
+    let common: Vec<_> =
+        spec.radiators.keys().filter(|radiator| group.iter().all(|app| takes(radiator, app))).collect();
+    let which = match common[..] {
+        [] => "no radiator".to_owned(),
+        [only] if spec.radiators.len() > 1 => format!("only {only}"),
+        _ => return String::new(),
+    };
+    format!("; but {which} can run them all: widen their `place:`, or raise their `replicas:`")
+}

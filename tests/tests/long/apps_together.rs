@@ -1,0 +1,204 @@
+//! Three projects as people combine them: their own Caddy in front, on an external network, of one app that stores films
+//! and one that serves them from the same folder.
+
+use anyhow::{Context, Result, ensure};
+use std::net::SocketAddr;
+use std::os::unix::fs::chown;
+use thermidor_lab::home::{Home, Status};
+use thermidor_services::recipe::web::web_image;
+use thermidor_tests::homes::apps::{
+    APP_PATIENCE_S, declare_apps, eventually, form_with_examples, in_part, in_projects, radiator_of,
+    request_page, wait_for_page, wait_until_whole, write_project_file,
+};
+use thermidor_tests::homes::friends::{FriendHomes, MAISON};
+use thermidor_tests::homes::recovery::wait_for_backup;
+
+const PORT: u16 = 8090;
+const NAMES: [&str; 4] = ["media", "proxy", "player", "fetcher"];
+const ENTRIES: [&str; 4] = [
+    "media: { folder: ./apps/media, size: 128m, backup: { every: 12h, to: [alpes], drill: never, retry: 5s } }",
+    "proxy: { compose: ./apps/proxy, size: 64m }",
+    "player: { compose: ./apps/player, size: 64m }",
+    "fetcher: { compose: ./apps/fetcher, size: 64m }",
+];
+
+const PROXY: &str = "services:
+  caddy:
+    image: IMAGE
+    entrypoint: [ caddy, run, --config, /Caddyfile, --adapter, caddyfile ]
+    ports: [ '8090:80' ]
+    volumes: [ './Caddyfile:/Caddyfile:ro' ]
+networks: { default: { name: proxy } }
+";
+const CADDYFILE: &str =
+    ":80 {\n@post method POST\nreverse_proxy @post fetcher:8000\nreverse_proxy cinema:8000\n}\n";
+const PLAYER: &str = "services:
+  web:
+    image: python:3.11-slim
+    container_name: cinema
+    init: true
+    command: python3 -m http.server --directory /films
+    volumes: [ '../media/films:/films:ro' ]
+    networks: [ default, proxy ]
+  private: { image: 'python:3.11-slim', init: true, command: sleep infinity }
+networks: { proxy: { external: true } }
+";
+const FETCHER: &str = "services:
+  fetcher:
+    image: python:3.11-slim
+    user: '1000'
+    init: true
+    command: python3 /store.py
+    volumes: [ '../media:/media', './store.py:/store.py:ro' ]
+    networks: [ front ]
+networks: { front: { external: true, name: proxy } }
+";
+/// Answers a POST once its body is durable.
+const STORE: &str = "import http.server, os
+class Store(http.server.BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        with open('/media/films' + self.path, 'wb', buffering=0) as film:
+            film.write(self.rfile.read(int(self.headers['Content-Length'])))
+            os.fsync(film.fileno())
+        self.send_response(200)
+        self.end_headers()
+http.server.HTTPServer(('', 8000), Store).serve_forever()
+";
+
+#[test]
+fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_together() -> Result<()> {
+    let mut homes = FriendHomes::befriend(form_with_examples("apps-together", &MAISON)?)?;
+    homes.set_terms("alpes", "lend: 160m")?;
+    for r in homes.home.lab.radiators() {
+        std::fs::write(
+            format!("/tmp/share-sh-{}", r.name()),
+            format!("{}\n{}\n{}\n", r.shell_command()?, r.dir().display(), homes.home.lab.floating()),
+        )?;
+    } //TMP
+    let x = scenario(&mut homes);
+    eprintln!("RESULT {x:?}");
+    while std::path::Path::new("/tmp/share-hold").exists() {
+        std::thread::sleep(std::time::Duration::from_secs(1));
+    }
+    x
+}
+fn scenario(homes: &mut FriendHomes) -> Result<()> {
+    //TMP
+    let home = &homes.home;
+    write_projects(home)?;
+    declare_apps(home, &ENTRIES)?;
+    let first = gathered(home)?;
+    plays(home, "old")?;
+    store(home, "first")?;
+    assert_eq!(
+        in_part(
+            home,
+            "fetcher",
+            "fetcher",
+            "for name in player-web-1 private; do getent hosts $name >/dev/null && echo $name; done; true"
+        )?,
+        "player-web-1"
+    );
+
+    let second = MAISON
+        .into_iter()
+        .find(|name| *name != first && *name != home.current_radiator())
+        .context("a third")?;
+    home.run_here(&["move", "player", second])?;
+    home.wait(APP_PATIENCE_S, "all to move", |status| common_radiator(status) == Some(second))?;
+    plays(home, "first")?;
+    store(home, "moved")?;
+
+    a_power_cut_loses_no_stored_film(home)?;
+    a_restore_of_the_folder_reaches_both_apps(&homes)?;
+    the_folder_outlasts_an_app(home)
+}
+
+fn write_projects(home: &Home) -> Result<()> {
+    for (path, text) in [
+        ("proxy/compose.yaml", PROXY.replace("IMAGE", &web_image().reference()).as_str()),
+        ("proxy/Caddyfile", CADDYFILE),
+        ("player/compose.yaml", PLAYER),
+        ("fetcher/compose.yaml", FETCHER),
+        ("fetcher/store.py", STORE),
+        ("media/films/old", "old"),
+    ] {
+        write_project_file(home, path, text)?;
+    }
+    Ok(chown(in_projects(home, "media/films")?, Some(1000), None)?)
+}
+
+fn common_radiator(status: &Status) -> Option<&str> {
+    status.runs_on("media").filter(|here| NAMES.iter().all(|name| status.runs_on(name) == Some(*here)))
+}
+
+/// Waits until all run on one radiator and are in sync everywhere; returns where.
+fn gathered(home: &Home) -> Result<String> {
+    NAMES.iter().try_for_each(|name| wait_until_whole(home, name))?;
+    let status =
+        home.wait(APP_PATIENCE_S, "all to run together", |status| common_radiator(status).is_some())?;
+    Ok(common_radiator(&status).context("they are together")?.to_owned())
+}
+
+/// A film's content is its name.
+fn plays(home: &Home, film: &str) -> Result<()> {
+    wait_for_page(home, PORT, &format!("/{film}"), film)
+}
+
+fn post(home: &Home, film: &str) -> Result<()> {
+    let to = SocketAddr::from((home.lab.floating(), PORT));
+    eventually("an upload", || home.lab.as_client(|| request_page(to, &format!("/{film}"), Some(film)))?)
+        .map(drop)
+}
+
+fn store(home: &Home, film: &str) -> Result<()> {
+    post(home, film)?;
+    plays(home, film)
+}
+
+fn a_power_cut_loses_no_stored_film(home: &Home) -> Result<()> {
+    let active = home.lab.radiator(&gathered(home)?)?;
+    let films: Vec<String> = (0..20).map(|number| format!("episode-{number}")).collect();
+    films.iter().try_for_each(|film| post(home, film))?;
+    active.power_off()?;
+    home.wait(APP_PATIENCE_S, "all to fail over", |status| {
+        common_radiator(status).is_some_and(|it| it != active.name())
+    })?;
+    films.iter().try_for_each(|film| plays(home, film))?;
+    store(home, "after-the-cut")?;
+    active.power_on()?;
+    gathered(home).map(drop)
+}
+
+fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> {
+    let home = &homes.home;
+    wait_for_backup(home, home.current_radiator(), "media")?;
+    homes.run_ok(&["backup", "run", "media"])?;
+    homes.run_ok(&["backup", "check", "media", "--drill"])?;
+    in_part(home, "fetcher", "fetcher", "rm /media/films/moved")?;
+    store(home, "late")?;
+    homes.run_ok(&["restore", "media"])?;
+    plays(home, "moved")?;
+    in_part(home, "player", "web", "test ! -e /films/late")?;
+    store(home, "restored")?;
+    homes.run_ok(&["restore", "media", "--undo"])?;
+    plays(home, "late")
+}
+
+fn the_folder_outlasts_an_app(home: &Home) -> Result<()> {
+    home.run_here(&["service", "stop", "media"])?;
+    let running = radiator_of(home, "proxy")?.run("docker", &["ps", "--format", "{{.Names}}"])?;
+    ensure!(!running.contains("player") && !running.contains("fetcher"), "{running}");
+    let said = home.run_here(&["explain", "player"])?;
+    ensure!(said.contains("waits for the folder media, which is stopped"), "{said}");
+    home.run_here(&["service", "start", "media"])?;
+    store(home, "last")?;
+
+    let started = || in_part(home, "player", "web", "cut -d' ' -f22 /proc/1/stat");
+    let before = started()?;
+    declare_apps(home, &ENTRIES[..3])?;
+    home.wait(APP_PATIENCE_S, "the removal", |status| status.service("fetcher").is_none())?;
+    plays(home, "last")?;
+    ensure!(started()? == before, "the player has restarted");
+    Ok(())
+}
