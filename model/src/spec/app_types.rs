@@ -359,10 +359,16 @@ impl AppSpec {
 }
 
 /// `web:`: a name under which the recipe `web` shows a service or an app.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebSite {
     /// In lower case.
     pub name: String,
+    /// It gets the requests at and below this path, such as `/api`; empty: those that no other site of the name gets.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub path: String,
+    /// Whether the path is removed from requests.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub strip_path: bool,
     /// The part that answers; `None` for a service.
     pub part: Option<PartName>,
     /// The port in its container.

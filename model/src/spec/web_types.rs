@@ -62,6 +62,13 @@ pub fn published(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
     }
 }
 
+impl WebSite {
+    /// Its name and path. No two sites have the same.
+    pub fn address(&self) -> String {
+        format!("{}{}", self.name, self.path)
+    }
+}
+
 impl HomeSpec {
     /// The service that has `recipe: web`, and its settings.
     pub fn web_server(&self) -> Option<(&ServiceName, &ServiceSpec, &WebSpec)> {
@@ -77,20 +84,21 @@ impl HomeSpec {
     }
 
     /// Sets the inner ports. A site keeps the one that it has in `old`; a new one gets the first free one from the hash
-    /// of its name on, or 0 if there is none. The ingress and the web server learn a change at different moments, so a
+    /// of its address on, or 0 if there is none. The ingress and the web server learn a change at different moments, so a
     /// port must not pass from one site to another.
     pub fn keep_inner_ports(&mut self, old: Option<&HomeSpec>) {
         let mut taken: BTreeSet<u16> =
             self.services.values().flat_map(published).map(|(_, port)| port.published).collect();
-        let had = old.into_iter().flat_map(|old| old.sites()).map(|(_, site)| (&site.name, site.inner_port));
-        let had: BTreeMap<&String, u16> = had.filter(|(_, port)| !taken.contains(port)).collect();
+        let had =
+            old.into_iter().flat_map(|old| old.sites()).map(|(_, site)| (site.address(), site.inner_port));
+        let had: BTreeMap<String, u16> = had.filter(|(_, port)| !taken.contains(port)).collect();
         taken.extend(had.values());
         for site in self.services.values_mut().flat_map(|service| &mut service.web) {
-            let [high, low, ..] = *blake3::hash(site.name.as_bytes()).as_bytes();
+            let [high, low, ..] = *blake3::hash(site.address().as_bytes()).as_bytes();
             let first = INNER_PORT_FIRST + u16::from_be_bytes([high, low]) % (u16::MAX - INNER_PORT_FIRST);
             let free =
                 || (first..=u16::MAX).chain(INNER_PORT_FIRST..first).find(|port| !taken.contains(port));
-            site.inner_port = had.get(&site.name).copied().or_else(free).unwrap_or(0);
+            site.inner_port = had.get(&site.address()).copied().or_else(free).unwrap_or(0);
             taken.insert(site.inner_port);
         }
     }

@@ -11,7 +11,7 @@ const STEP: usize = 2;
 /// A new entry of a top-level section.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// `services` or `volumes`.
+    /// `services`, `apps` or `volumes`.
     pub section: &'static str,
     /// Its lines, indented only below its own name.
     pub lines: Vec<String>,

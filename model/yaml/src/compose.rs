@@ -151,6 +151,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "filler",
     "jobs",
     "registries",
+    "stores",
     "page",
     "gateway",
 ];

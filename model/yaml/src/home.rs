@@ -127,6 +127,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         lending: fields.take("jobs").map(|n| super::lending::read(n, findings)).unwrap_or_default(),
     };
     let registries = super::registries::read(section(&mut fields, "registries", findings), findings);
+    super::stores::take(&mut fields, findings);
     // The key alone opens the page.
     let page = fields.take_entry_or_empty("page");
     let gateway = fields.take_entry("gateway");

@@ -54,7 +54,7 @@ pub(super) fn add(
                 .help(format!("leave it out: the calendars are at https://{}/dav/", settings.hostname));
         }
         let name = settings.hostname.clone();
-        service.web.push(WebSite { name, part: None, port: CALENDAR_PORT, tls: false, inner_port: 0 });
+        service.web.push(WebSite { name, port: CALENDAR_PORT, ..WebSite::default() });
     }
     Some(first)
 }

@@ -1,6 +1,7 @@
 //! The sites of the whole home: the web server that they bring, the ports that it needs, and their inner ports.
 
 use super::diagnostics::{Findings, Place};
+use super::traefik_labels;
 use super::web_sites::{self, SiteDraft};
 use super::yaml_tree::{Node, Value};
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ const PRIVATE_BY_HABIT: [&str; 5] = [".corp", ".fritz.box", ".home", ".localdoma
 /// Reads every `web:` of the file into the declaration, and adds what the web server needs.
 pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) {
     let drafts = read_sites(spec, root, findings);
+    propose_sites(spec, root, findings);
     let of_mail = crate::mail_site_checks::add(spec, &drafts, root, findings);
     let first_site = drafts.first().map(|draft| draft.place).or(of_mail);
     let Some((server, place)) = server(spec, root, first_site, findings) else { return };
@@ -53,6 +55,25 @@ fn section(service: &ServiceSpec) -> &'static str {
     if service.app.is_some() { "apps" } else { "services" }
 }
 
+fn audience(draft: &SiteDraft) -> (bool, bool) {
+    (draft.is_signed_at_home, draft.internet == Some(true))
+}
+
+/// Proposes `web:` for apps that expect a Traefik, unless the home runs one.
+fn propose_sites(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
+    if spec.services.values().flat_map(|service| &service.app).any(|app| traefik_labels::runs_traefik(app)) {
+        return;
+    }
+    for (name, service) in spec.services.iter().filter(|(_, service)| service.web.is_empty()) {
+        if let Some(advice) =
+            service.app.as_deref().and_then(|app| traefik_labels::advice(name.as_str(), app))
+        {
+            let place = root.key_at(&format!("apps.{name}")).unwrap_or(root.place);
+            findings.notice(place, format!("{name}: no Traefik reads its labels: {advice}"));
+        }
+    }
+}
+
 fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<SiteDraft> {
     let mut all: Vec<SiteDraft> = Vec::new();
     for (name, service) in &mut spec.services {
@@ -72,14 +93,32 @@ fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<
                 findings
                     .error(draft.place, format!("`{path}`: this recipe has no pages to show"))
                     .help("write `web:` at the service or app that has them");
-            } else if let Some(first) = all.iter().find(|first| first.name == draft.name) {
+            } else if let Some(first) = all
+                .iter()
+                .find(|first| first.name == draft.name && first.path.eq_ignore_ascii_case(&draft.path))
+            {
                 findings
-                    .error(draft.place, format!("the site {} is given twice", draft.name))
+                    .error(draft.place, format!("the site {}{} is given twice", draft.name, draft.path))
                     .also(first.place, "also here")
-                    .help("a name leads to one port: give one of them another name");
+                    .help("give one of them another name, or a `path:` of its own");
+            } else if let Some(first) =
+                all.iter().find(|first| first.name == draft.name && audience(first) != audience(&draft))
+            {
+                findings
+                    .error(
+                        draft.place,
+                        format!("the paths of {} differ in `authority` or `internet`", draft.name),
+                    )
+                    .also(first.place, "also here")
+                    .help("these keys apply to the whole name: write the same at each of its paths");
             } else if let Some(site) = draft.resolve(service, &path, findings) {
                 service.web.push(site);
                 all.push(draft);
+            } else if let Some(advice) =
+                service.app.as_deref().and_then(|app| traefik_labels::advice(name.as_str(), app))
+                && let Some(help) = findings.problems.last_mut().and_then(|problem| problem.help.as_mut())
+            {
+                help.extend(["; to follow its Traefik labels, ", &advice]);
             }
         }
     }

@@ -21,6 +21,9 @@ const NAME_MAX: usize = 200;
 /// A site as it is written.
 pub(super) struct SiteDraft {
     pub name: String,
+    /// Without a final slash.
+    pub path: String,
+    strip_path: bool,
     pub place: Place,
     /// `authority: home`
     pub is_signed_at_home: bool,
@@ -50,6 +53,15 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
         }
         _ => (Fields::empty(node.place, path), Some(node)),
     };
+    let prefix =
+        fields.take("path").and_then(|n| url_path(n, &fields.at("path"), findings)).unwrap_or_default();
+    let strip_path =
+        fields.take("strip_path").and_then(|n| boolean(n, &fields.at("strip_path"), findings)) == Some(true);
+    if strip_path && prefix.is_empty() && findings.problems.len() == before {
+        findings
+            .error(node.place, format!("`{path}.strip_path` needs a `path`"))
+            .help("add one, as in `path: /api`");
+    }
     let part = fields.take("part").and_then(|n| non_empty_text(n, &fields.at("part"), findings));
     let port = fields.take("port").and_then(|n| whole(n, &fields.at("port"), 1..=u16::MAX, findings));
     let tls = fields.take("tls").and_then(|n| boolean(n, &fields.at("tls"), findings));
@@ -61,7 +73,7 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
     {
         choice(node, &fields.at("authority"), given, &["home"], findings);
     }
-    fields.finish(&["name", "part", "port", "tls", "authority", "internet"], findings);
+    fields.finish(&["name", "path", "strip_path", "part", "port", "tls", "authority", "internet"], findings);
     let place = name?.place;
     let given = non_empty_text(name?, path, findings)?.trim();
     let Some(name) = host_name(given) else {
@@ -71,6 +83,8 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
     let (part, is_signed_at_home) = (part.map(str::to_string), authority.is_some());
     (findings.problems.len() == before).then_some(SiteDraft {
         name,
+        path: prefix,
+        strip_path,
         place,
         is_signed_at_home,
         internet,
@@ -80,8 +94,30 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
     })
 }
 
+fn url_path(node: &Node, key: &str, findings: &mut Findings) -> Option<String> {
+    let given = non_empty_text(node, key, findings)?;
+    let path = site_path(given);
+    if path.is_none() {
+        findings.error(node.place, format!("`{key}`: `{given}` is not a path")).help(format!(
+            "write up to {NAME_MAX} letters, digits and `/-._~`, as in `/api/v1`; it includes everything below it"
+        ));
+    }
+    path.map(str::to_owned)
+}
+
+/// A path as it is used; `None` if the web server would take a character of it for a pattern.
+pub(super) fn site_path(given: &str) -> Option<&str> {
+    let path = given.strip_suffix('/').unwrap_or(given);
+    let is_plain = |step: &str| {
+        !matches!(step, "" | "." | "..")
+            && step.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._~".contains(&b))
+    };
+    (given.starts_with('/') && path.len() <= NAME_MAX && path.split('/').skip(1).all(is_plain))
+        .then_some(path)
+}
+
 /// A host name as it is used; `None` if the text is none, or if nobody signs it.
-pub(super) fn host_name(given: &str) -> Option<String> {
+pub fn host_name(given: &str) -> Option<String> {
     let name = given.strip_suffix('.').unwrap_or(given).to_ascii_lowercase();
     let last = name.rsplit('.').next().unwrap_or_default();
     // With a domain behind it, a name without a dot is checked as any other.
@@ -118,7 +154,15 @@ impl SiteDraft {
         match self.target(service) {
             Ok((part, port)) => {
                 let tls = self.tls.unwrap_or(USUALLY_TLS.contains(&port));
-                Some(WebSite { name: self.name.clone(), part: part.cloned(), port, tls, inner_port: 0 })
+                Some(WebSite {
+                    name: self.name.clone(),
+                    path: self.path.clone(),
+                    strip_path: self.strip_path,
+                    part: part.cloned(),
+                    port,
+                    tls,
+                    inner_port: 0,
+                })
             }
             Err((what, help)) => {
                 findings.error(self.place, format!("`{path}`: {what}")).help(help);
@@ -142,7 +186,8 @@ impl SiteDraft {
         }
         let line = |part: Option<&PartName>, port: &str| {
             let part = part.map_or_else(String::new, |part| format!("part: {part}, "));
-            format!("`web: {{ name: {name}, {part}port: {port} }}`")
+            let path = if self.path.is_empty() { String::new() } else { format!("path: {}, ", self.path) };
+            format!("`web: {{ name: {name}, {path}{part}port: {port} }}`")
         };
         let (part, port) = match found.as_slice() {
             [only] => *only,

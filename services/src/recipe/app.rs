@@ -62,6 +62,7 @@ pub fn resolve(
         networks: app.networks.clone(),
         folder: place.folder.clone(),
         mountpoint: place.mountpoint.clone(),
+        trusted_roots: None,
         files: files.map(|(at, _)| at.clone()).collect(),
         host_folders: BTreeMap::new(),
         sync_writes: app.sync_writes,

@@ -1,6 +1,7 @@
 //! The files of the web server. `front.json` configures the Caddy that serves clients; it names no site, so it stays
 //! the same when sites change. Each site is an empty file `NAME@INNER_PORT`, which that Caddy looks up for every
 //! request; `NAME@lan@INNER_PORT` answers only private addresses, and those that begin as a file `lan-PREFIX` says.
+//! Only sites with a path have routes in `front.json`; a name that has no other site ends in `@paths`.
 //! A name of mail has `@mail` before its inner port, and no port unless it has calendars.
 //! `keeper.json` configures the Caddy that obtains certificates. The entrypoint adds the names in `once-found` to it when
 //! they are in the DNS. `signer.json` is the same for only the names that the home signs; the entrypoint runs it before
@@ -15,7 +16,7 @@ use std::io;
 use std::path::Path;
 use thermidor_model::ServiceName;
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::{HomeSpec, LAN_DOMAINS, MailSiteRole, WEB_HTTPS, WebSpec};
+use thermidor_model::spec::{HomeSpec, LAN_DOMAINS, MailSiteRole, WEB_HTTPS, WebSite, WebSpec};
 use thermidor_network::{LanPrefix, lan_prefixes};
 
 /// Where the container sees the files.
@@ -89,9 +90,12 @@ fn render(
         let lan = if settings.is_for_lan_only(name) { "@lan" } else { "" };
         let of_mail = mail_sites.iter().find(|site| site.name == name && site.service == *service);
         let mail = if of_mail.is_some() { "@mail" } else { "" };
-        let port = home.sites().find(|(_, site)| site.name == name).map_or_else(String::new, |(_, site)| {
-            format!("@{}{}", site.inner_port, if site.tls { "@tls" } else { "" })
-        });
+        let sites = home.sites().map(|(_, site)| site).filter(|site| site.name == name);
+        let port = match sites.min_by_key(|site| site.path.len()) {
+            Some(site) if site.path.is_empty() => destination(site),
+            Some(_) => "@paths".to_owned(),
+            None => String::new(),
+        };
         files.insert(format!("{name}{lan}{mail}{port}"), String::new());
         let policy = facts.policies.get(*service).map_or("", String::as_str);
         files.extend(of_mail.into_iter().flat_map(|site| mail_pages::files(home, site, policy)));
@@ -117,7 +121,9 @@ fn render(
         server.ports.iter().find(|port| port.target == WEB_HTTPS).map_or(WEB_HTTPS, |port| port.published);
     let lan_only: Value = serde_json::from_str(include_str!("../../web/lan_only.json"))?;
     let mail: Value = serde_json::from_str(include_str!("../../web/mail/routes.json"))?;
-    prepend(&mut front, "https", vec![lan_only, announce_http3(), mail, forward(false), forward(true)]);
+    prepend(&mut front, "https", vec![forward(false), forward(true)]);
+    prepend(&mut front, "https", choose_path(home));
+    prepend(&mut front, "https", vec![lan_only, announce_http3(), mail]);
     prepend(&mut front, "https", find_site(https));
     prepend(&mut front, "http", find_site(https));
     let obtaining = |names: &[&str]| {
@@ -205,6 +211,30 @@ fn find_site(https_port: u16) -> Vec<Value> {
         "handle": [{ "handler": "subroute", "routes": [file] }],
     });
     vec![to_lower_case, look_up]
+}
+
+/// The end of the variable `site`, which [`forward`] reads.
+fn destination(site: &WebSite) -> String {
+    format!("@{}{}", site.inner_port, if site.tls { "@tls" } else { "" })
+}
+
+/// Routes that replace the variable `site` for the longest path that matches. Caddy takes only one route of a group.
+fn choose_path(home: &HomeSpec) -> Vec<Value> {
+    let mut sites: Vec<&WebSite> =
+        home.sites().map(|(_, site)| site).filter(|site| !site.path.is_empty()).collect();
+    sites.sort_by_key(|site| std::cmp::Reverse(site.path.len()));
+    let route = |site: &WebSite| {
+        let mut handlers = vec![json!({ "handler": "vars", "site": destination(site) })];
+        if site.strip_path {
+            handlers.push(json!({ "handler": "rewrite", "strip_path_prefix": site.path }));
+            handlers.push(
+                json!({ "handler": "headers", "request": { "set": { "X-Forwarded-Prefix": [site.path] } } }),
+            );
+        }
+        let matcher = json!({ "host": [site.name], "path": [site.path, format!("{}/*", site.path)] });
+        json!({ "group": "paths", "match": [matcher], "handle": handlers })
+    };
+    sites.into_iter().map(route).collect()
 }
 
 /// Caddy would announce its own port, which is not the client's if the web server is published at another.
@@ -382,6 +412,14 @@ mod tests {
             "unless the home is writing it"
         );
         assert!(early["once-found"] == files["once-found"] && early.contains_key("mail.example.org@mail"));
+    }
+
+    #[test]
+    fn a_name_that_has_only_paths_is_for_the_lan_too() {
+        let files = files("{ name: a.lan, path: /api }", "", None);
+        assert!(files.contains_key("a.lan@lan@paths"));
+        let front = &files["front.json"];
+        assert!(front.find("@lan@").unwrap() < front.find("/api/*").unwrap(), "{front}");
     }
 
     #[test]

@@ -28,6 +28,7 @@ pub mod sensors;
 pub mod sources;
 pub mod states;
 pub mod status;
+pub mod store;
 pub mod updates;
 pub mod upgrade;
 pub mod verdict;

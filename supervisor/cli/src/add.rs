@@ -8,6 +8,10 @@ pub(super) mod new_service;
 pub(super) mod password;
 pub(super) mod preflight;
 pub(super) mod startup_wait;
+mod store_app;
+mod store_command;
+pub(super) mod store_page;
+mod stores;
 
 use self::floating_address::AddressFlag;
 use self::home_file::{HomeFile, extended};
@@ -16,7 +20,8 @@ use self::password::Password;
 use self::startup_wait::StartupWait;
 use super::apply::{self, Consent, Proposal};
 use super::arguments::duration_s;
-use clap::Args;
+use super::outcome::Wait;
+use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::status::HomeStatus;
@@ -27,9 +32,9 @@ use thermidor_yaml::Addition;
 
 #[derive(Debug, Args)]
 pub struct AddArgs {
-    /// What to add.
-    #[arg(value_enum)]
-    service: Recipe,
+    /// What to add: mail, yacy (a search engine), jobs, gateway (for a friend's closed home), or an app of a store.
+    #[arg(required_unless_present = "list")]
+    service: Option<String>,
     #[command(flatten)]
     answers: AddAnswers,
     #[command(flatten)]
@@ -45,9 +50,34 @@ pub struct AddArgs {
     /// How long to wait until the service answers. A small machine may have to build its image first.
     #[arg(long, value_name = "DURATION", default_value = "45m", hide = true)]
     give_up_after: String,
+    #[command(flatten)]
+    app: store_command::StoreFlags,
 }
 
 pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
+    let wanted = args.service.as_deref().unwrap_or_default();
+    let usage = |text: String| Err(CommandError { exit: 2, ..CommandError::new(text) });
+    match Recipe::from_str(wanted, false) {
+        _ if args.app.list => args.app.print_list(paths, &args.file, wanted),
+        Ok(recipe) if args.app == Default::default() => add_recipe(paths, recipe, args),
+        Ok(_) if args.app.store.is_none() => {
+            usage(format!("{wanted} is built in, and takes none of the options for apps of a store"))
+        }
+        _ if args.answers != AddAnswers::default() => usage(format!(
+            "these options are for mail, yacy or gateway, not for `{wanted}`; an app takes `--web` and `--set`"
+        )),
+        _ => args.app.add(
+            paths,
+            wanted,
+            &args.file,
+            &args.floating,
+            &args.consent,
+            Wait { no_wait: args.no_wait },
+        ),
+    }
+}
+
+fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), CommandError> {
     let limit = Duration::from_secs(duration_s(&args.give_up_after)?);
     let state: State = client::ask(paths, request::State)?;
     let home: HomeStatus = client::ask(paths, request::Status)?;
@@ -55,8 +85,8 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let home_file = HomeFile::of(file, &state)?;
     let text = &home_file.text;
     let (old, _) = apply::validate(file, text)?;
-    if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| args.service == Recipe::Gateway) {
-        args.service.ensure_own_flags(&args.answers)?;
+    if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| recipe == Recipe::Gateway) {
+        recipe.ensure_own_flags(&args.answers)?;
         let passage = gateway::NewPassage::asked(&args.answers.gateway, &old, &state)?;
         let (text, lines) = passage.added_to(file, text, vault)?;
         let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
@@ -72,19 +102,19 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         println!("{}", passage.next_steps(&state));
         return Ok(());
     }
-    let there = [Some(&old), state.spec()].into_iter().flatten().find_map(|spec| args.service.find_in(spec));
+    let there = [Some(&old), state.spec()].into_iter().flatten().find_map(|spec| recipe.find_in(spec));
     if let Some(there) = there {
-        let what = args.service.name();
+        let what = recipe.name();
         let text = format!("this home has {what} already: the service {there}; nothing was changed");
         let account = args.answers.account.as_deref().unwrap_or("NAME");
-        return Err(CommandError::new(text).with_hint(match args.service {
+        return Err(CommandError::new(text).with_hint(match recipe {
             Recipe::Mail => format!("`thermidor mail account add {account}` gives it another account"),
             Recipe::Yacy | Recipe::Jobs | Recipe::Gateway => {
                 format!("`thermidor service show {there}` shows it, and home.yaml has its settings")
             }
         }));
     }
-    let new_service = args.service.new_service(args.service.name(), &args.answers, &old, &state, &home)?;
+    let new_service = recipe.new_service(recipe.name(), &args.answers, &old, &state, &home)?;
     let (text, additions) = extended(file, text, &old, &new_service)?;
     let (text, address) = args.floating.add_to(file, text, &state, &args.consent)?;
     let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;

@@ -90,17 +90,6 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
     if args.pull { renew_images(paths) } else { Ok(()) }
 }
 
-/// `thermidor check`
-pub fn check(file: &Path) -> Result<(), CommandError> {
-    let text = read(file)?;
-    let (mut spec, notices) = validate(file, &text)?;
-    notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
-    pack_contexts(file, &mut spec)?;
-    certificates::read_keys(file, &text, &spec)?;
-    super::checks::print_step(&format!("{} has no errors", file.display()));
-    Ok(())
-}
-
 /// Shows the plan, asks, and applies it. `applied` runs as soon as the home has the text.
 pub fn carry_out(
     paths: &Paths,
@@ -434,7 +423,10 @@ pub fn without_excerpts(file: &Path, text: &str) -> Result<(), CommandError> {
 }
 
 /// Packs every `build:` folder, so that each radiator that may run the service can build its image.
-fn pack_contexts(file: &Path, spec: &mut HomeSpec) -> Result<BTreeMap<String, SharedBytes>, CommandError> {
+pub fn pack_contexts(
+    file: &Path,
+    spec: &mut HomeSpec,
+) -> Result<BTreeMap<String, SharedBytes>, CommandError> {
     let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
     let mut packed = BTreeMap::new();
     let builds = spec.services.iter_mut().flat_map(|(name, service)| {

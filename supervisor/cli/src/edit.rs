@@ -7,10 +7,9 @@ use crate::checks::is_witness;
 use crate::home_yaml;
 use crate::outcome::Wait;
 use crate::output::confirmed;
-use crate::standard_streams::quietly;
 use clap::Args;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -39,7 +38,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     }
     // The run folder is in memory, and these files have passwords in clear.
     let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
-    let own = own_file(paths, &state)?;
+    let own = home_yaml::own_file(paths, &state)?;
     let file = match &own {
         Some(file) => file.clone(),
         None => home_yaml::write_tree(paths, &state, &scratch.path().join("home"))?,
@@ -90,14 +89,6 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     Err(error.with_hint(format!("your text is in {} until this machine restarts", path.display())))
 }
 
-/// The file that was applied last, if it is on this machine and unchanged.
-fn own_file(paths: &Paths, state: &State) -> Result<Option<PathBuf>, CommandError> {
-    let declared = home_yaml::declared(state)?;
-    let kept =
-        apply::kept_sources(paths, state)?.map(|sources| Path::new(&sources.folder).join(sources.name));
-    Ok(kept.filter(|file| apply::read(file).is_ok_and(|text| text == declared.text)))
-}
-
 /// Shows the plan for a text from the web page, or applies it. It is read beside the files that the home keeps, so nothing
 /// that has changed on this machine since gets in with it.
 pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> Result<(), CommandError> {
@@ -115,17 +106,9 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
         EditRefusal::Unreadable { .. } => CommandError::new(why.to_string()),
         _ => elsewhere(&why.to_string()),
     })?;
-    let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
-    let written = home_yaml::write_tree(paths, &state, &scratch.path().join("home"))?;
-    // So messages name the file without its scratch folder.
-    std::env::set_current_dir(written.parent().unwrap_or(scratch.path())).map_err(refused)?;
-    let file = PathBuf::from(written.file_name().unwrap_or_default());
-    let unchanged = quietly(|| apply::Proposal::of(paths, &file, declared.text.clone(), true));
-    if !unchanged.is_ok_and(|proposal| proposal.difference.is_empty()) {
-        return Err(elsewhere("the home's copy of its files would change more than your text does"));
-    }
+    let (_scratch, file) = home_yaml::enter_copy(paths, &state, "run `thermidor edit` on a radiator")?;
     apply::without_excerpts(&file, &text)?;
-    let own = if is_final { own_file(paths, &state)? } else { None };
+    let own = if is_final { home_yaml::own_file(paths, &state)? } else { None };
     let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
     let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
     if proposal.revision() != revision {

@@ -20,8 +20,8 @@ const GROUPS: [(&str, &[&str]); 9] = [
     (
         "Mail and apps",
         &[
-            "mail", "ps", "start", "stop", "restart", "move", "explain", "exec", "run", "cp", "update", "import",
-            "web", "service", "volume",
+            "mail", "ps", "start", "stop", "restart", "move", "explain", "exec", "run", "cp", "update",
+            "import", "web", "service", "volume",
         ],
     ),
     ("Useful work", &["job", "search"]),

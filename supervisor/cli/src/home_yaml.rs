@@ -4,7 +4,7 @@ pub(super) mod source_tree;
 
 use super::apply::{self, Proposal};
 use super::arguments::refused;
-use crate::standard_streams::write_output;
+use crate::standard_streams::{quietly, write_output};
 use clap::Args;
 use source_tree::SourceTree;
 use std::path::{Path, PathBuf};
@@ -64,6 +64,37 @@ pub fn write_tree(paths: &Paths, state: &State, folder: &Path) -> Result<PathBuf
     };
     let tree = SourceTree::of(declared(state)?, &sources, &packed).map_err(refused)?;
     tree.write(folder).map_err(refused)
+}
+
+/// The file that was applied last, if it is on this machine and unchanged.
+pub fn own_file(paths: &Paths, state: &State) -> Result<Option<PathBuf>, CommandError> {
+    let declared = declared(state)?;
+    let kept =
+        apply::kept_sources(paths, state)?.map(|sources| Path::new(&sources.folder).join(sources.name));
+    Ok(kept.filter(|file| apply::read(file).is_ok_and(|text| text == declared.text)))
+}
+
+/// Writes the home's files into a scratch folder, and makes theirs the working folder, so that messages have short paths.
+/// Returns the name of home.yaml too. Fails with `hint` if applying them would change something.
+pub fn enter_copy(
+    paths: &Paths,
+    state: &State,
+    hint: &str,
+) -> Result<(tempfile::TempDir, PathBuf), CommandError> {
+    let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
+    let written = write_tree(paths, state, &scratch.path().join("home"))?;
+    std::env::set_current_dir(written.parent().unwrap_or(scratch.path())).map_err(refused)?;
+    let (file, text) =
+        (PathBuf::from(written.file_name().unwrap_or_default()), declared(state)?.text.clone());
+    if !quietly(|| Proposal::of(paths, &file, text, true))
+        .is_ok_and(|proposal| proposal.difference.is_empty())
+    {
+        return Err(CommandError::new(
+            "the home's copy of its files would change more than you have asked for",
+        )
+        .with_hint(hint));
+    }
+    Ok((scratch, file))
 }
 
 fn write_out(paths: &Paths, state: &State, folder: &Path) -> Result<(), CommandError> {

@@ -24,6 +24,7 @@ mod edit;
 mod energy;
 mod exec;
 mod failed_volume;
+mod file_check;
 mod friends;
 mod heat_control;
 mod heat_text;
@@ -162,9 +163,10 @@ enum CliCommand {
         #[command(subcommand)]
         verb: kit::KitCommand,
     },
-    /// Add mail, a search engine or jobs, and wait until it answers.
+    /// Add mail, a search engine, jobs, or an app from a store.
     ///
-    /// It writes the service into home.yaml and applies that. Add other apps under `apps:` with `thermidor edit`.
+    /// It writes the service into home.yaml, applies that, and waits until it answers. An app also gets a folder with its
+    /// Compose file beside home.yaml. Add your own projects under `apps:` with `thermidor edit`.
     Add(add::AddArgs),
     /// Show what a home.yaml would change, and change it.
     Apply(apply::ApplyArgs),
@@ -174,12 +176,10 @@ enum CliCommand {
     /// was applied last is on this machine, that file is changed too, and only there can the text name new files by
     /// relative paths.
     Edit(edit::EditArgs),
-    /// Check a home.yaml for errors, without a home.
-    Check {
-        /// Path of the home.yaml.
-        #[arg(default_value = "home.yaml")]
-        file: PathBuf,
-    },
+    /// Check a home.yaml or a Compose project, without a home.
+    ///
+    /// It reports errors, and says what will differ from Docker Compose.
+    Check(file_check::FileCheckArgs),
     /// Test the notifications.
     Notify {
         #[command(subcommand)]
@@ -454,7 +454,7 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Add(args) => add::main(paths, &args),
         CliCommand::Apply(args) => apply::main(paths, &args),
         CliCommand::Edit(args) => edit::main(paths, &args),
-        CliCommand::Check { file } => apply::check(&file),
+        CliCommand::Check(args) => file_check::main(&args),
         CliCommand::Notify { verb } => notify::main(paths, verb),
         CliCommand::Cp(args) => cp::main(paths, &args),
         CliCommand::Import(args) => import::main(paths, &args),

@@ -27,7 +27,7 @@ const WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 pub struct Wait {
     /// Return at once. Without a terminal the command never waits.
     #[arg(long)]
-    no_wait: bool,
+    pub no_wait: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! `thermidor page-deed`: carries out what a button of the web page stands for.
 
+use crate::add::store_page;
 use crate::arguments::refused;
 use crate::edit;
 use std::os::fd::AsFd;
@@ -18,6 +19,9 @@ pub fn main(
     rustix::process::setpriority_process(None, 0).map_err(refused)?;
     let done = match serde_json::from_reader(std::io::BufReader::new(&channel)).map_err(refused)? {
         Deed::Edit { revision, text, apply } => edit::from_page(paths, revision, &text, apply),
+        Deed::SearchStores { text } => store_page::search(paths, &text),
+        Deed::ShowOffer { id } => store_page::offer(paths, &id),
+        Deed::AddApp { order, apply } => store_page::add(paths, *order, apply),
         deed => run(["thermidor".to_owned()].into_iter().chain(deed.arguments()).collect()),
     };
     serde_json::to_writer(&channel, &done).map_err(refused)
@@ -40,12 +44,12 @@ mod tests {
     fn every_deed_is_a_command() {
         let kinds = "target follow-schedule set-mode set-heat off on test-sensors start stop restart move check-update \
                      update undo-update back-up restore undo-restore check-mail retry-queue show-imports \
-                     test-notifications doctor revoke edit";
+                     test-notifications doctor revoke edit search-stores show-offer add-app";
         for kind in kinds.split(' ') {
             let all = json!({
                 "do": kind, "radiator": "salon", "service": "post", "celsius": 20.5, "until": "2h", "mode": "away",
                 "on": true, "power_off": true, "path": "-a b", "as_of": "3d", "account": "marie", "who": "-7",
-                "revision": 1, "text": "", "apply": false,
+                "revision": 1, "text": "", "apply": false, "id": "-a", "order": { "id": "notes", "name": "-b" },
             });
             let deed: Deed = serde_json::from_value(all).unwrap();
             let parsed = Cli::try_parse_from(["thermidor".to_owned()].into_iter().chain(deed.arguments()));

@@ -68,7 +68,7 @@ fn every_suggested_command_exists() {
 
 #[test]
 fn a_wrong_one_would_be_seen() {
-    for wrong in ["thermidor add vault", "thermidor stats", "thermidor update {name} --revert"] {
+    for wrong in ["thermidor mode warm", "thermidor stats", "thermidor update {name} --revert"] {
         assert!(fault(wrong).is_some(), "{wrong}");
     }
     assert_eq!(fault("thermidor restore {service} --from FRIEND"), None);

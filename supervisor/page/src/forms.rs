@@ -1,7 +1,7 @@
 //! What the page's forms do. Each works without the script.
 
+use crate::failures::or_failure;
 use crate::replies::{html, status_of};
-use crate::routes::failure;
 use crate::screens::{Language, editor, entry, outcome};
 use crate::visit::{Visit, fields, header, language_header};
 use axum::extract::{Extension, Path};
@@ -22,13 +22,6 @@ type Visited = Extension<Arc<Visit>>;
 
 /// The script sends this header, and shows the answer within the screen.
 const IN_PLACE: &str = "x-in-place";
-
-async fn or_failure(visit: &Visit, answer: impl Future<Output = Result<Response, CommandError>>) -> Response {
-    match answer.await {
-        Ok(response) => response,
-        Err(error) => failure(visit, &error).await,
-    }
-}
 
 fn incomplete(why: impl std::fmt::Display) -> CommandError {
     Problem::new(ProblemCode::Usage, format!("the form is not filled in as it should be: {why}")).into()
@@ -125,7 +118,7 @@ fn deed_of(form: &[u8]) -> Result<Deed, CommandError> {
 }
 
 /// A deed that was refused before it was run has a report too.
-async fn carry_out(visit: &Visit, deed: Deed) -> DeedReport {
+pub async fn carry_out(visit: &Visit, deed: Deed) -> DeedReport {
     let command = deed.command();
     let refused = |error| DeedReport { command, output: String::new(), has_ended: true, error: Some(error) };
     visit.daemon.ask(Act { deed }).await.unwrap_or_else(refused)

@@ -5,6 +5,7 @@
 
 mod api;
 mod daemon;
+mod failures;
 mod forms;
 mod guards;
 mod live;
@@ -15,6 +16,7 @@ mod replies;
 mod routes;
 pub mod screens;
 mod server;
+mod store;
 mod tls;
 mod visit;
 

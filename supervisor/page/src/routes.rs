@@ -1,9 +1,10 @@
 //! Which path leads where, and the answers that change nothing.
 
-use crate::replies::{html, refusal, status_of, typed};
+use crate::failures::failure;
+use crate::replies::{html, refusal, typed};
 use crate::screens::{self, Screen, entry};
 use crate::visit::Visit;
-use crate::{api, forms, live, load};
+use crate::{api, forms, live, load, store};
 use axum::Router;
 use axum::extract::Extension;
 use axum::http::header::{CACHE_CONTROL, SET_COOKIE};
@@ -11,9 +12,7 @@ use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::routing::{get, post};
 use std::sync::Arc;
-use thermidor_api::CommandError;
-use thermidor_api::page::{Glance, View};
-use thermidor_model::ProblemCode;
+use thermidor_api::page::View;
 
 pub fn router() -> Router {
     let mut router = api::router()
@@ -23,6 +22,8 @@ pub fn router() -> Router {
         .route("/root.crt", get(root))
         .route("/do", post(forms::act))
         .route("/edit", get(forms::show_editor).post(forms::edit))
+        .route("/add", get(store::search))
+        .route("/add/{id}", get(store::show_form).post(store::add))
         .route("/invite", post(forms::invite))
         .route("/mailbox", post(forms::mailbox))
         .route("/language", post(forms::language))
@@ -57,18 +58,6 @@ async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
         }
         Err(error) => failure(&visit, &error).await,
     }
-}
-
-/// A page that says why there is no other.
-pub async fn failure(visit: &Visit, error: &CommandError) -> Response {
-    let (site, locale) = (visit.site(), visit.locale());
-    if error.problem().code == ProblemCode::NoLogin
-        && let Ok(glance) = visit.daemon.ask(Glance).await
-    {
-        let status = if visit.head.uri.path() == "/" { StatusCode::OK } else { StatusCode::UNAUTHORIZED };
-        return html(status, entry::visitor(&glance, &site, &locale));
-    }
-    html(status_of(error), entry::failure(error, &site, &locale))
 }
 
 async fn trust(Extension(visit): Extension<Arc<Visit>>) -> Response {

@@ -2,8 +2,8 @@
 
 use super::containers::Containers;
 use super::observed::uptime_ms;
-use crate::{app_files, part_gates};
 use super::{networks, shared_folders};
+use crate::{app_files, part_gates};
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;

@@ -84,6 +84,10 @@ impl ContainerSpecs {
                 plans.insert(name.clone(), self.plan(&state, name, spec).map_err(|e| format!("{e:#}")));
             }
         }
+        if !apps.is_empty() {
+            let roots = crate::web_config::roots_for_parts(&self.node, &state, &self.paths);
+            apps.values_mut().flatten().for_each(|plan| plan.trusted_roots.clone_from(&roots));
+        }
         let (plans, apps) = (Arc::new(plans), Arc::new(apps));
         *kept = Some((state, changes, plans.clone(), apps.clone()));
         (plans, apps)

@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn each_network_of_an_app_is_open_inside_and_inner_ports_are_the_web_servers_alone() {
         let networks = ["back", "default"].map(|name| (name.to_owned(), AppNetwork::default())).into();
-        let site = WebSite { name: "a.lan".into(), part: None, port: 80, tls: false, inner_port: 7700 };
+        let site = WebSite { name: "a.lan".into(), port: 80, inner_port: 7700, ..WebSite::default() };
         let app = Some(AppSpec { networks, ..AppSpec::default() }.into());
         let recipe = Some(RecipeSpec::Web(WebSpec::default()));
         let ports =

@@ -218,6 +218,8 @@ mod tests {
             ),
             ports: vec![PortSpec { published: 8080, target: 80, proxy_protocol: false }],
             web: vec![WebSite {
+                path: String::new(),
+                strip_path: false,
                 name: "a.lan".into(),
                 part: Some("a".into()),
                 port: 81,

@@ -3,15 +3,17 @@
 use crate::home_keys;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::CommandError;
+use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_model::mail::caa::ACCOUNT_SECRET;
 use thermidor_model::mail::{checks, sts};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome, State};
 use thermidor_raft::Node;
+use thermidor_services::docker::write_trusted_roots;
 use thermidor_services::recipe::acme_account::AcmeAccount;
 use thermidor_services::recipe::web_authority::{AUTHORITY_SECRET, WebAuthority};
 use thermidor_services::recipe::web_config;
@@ -70,6 +72,19 @@ pub fn authority(node: &Node, state: &State) -> anyhow::Result<Option<WebAuthori
 pub fn root_pem(node: &Node, state: &State) -> Result<Option<String>, CommandError> {
     let found = authority(node, state).map_err(|e| CommandError::new(format!("{e:#}")))?;
     Ok(found.map(|authority| authority.root.pem))
+}
+
+/// Updates the folder with the certificates that parts trust. A failure must not keep apps from starting.
+pub(crate) fn roots_for_parts(node: &Node, state: &State, paths: &Paths) -> Option<PathBuf> {
+    let folder = paths.data.join("trusted-roots");
+    let pem = authority(node, state).map(|found| found.map(|it| it.root.pem).unwrap_or_default());
+    match pem.and_then(|pem| Ok(write_trusted_roots(&folder, &pem)?)) {
+        Ok(is_usable) => is_usable.then_some(folder),
+        Err(e) => {
+            warn!("can't give apps the home's root certificate: {e:#}");
+            None
+        }
+    }
 }
 
 /// Creates the authority, and extends it to new names, while the web server is active here. It wakes only when the

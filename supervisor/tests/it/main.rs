@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod check;
 mod filler;
 mod first_start;
 mod hand_over;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 28] = [
+const ARROWS: [(&str, &[&str]); 29] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -26,9 +26,10 @@ const ARROWS: [(&str, &[&str]); 28] = [
     ("services", &["volume"]),
     ("api", &["planner", "raft", "backup", "services"]),
     ("app-data", &["api"]),
+    ("app-store", &["api", "yaml"]),
     ("machine", &["app-data", "ingress"]),
     // The commands see the daemon's interface, and not the daemon.
-    ("cli", &["machine", "yaml", "dns"]),
+    ("cli", &["machine", "app-store", "dns"]),
     // The core sees no feature.
     ("radiator", &["machine", "yaml"]),
     ("heat", &["radiator"]),

@@ -1,5 +1,6 @@
 //! Homes of real radiators for minutes, in ways that shorter tests and the demo go too. They take turns in CI.
 
+mod app_store;
 mod apps_backup;
 mod apps_folder;
 mod apps_together;

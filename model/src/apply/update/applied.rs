@@ -54,8 +54,8 @@ fn give_way(service: &mut ServiceSpec, others: &HomeSpec) {
     for part in service.app.iter_mut().flat_map(|app| app.parts.values_mut()) {
         part.ports.retain(|port| !(if port.udp { &udp } else { &tcp }).contains(&port.published));
     }
-    let is_shown = |name: &str| others.sites().any(|(_, site)| site.name == name);
-    service.web.retain(|site| !tcp.contains(&site.inner_port) && !is_shown(&site.name));
+    let is_shown = |address: String| others.sites().any(|(_, site)| site.address() == address);
+    service.web.retain(|site| !tcp.contains(&site.inner_port) && !is_shown(site.address()));
 }
 
 impl State {

@@ -15,7 +15,8 @@ use std::rc::Rc;
 use thermidor_model::spec::app_paths::{parent, resolve};
 
 /// In the order in which Compose looks for them.
-const USUAL_NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+pub const USUAL_NAMES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 const OVERRIDE_NAMES: [&str; 4] = [
     "compose.override.yml",
     "compose.override.yaml",

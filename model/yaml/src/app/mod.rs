@@ -2,13 +2,15 @@
 //!
 //! `entry` reads what home.yaml says. `load` makes one tree of the project's files, `parts` reads it.
 
+pub(crate) mod as_data;
 mod build;
 mod checks;
 mod command_line;
 mod contents;
+pub(crate) mod differences;
 mod entry;
 mod environment;
-mod load;
+pub(crate) mod load;
 mod merge;
 mod mount_lines;
 mod mounts;

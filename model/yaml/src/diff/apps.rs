@@ -396,7 +396,7 @@ mod tests {
         let at = |feature_level| State { feature_level, ..joined(1) };
         let mut spec = home_spec(1);
         assert_eq!(unknown_apps(&spec, &at(Feature::Apps.level() - 1)), None);
-        let site = WebSite { name: "example.org".into(), part: None, port: 80, tls: false, inner_port: 7600 };
+        let site = WebSite { name: "example.org".into(), port: 80, inner_port: 7600, ..WebSite::default() };
         spec.services.get_mut(&mail()).unwrap().web = vec![site];
         assert!(
             unknown_apps(&spec, &at(Feature::Apps.level() - 1)).unwrap().starts_with("`services.mail.web`")

@@ -25,8 +25,9 @@ fn described(spec: &HomeSpec) -> BTreeMap<(String, String), String> {
         let signed = if is_own { ", signed by the home" } else { "" };
         let is_open = spec.web_server().is_some_and(|(_, _, web)| web.open_names.contains(&site.name));
         let open = if is_open { ", open to the internet" } else { "" };
-        let text = format!("{} at port {}{part}{tls}{signed}{open}", site.name, site.port);
-        all.insert((format!("{section}.{service}.web"), site.name.clone()), text);
+        let stripped = if site.strip_path { ", without the path" } else { "" };
+        let text = format!("{} at port {}{part}{tls}{stripped}{signed}{open}", site.address(), site.port);
+        all.insert((format!("{section}.{service}.web"), site.address()), text);
     }
     for site in spec.mail_sites() {
         all.insert((format!("services.{}.web", site.service), site.name.clone()), site.name);

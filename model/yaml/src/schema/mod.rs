@@ -74,6 +74,9 @@ struct Home {
     jobs: Option<work::Lending>,
     /// Logins at registries of images, by host: `ghcr.io`, or `docker.io` for Docker Hub.
     registries: Option<BTreeMap<String, Registry>>,
+    /// The app stores that `thermidor add` reads, in this order: folders, GitHub repositories, or URLs of `.tar.gz`
+    /// archives. Default: Runtipi's.
+    stores: Option<TextOr<Vec<String>>>,
     /// The home's web page; `false` closes it. Default: it opens when `thermidor page` is first run.
     page: Option<PageOrSwitch>,
     /// The friend that passes connections from the internet on to this home. Default: none.

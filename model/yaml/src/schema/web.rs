@@ -21,6 +21,10 @@ pub(super) enum Site {
 pub(super) struct SiteLong {
     /// The host name: `cloud.example.org`.
     name: String,
+    /// Only requests at and below this path: `/api`. Default: all that no other site of this name gets.
+    path: Option<String>,
+    /// Whether the path is removed from requests. Default: false.
+    strip_path: Option<bool>,
     /// The part of the app that answers. Default: the one that has the port.
     part: Option<String>,
     /// The port in its container. Default: the only one that may speak HTTP.

@@ -22,3 +22,4 @@ mod sealed_values;
 mod upload_limits;
 mod variables;
 mod web;
+mod web_paths;

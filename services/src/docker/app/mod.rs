@@ -18,6 +18,7 @@ mod shared;
 mod start;
 mod status;
 mod stop;
+pub(super) mod trust;
 mod unnamed_volumes;
 mod wiring;
 

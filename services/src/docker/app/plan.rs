@@ -41,6 +41,8 @@ pub struct AppPlan {
     pub folder: PathBuf,
     /// What must be mounted before a part starts; `None`: no mount is needed.
     pub mountpoint: Option<PathBuf>,
+    /// The folder with the certificates that its parts trust. It is in no hash, so containers from before an upgrade stay.
+    pub trusted_roots: Option<PathBuf>,
     /// The paths in the volume that are single files.
     pub files: BTreeSet<String>,
     /// The least that this radiator must find in each folder under `host:`; `None`: the home does not know that yet.

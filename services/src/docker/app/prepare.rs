@@ -166,6 +166,7 @@ impl Engine {
         let mut body = serde_json::to_value(self.part_body(new)?)
             .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
         body["Image"] = json!(image);
+        self.add_trusted_roots(&mut body, new, image).await?;
         adjust(&mut body);
         if options.mac_address.is_some() && (version.major_version, version.minor_version) < MAC_BY_NETWORK {
             body["MacAddress"] = json!(options.mac_address);

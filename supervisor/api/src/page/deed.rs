@@ -2,6 +2,7 @@
 //! the command that the page shows is the one that was run, and refusals have the same words.
 
 use super::Right;
+use crate::store::AppOrder;
 use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Mode;
 use thermidor_model::{RadiatorName, ServiceName};
@@ -86,6 +87,19 @@ pub enum Deed {
     Revoke {
         who: String,
     },
+    /// Prints a [`StoreListing`](crate::store::StoreListing) as JSON.
+    SearchStores {
+        text: String,
+    },
+    /// Prints a [`StoreOffer`](crate::store::StoreOffer) as JSON.
+    ShowOffer {
+        id: String,
+    },
+    /// Without `apply` the plan is only shown.
+    AddApp {
+        order: Box<AppOrder>,
+        apply: bool,
+    },
     /// `text` is what a person has made of a [`YamlDraft`](super::YamlDraft). Without `apply` the plan is only shown.
     Edit {
         revision: u64,
@@ -128,6 +142,9 @@ impl Deed {
                 | Self::ShowImports { .. }
                 | Self::TestNotifications
                 | Self::Doctor
+                | Self::SearchStores { .. }
+                | Self::ShowOffer { .. }
+                | Self::AddApp { apply: false, .. }
                 | Self::Edit { apply: false, .. }
         )
     }
@@ -176,6 +193,18 @@ impl Deed {
             Self::Revoke { who } => {
                 last = Some(who);
                 "page rm".to_owned()
+            }
+            Self::SearchStores { text } => {
+                last = Some(text);
+                "add --list".to_owned()
+            }
+            Self::ShowOffer { id } => {
+                last = Some(id);
+                "add --dry-run".to_owned()
+            }
+            Self::AddApp { order, .. } => {
+                (option, last) = ((!order.name.is_empty()).then_some(("name", &order.name)), Some(&order.id));
+                "add".to_owned()
             }
             Self::Edit { .. } => "edit --keep-overrides".to_owned(),
         };

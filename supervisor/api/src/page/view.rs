@@ -212,7 +212,11 @@ impl AppFacts {
         let ports = home.web_server().into_iter().flat_map(|(_, server, _)| &server.ports);
         let port = ports.filter(|port| port.target == WEB_HTTPS).map(|port| port.published).next();
         let port = port.filter(|port| *port != WEB_HTTPS).map(|port| format!(":{port}")).unwrap_or_default();
-        let url = service.web.first().map(|site| format!("https://{}{port}/", site.name));
+        let url = service
+            .web
+            .iter()
+            .min_by_key(|site| site.path.len())
+            .map(|site| format!("https://{}{port}{}/", site.name, site.path));
         Self { kind, url, is_backed_up: service.backup.is_some() }
     }
 }

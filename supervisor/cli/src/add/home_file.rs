@@ -15,7 +15,7 @@ use thermidor_model::state::{Role, State};
 use thermidor_yaml::{Addition, Entry, NewKey};
 
 pub struct HomeFile<'a> {
-    path: &'a Path,
+    pub path: &'a Path,
     /// If there is no file: what the home has declared, or a new declaration of its radiators.
     pub text: String,
     pub is_new: bool,
@@ -42,14 +42,8 @@ impl<'a> HomeFile<'a> {
         }
     }
 
-    /// Sets the secrets, applies the proposal, and writes its text to the file.
-    pub fn declare(
-        &self,
-        paths: &Paths,
-        mut proposal: Proposal,
-        text: &str,
-        secrets: &[(&FirstLogin, &Password)],
-    ) -> Result<(), CommandError> {
+    /// Fails if the file has changed since it was read.
+    pub fn draft(&self, text: &str) -> Result<Draft, CommandError> {
         let (file, name) = (self.path, self.path.display());
         let is_as_before = match self.is_new {
             true => !file.exists(),
@@ -59,7 +53,18 @@ impl<'a> HomeFile<'a> {
             let text = format!("{name} was changed meanwhile; nothing was changed by this command");
             return Err(CommandError::new(text).with_hint("run it again"));
         }
-        let draft = Draft::of(file, text)?;
+        Draft::of(file, text)
+    }
+
+    /// Sets the secrets, applies the proposal, and writes its text to the file.
+    pub fn declare(
+        &self,
+        paths: &Paths,
+        mut proposal: Proposal,
+        text: &str,
+        secrets: &[(&FirstLogin, &Password)],
+    ) -> Result<(), CommandError> {
+        let draft = self.draft(text)?;
         let updates = proposal.changed_images(&Default::default())?;
         let copies = std::mem::take(&mut proposal.copies);
         carry_out(paths, proposal, text, secrets)?;
@@ -68,7 +73,7 @@ impl<'a> HomeFile<'a> {
             eprintln!("  It is shown only now. `thermidor secret set {}` changes it.", login.secret);
         }
         draft.save()?;
-        print_step(&format!("declared, and written to {name}"));
+        print_step(&format!("declared, and written to {}", self.path.display()));
         updates.follow(paths, || copies.run(paths))
     }
 }

@@ -29,7 +29,7 @@ pub enum Recipe {
 }
 
 /// The flags that answer what `add` would ask.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 pub struct AddAnswers {
     /// Domain of the mail addresses, such as example.org; asked for if omitted.
     #[arg(long)]
@@ -235,7 +235,7 @@ fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
 }
 
 /// The size of a volume. One that the home kept has its own; a new one leaves half of the smallest disk free.
-fn size(volume: &str, state: &State, home: &HomeStatus, wanted_gib: u64) -> String {
+pub(super) fn size(volume: &str, state: &State, home: &HomeStatus, wanted_gib: u64) -> String {
     if let Some(kept) = state.volumes.get(volume) {
         return spec::exact_size_text(kept.size_bytes);
     }

@@ -52,6 +52,7 @@ pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
 pub(super) fn how_to_add() -> Markup {
     html! {
         ul.rows lang="en" {
+            li { a href="/add" { span.tile { (icon("apps")) } span { b { "An app from a store" } small { "Choose one, and answer its questions" } } } }
             li { div { span.tile { (icon("mail")) } span { b { "Mail for the family" } small { code { "thermidor add mail" } } } } }
             li { div {
                 span.tile { (icon("apps")) }
@@ -70,7 +71,7 @@ pub(super) fn list(scene: &Scene<'_>) -> Markup {
                 @else { ul.rows.alone { @for line in &scene.home.services { (row(scene, line)) } } }
             }
         }
-        #second .column { section #add .card { h2 { "Add an app" } p.soft { "Run one of these on a radiator." } (how_to_add()) } }
+        #second .column { section #add .card { h2 { "Add an app" } (how_to_add()) } }
     }
 }
 

@@ -17,6 +17,7 @@ mod problems;
 mod room;
 mod scene;
 mod span;
+pub mod store;
 mod system;
 mod translations;
 mod widgets;

@@ -11,6 +11,7 @@ use thermidor_api::page::logins::{LoginList, PageInvitation};
 use thermidor_api::page::view::{AppKind, HomeView, MailboxView};
 use thermidor_api::page::{Right, SiteCertificates, SiteFacts, Viewer, YamlDraft};
 use thermidor_api::status::{HomeStatus, LeaderView};
+use thermidor_api::store::{AppOrder, StoreApp, StoreListing, StoreOffer, StoreQuestion};
 use thermidor_api::verdict::Verdict;
 use thermidor_model::heat::{Activity, ByClass, HeatReport};
 use thermidor_model::page::{PageLink, PageRole};
@@ -418,6 +419,22 @@ impl StoredHome {
             };
             let invited = outcome::of_invitation(&self.link().person, &made, &locale);
             pages.push(("/edit".into(), editor::page(&view, &draft, Some((&plan, false)), &locale)));
+            let app =
+                StoreApp { id: "notes".into(), title: self.text("Notes"), summary: self.text("Keeps notes") };
+            let asked = StoreQuestion {
+                label: self.text("Title"),
+                hint: self.text("Shown on top"),
+                ..StoreQuestion::default()
+            };
+            let chosen = StoreQuestion { choices: vec![(self.text("a"), self.text("A"))], ..asked.clone() };
+            let found = StoreListing { apps: vec![app.clone()], total: 2 };
+            let offer =
+                StoreOffer { app, has_site: true, questions: vec![asked, chosen], ..StoreOffer::default() };
+            pages.push(("/add".into(), screens::store::listing(&view, &self.text("no"), &found, &locale)));
+            pages.push((
+                "/add/notes".into(),
+                screens::store::form(&view, &offer, &AppOrder::default(), Some(&plan), &locale),
+            ));
             pages.push(("/invite".into(), outcome::page(invited, "/system", &site, &locale)));
         }
         pages.into_iter().map(|(name, page)| (name, page.into_string())).collect()

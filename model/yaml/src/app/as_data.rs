@@ -1,0 +1,49 @@
+//! A Compose file as plain data, for a caller that rewrites it. No other file is read.
+
+use super::yaml::{YamlMarks, documents};
+use crate::diagnostics::{Findings, SpecErrors};
+use crate::interpolate::{InterpolationError, TOO_LARGE, escape_lone_dollars, expand};
+use crate::yaml_tree::{Node, Value};
+use std::collections::BTreeMap;
+
+/// The file's first document, with its aliases resolved. Every single value is a string.
+pub fn compose_as_json(name: &str, text: &str) -> Result<serde_json::Value, SpecErrors> {
+    let (mut marks, mut findings) = (YamlMarks::default(), Findings::default());
+    match documents(name, text, &mut marks, &mut findings) {
+        Some(all) if findings.problems.is_empty() => {
+            Ok(all.first().map(|root| json(root, &marks)).unwrap_or_default())
+        }
+        _ => Err(findings.into_errors(name, text)),
+    }
+}
+
+fn json(node: &Node, marks: &YamlMarks) -> serde_json::Value {
+    match &node.value {
+        Value::Null => serde_json::Value::Null,
+        Value::Text(text) => marks.respelled.get(&node.place).unwrap_or(text).as_str().into(),
+        Value::List(items) => items.iter().map(|item| json(item, marks)).collect(),
+        Value::Map(entries) => {
+            entries.iter().map(|(key, node)| (key.text.clone(), json(node, marks))).collect()
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum VariableError {
+    #[error("the variable {0} must be set")]
+    Required(String),
+    #[error("{0} is not a variable")]
+    Malformed(String),
+    #[error("{TOO_LARGE}")]
+    TooLarge,
+}
+
+/// Replaces the variables in one value, as Compose does.
+pub fn with_variables(text: &str, variables: &BTreeMap<String, String>) -> Result<String, VariableError> {
+    match expand(&escape_lone_dollars(text), variables, 0) {
+        Ok(expanded) => Ok(expanded.text),
+        Err(InterpolationError::Required { name, .. }) => Err(VariableError::Required(name)),
+        Err(InterpolationError::Malformed(what)) => Err(VariableError::Malformed(what)),
+        Err(InterpolationError::TooLarge) => Err(VariableError::TooLarge),
+    }
+}

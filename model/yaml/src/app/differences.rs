@@ -1,0 +1,91 @@
+//! How an app behaves differently than under Docker Compose because it is replicated and moves. The reader's notices
+//! cover the keys that it ignores or changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::spec::app_paths::below;
+use thermidor_model::spec::{
+    AppSpec, Condition, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart,
+};
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Deviation {
+    OutsideFolder,
+    WrittenFolder,
+    ReadFolder,
+    NamedVolume,
+    HostPath,
+    HostNetwork,
+    EngineSocket,
+    Job,
+    RestartPolicy,
+}
+
+impl Deviation {
+    fn text(self) -> &'static str {
+        match self {
+            Self::OutsideFolder => {
+                "outside the project, but copied into the app's volume, where other programs don't see it. For a media \
+                 disk or a NAS, list it under the app's `host:`"
+            }
+            Self::WrittenFolder => {
+                "the app writes to a copy in its replicated volume, so its files do not appear here"
+            }
+            Self::ReadFolder => {
+                "the app reads a copy in its volume, so an edit here has no effect before `thermidor apply`"
+            }
+            Self::NamedVolume => {
+                "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has"
+            }
+            Self::HostPath => "the app runs only on radiators that have this, and each has its own",
+            Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
+            Self::EngineSocket => {
+                "sees only the containers of its present radiator. Those that it creates do not move with it"
+            }
+            Self::Job => "runs again after each move and failover",
+            Self::RestartPolicy => "restarts after a failure, even without `restart:`",
+        }
+    }
+}
+
+/// One line for each kind of difference, which begins with the paths or parts that it concerns.
+pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
+    let mut all: BTreeMap<Deviation, BTreeSet<String>> = BTreeMap::new();
+    for (kind, subject) in
+        of_contents(app).chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
+    {
+        all.entry(kind).or_default().insert(subject);
+    }
+    all.into_iter()
+        .map(|(kind, subjects)| format!("{}: {}", Vec::from_iter(subjects).join(", "), kind.text()))
+        .collect()
+}
+
+fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
+    app.contents.iter().filter_map(|(at, content)| {
+        let kind = match content.origin {
+            Origin::Path(_) if below("folder", at).is_none() => Deviation::OutsideFolder,
+            Origin::Path(_) if content.read_only => Deviation::ReadFolder,
+            Origin::Path(_) => Deviation::WrittenFolder,
+            Origin::DockerVolume(_) => Deviation::NamedVolume,
+            _ => return None,
+        };
+        Some((kind, content.source_text(at)))
+    })
+}
+
+fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
+    let flags = [
+        (Deviation::HostNetwork, part.network == PartNetwork::Host),
+        (Deviation::Job, part.restart == Restart::No),
+        (Deviation::RestartPolicy, part.restart == Restart::OnFailure),
+    ];
+    let flags = flags.into_iter().filter(|(_, applies)| *applies).map(|(kind, _)| (kind, name.clone()));
+    let mounts = part.mounts.iter().filter_map(|mount| match &mount.source {
+        MountSource::Host { path, .. } => Some((Deviation::HostPath, path.clone())),
+        MountSource::EngineSocket => Some((Deviation::EngineSocket, name.clone())),
+        _ => None,
+    });
+    let devices = part.options.devices.iter().map(|device| (Deviation::HostPath, device.host.clone()));
+    let jobs = part.depends_on.iter().filter(|(_, dependency)| dependency.condition == Condition::Completed);
+    flags.chain(mounts).chain(devices).chain(jobs.map(|(job, _)| (Deviation::Job, job.clone()))).collect()
+}

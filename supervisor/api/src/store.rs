@@ -1,0 +1,64 @@
+//! What an app store offers, and what a person chooses from it. The command line and the web page share these.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A line in the list of a store's apps.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreApp {
+    pub id: String,
+    pub title: String,
+    pub summary: String,
+}
+
+/// The first apps that a search has found.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreListing {
+    pub apps: Vec<StoreApp>,
+    pub total: usize,
+}
+
+/// An entry of a store, with what it asks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreOffer {
+    pub app: StoreApp,
+    pub store: String,
+    pub version: String,
+    /// A hash of the entry's files.
+    pub fingerprint: String,
+    /// Whether the app has web pages.
+    pub has_site: bool,
+    pub questions: Vec<StoreQuestion>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreQuestion {
+    pub variable: String,
+    pub label: String,
+    pub hint: String,
+    pub default: String,
+    pub is_required: bool,
+    pub is_secret: bool,
+    /// Each possible value with its label; empty: any text.
+    pub choices: Vec<(String, String)>,
+}
+
+/// What the page's form says. An empty text means the default.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AppOrder {
+    pub id: String,
+    /// That of the offer which was shown.
+    pub fingerprint: String,
+    pub name: String,
+    pub web: String,
+    /// By variable.
+    pub answers: BTreeMap<String, String>,
+}
+
+/// Omits the answers, which may be passwords.
+impl std::fmt::Debug for AppOrder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AppOrder").field("id", &self.id).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,86 @@
+//! What a project gets of a radiator beyond an ordinary container. What is harmless is listed, and all else needs consent.
+
+use crate::error::{StoreError, printable};
+use crate::json_format::{entries, items, text};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use thermidor_model::spec::app_paths::below;
+use thermidor_model::spec::{AppSpec, MountSource, Origin};
+
+/// Of these, `volumes` is judged once the project is read.
+const HARMLESS_KEYS: &str = "cap_drop command container_name cpus depends_on dns dns_opt dns_search domainname entrypoint \
+    environment expose extra_hosts group_add healthcheck hostname image init links logging mem_limit mem_reservation \
+    networks platform ports pull_policy read_only restart shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs \
+    tty ulimits user volumes working_dir";
+
+/// Docker's default ones, and `NET_ADMIN`, which ends at the container's own network.
+const HARMLESS_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_ADMIN NET_BIND_SERVICE \
+    NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
+
+#[derive(Default)]
+pub(crate) struct HostAccess {
+    /// What needs consent, in words.
+    pub demands: BTreeSet<String>,
+    /// The paths that must be under `host:`. Otherwise `apply` would copy them from the user's machine.
+    pub paths: BTreeSet<String>,
+    pub uses_socket: bool,
+}
+
+impl HostAccess {
+    /// `app` is what the reader has made of `compose`. The person has offered the folder `media` themselves.
+    pub fn of(compose: &Value, app: &AppSpec, media: Option<&str>) -> Result<Self, StoreError> {
+        let mut access = Self::default();
+        for (section, definitions) in entries(compose) {
+            for (name, keys) in entries(definitions) {
+                for (key, value) in entries(keys).filter(|(key, value)| !is_harmless(section, key, value)) {
+                    access.demands.insert(format!("`{key}: {value}` in {section}.{name}"));
+                }
+            }
+        }
+        for content in app.contents.values() {
+            let Origin::Path(path) = &content.origin else { continue };
+            if let Some(media) = media.filter(|media| below(media, path).is_some()) {
+                access.paths.insert(media.to_owned());
+            } else if path.starts_with('/') {
+                access.paths.insert(path.clone());
+                access.demand_path(path);
+            } else if below(&app.folder, path).is_none() {
+                return Err(StoreError::Refused(format!("it mounts {path}, which is outside its folder")));
+            }
+        }
+        for mount in app.parts.values().flat_map(|part| &part.mounts) {
+            match &mount.source {
+                MountSource::Volume { .. } => {}
+                MountSource::HostIfThere(_) if mount.read_only => {}
+                MountSource::Host { path, .. } | MountSource::HostIfThere(path) => access.demand_path(path),
+                MountSource::EngineSocket => access.uses_socket = true,
+                _ => drop(access.demands.insert(format!("the mount at {}", printable(&mount.path)))),
+            }
+        }
+        access.demands.extend(access.uses_socket.then(|| "Docker's socket".to_owned()));
+        Ok(access)
+    }
+
+    fn demand_path(&mut self, path: &str) {
+        self.demands.insert(format!("the radiator's {}", printable(path)));
+    }
+}
+
+fn is_harmless(section: &str, key: &str, value: &Value) -> bool {
+    let is_in = |list: &str, word: &str| list.split(' ').any(|known| known == word);
+    let all = |fits: &dyn Fn(&str) -> bool| value.is_array() && items(value).map(text).all(fits);
+    match (section, key) {
+        ("services", "privileged") => value == "false",
+        ("services", "network_mode") => {
+            is_in("bridge none", text(value)) || text(value).starts_with("service:")
+        }
+        ("services", "cap_add") => all(&|name| is_in(HARMLESS_CAPABILITIES, name.trim_start_matches("CAP_"))),
+        ("services", "security_opt") => all(&|option| option.starts_with("no-new-privileges")),
+        ("services", "deploy") => {
+            value["resources"]["reservations"]["devices"].is_null() && value["labels"].is_null()
+        }
+        ("services", _) => is_in(HARMLESS_KEYS, key),
+        (_, "driver") => is_in("bridge local", text(value)),
+        _ => key == "internal",
+    }
+}

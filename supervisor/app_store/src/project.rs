@@ -1,0 +1,244 @@
+//! Makes a Compose project of an entry and a person's choices. It touches no disk.
+
+use crate::compose::without_runtipi;
+use crate::entry::{self, DATA, EntryFiles, StoreEntry};
+use crate::error::StoreError;
+use crate::host_access::HostAccess;
+use crate::variables::{Substitution, Values};
+use crate::yaml_text::{append, quoted};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::app_paths::{below, resolve};
+use thermidor_model::spec::{AppSpec, Origin};
+
+pub(crate) const COMPOSE_FILE: &str = "compose.yaml";
+pub(crate) const ENV_FILE: &str = ".env";
+const SOCKET_LINE: &str = "docker_socket: root-on-every-radiator";
+
+/// Where a port goes that is taken: so much higher, or to the next free one after that.
+const PORT_STEP: u16 = 8000;
+
+pub struct AppChoices {
+    /// Of the app, and of its folder beside home.yaml.
+    pub name: ServiceName,
+    /// Its host name; `None`: its port is published instead.
+    pub site: Option<String>,
+    /// The web server's port for HTTPS.
+    pub https_port: u16,
+    /// By variable.
+    pub answers: BTreeMap<String, String>,
+    /// A clean absolute path on the radiators; `None`: its media are in its own volume.
+    pub media: Option<String>,
+    pub home_address: IpAddr,
+    pub time_zone: String,
+    /// The ports that the home uses already.
+    pub taken_ports: BTreeSet<u16>,
+}
+
+pub struct NewProject {
+    pub(crate) files: EntryFiles,
+    /// The paths in its folder that parts mount.
+    pub(crate) mounted: Vec<String>,
+    /// The keys of its entry in home.yaml.
+    pub lines: Vec<String>,
+    /// The values to seal, by the names of their secrets.
+    pub secrets: BTreeMap<String, String>,
+    /// What it gets of a radiator, which needs a person's consent.
+    pub demands: BTreeSet<String>,
+    /// What else a person should know.
+    pub notes: Vec<String>,
+}
+
+impl NewProject {
+    pub fn of(entry: &StoreEntry, choices: &AppChoices) -> Result<Self, StoreError> {
+        let (name, offer) = (&choices.name, &entry.offer);
+        let (mut substitution, compose) = substituted(entry, choices)?;
+        let mut text = format!(
+            "# {} {}, from {}.\n# `thermidor add` has written this file. It is yours to change.\n",
+            offer.app.title, offer.version, offer.store
+        );
+        append(&compose, 0, &mut text);
+        let mut files = data_files(entry, &mut substitution)?;
+        files.insert(COMPOSE_FILE.into(), (text + "\n").into_bytes());
+        let mut notes = Vec::new();
+        if !substitution.unsealed.is_empty() {
+            files.insert(ENV_FILE.into(), env_text(&substitution.unsealed).into_bytes());
+            notes.push(format!(
+                "It uses a password outside of `environment:`, so that is also in {name}/.env, in clear."
+            ));
+        }
+        let app = read(name, &files)?;
+        let access = HostAccess::of(&compose, &app, choices.media.as_deref())?;
+        let mounted = app.contents.values().filter_map(|content| match &content.origin {
+            Origin::Path(path) => below(&app.folder, path).map(str::to_owned),
+            _ => None,
+        });
+        let mounted: Vec<String> = mounted.collect();
+        if mounted.iter().any(|path| below("media", path).is_some()) {
+            notes.push("Its media folder starts empty, in its own volume. `--media PATH` uses a disk or a NAS instead.".into());
+        }
+        let (lines, secrets) = (vec![format!("compose: ./{name}")], BTreeMap::new());
+        let mut project = Self { files, mounted, lines, secrets, demands: access.demands, notes };
+        project.add_site(entry, choices, &mut substitution)?;
+        project.add_ports(&app, &choices.taken_ports);
+        let paths = Vec::from_iter(access.paths.iter().map(|path| quoted(&path.replace('$', "$$"))));
+        project.lines.extend((!paths.is_empty()).then(|| format!("host: [ {} ]", paths.join(", "))));
+        project.lines.extend(access.uses_socket.then(|| SOCKET_LINE.to_owned()));
+        project.add_secrets(name, substitution.sealed);
+        Ok(project)
+    }
+
+    fn add_site(
+        &mut self,
+        entry: &StoreEntry,
+        choices: &AppChoices,
+        substitution: &mut Substitution,
+    ) -> Result<(), StoreError> {
+        let Some(site) = &choices.site else { return Ok(()) };
+        let no_port = || StoreError::Refused("it names no port for a web site".to_owned());
+        let main = entry.main.as_ref().ok_or_else(no_port)?;
+        let port: u16 = substitution.expanded(&main.port)?.parse().map_err(|_| no_port())?;
+        let tls = match entry.config.https {
+            true => ", tls: true",
+            // `web:` would expect TLS on some of these.
+            false if port % 1000 == 443 => ", tls: false",
+            false => "",
+        };
+        self.lines.push(format!(
+            "web: {{ name: {}, part: {}, port: {port}{tls} }}",
+            quoted(site),
+            quoted(&main.name)
+        ));
+        Ok(())
+    }
+
+    fn add_ports(&mut self, app: &AppSpec, taken: &BTreeSet<u16>) {
+        let mut own: BTreeSet<u16> = app.ports().map(|(_, port)| port.published).collect();
+        let mut changes = Vec::new();
+        for port in &own & taken {
+            let free = free_port(port, &(&own | taken));
+            own.remove(&port);
+            own.insert(free);
+            changes.push(format!("{port}: {free}"));
+            self.notes.push(format!("The home uses port {port} already, so the app gets {free} instead."));
+        }
+        self.lines.extend((!changes.is_empty()).then(|| format!("ports: {{ {} }}", changes.join(", "))));
+        let own = Vec::from_iter(own);
+        let ranges = own.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
+            [first, .., last] => format!("{first}-{last}"),
+            _ => run[0].to_string(),
+        });
+        if !own.is_empty() {
+            self.notes.push(format!("Published ports: {}.", Vec::from_iter(ranges).join(", ")));
+        }
+    }
+
+    fn add_secrets(&mut self, app: &ServiceName, sealed: Values) {
+        self.lines.extend((!sealed.is_empty()).then(|| "environment:".to_owned()));
+        for (variable, value) in sealed {
+            let secret = format!("apps/{app}/{}", variable.to_lowercase());
+            self.lines.push(format!("  {}: secret:{secret}", quoted(&variable)));
+            self.secrets.insert(secret, value);
+        }
+    }
+}
+
+fn free_port(wanted: u16, taken: &BTreeSet<u16>) -> u16 {
+    let next = if wanted < 1024 { wanted + PORT_STEP } else { wanted };
+    [wanted].into_iter().chain(next..=u16::MAX).find(|port| !taken.contains(port)).unwrap_or(wanted)
+}
+
+/// The project's folder stands for Runtipi's `APP_DATA_DIR`, unless a part mounts all of that.
+fn data_folder(entry: &StoreEntry) -> &'static str {
+    let text = entry.compose.to_string();
+    if text.contains("${APP_DATA_DIR}:") || text.contains("${APP_DATA_DIR}/:") { "./app" } else { "." }
+}
+
+fn substituted(
+    entry: &StoreEntry,
+    choices: &AppChoices,
+) -> Result<(Substitution, serde_json::Value), StoreError> {
+    let mut substitution = of_runtipi(entry, choices);
+    let known = || entry.fields().iter().map(|field| field.env_variable.as_str());
+    if let Some(given) = choices.answers.keys().find(|given| known().all(|name| name != *given)) {
+        return Err(StoreError::UnknownQuestion {
+            given: given.clone(),
+            known: known().map(str::to_owned).collect(),
+        });
+    }
+    for field in entry.fields() {
+        match field.value(choices.answers.get(&field.env_variable).map_or("", String::as_str))?.as_str() {
+            "" => {}
+            value if field.is_secret() => substitution.set_secret(&field.env_variable, value),
+            value => substitution.set(&field.env_variable, value),
+        }
+    }
+    let mut compose = without_runtipi(&entry.compose, entry.main.as_ref(), choices.site.is_some())?;
+    substitution.apply(&mut compose, &[])?;
+    Ok((substitution, compose))
+}
+
+/// The variables that Runtipi gives every app.
+fn of_runtipi(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
+    let (site, address) = (choices.site.as_deref(), choices.home_address.to_string());
+    let port = entry.config.port.unwrap_or(PORT_STEP);
+    let port = if site.is_some() { port } else { free_port(port, &choices.taken_ports) };
+    let domain = match (site, choices.https_port) {
+        (Some(site), 443) => site.to_owned(),
+        (Some(site), port) => format!("{site}:{port}"),
+        (None, _) => std::net::SocketAddr::new(choices.home_address, port).to_string(),
+    };
+    let mut substitution = Substitution::default();
+    for (name, value) in [
+        ("APP_ID", choices.name.as_str()),
+        ("APP_NAME", choices.name.as_str()),
+        ("APP_DATA_DIR", data_folder(entry)),
+        ("APP_PORT", &port.to_string()),
+        ("APP_DOMAIN", &domain),
+        ("APP_LOCAL_DOMAIN", &domain),
+        ("APP_HOST", site.unwrap_or(&address)),
+        ("APP_PROTOCOL", if site.is_some() { "https" } else { "http" }),
+        ("APP_EXPOSED", if site.is_some() { "true" } else { "false" }),
+        ("LOCAL_DOMAIN", "lan"),
+        ("INTERNAL_IP", &address),
+        ("ROOT_FOLDER_HOST", "./runtipi"),
+        ("MEDIA_FOLDER", choices.media.as_deref().unwrap_or("./media")),
+        ("TZ", &choices.time_zone),
+    ] {
+        substitution.set(name, value);
+    }
+    substitution
+}
+
+fn data_files(entry: &StoreEntry, substitution: &mut Substitution) -> Result<EntryFiles, StoreError> {
+    let (mut files, folder) = (EntryFiles::new(), data_folder(entry));
+    for (path, content) in entry.files.iter().filter(|(path, _)| path.starts_with(DATA)) {
+        let (path, content) =
+            match path.strip_suffix(".template").filter(|plain| !plain.ends_with(['/', '.'])) {
+                Some(plain) => (plain, substitution.rendered(entry::text(&entry.files, path)?)?.into_bytes()),
+                None => (path.as_str(), content.clone()),
+            };
+        files.insert(resolve(folder, path), content);
+    }
+    Ok(files)
+}
+
+fn env_text(values: &Values) -> String {
+    let escaped = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"").replace('$', r"\$");
+    values.iter().map(|(name, value)| format!("{name}=\"{}\"\n", escaped(value))).collect()
+}
+
+/// Reads the project as `apply` will, but with no file other than its own.
+fn read(name: &ServiceName, files: &EntryFiles) -> Result<AppSpec, StoreError> {
+    let home = format!(
+        "home: any\nradiators: {{ any: {{ heats: room, power: 100 }} }}\napps: {{ \"{name}\": {{ compose: ./{name}, {SOCKET_LINE} }} }}\n"
+    );
+    let own = |path: &str| match below(name.as_str(), path).and_then(|path| files.get(path)) {
+        Some(bytes) => Ok(String::from_utf8_lossy(bytes).into_owned()),
+        None => thermidor_yaml::no_files(path),
+    };
+    let (mut spec, _) = thermidor_yaml::parse(&home, "home.yaml", &BTreeMap::new(), &own)?;
+    let app = spec.services.remove(name).and_then(|service| service.app);
+    app.map(|app| *app).ok_or_else(|| StoreError::Refused("it has no services".to_owned()))
+}

@@ -1,0 +1,220 @@
+//! `thermidor add APP` and `add --list`: the flags and questions for an app of a store.
+
+use super::floating_address::AddressFlag;
+use super::home_file::HomeFile;
+use super::store_app::{NewApp, choices, free_name, print_origin, site_of};
+use super::stores::Stores;
+use crate::apply::{self, Consent, Proposal};
+use crate::outcome::{Wait, all_run};
+use crate::output::{confirmed, print_line, table};
+use crate::question::answer;
+use crate::secret_input::{ensure_typed_again, read_hidden};
+use crate::standard_streams::quietly;
+use crate::text_file;
+use clap::Args;
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, stdin};
+use std::path::{Path, PathBuf};
+use thermidor_api::store::StoreQuestion;
+use thermidor_api::{CommandError, client, request};
+use thermidor_app_store::{AppChoices, FormField, StoreEntry};
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+use thermidor_model::spec::app_paths::clean;
+
+#[derive(Debug, Default, PartialEq, Args)]
+#[command(next_help_heading = "Apps of a store")]
+pub struct StoreFlags {
+    /// List the apps, or only those that match SERVICE.
+    #[arg(long)]
+    pub list: bool,
+    /// Use this store instead of `stores:` in home.yaml: a folder, a GitHub repository, or a .tar.gz archive.
+    #[arg(long, value_name = "PATH|URL")]
+    pub store: Option<String>,
+    /// Name of the app and of its folder; the store's name if omitted.
+    #[arg(long)]
+    name: Option<String>,
+    /// Host name of the app, or `none` to publish its port; NAME.lan by default.
+    #[arg(long, value_name = "HOST")]
+    web: Option<String>,
+    /// Answer one of the app's questions; may be repeated.
+    #[arg(long, value_name = "VARIABLE=VALUE", value_parser = assignment)]
+    set: Vec<(String, String)>,
+    /// An env file with answers. Use it for passwords.
+    #[arg(long = "answers", value_name = "PATH")]
+    answers_file: Option<PathBuf>,
+    /// A folder of the radiators with the app's media, such as a disk or a NAS.
+    #[arg(long, value_name = "PATH", value_parser = media_folder)]
+    media: Option<String>,
+    /// Allow what can make the app root on a radiator, such as Docker's socket. `--yes` does not allow that.
+    #[arg(long)]
+    allow_root: bool,
+}
+
+fn assignment(given: &str) -> Result<(String, String), &'static str> {
+    given
+        .split_once('=')
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .ok_or("write VARIABLE=VALUE")
+}
+
+fn media_folder(given: &str) -> Result<String, &'static str> {
+    (given.starts_with('/') && !given.contains(':'))
+        .then(|| clean(given))
+        .ok_or("write an absolute path without a colon")
+}
+
+impl StoreFlags {
+    fn stores(&self, paths: &Paths, file: &HomeFile<'_>) -> Result<Stores, CommandError> {
+        match &self.store {
+            Some(store) => Ok(Stores::new(paths, vec![store.clone()], Path::new(""))),
+            None => Stores::of_home(paths, &file.text, file.path.parent().unwrap_or(Path::new(""))),
+        }
+    }
+
+    pub fn print_list(&self, paths: &Paths, file: &Path, words: &str) -> Result<(), CommandError> {
+        let home_file = HomeFile::of(file, &client::ask(paths, request::State)?)?;
+        let apps = self.stores(paths, &home_file)?.search(words)?;
+        match apps.is_empty() {
+            true => eprintln!("No app matches `{words}`."),
+            false => {
+                print_line(&table(["APP", "DESCRIPTION"], apps.into_iter().map(|app| [app.id, app.summary])))
+            }
+        }
+        Ok(())
+    }
+
+    pub fn add(
+        &self,
+        paths: &Paths,
+        id: &str,
+        file: &Path,
+        floating: &AddressFlag,
+        consent: &Consent,
+        wait: Wait,
+    ) -> Result<(), CommandError> {
+        let state: State = client::ask(paths, request::State)?;
+        let home_file = HomeFile::of(file, &state)?;
+        let (old, _) = apply::validate(file, &home_file.text).map_err(|error| match home_file.is_new {
+            true => error.with_hint(
+                "run this in the folder of your home.yaml; `thermidor home-yaml --to FOLDER` writes one",
+            ),
+            false => error,
+        })?;
+        let entry = self.stores(paths, &home_file)?.entry(id)?;
+        let name = free_name(self.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
+        print_origin(&entry);
+        let may_ask = stdin().is_terminal() && !consent.yes;
+        let given = self.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(""));
+        let site = answer("add", &format!("Host name, or `none` [{name}.lan]"), "--web", given, |given| {
+            site_of(given, &name, &entry).map_err(|error| error.text)
+        })?;
+        let answers = self.answers(&entry, may_ask)?;
+        let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;
+        let (old, _) = apply::validate(file, &text)?;
+        let choices =
+            AppChoices { media: self.media.clone(), ..choices(name, site.clone(), answers, &old, &state)? };
+        let app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
+        self.ensure_consent(&app, consent)?;
+
+        let propose = || -> Result<_, CommandError> {
+            Ok((
+                app.folder_beside(file)?,
+                Proposal::of(paths, file, app.text.clone(), consent.keep_overrides)?,
+            ))
+        };
+        // The folder is gone again during the question, so Ctrl-C leaves nothing behind.
+        let (_, shown) = propose()?;
+        home_file.warn_if_old(&state, &shown);
+        app.show(&shown);
+        if consent.dry_run {
+            return shown.ensure_not_refused();
+        }
+        shown.confirm(consent)?;
+        let (folder, proposal) = quietly(propose)?;
+        if proposal.revision() != shown.revision()
+            || proposal.difference.to_string() != shown.difference.to_string()
+        {
+            return Err(CommandError::new("the plan has changed meanwhile; nothing was changed")
+                .with_hint("run this again"));
+        }
+        app.declare(paths, proposal, Some((&home_file, folder)))?;
+        if let Some(site) = site {
+            eprintln!("`thermidor web` shows what your devices need to open {site}.");
+        }
+        wait.until(paths, "`thermidor status` shows when the app runs.", |home| {
+            all_run(home, &[app.name.to_string()])
+        })
+    }
+
+    fn ensure_consent(&self, app: &NewApp, consent: &Consent) -> Result<(), CommandError> {
+        let Some(demands) = app.demands() else { return Ok(()) };
+        eprintln!("warning: {demands}");
+        if self.allow_root || consent.dry_run || (stdin().is_terminal() && confirmed("Allow that?")?) {
+            return Ok(());
+        }
+        Err(CommandError::new("this access needs your consent; nothing was changed")
+            .with_hint("if you trust the store and the app's images, add `--allow-root`"))
+    }
+
+    /// Without `asks_all`, only the questions that have no default are asked.
+    fn answers(&self, entry: &StoreEntry, asks_all: bool) -> Result<BTreeMap<String, String>, CommandError> {
+        let mut answers = self.answers_file.as_deref().map(read_answers).transpose()?.unwrap_or_default();
+        answers.extend(self.set.iter().cloned());
+        let mut missing = Vec::new();
+        for (field, question) in entry.fields().iter().filter_map(|field| Some((field, field.question()?))) {
+            if answers.contains_key(&question.variable) || !(asks_all || question.is_required) {
+                continue;
+            }
+            match stdin().is_terminal() {
+                true => drop(answers.insert(question.variable.clone(), ask(field, &question)?)),
+                false => missing.push(format!("{} ({})", question.variable, question.label)),
+            }
+        }
+        if missing.is_empty() {
+            return Ok(answers);
+        }
+        let error = CommandError::new(format!("the app needs {}; nothing was changed", missing.join(", ")));
+        Err(CommandError {
+            exit: 2,
+            ..error.with_hint(
+                "without a terminal, pass `--set VARIABLE=VALUE`, or `--answers FILE` for passwords",
+            )
+        })
+    }
+}
+
+fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
+    let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
+    let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
+    thermidor_yaml::parse_env_file(&text, &BTreeMap::new()).map_err(|e| failed(e.to_string()))
+}
+
+fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandError> {
+    if !question.hint.is_empty() {
+        eprintln!("\n{}", question.hint);
+    }
+    let labels = Vec::from_iter(question.choices.iter().map(|(_, label)| label.as_str())).join(", ");
+    let mut prompt =
+        if labels.is_empty() { question.label.clone() } else { format!("{} ({labels})", question.label) };
+    let named = question.choices.iter().find(|(value, _)| *value == question.default);
+    match named.map_or(&question.default, |(_, label)| label).as_str() {
+        _ if question.is_required => {}
+        "" => prompt.push_str(" (optional)"),
+        default => prompt.extend([" [", default, "]"]),
+    }
+    if !question.is_secret {
+        return answer("add", &prompt, "--set", None, |typed| {
+            field.value(typed).map(|_| typed.to_owned()).map_err(|e| e.to_string())
+        });
+    }
+    loop {
+        let typed = read_hidden(&format!("{prompt}: "))?;
+        match field.value(&typed) {
+            // The end of the input is an empty answer too.
+            checked if typed.is_empty() => return Ok(checked.map(|_| typed)?),
+            Ok(_) => return ensure_typed_again(&typed).map(|()| typed),
+            Err(why) => eprintln!("{why}"),
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! "Add an app" of the web page. It reads only the stores of home.yaml, and adds nothing that needs consent.
+
+use super::home_file::HomeFile;
+use super::store_app::{NewApp, choices, free_name, print_origin, site_of};
+use super::stores::Stores;
+use crate::apply::{self, Proposal};
+use crate::arguments::refused;
+use crate::home_yaml;
+use crate::output::print_line;
+use std::path::Path;
+use thermidor_api::store::{AppOrder, StoreApp, StoreListing};
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+
+/// The daemon passes on 64 KiB of a command's output.
+const LISTING_MAX_BYTES: usize = 60 << 10;
+
+fn stores(paths: &Paths, state: &State) -> Result<Stores, CommandError> {
+    let folder = apply::kept_sources(paths, state)?.map(|sources| sources.folder).unwrap_or_default();
+    Stores::of_home(paths, state.declared.as_ref().map_or("", |it| &it.text), Path::new(&folder))
+}
+
+fn print_compact(value: &impl serde::Serialize) -> Result<(), CommandError> {
+    serde_json::to_string(value).map(|json| print_line(&json)).map_err(refused)
+}
+
+pub fn search(paths: &Paths, words: &str) -> Result<(), CommandError> {
+    let apps = stores(paths, &client::ask(paths, request::State)?)?.search(words)?;
+    let mut size = 0;
+    let fits = |app: &StoreApp| {
+        size += serde_json::json!(app).to_string().len() + 1;
+        size <= LISTING_MAX_BYTES
+    };
+    print_compact(&StoreListing { total: apps.len(), apps: apps.into_iter().take_while(fits).collect() })
+}
+
+pub fn offer(paths: &Paths, id: &str) -> Result<(), CommandError> {
+    print_compact(&stores(paths, &client::ask(paths, request::State)?)?.entry(id)?.offer)
+}
+
+/// Shows the plan, and with `is_final` applies it. Like an edit, it starts from the files that the home keeps.
+pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), CommandError> {
+    // A second press of the button must not replace the secrets of the first.
+    let turn = std::fs::File::create(paths.run.join("add.lock")).map_err(refused)?;
+    turn.try_lock()
+        .map_err(|_| CommandError::new("another app is being added").with_hint("try again when it runs"))?;
+    let state: State = client::ask(paths, request::State)?;
+    let entry = stores(paths, &state)?.entry(&order.id)?;
+    let changed = |what: &str| {
+        CommandError::new(format!("{what} has changed meanwhile; nothing was added"))
+            .with_hint("show the plan again")
+    };
+    if entry.offer.fingerprint != order.fingerprint {
+        return Err(changed("the store's entry"));
+    }
+    let elsewhere = format!("run `thermidor add {}` on a radiator", order.id);
+    let (_scratch, file, own) = match &state.declared {
+        Some(_) => {
+            let (scratch, file) = home_yaml::enter_copy(paths, &state, &elsewhere)?;
+            (scratch, file, home_yaml::own_file(paths, &state)?)
+        }
+        None => {
+            let scratch = tempfile::tempdir_in(&paths.run).map_err(refused)?;
+            let file = scratch.path().join("home.yaml");
+            (scratch, file, None)
+        }
+    };
+    let own = own.as_deref().map(|path| HomeFile::of(path, &state)).transpose()?;
+    let text = HomeFile::of(&file, &state)?.text;
+    let (old, _) = apply::validate(&file, &text)?;
+    let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)?;
+    let site = site_of(&order.web, &name, &entry)?;
+    let app =
+        NewApp::of(paths, &entry, choices(name, site, order.answers, &old, &state)?, (&text, &old), &state)?;
+    if let Some(demands) = app.demands() {
+        return Err(
+            CommandError::new(format!("the page may not add this app. {demands}")).with_hint(elsewhere)
+        );
+    }
+    let _folder = app.folder_beside(&file)?;
+    apply::without_excerpts(&file, &app.text)?;
+    print_origin(&entry);
+    let mut proposal = Proposal::of(paths, &file, app.text.clone(), true)?;
+    if proposal.revision() != state.declared.as_ref().map_or(0, |declared| declared.revision) {
+        return Err(changed("home.yaml"));
+    }
+    app.show(&proposal);
+    if !is_final {
+        return proposal.ensure_not_refused();
+    }
+    proposal.keep_folder();
+    let folder = own.as_ref().map(|own| app.folder_beside(own.path)).transpose()?;
+    app.declare(paths, proposal, own.as_ref().zip(folder))
+}

@@ -1,0 +1,76 @@
+//! The app stores that a home reads.
+
+use super::new_service::Recipe;
+use clap::ValueEnum;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use thermidor_api::CommandError;
+use thermidor_api::store::StoreApp;
+use thermidor_app_store::{DEFAULT_STORE, Store, StoreEntry, StoreError};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::nearest;
+
+/// Of two entries with one id, that of the earlier store counts.
+pub struct Stores {
+    addresses: Vec<String>,
+    /// Where relative paths begin.
+    base: PathBuf,
+    cache: PathBuf,
+}
+
+impl Stores {
+    pub fn new(paths: &Paths, addresses: Vec<String>, base: &Path) -> Self {
+        Self { addresses, base: base.to_owned(), cache: paths.data.join("stores") }
+    }
+
+    /// Those that the text of a home.yaml in the folder `base` names.
+    pub fn of_home(paths: &Paths, text: &str, base: &Path) -> Result<Self, CommandError> {
+        let addresses = thermidor_yaml::stores_in(text).unwrap_or_else(|| vec![DEFAULT_STORE.to_owned()]);
+        if addresses.is_empty() {
+            return Err(CommandError::new("this home uses no app store")
+                .with_hint("list one under `stores:` in home.yaml"));
+        }
+        Ok(Self::new(paths, addresses, base))
+    }
+
+    fn opened(&self) -> impl Iterator<Item = Result<Store, StoreError>> {
+        self.addresses.iter().map(|address| Store::open(address, &self.base, &self.cache))
+    }
+
+    /// The apps that have all these words in their names or summaries.
+    pub fn search(&self, words: &str) -> Result<Vec<StoreApp>, CommandError> {
+        let mut all = BTreeMap::new();
+        for store in self.opened() {
+            for app in store?.apps()? {
+                all.entry(app.id.clone()).or_insert(app);
+            }
+        }
+        let words = words.to_lowercase();
+        let fits = |app: &StoreApp| {
+            let text = format!("{} {} {}", app.id, app.title, app.summary).to_lowercase();
+            words.split_whitespace().all(|word| text.contains(word))
+        };
+        Ok(all.into_values().filter(fits).collect())
+    }
+
+    pub fn entry(&self, id: &str) -> Result<StoreEntry, CommandError> {
+        for store in self.opened() {
+            if let Some(entry) = store?.entry(id)? {
+                return Ok(entry);
+            }
+        }
+        let recipes = Recipe::value_variants()
+            .iter()
+            .filter_map(|it| Some(it.to_possible_value()?.get_name().to_owned()));
+        let known: Vec<String> = recipes.chain(self.search("")?.into_iter().map(|app| app.id)).collect();
+        let known = || known.iter().map(String::as_str);
+        let hint = match known().find(|name| name.starts_with(id)).or(nearest(id, known())) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "`thermidor add --list` shows the apps".to_owned(),
+        };
+        Err(CommandError {
+            exit: 2,
+            ..CommandError::new(format!("no store has an app `{id}`; nothing was changed")).with_hint(hint)
+        })
+    }
+}

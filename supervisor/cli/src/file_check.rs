@@ -1,0 +1,128 @@
+//! `thermidor check`: reads a home.yaml or a Compose project as `apply` would, and says what will differ from Compose.
+
+use crate::apply;
+use crate::certificates;
+use crate::checks::print_step;
+use crate::output::print_line;
+use clap::Args;
+use std::path::{Path, PathBuf};
+use thermidor_api::CommandError;
+use thermidor_app_data::origins::resolve;
+use thermidor_app_store::quoted;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{AppSpec, Arrival, Origin};
+use thermidor_yaml::{COMPOSE_FILE_NAMES, differences_from_compose, written_keys};
+
+const HOME_FILE: &str = "home.yaml";
+
+/// What errors call the home.yaml that is made up for a project.
+const ASSUMED_FILE: &str = "(home.yaml)";
+
+#[derive(Debug, Args)]
+pub struct FileCheckArgs {
+    /// A home.yaml, a Compose file, or a folder that has one; this folder if omitted.
+    file: Option<PathBuf>,
+    /// Check a Compose project as if its entry in home.yaml had this line, such as 'web: wiki.lan'; may be repeated.
+    #[arg(long, value_name = "LINE")]
+    with: Vec<String>,
+}
+
+pub fn main(args: &FileCheckArgs) -> Result<(), CommandError> {
+    let mut path = args.file.clone().unwrap_or_default();
+    if args.file.is_none() || path.is_dir() {
+        let has = |name: &str| path.join(name).exists();
+        if !has(HOME_FILE) && (args.file.is_some() || COMPOSE_FILE_NAMES.into_iter().any(has)) {
+            return check_project(&path, "", &args.with);
+        }
+        path.push(HOME_FILE);
+    }
+    let text = apply::read(&path)?;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if is_compose_file(&name, &text) {
+        return check_project(path.parent().unwrap_or(Path::new("")), &name, &args.with);
+    }
+    if !args.with.is_empty() {
+        let text = format!("`--with` is for a Compose project: write the line into {}", path.display());
+        return Err(CommandError { exit: 2, ..CommandError::new(text) });
+    }
+    check_home(&path, &text)
+}
+
+/// A home.yaml that has only `services:` lacks its `home:`.
+fn is_compose_file(name: &str, text: &str) -> bool {
+    let keys = written_keys(text, &[]);
+    let has_any = |names: &[&str]| names.iter().any(|name| keys.contains(*name));
+    name != HOME_FILE
+        && !has_any(&["home", "radiators", "apps"])
+        && (has_any(&["services", "include"]) || name.contains("compose"))
+}
+
+fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
+    let (mut spec, notices) = apply::validate(file, text)?;
+    notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
+    apply::pack_contexts(file, &mut spec)?;
+    certificates::read_keys(file, text, &spec)?;
+    for (name, app) in
+        spec.services.iter().filter_map(|(name, service)| Some((name, service.app.as_deref()?)))
+    {
+        print_differences(name, &differences_from_compose(app));
+    }
+    print_step(&format!("{} has no errors", file.display()));
+    Ok(())
+}
+
+/// `compose` is the name of a file in the folder, or empty for the folder's usual files.
+fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), CommandError> {
+    let (file, name) = (folder.join(ASSUMED_FILE), app_name(folder));
+    let compose = format!("compose: {}", quoted(&format!("./{compose}").replace('$', "$$")));
+    let keys: String = [&compose].into_iter().chain(lines).flat_map(|line| ["    ", line, "\n"]).collect();
+    let text =
+        format!("home: any\nradiators: {{ any: {{ heats: room, power: 100 }} }}\napps:\n  {name}:\n{keys}");
+    let (mut spec, notices) = apply::validate(&file, &text).map_err(|error| {
+        error.with_hint("`--with 'KEY: VALUE'` checks the project with a line in its entry of home.yaml")
+    })?;
+    apply::pack_contexts(&file, &mut spec)?;
+    let prefix = format!("{name}: ");
+    let of_reader = notices.iter().map(|notice| match notice.message.trim_start_matches(&prefix) {
+        message if notice.place.file == 0 => message.to_owned(),
+        message => format!("{}:{}: {message}", notice.file, notice.place.line),
+    });
+    let mut differences: Vec<String> = of_reader.collect();
+    for app in spec.services.values().filter_map(|service| service.app.as_deref()) {
+        ensure_configs_exist(folder, app)?;
+        differences.extend(differences_from_compose(app));
+    }
+    print_differences(&name, &differences);
+    print_step(&format!(
+        "{name} has no errors{}",
+        if differences.is_empty() { ", and no known differences from Docker Compose" } else { "" }
+    ));
+    Ok(())
+}
+
+/// The folder's name, if an app may have it.
+fn app_name(folder: &Path) -> String {
+    let whole = folder.join(".").canonicalize().unwrap_or_default();
+    let name =
+        whole.file_name().unwrap_or_default().to_string_lossy().to_lowercase().replace(['_', '.', ' '], "-");
+    let is_free = ServiceName::new(&name).is_ok() && !["web", "home", "null"].contains(&name.as_str());
+    if is_free { name } else { "app".to_owned() }
+}
+
+fn ensure_configs_exist(folder: &Path, app: &AppSpec) -> Result<(), CommandError> {
+    for content in app.contents.values().filter(|content| content.arrival == Arrival::File) {
+        if let Origin::Path(path) = &content.origin
+            && matches!(resolve(folder, path).try_exists(), Ok(false))
+        {
+            return Err(CommandError::new(format!("{path} is missing, and a config or secret needs it"))
+                .with_hint("create it, or correct `file:`"));
+        }
+    }
+    Ok(())
+}
+
+fn print_differences(name: &impl std::fmt::Display, differences: &[String]) {
+    if !differences.is_empty() {
+        print_line(&format!("{name}, compared with Docker Compose:\n  - {}", differences.join("\n  - ")));
+    }
+}

@@ -1,0 +1,121 @@
+//! The screens of "Add an app". A store's texts are shown as text, and none of its pictures or links.
+
+use super::frame;
+use super::locale::Locale;
+use super::outcome::of_error;
+use super::translations::Word;
+use super::widgets::icon;
+use maud::{Markup, html};
+use thermidor_api::page::deed::DeedReport;
+use thermidor_api::page::view::HomeView;
+use thermidor_api::store::{AppOrder, StoreListing, StoreOffer, StoreQuestion};
+
+/// Begins the names of the fields for an entry's own questions.
+pub const ANSWER_PREFIX: &str = "answer.";
+
+/// The button that adds the app has that of the order whose plan it stands under.
+pub fn fingerprint(order: &AppOrder) -> String {
+    blake3::hash(serde_json::json!(order).to_string().as_bytes()).to_hex().to_string()
+}
+
+fn framed(view: &HomeView, title: &str, locale: &Locale, content: Markup) -> Markup {
+    let main = frame::main(&locale.in_english(), html! { h1 { (title) } .wide { (content) } });
+    frame::document(title, &view.status.home, locale, frame::header(view, Word::Apps, None, locale), main)
+}
+
+pub fn listing(view: &HomeView, words: &str, found: &StoreListing, locale: &Locale) -> Markup {
+    let content = html! {
+        .stack {
+            form.card.stack method="get" action="/add" role="search" {
+                label { "Name or purpose" input type="search" name="search" value=(words); }
+                .do { button.first { "Search" } }
+                p.soft { "These apps come from a store in Runtipi’s format. Thermidor has not tested them." }
+            }
+            section.card {
+                @if found.apps.is_empty() { p { "No app matches." } }
+                ul.rows {
+                    @for app in &found.apps {
+                        li { a href={ "/add/" (app.id) } { span.tile { (icon("apps")) } span { b { (app.title) } small { (app.summary) } } } }
+                    }
+                }
+                @if found.total > found.apps.len() { p.soft { "These are the first of " (found.total) " apps. Search to find the others." } }
+            }
+        }
+    };
+    framed(view, "Add an app", locale, content)
+}
+
+fn field(question: &StoreQuestion, order: &AppOrder) -> Markup {
+    let name = format!("{ANSWER_PREFIX}{}", question.variable);
+    let typed = order.answers.get(&question.variable);
+    let (kind, completion) = if question.is_secret { ("password", "new-password") } else { ("text", "off") };
+    html! {
+        label {
+            (question.label) @if !question.is_required && question.default.is_empty() { " (optional)" }
+            @if question.choices.is_empty() {
+                input type=(kind) name=(name) value=[typed] placeholder=(question.default) required[question.is_required]
+                    autocomplete=(completion) autocapitalize="none";
+            } @else {
+                select name=(name) required[question.is_required] {
+                    @if question.default.is_empty() { option value="" { "Not set" } }
+                    @for (value, label) in &question.choices {
+                        option value=(value) selected[value == typed.unwrap_or(&question.default)] { (label) }
+                    }
+                }
+            }
+            @if !question.hint.is_empty() { span { (question.hint) } }
+        }
+    }
+}
+
+fn output(report: &DeedReport) -> Markup {
+    html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
+}
+
+pub fn form(
+    view: &HomeView,
+    offer: &StoreOffer,
+    order: &AppOrder,
+    plan: Option<&DeedReport>,
+    locale: &Locale,
+) -> Markup {
+    let id = &offer.app.id;
+    let content = html! {
+        form.stack method="post" action={ "/add/" (id) "#plan" } {
+            section.card.stack {
+                p { (offer.app.summary) }
+                p.soft { "Version " (offer.version) ", from the store " (offer.store) ". Thermidor has not tested it." }
+                p { code { "thermidor add " (id) } }
+                label { "Name in this home" input name="name" value=(order.name) placeholder=(id) autocomplete="off" autocapitalize="none"; }
+                @if offer.has_site {
+                    label {
+                        "Host name" input name="web" value=(order.web) placeholder={ (id) ".lan" } autocapitalize="none";
+                        span { "A name that ends in .lan answers only at home. A public name answers everybody." }
+                    }
+                }
+                @for question in &offer.questions { (field(question, order)) }
+                .do { button.first[plan.is_none()] { "Show the plan" } a.button href="/add" { "Other apps" } }
+            }
+            @if let Some(report) = plan {
+                section #plan .card.warn[report.error.is_some()] {
+                    @if let Some(error) = &report.error { (of_error(error, &locale.in_english())) (output(report)) }
+                    @else if !report.has_ended { p { "The plan is taking too long. Try again in a minute." } }
+                    @else { h2 { "The plan" } (output(report)) .do { button.first name="apply" value=(fingerprint(order)) { "Add it" } } }
+                }
+            }
+        }
+    };
+    framed(view, &offer.app.title, locale, content)
+}
+
+pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &Locale) -> Markup {
+    let content = html! {
+        section.card {
+            h2 { @if report.has_ended { "The app is added" } @else { "The home is still adding the app" } }
+            p { "It starts once its images are downloaded." }
+            (output(report))
+            .do { a.button.first href="/apps" { "Apps" } }
+        }
+    };
+    framed(view, &offer.app.title, locale, content)
+}

@@ -1,0 +1,73 @@
+//! The requests of "Add an app": search the stores, fill in a form, see the plan, add.
+
+use crate::failures::or_failure;
+use crate::forms::carry_out;
+use crate::replies::{html, status_of};
+use crate::screens::store::{self, ANSWER_PREFIX};
+use crate::visit::{Visit, fields};
+use axum::extract::{Extension, Path};
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use thermidor_api::CommandError;
+use thermidor_api::page::deed::Deed;
+use thermidor_api::page::{Act, View};
+use thermidor_api::store::{AppOrder, StoreOffer};
+
+/// Runs a deed that prints JSON.
+async fn read<T: DeserializeOwned>(visit: &Visit, deed: Deed) -> Result<T, CommandError> {
+    let report = visit.daemon.ask(Act { deed }).await?;
+    match report.error {
+        Some(error) => Err(error),
+        None if !report.has_ended => Err(CommandError::new("the store is still being downloaded")
+            .with_hint("reload this page in a minute")),
+        None => serde_json::from_str(&report.output).map_err(|why| {
+            CommandError::new(format!("the page can't show this: {why}"))
+                .with_hint(format!("run `{}` on a radiator", report.command))
+        }),
+    }
+}
+
+pub async fn search(Extension(visit): Extension<Arc<Visit>>) -> Response {
+    let shown = async {
+        let words = visit.query().remove("search").unwrap_or_default();
+        let found = read(&visit, Deed::SearchStores { text: words.clone() }).await?;
+        let view = visit.daemon.ask(View).await?;
+        Ok(html(StatusCode::OK, store::listing(&view, &words, &found, &visit.locale())))
+    };
+    or_failure(&visit, shown).await
+}
+
+pub async fn show_form(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>) -> Response {
+    let shown = async {
+        let (offer, view) = (read(&visit, Deed::ShowOffer { id }).await?, visit.daemon.ask(View).await?);
+        Ok(html(StatusCode::OK, store::form(&view, &offer, &AppOrder::default(), None, &visit.locale())))
+    };
+    or_failure(&visit, shown).await
+}
+
+pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>) -> Response {
+    let done = async {
+        let offer: StoreOffer = read(&visit, Deed::ShowOffer { id: id.clone() }).await?;
+        let answers = fields(&visit.body)
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix(ANSWER_PREFIX)?.to_owned(), value)));
+        let [name, web] = ["name", "web"].map(|name| visit.field(name).trim().to_owned());
+        let order =
+            AppOrder { id, fingerprint: offer.fingerprint.clone(), name, web, answers: answers.collect() };
+        // Only the entry and the answers whose plan was shown are applied.
+        let apply = visit.field("apply") == store::fingerprint(&order);
+        let report = carry_out(&visit, Deed::AddApp { order: Box::new(order.clone()), apply }).await;
+        let (view, status) =
+            (visit.daemon.ask(View).await?, report.error.as_ref().map_or(StatusCode::OK, status_of));
+        Ok(html(
+            status,
+            match apply && report.error.is_none() {
+                true => store::added(&view, &offer, &report, &visit.locale()),
+                false => store::form(&view, &offer, &order, Some(&report), &visit.locale()),
+            },
+        ))
+    };
+    or_failure(&visit, done).await
+}

@@ -1,0 +1,47 @@
+//! `thermidor check` of a Compose project, on a machine without a home.
+
+use crate::program::thermidor;
+use std::fs;
+
+const COMPOSE: &str = "\
+services:
+  player:
+    image: player:${VERSION:?}
+    restart: always
+    logging: { driver: syslog }
+    volumes: [ ./config:/config, '/mnt/films:/films:ro' ]
+    labels: [ 'traefik.http.routers.a.rule=Host(`films.lan`)', traefik.http.services.a.loadbalancer.server.port=8096 ]
+";
+
+#[test]
+fn a_folder_a_compose_file_and_a_home_yaml_say_what_will_differ() {
+    let dir = tempfile::tempdir().unwrap();
+    let write = |path: &str, text: &str| fs::write(dir.path().join(path), text).unwrap();
+    let check = |arguments: &[&str], code: i32| {
+        let done =
+            thermidor(dir.path(), &[&["check"], arguments].concat()).env_remove("VERSION").output().unwrap();
+        assert_eq!(done.status.code(), Some(code), "{done:?}");
+        String::from_utf8(if code == 0 { done.stdout } else { done.stderr }).unwrap()
+    };
+    fs::create_dir(dir.path().join("films")).unwrap();
+    write("films/compose.yaml", COMPOSE);
+    assert!(check(&["films"], 1).contains("films/compose.yaml:3:"));
+    write("films/.env", "VERSION=1\n");
+    let said = check(&["films"], 0);
+    for words in [
+        "logging",
+        "/mnt/films: outside the project",
+        "./config: the app writes to a copy",
+        "`web: { name: films.lan, part: player, port: 8096 }`",
+    ] {
+        assert!(said.contains(words), "{words}: {said}");
+    }
+    assert_eq!(check(&["films/compose.yaml"], 0), said);
+    assert!(
+        check(&["films", "--with", "host: /mnt/films"], 0)
+            .contains("/mnt/films: the app runs only on radiators")
+    );
+    write("home.yaml", "home: a\nradiators: { a: { heats: room, power: 9 } }\napps: { films: ./films }\n");
+    assert!(check(&[], 0).contains("/mnt/films: outside the project"));
+    assert_eq!(fs::read_dir(dir.path().join("films")).unwrap().count(), 2, "it writes nothing");
+}
