@@ -135,7 +135,7 @@ impl ChecksRecord {
     /// Says what has changed. What could not be checked stays as it was.
     fn compare(&mut self, findings: &[CheckFinding], weight: Weight) -> Vec<MailEvent> {
         let mut events = Vec::new();
-        for CheckFinding { key, verdict, text } in findings {
+        for CheckFinding { key, verdict, text, .. } in findings {
             match verdict {
                 CheckVerdict::Problem if self.problems.insert(key.clone()) => {
                     events.push(event(weight, &format!("problem/{key}"), text.clone()));
@@ -205,7 +205,8 @@ mod tests {
             ("list", Problem, false, ""),
         ];
         for (night, (key, verdict, is_shown, told)) in nights.into_iter().enumerate() {
-            let findings = vec![CheckFinding { key: key.into(), verdict, text: "text".into() }];
+            let findings =
+                vec![CheckFinding { key: key.into(), verdict, text: "text".into(), needs_gateway: false }];
             assert_eq!(
                 mailed(&mut record, ChecksChange::Checked { findings, is_shown }),
                 told,

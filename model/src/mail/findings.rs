@@ -37,14 +37,21 @@ pub struct CheckFinding {
     pub key: String,
     pub verdict: CheckVerdict,
     pub text: String,
+    /// The line is closed to mail, and a gateway is a way around that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_gateway: bool,
 }
 
 fn good(key: &str, text: impl Into<String>) -> CheckFinding {
-    CheckFinding { key: key.into(), verdict: CheckVerdict::Good, text: text.into() }
+    CheckFinding { key: key.into(), verdict: CheckVerdict::Good, text: text.into(), needs_gateway: false }
 }
 
 fn problem(key: &str, text: impl Into<String>) -> CheckFinding {
     CheckFinding { verdict: CheckVerdict::Problem, ..good(key, text) }
+}
+
+fn closed_line(key: &str, text: String) -> CheckFinding {
+    CheckFinding { needs_gateway: true, ..problem(key, format!("{text}, or {USE_GATEWAY}")) }
 }
 
 fn unchecked(key: &str, what: &str, why: impl Display) -> CheckFinding {
@@ -181,12 +188,12 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> Chec
     let compare = format!("See whether the router's own page shows {address}");
     match router {
         Ok((outer, _)) if *outer == address => good(key, "the router has this address itself"),
-        Ok((outer, true)) => problem(
+        Ok((outer, true)) => closed_line(
             key,
             format!(
                 "the router's outer address is {outer}, not {address}: there is another router before it. If that is \
                  yours, forward the ports there too. If it is the provider's (carrier NAT), no mail can arrive: ask the \
-                 provider for a public IPv4 address, or {USE_GATEWAY}"
+                 provider for a public IPv4 address"
             ),
         ),
         Ok((outer, false)) => problem(
@@ -258,11 +265,11 @@ fn outgoing(line: &LineFacts) -> CheckFinding {
                  it; otherwise {USE_RELAY}"
             ),
         ),
-        Ok(Err(why)) => problem(
+        Ok(Err(why)) => closed_line(
             key,
             format!(
                 "port 25 to the internet is blocked ({why}), so no mail can be sent. Some routers and providers have a \
-                 switch for it; otherwise {USE_RELAY}, or {USE_GATEWAY}"
+                 switch for it; otherwise {USE_RELAY}"
             ),
         ),
         Err(why) => unchecked(key, "port 25 to the internet", why),

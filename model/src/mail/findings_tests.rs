@@ -59,6 +59,18 @@ fn each_trait_of_an_address_has_its_finding() {
 }
 
 #[test]
+fn a_gateway_is_offered_behind_a_carriers_nat_or_a_blocked_port_and_not_behind_a_vpn() {
+    let is_offered = |router: ([u8; 4], bool), outgoing| {
+        let mut line = LineFacts { outgoing: Ok(outgoing), ..business_line() };
+        line.ipv4.as_mut().unwrap().router = Some(Ok((router.0.into(), router.1)));
+        of_line(&line).iter().any(|finding| finding.needs_gateway)
+    };
+    assert!(is_offered(([100, 64, 0, 1], true), Ok("mx".into())));
+    assert!(is_offered(([192, 0, 2, 1], false), Err(Unseen::failed("no answer"))));
+    assert!(!is_offered(([203, 0, 113, 1], false), Ok("mx".into())));
+}
+
+#[test]
 fn a_relay_mends_what_only_concerns_sending() {
     let mut line = LineFacts { outgoing: Ok(Err(Unseen::failed("no answer"))), ..business_line() };
     line.ipv4.as_mut().unwrap().reverse = Ok(None);

@@ -279,8 +279,14 @@ mail.example.org. 300 IN A 192.0.2.1
     #[test]
     fn a_tick_has_one_line_and_advice_is_wrapped() {
         let (a, b) = ("a".repeat(60), "b".repeat(60));
-        let shown =
-            |verdict| paragraph(&CheckFinding { key: "key".into(), verdict, text: format!("{a} {b} c") });
+        let shown = |verdict| {
+            paragraph(&CheckFinding {
+                key: "key".into(),
+                verdict,
+                text: format!("{a} {b} c"),
+                needs_gateway: false,
+            })
+        };
         assert_eq!(shown(CheckVerdict::Good), format!("✓ {a} {b} c"));
         assert_eq!(shown(CheckVerdict::Problem), format!("! {a}\n  {b} c"));
         assert_eq!(shown(CheckVerdict::Unchecked), format!("? {a}\n  {b} c"));

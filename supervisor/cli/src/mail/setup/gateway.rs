@@ -10,7 +10,7 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
 use thermidor_model::gateway::MailGateway;
-use thermidor_model::mail::findings::{CheckFinding, CheckVerdict};
+use thermidor_model::mail::findings::CheckFinding;
 use thermidor_model::spec::HomeSpec;
 use thermidor_yaml::NewKey;
 
@@ -23,11 +23,6 @@ pub struct GatewayFlag {
     /// The friend that passes mail on to this home, and sends it; asked for if the line is closed.
     #[arg(long, value_name = "FRIEND")]
     gateway: Option<String>,
-}
-
-fn is_closed(finding: &CheckFinding) -> bool {
-    let is_behind_nat = finding.key == "carrier-nat" && finding.text.contains("`gateway:`");
-    finding.verdict == CheckVerdict::Problem && (is_behind_nat || finding.key == "port-25-out")
 }
 
 impl GatewayFlag {
@@ -49,7 +44,7 @@ impl GatewayFlag {
         let friends =
             Vec::from_iter(state.friends.iter().filter(|(_, it)| it.lends()).map(|(name, _)| name.as_str()));
         if self.gateway.is_none() {
-            if !findings.iter().any(is_closed) {
+            if !findings.iter().any(|finding| finding.needs_gateway) {
                 return Ok(None);
             }
             eprintln!(

@@ -388,7 +388,12 @@ mod tests {
     #[test]
     fn a_relay_is_offered_only_for_what_it_cures() {
         let hinders = |key: &str, verdict| {
-            hinders_sending(&CheckFinding { key: key.into(), verdict, text: String::new() })
+            hinders_sending(&CheckFinding {
+                key: key.into(),
+                verdict,
+                text: String::new(),
+                needs_gateway: false,
+            })
         };
         assert!(
             hinders("port-25-out", CheckVerdict::Problem)
