@@ -12,8 +12,10 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
-/// Size of a copied chunk, bytes: the most that a session keeps in memory per direction.
+/// The most bytes that are copied at once between plain sockets; more are spliced.
 const CHUNK: usize = 16 << 10;
+/// The same with TLS. Each write passes the whole network stack, so it should fill the kernel's largest packet.
+const TLS_CHUNK: usize = 64 << 10;
 
 /// How a session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +82,7 @@ where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    while copy_chunk(from, to, check).await? > 0 {}
+    while copy_chunk::<TLS_CHUNK, _, _>(from, to, check).await? > 0 {}
     to.shutdown().await
 }
 
@@ -93,7 +95,7 @@ async fn flow_with_pipes(
     check: &impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
     loop {
-        let mut length = copy_chunk(&mut from, &mut to, check).await?;
+        let mut length = copy_chunk::<CHUNK, _, _>(&mut from, &mut to, check).await?;
         if length == 0 {
             let is_last = is_half_closed.swap(true, Ordering::Relaxed);
             return if is_last { Ok(()) } else { to.shutdown().await };
@@ -106,12 +108,16 @@ async fn flow_with_pipes(
 }
 
 /// Passes one chunk on and returns its length; 0: the stream has ended, and that may be passed on.
-async fn copy_chunk<R, W>(from: &mut R, to: &mut W, check: &impl Fn() -> io::Result<()>) -> io::Result<usize>
+async fn copy_chunk<const MAX: usize, R, W>(
+    from: &mut R,
+    to: &mut W,
+    check: &impl Fn() -> io::Result<()>,
+) -> io::Result<usize>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    let chunk = read_chunk::<CHUNK, R>(from).await?;
+    let chunk = read_chunk::<MAX, R>(from).await?;
     check()?;
     if !chunk.is_empty() {
         to.write_all(&chunk).await?;
