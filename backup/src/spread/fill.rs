@@ -20,7 +20,8 @@ use thermidor_model::name::HomeName;
 /// How long friends are filled before a backup gets its turn.
 pub const FILL_SLICE: Duration = Duration::from_secs(600);
 /// A file comes after those that it refers to, so that each friend's folder is consistent at any moment.
-const ORDER: [BlobKind; 4] = [BlobKind::Keys, BlobKind::Data, BlobKind::Index, BlobKind::Snapshots];
+pub(super) const ORDER: [BlobKind; 4] =
+    [BlobKind::Keys, BlobKind::Data, BlobKind::Index, BlobKind::Snapshots];
 
 impl Spread {
     /// Fills the friends that answer, and finds those that can take a backup. No file is begun after `slice`; returns

@@ -1,6 +1,7 @@
 //! Makes a plain restic repository from the folders that friends keep of a spread backup. It needs neither a home nor a
 //! key, and only reads the folders. Blocks on the disk.
 
+use super::fill::ORDER;
 use super::most_common;
 use super::share::{Cut, HEADER, PACK_MAX, Pack};
 use crate::vault::{BlobKind, BlobName};
@@ -10,8 +11,6 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// A file comes after those that it refers to.
-const ORDER: [BlobKind; 4] = [BlobKind::Keys, BlobKind::Data, BlobKind::Index, BlobKind::Snapshots];
 /// The shares of each folder from which the number of needed folders is taken.
 const SAMPLES: usize = 16;
 

@@ -67,13 +67,21 @@ pub(super) async fn serve(spread: Arc<Spread>, listener: TcpListener, at: Socket
     .await
 }
 
-/// `place` is held until the last piece is sent.
-fn reply(status: StatusCode, pieces: Vec<Bytes>, place: Option<OwnedSemaphorePermit>) -> Reply {
+/// A piece of a pack, which keeps the pack's place among the downloads. hyper takes pieces long before it has sent them.
+struct PackPiece {
+    bytes: Bytes,
+    _place: Arc<OwnedSemaphorePermit>,
+}
+
+impl AsRef<[u8]> for PackPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+fn reply(status: StatusCode, pieces: Vec<Bytes>) -> Reply {
     let length: usize = pieces.iter().map(Bytes::len).sum();
-    let frames = pieces.into_iter().map(move |piece| {
-        let _held = &place;
-        Ok(Frame::data(piece))
-    });
+    let frames = pieces.into_iter().map(|piece| Ok(Frame::data(piece)));
     let mut reply = Response::new(StreamBody::new(stream::iter(frames)).boxed_unsync());
     *reply.status_mut() = status;
     reply.headers_mut().insert(header::CONTENT_LENGTH, length.into());
@@ -81,11 +89,11 @@ fn reply(status: StatusCode, pieces: Vec<Bytes>, place: Option<OwnedSemaphorePer
 }
 
 fn done() -> Reply {
-    reply(StatusCode::OK, Vec::new(), None)
+    reply(StatusCode::OK, Vec::new())
 }
 
 fn json(value: &impl serde::Serialize) -> Result<Reply, SpreadError> {
-    Ok(reply(StatusCode::OK, vec![serde_json::to_vec(value).map_err(SpreadError::bad)?.into()], None))
+    Ok(reply(StatusCode::OK, vec![serde_json::to_vec(value).map_err(SpreadError::bad)?.into()]))
 }
 
 fn refused(error: SpreadError) -> Reply {
@@ -94,7 +102,7 @@ fn refused(error: SpreadError) -> Reply {
         SpreadError::Lost(_) => StatusCode::NOT_FOUND,
         SpreadError::Refused(status, _) => status,
     };
-    reply(status, vec![error.to_string().into()], None)
+    reply(status, vec![error.to_string().into()])
 }
 
 async fn content(mut body: Incoming, most: u64) -> Result<Vec<u8>, SpreadError> {
@@ -198,12 +206,11 @@ impl Spread {
             ByteRange::Part(from, to) => (StatusCode::PARTIAL_CONTENT, from, to),
         };
         let mut reply = match source {
-            WantedFile::Whole(content) => {
-                reply(status, vec![content.slice(from as usize..to as usize)], None)
-            }
+            WantedFile::Whole(content) => reply(status, vec![content.slice(from as usize..to as usize)]),
             WantedFile::Pack(as_of, name) => {
-                let place = self.downloads.clone().acquire_owned().await.map_err(SpreadError::bad)?;
-                reply(status, self.read_range(as_of, name, from..to).await?, Some(place))
+                let place = Arc::new(self.downloads.clone().acquire_owned().await.map_err(SpreadError::bad)?);
+                let held = |bytes| Bytes::from_owner(PackPiece { bytes, _place: place.clone() });
+                reply(status, self.read_range(as_of, name, from..to).await?.into_iter().map(held).collect())
             }
         };
         if status == StatusCode::PARTIAL_CONTENT {
