@@ -102,6 +102,17 @@ impl State {
         })
     }
 
+    /// Mail's hosts that lead to the gateway, and that no [`Self::caa_binding`] will cover: their certificates don't come
+    /// from the home's ACME account.
+    pub fn hosts_without_acme(&self) -> Vec<(&ServiceName, &String)> {
+        let receives = self.mail_gateway().is_some_and(|gateway| gateway.receives == Some(true));
+        let bound = self.caa_binding().map(|binding| binding.names).unwrap_or_default();
+        let others = self
+            .mail_services()
+            .filter(|(_, mail)| receives && !mail.features.acme && !bound.contains(&mail.hostname));
+        others.map(|(service, mail)| (service, &mail.hostname)).collect()
+    }
+
     /// The mail services whose outgoing connections go through the gateway.
     pub fn senders_through_gateway(&self) -> Vec<&ServiceName> {
         let sends = self.mail_gateway().is_some_and(|gateway| gateway.sends);
@@ -116,7 +127,7 @@ mod tests {
     use crate::friends::{FriendIdentity, PublicKey};
     use crate::gateway::{GatewayOffer, GatewaySpec};
     use crate::spec::VaultSpec;
-    use crate::testing::{done, mail, plain_service, serving_home};
+    use crate::testing::{box_volume, done, mail, mail_on, plain_service, serving_home};
 
     fn porte() -> HomeName {
         "porte".parse().unwrap()
@@ -174,6 +185,16 @@ mod tests {
         assert_eq!(used(Some(false), "porte"), ([443].into(), false));
         assert_eq!(used(None, "former"), ([].into(), false));
         assert_eq!(used(Some(true), "former"), ([].into(), true), "mail must not leave directly");
+    }
+
+    #[test]
+    fn a_mail_host_without_acme_is_watched_once_it_leads_to_the_gateway() {
+        let mut state = closed_home(None, None);
+        state.declared.as_mut().unwrap().spec.services = [(mail(), mail_on(box_volume()))].into();
+        assert_eq!(state.hosts_without_acme(), []);
+        let passage = Passage { ports: [SMTP_PORT].into(), sends_a_day: 0 };
+        state.gateway_offer = Some(GatewayOffer { via: porte(), passage, generation: 1 });
+        assert_eq!(state.hosts_without_acme(), [(&mail(), &"mail.example.org".to_owned())]);
     }
 
     #[test]

@@ -42,6 +42,13 @@ pub(super) fn issuer(value: &str) -> Option<(&str, Option<&str>)> {
     Some((authority, account.map(|(_, url)| url.trim())))
 }
 
+/// Whether these records let anybody who answers at the name get a certificate for it.
+pub fn is_open(values: &[String]) -> bool {
+    let issuers = Vec::from_iter(values.iter().filter_map(|value| issuer(value)));
+    issuers.is_empty()
+        || issuers.iter().any(|(authority, account)| !authority.is_empty() && account.is_none())
+}
+
 impl CaaBinding {
     /// The record that each name is to have.
     pub fn value(&self) -> String {
@@ -57,7 +64,7 @@ impl CaaBinding {
         let allows_ours = accounts().any(|account| account.is_none_or(|url| url == self.account));
         match accounts().flatten().find(|url| *url != self.account) {
             Some(other) => CaaStanding::Other(other.to_owned(), !allows_ours),
-            None if issuers.is_empty() || accounts().any(|account| account.is_none()) => CaaStanding::Open,
+            None if is_open(values) => CaaStanding::Open,
             None => CaaStanding::OnlyOurs,
         }
     }

@@ -1,5 +1,5 @@
 //! In a home with a gateway: keeps a copy of the web server's ACME account, and checks that the CAA records allow no
-//! other. The radiator on which the web server is active does it.
+//! other. The radiator on which the web server is active does it; that of mail checks a host that has another certificate.
 
 use super::{AWAITED_EVERY, RENEWED_EVERY, is_active, storage, stored};
 use crate::daemon_parts::MailParts;
@@ -8,7 +8,7 @@ use crate::turns::propose;
 use std::time::Duration;
 use thermidor_dns::{DnsError, Kind, Resolver};
 use thermidor_host::ticks::tick;
-use thermidor_model::mail::caa::{ACCOUNT_SECRET, CaaBinding, CaaStanding};
+use thermidor_model::mail::caa::{ACCOUNT_SECRET, CaaBinding, CaaStanding, is_open};
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, State};
 use thermidor_radiator::{home_keys, web_config};
 use tokio::time::Instant;
@@ -17,8 +17,10 @@ use tracing::warn;
 /// How often records that were right are read again. Others are read in each round.
 const RIGHT_EVERY: Duration = Duration::from_secs(600);
 
+const UNGUARDED: &str = "no CAA record keeps the gateway from getting a certificate for";
+
 /// The copy is kept up once it exists, because the records may outlast the gateway.
-fn has_work(state: &State, me: NodeId) -> bool {
+fn keeps_account(state: &State, me: NodeId) -> bool {
     let Some(spec) = state.spec().filter(|spec| spec.gateway.is_some() || state.acme_account.is_some())
     else {
         return false;
@@ -26,35 +28,53 @@ fn has_work(state: &State, me: NodeId) -> bool {
     spec.web_server().is_some_and(|(server, ..)| is_active(state, server, me))
 }
 
+fn other_hosts(state: &State, me: NodeId) -> Vec<String> {
+    let here = state.hosts_without_acme().into_iter().filter(|(service, _)| is_active(state, service, me));
+    here.map(|(_, host)| host.clone()).collect()
+}
+
+fn has_work(state: &State, me: NodeId) -> bool {
+    keeps_account(state, me) || !other_hosts(state, me).is_empty()
+}
+
+/// The names whose records this radiator checks.
+#[derive(Default, PartialEq)]
+struct GuardedNames {
+    binding: Option<CaaBinding>,
+    other_hosts: Vec<String>,
+}
+
 pub(crate) async fn run(parts: &MailParts) {
     let (mut applied, me, mut troubles) = (parts.node.state(), parts.node.id(), LastTroubles::new());
     let report = |problems| parts.shared.lock().set_problems(ProblemCode::Caa, problems);
-    let mut right: Option<(CaaBinding, Instant)> = None;
+    let mut right: Option<(GuardedNames, Instant)> = None;
     loop {
         if !has_work(&applied.borrow(), me) {
             report(Vec::new());
         }
         let Ok(state) = applied.wait_for(|state| has_work(state, me)).await else { return };
-        if let Some(why) = troubles.news("account", keep_copy(parts, &state).await) {
+        let has_web = keeps_account(&state, me);
+        if has_web && let Some(why) = troubles.news("account", keep_copy(parts, &state).await) {
             warn!("can't keep a copy of the web server's ACME account: {why}");
         }
-        let binding = state.caa_binding();
-        right.take_if(|(known, at)| Some(&*known) != binding.as_ref() || at.elapsed() > RIGHT_EVERY);
-        match binding {
-            None => report(Vec::new()),
-            Some(binding) if right.is_none() => {
-                // While the DNS does not answer, what was last found stays.
-                let checked = problems(&state, &binding).await.map(|found| {
-                    right = found.is_empty().then(|| (binding, Instant::now()));
-                    report(found);
-                });
-                if let Some(why) = troubles.news("records", checked.map_err(Into::into)) {
-                    warn!("can't read the CAA records: {why}");
-                }
+        let names = GuardedNames {
+            binding: state.caa_binding().filter(|_| has_web),
+            other_hosts: other_hosts(&state, me),
+        };
+        right.take_if(|(known, at)| *known != names || at.elapsed() > RIGHT_EVERY);
+        if names == GuardedNames::default() {
+            report(Vec::new());
+        } else if right.is_none() {
+            // While the DNS does not answer, what was last found stays.
+            let checked = problems(&state, &names).await.map(|found| {
+                right = found.is_empty().then(|| (names, Instant::now()));
+                report(found);
+            });
+            if let Some(why) = troubles.news("records", checked.map_err(Into::into)) {
+                warn!("can't read the CAA records: {why}");
             }
-            Some(_) => {}
         }
-        tick(if state.acme_account.is_none() { AWAITED_EVERY } else { RENEWED_EVERY }).await;
+        tick(if has_web && state.acme_account.is_none() { AWAITED_EVERY } else { RENEWED_EVERY }).await;
     }
 }
 
@@ -85,9 +105,18 @@ async fn applying_records(resolver: &Resolver, mut name: &str) -> Result<Vec<Str
     }
 }
 
-async fn problems(state: &State, binding: &CaaBinding) -> Result<Vec<Problem>, DnsError> {
+async fn problems(state: &State, names: &GuardedNames) -> Result<Vec<Problem>, DnsError> {
     let dns = state.mail_services().find_map(|(_, settings)| settings.features.dns.as_ref());
     let resolver = Resolver::new(dns.and_then(|dns| dns.resolver.as_deref())).await?;
+    let mut all = Vec::new();
+    for host in &names.other_hosts {
+        if is_open(&applying_records(&resolver, host).await?) {
+            let hint =
+                "name your certificate's account there with `accounturi`, or allow none with 0 issue \";\"";
+            all.push(Problem::new(ProblemCode::Caa, format!("{UNGUARDED} {host}")).advise("; ", hint));
+        }
+    }
+    let Some(binding) = &names.binding else { return Ok(all) };
     let (mut open, mut texts) = (Vec::new(), Vec::new());
     for name in &binding.names {
         match binding.standing(&applying_records(&resolver, name).await?) {
@@ -107,13 +136,11 @@ async fn problems(state: &State, binding: &CaaBinding) -> Result<Vec<Problem>, D
         }
     }
     if !open.is_empty() {
-        texts.push(format!(
-            "no CAA record keeps the gateway from getting a certificate for {}",
-            open.join(", ")
-        ));
+        texts.push(format!("{UNGUARDED} {}", open.join(", ")));
     }
     let writes = binding.authority.is_some() && dns.is_some_and(|dns| dns.provider.is_some());
     let command = if writes { "; `thermidor mail dns --write` does that in mail's domains" } else { "" };
     let hint = format!("the only CAA record with `issue` there must be {}{command}", binding.value());
-    Ok(texts.into_iter().map(|text| Problem::new(ProblemCode::Caa, text).advise("; ", &hint)).collect())
+    all.extend(texts.into_iter().map(|text| Problem::new(ProblemCode::Caa, text).advise("; ", &hint)));
+    Ok(all)
 }
