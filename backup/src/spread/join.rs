@@ -34,8 +34,10 @@ pub enum JoinError {
 pub struct Joined {
     pub packs: usize,
     pub snapshots: usize,
-    /// Files that too few of the folders have: parts of a backup that a friend has missed, or that it has planted.
+    /// Files that too few of the folders have: what a friend has missed, has not deleted yet, or has planted.
     pub left_out: usize,
+    /// The keys and snapshots among them.
+    pub notably_left_out: Vec<PathBuf>,
     /// Files that enough folders have, but too few of them intact, as `KIND/NAME`.
     pub lost: Vec<String>,
     /// The folders with damaged files, and how many were found.
@@ -70,6 +72,9 @@ pub fn join(out: &Path, folders: &[PathBuf]) -> Result<Joined, JoinError> {
         for (name, holders) in all {
             if holders.len() < needed && !(kind == BlobKind::Keys && keys.contains(&name)) {
                 joined.left_out += 1;
+                if matches!(kind, BlobKind::Keys | BlobKind::Snapshots) {
+                    joined.notably_left_out.push(path_of(holders[0], kind, name));
+                }
             } else if let Some(pieces) = joined.restore(&holders, kind, name, needed) {
                 write(&path_of(out, kind, name), &pieces)?;
                 joined.packs += usize::from(kind == BlobKind::Data);
@@ -86,19 +91,21 @@ pub fn join(out: &Path, folders: &[PathBuf]) -> Result<Joined, JoinError> {
     flush().map(|()| joined)
 }
 
-/// The keys that some folder has intact. One folder is enough, since a key refers to no other file. restic would stop at a
-/// file that is no key.
+/// The keys that some folder has intact. A key refers to no other file, so it needs fewer folders than a pack. But restic
+/// stops at a forged one, so those of a single folder count only if there is no other.
 fn keys(folders: &[PathBuf]) -> Result<BTreeSet<BlobName>, JoinError> {
-    let mut keys = BTreeSet::new();
+    let (mut keys, mut confirmed) = (BTreeSet::new(), BTreeSet::new());
     for folder in folders {
         let is_key = |name: &BlobName| {
             let file = read(&path_of(folder, BlobKind::Keys, *name)).unwrap_or_default();
             BlobName::of(&file) == *name
                 && serde_json::from_slice::<serde_json::Value>(&file).is_ok_and(|key| key["kdf"] == "scrypt")
         };
-        keys.extend(names(folder, BlobKind::Keys)?.into_iter().filter(is_key));
+        confirmed.extend(
+            names(folder, BlobKind::Keys)?.into_iter().filter(is_key).filter(|name| !keys.insert(*name)),
+        );
     }
-    if keys.is_empty() { Err(JoinError::NoKey) } else { Ok(keys) }
+    [confirmed, keys].into_iter().find(|keys| !keys.is_empty()).ok_or(JoinError::NoKey)
 }
 
 /// How many folders the shares need. Fails unless that many have shares of different numbers.

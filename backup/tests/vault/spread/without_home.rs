@@ -93,9 +93,11 @@ async fn join_goes_around_damage_and_refuses_what_cannot_work() {
     let large = bob.stored("alpes", "data").pop().unwrap();
     fs::write(&large, forged(&fs::read(&large).unwrap())).unwrap();
     flip_last_byte(&bob.stored("alpes", "index")[0]);
-    fs::write(bob.folder("alpes").join("keys").join(BlobName::of(b"garbage").to_string()), "garbage")
-        .unwrap();
+    let key = br#"{"kdf":"scrypt"}"#;
+    let planted = bob.folder("alpes").join("keys").join(BlobName::of(key).to_string());
+    fs::write(&planted, key).unwrap();
     let four = join(&out("four"), &folders(&bob, &FIVE[..4])).unwrap();
+    assert_eq!(four.notably_left_out, [planted]);
     assert_eq!((four.damaged, four.left_out, four.lost.len()), ([(bob.folder("alpes"), 2)].into(), 1, 0));
     assert!(files_below(&out("four")) == files_below(&out("intact")));
     let three = join(&out("three"), &folders(&bob, &FIVE[..3])).unwrap();

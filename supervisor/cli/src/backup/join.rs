@@ -11,6 +11,8 @@ use thermidor_backup::spread::{JoinError, join};
 use thermidor_backup::vault::Folder;
 use thermidor_model::name::HomeName;
 
+const MORE_FOLDERS: &str = "join again into another folder, with the folders of more friends";
+
 #[derive(Debug, Args)]
 pub struct JoinFoldersArgs {
     /// Folder for the repository; it must be empty or absent.
@@ -35,17 +37,22 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
     for (folder, count) in &joined.damaged {
         eprintln!("warning: damaged files in {}: {count}", folder.display());
     }
+    for file in &joined.notably_left_out {
+        eprintln!("warning: {} is left out, because too few of the folders have it", file.display());
+    }
     println!(
         "{} is a restic repository; snapshots: {}, packs: {}.",
         out.display(),
         joined.snapshots,
         joined.packs
     );
+    let mut is_checked = false;
     match password {
         Some(password) => {
             let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&password_file);
             file.and_then(|mut file| file.write_all(password.expose().as_bytes()))
                 .map_err(|e| CommandError::new(format!("can't write {}: {e}", password_file.display())))?;
+            is_checked = joined.lost.is_empty() && check(&out, &password_file)?;
             eprintln!(
                 "Next: `restic -r {} -p {} restore latest --target FOLDER`",
                 out.display(),
@@ -56,7 +63,11 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
             "Its password comes from the recovery kit; `--kit FILE` writes it beside the repository."
         ),
     }
-    eprintln!("`restic check` tells whether a file is missing from all of the folders.");
+    if is_checked {
+        eprintln!("restic has checked the repository: its snapshots are complete.");
+        return Ok(());
+    }
+    eprintln!("`restic check` tells whether its snapshots lack a file.");
     let why = match (joined.lost.first(), joined.left_out) {
         (None, 0) => return Ok(()),
         (None, count) => format!(
@@ -67,7 +78,23 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
             joined.lost.len()
         ),
     };
-    Err(CommandError::new(why).with_hint("join again into another folder, with the folders of more friends"))
+    Err(CommandError::new(why).with_hint(MORE_FOLDERS))
+}
+
+/// Only restic can tell a leftover from a file that a snapshot needs. Returns `false` if it is not installed.
+fn check(repository: &Path, password_file: &Path) -> Result<bool, CommandError> {
+    let mut restic = std::process::Command::new("restic");
+    restic.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    restic.args(["check", "--quiet", "--no-cache", "--no-lock", "-r"]).arg(Path::new(".").join(repository));
+    match restic.arg("-p").arg(password_file).stdout(std::io::stderr()).status() {
+        Ok(status) if status.success() => Ok(true),
+        Ok(_) => Err(CommandError::new(format!("`restic check` has failed for {}", repository.display()))
+            .with_hint(format!(
+                "if the password is wrong, give the home's newest kit; otherwise {MORE_FOLDERS}"
+            ))),
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(false),
+        Err(e) => Err(CommandError::new(format!("can't start restic: {e}"))),
+    }
 }
 
 fn password(kit: &Path, folders: &[PathBuf]) -> Result<Secret, CommandError> {
