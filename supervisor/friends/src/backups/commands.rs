@@ -307,8 +307,12 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
         });
     }
     for (service, spec) in declared(state) {
+        let has_begun = state.recorded_spread(&Subject::Service(service.clone())).is_some();
         for friend in spec.to.iter().chain(&spec.spread) {
-            let unusable = |text: String| Problem::new(ProblemCode::FriendUnusable, text).about(friend);
+            let result =
+                if spec.spread.contains(friend) && !has_begun { ", so no friend gets shares" } else { "" };
+            let unusable =
+                |text: String| Problem::new(ProblemCode::FriendUnusable, text + result).about(friend);
             match state.friends.get(friend) {
                 None => warnings.push(
                     unusable(format!("{service} can't be backed up to {friend}, which is not a friend yet"))

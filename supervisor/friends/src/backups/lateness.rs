@@ -1,7 +1,7 @@
 //! Mails what no single failure reports: a backup that has become too old.
 
 use super::commands::running;
-use super::wanted::{home_backup_radiator, records, wanted_backups};
+use super::wanted::{declared, home_backup_radiator, records, wanted_backups};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_backup::schedule::{BackupSchedule, JobKey, age_max, summarize};
@@ -18,6 +18,8 @@ const LOOK_EVERY_MS: u64 = 5 * 60_000;
 const PATIENCE_MS: u64 = 3_600_000;
 /// How much later one friend may be while another has a backup in time, ms: its machine may be off for a weekend.
 const ONE_OF_SEVERAL_MS: u64 = 3 * 24 * 3_600_000;
+/// How long a declared backup may wait for its friends to be paired, ms.
+const PAIRING_MS: u64 = 24 * 3_600_000;
 /// After how long a friend of a spread backup should be replaced, ms.
 const REPLACE_AFTER_MS: u64 = 7 * 24 * 3_600_000;
 /// Time limit for recording an event.
@@ -93,7 +95,9 @@ fn late_backups(
     let is_first = |pair: &JobKey| known.get(pair).is_none_or(|record| record.proven.is_none());
     // First uploads to a friend take turns.
     let uploads = |friend: &HomeName| getting_on.iter().any(|pair| pair.1 == *friend && is_first(pair));
-    for mut wish in wanted_backups(state) {
+    let wishes = wanted_backups(state);
+    never_begun(state, &wishes, &mut late, &mut ended);
+    for mut wish in wishes {
         let remark = match &wish.subject {
             // It has nothing to back up yet.
             Subject::Service(service) if state.blocked_by_restore(service).is_some() => continue,
@@ -136,6 +140,35 @@ fn late_backups(
         }
     }
     (late, ended)
+}
+
+/// A backup that waits for a friend to be paired is in no schedule, so it would never be late.
+fn never_begun(
+    state: &State,
+    wishes: &[BackupSchedule],
+    late: &mut Vec<LastingTrouble>,
+    ended: &mut Vec<Command>,
+) {
+    for (service, spec) in declared(state) {
+        let (key, subject) = (format!("unpaired/{service}"), Subject::Service(service.clone()));
+        let mut places = wishes.iter().filter(|wish| wish.subject == subject).flat_map(|wish| &wish.friends);
+        let (kind, named) =
+            if spec.spread.is_empty() { ("backup", &spec.to) } else { ("spread backup", &spec.spread) };
+        let has_begun = places.any(|place| spec.spread.is_empty() || state.is_spread(place));
+        let lacking = named.iter().find(|name| state.friends.get(*name).is_none_or(|friend| !friend.lends()));
+        if let Some(friend) = lacking.filter(|_| !has_begun) {
+            let text = format!(
+                "{service} gets no {kind}, because {friend} is not a confirmed friend that lends space. See `thermidor status`"
+            );
+            late.push(LastingTrouble { key, patience_ms: PAIRING_MS, text });
+        } else if is_mailed(state, &key) {
+            ended.push(Command::Tell {
+                weight: Weight::Note,
+                key,
+                text: format!("the {kind} of {service} can begin"),
+            });
+        }
+    }
 }
 
 /// A spread backup is in time without one of its friends, so nothing else would report that one.
@@ -230,6 +263,23 @@ mod tests {
             "{mailed:?}"
         );
         assert_eq!(mails_after(8), [""; 0]);
+    }
+
+    #[test]
+    fn a_backup_that_waits_for_a_mistyped_friend_is_mailed_after_a_day() {
+        for (to, spread, kind) in
+            [("alice", &["alice", "b", "c", "d"][..], "spread backup"), ("b", &[], "backup")]
+        {
+            let mut state = backed_up_home();
+            proved(&mut state, Subject::Service(mail()), "alice", 1);
+            let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+            let backup = service.backup.as_mut().unwrap();
+            (backup.to, backup.spread) = (vec![home(to)], spread.iter().copied().map(home).collect());
+            assert_eq!(mails(&mut state, &[], 50), [""; 0]);
+            let (mailed, start) =
+                (mails(&mut state, &[], 300), format!("mail gets no {kind}, because b is not"));
+            assert!(matches!(&mailed[..], [one] if one.starts_with(&start)), "{mailed:?}");
+        }
     }
 
     #[test]

@@ -43,8 +43,8 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
             !spec.spread.is_empty() && (has_begun || spec.spread.iter().all(|friend| lends(&friend)));
         if is_ready && state.is_spread(&HomeName::spread()) {
             friends.push(HomeName::spread());
-            all.extend(spec.spread.iter().filter(lends));
         }
+        all.extend(spec.spread.iter().filter(lends));
         if friends.is_empty() {
             continue;
         }
