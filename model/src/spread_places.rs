@@ -45,15 +45,14 @@ impl State {
         format!("{}{suffix}", self.backup_folder(subject))
     }
 
-    /// The other friends that had all of their shares when they last answered.
+    /// The other friends that had all of their shares when they last answered. A former one may have deleted them since.
     pub(crate) fn complete_besides<'a>(
         &'a self,
         record: &'a SpreadRecord,
         friend: &'a HomeName,
     ) -> impl Iterator<Item = &'a HolderRecord> {
         let others = record
-            .holders
-            .iter()
+            .present_holders()
             .filter(move |(name, _)| *name != friend && self.friends.contains_key(*name));
         others.map(|(_, holder)| holder).filter(|holder| record.is_complete(holder))
     }

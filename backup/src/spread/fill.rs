@@ -24,14 +24,17 @@ pub(super) const ORDER: [BlobKind; 4] =
     [BlobKind::Keys, BlobKind::Data, BlobKind::Index, BlobKind::Snapshots];
 
 impl Spread {
-    /// Fills the friends that answer, and finds those that can take a backup. No file is begun after `slice`; returns
-    /// whether that has left something to do.
+    /// Fills the friends that answer, and finds those that can take a backup. Only keys are begun after `slice`;
+    /// returns whether that has left something to do.
     pub(super) async fn fill(&self, slice: Duration) -> Result<bool, SpreadError> {
         let writable: Vec<&Holder> = self.members().filter(|holder| holder.is_writable()).collect();
         let prepared = join_all(writable.iter().map(|holder| self.prepare(holder))).await;
         let mut ready: Vec<&Holder> =
             writable.into_iter().zip(prepared).filter_map(|(holder, is)| is.then_some(holder)).collect();
         let mut survey = self.survey().await?;
+        if self.read_doubted(&survey, Instant::now() + slice).await {
+            survey = self.survey().await?;
+        }
         self.blame_losses(&survey);
         let mut is_cut_short = false;
         if ready.iter().any(|holder| survey.lacking(holder).next().is_some()) {
@@ -96,6 +99,29 @@ impl Spread {
         stored.is_ok()
     }
 
+    /// Reads the signed files that count as lost only because of earlier errors, which may have passed. Returns whether one
+    /// is intact after all.
+    async fn read_doubted(&self, survey: &Survey, end: Instant) -> bool {
+        let (head, mut is_found) = (self.head(), false);
+        let is_doubted = |blob: &Blob| {
+            let listing = survey.listed.values().filter(|listing| listing.sizes.contains_key(blob));
+            let least = if blob.0 == BlobKind::Data { self.needed() } else { 1 };
+            !survey.whole.sizes.contains_key(blob) && listing.count() >= least
+        };
+        let doubted: Vec<Blob> = head.as_deref().into_iter().flat_map(blobs_of).filter(is_doubted).collect();
+        for blob in doubted {
+            is_found |= Instant::now() < end && self.read_content(blob).await.is_ok();
+        }
+        is_found
+    }
+
+    async fn read_content(&self, blob: Blob) -> Result<Content, SpreadError> {
+        match blob.0 {
+            BlobKind::Data => self.read_pack(None, blob.1).await.map(Content::Pack),
+            _ => self.read_file(None, blob).await.map(Content::Whole),
+        }
+    }
+
     /// A friend gets a head only when it has all of its files.
     fn blame_losses(&self, survey: &Survey) {
         let Some(head) = self.head().filter(|_| self.known.lock().first_key.is_none()) else { return };
@@ -126,7 +152,7 @@ impl Spread {
             let send = |blob| {
                 let (stopped, left_behind) = (&stopped, &left_behind);
                 async move {
-                    if Instant::now() < end {
+                    if kind == BlobKind::Keys || Instant::now() < end {
                         self.send_one(to, survey, blob, stopped, left_behind).await;
                         return false;
                     }
@@ -157,11 +183,7 @@ impl Spread {
         if lacking.is_empty() {
             return;
         }
-        let content = match blob.0 {
-            BlobKind::Data => self.read_pack(None, blob.1).await.map(Content::Pack),
-            _ => self.read_file(None, blob).await.map(Content::Whole),
-        };
-        let content = match content {
+        let content = match self.read_content(blob).await {
             Ok(content) => content,
             Err(error) => {
                 tracing::warn!(folder = %self.folder, "can't fill a friend: {error}");

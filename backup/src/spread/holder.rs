@@ -239,17 +239,18 @@ impl Holder {
     /// Stores a file, which has a header if it is a share.
     pub async fn store(&self, blob: Blob, (header, content): (Bytes, Bytes)) -> Result<(), CallError> {
         self.ask(Call::post(self.blob_path(None, blob), (header, content.clone()))).await?;
-        self.findings().damaged.remove(&blob);
-        if let (BlobKind::Data, name) = blob {
-            self.draw_challenge(name, &content);
-        }
+        self.has_intact(blob, &content);
         Ok(())
     }
 
-    /// While the home has a share's block in hand.
-    pub fn draw_challenge(&self, pack: BlobName, block: &[u8]) {
-        let challenge = Challenge::about_file(BlobKind::Data, pack, HEADER as u64, block, &mut rand::rng());
-        self.findings().challenges.push(challenge);
+    /// It has just taken or sent this file, or this block of a share. A challenge is drawn while the home has it in hand.
+    pub fn has_intact(&self, blob: Blob, content: &[u8]) {
+        self.findings().damaged.remove(&blob);
+        if let (BlobKind::Data, pack) = blob {
+            let challenge =
+                Challenge::about_file(BlobKind::Data, pack, HEADER as u64, content, &mut rand::rng());
+            self.findings().challenges.push(challenge);
+        }
     }
 
     /// Signs a head or a deletion list for this vault and sends it. Each vault has numbers of its own, so none can use up

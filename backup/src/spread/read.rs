@@ -77,7 +77,10 @@ impl Spread {
         let most = listed.unwrap_or(if blob.0 == BlobKind::Index { PACK_MAX } else { SMALL_FILE_MAX });
         for holder in self.sources(blob) {
             match holder.fetch(blob, Call::get(holder.blob_path(as_of, blob), most)).await {
-                Some(content) if BlobName::of(&content) == blob.1 => return Ok(content),
+                Some(content) if BlobName::of(&content) == blob.1 => {
+                    holder.has_intact(blob, &content);
+                    return Ok(content);
+                }
                 Some(_) => holder.blame_for(blob),
                 None => {}
             }
@@ -144,7 +147,7 @@ impl Spread {
             });
             let Some((pack, verdicts)) = joined.await? else { continue };
             for ((holder, block), is_right) in got.iter().zip(verdicts) {
-                if is_right { holder.draw_challenge(name, block) } else { holder.blame_for(blob) }
+                if is_right { holder.has_intact(blob, block) } else { holder.blame_for(blob) }
             }
             return Ok(pack);
         }

@@ -62,6 +62,8 @@ pub(super) struct Spread {
     /// Those that were reached, also former ones.
     pub holders: Vec<Holder>,
     pub unreached: BTreeMap<HomeName, (FailureEnds, String)>,
+    /// Former holders that were tried in vain.
+    pub unreached_former: Vec<HomeName>,
     pub known: Mutex<Known>,
     pub uploads: Semaphore,
     pub downloads: Arc<Semaphore>,
@@ -87,13 +89,13 @@ pub(super) struct Known {
 impl Spread {
     pub async fn open(setup: SpreadSetup) -> Self {
         let SpreadSetup { home, generation, kit, folder, record, mut reached } = setup;
-        let (mut holders, mut unreached) = (Vec::new(), BTreeMap::new());
+        let (mut holders, mut unreached, mut unreached_former) = (Vec::new(), BTreeMap::new(), Vec::new());
         for (name, holder) in &record.holders {
             match reached.remove(name) {
                 Some(Ok(access)) => {
                     holders.push(Holder::new(name.clone(), holder.clone(), access, folder.clone()))
                 }
-                _ if holder.is_former => {}
+                tried if holder.is_former => unreached_former.extend(tried.map(|_| name.clone())),
                 Some(Err(why)) => drop(unreached.insert(name.clone(), why)),
                 None => drop(unreached.insert(name.clone(), (FailureEnds::ByItself, "was not asked".into()))),
             }
@@ -108,6 +110,7 @@ impl Spread {
             record,
             holders,
             unreached,
+            unreached_former,
             known,
             uploads,
             downloads,

@@ -61,14 +61,28 @@ impl SpreadServer {
         if self.spread.all_answer() { Ok(()) } else { Err(self.spread.too_few("deleting", all)) }
     }
 
+    /// A repair deletes what it can't read, so it also waits for the former friends that may have the missing shares.
+    pub fn ensure_repairable(&self) -> Result<(), SpreadError> {
+        self.ensure_all_answer()?;
+        let Spread { holders, unreached_former, record, .. } = &*self.spread;
+        let silent = holders.iter().filter(|holder| holder.findings().is_silent).map(|holder| &holder.name);
+        match silent.chain(unreached_former).find(|name| record.holders[*name].head.is_some()) {
+            Some(name) => Err(SpreadError::TooFew(format!(
+                "{name} does not answer, and may still have the missing shares. Wait for it; if it is gone for good, run \
+                 `thermidor friend rm {name}` first"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Fills the friends for `slice` at most, and fails unless enough of them can then take a backup.
     pub async fn prepare_writing(&self, slice: Duration) -> Result<(), SpreadError> {
         self.spread.fill(slice).await?;
         self.spread.ensure_quorum()
     }
 
-    /// Fails unless enough friends can take a further key. Filling is left to the radiator that makes the backups, which
-    /// knows when it prunes.
+    /// Fails unless enough friends can take a further key. Each gets the keys that it lacks; other filling is left to the
+    /// radiator that makes the backups, which knows when it prunes.
     pub async fn prepare_adding_key(&self) -> Result<(), SpreadError> {
         self.spread.fill(Duration::ZERO).await?;
         self.spread.ensure_writers("a new key", self.spread.needed())

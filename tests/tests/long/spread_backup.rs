@@ -24,6 +24,7 @@ fn a_spread_backup_outlasts_absent_and_damaged_friends_a_new_kit_and_a_fire() {
     the_kit_is_replaced(&home).unwrap();
     the_folders_are_joined(&home).unwrap();
     the_home_burns_down(&mut home).unwrap();
+    a_friend_leaves_and_another_keeps_a_copy_too(&home).unwrap();
     friends_are_removed(&home).unwrap();
 }
 
@@ -181,15 +182,7 @@ fn the_kit_is_replaced(home: &Home) -> Result<()> {
     }
     wait_for("the old key to be announced for deletion", || {
         home.run_on("salon", &["backup", "run", "notes"])?;
-        let records = files(&folder(home, "alpes")?.join("../../records"))?;
-        let lists: Vec<Value> = records
-            .iter()
-            .filter_map(|(path, _)| serde_json::from_slice(&std::fs::read(path).ok()?).ok())
-            .collect();
-        Ok(lists
-            .iter()
-            .any(|list| list["folder"] == "notes.spread" && list["blobs"][0][0] == "keys")
-            .then_some(()))
+        Ok(is_announced(home, "alpes", "keys")?.then_some(()))
     })?;
     wait_for_spread(
         home,
@@ -221,7 +214,16 @@ fn the_folders_are_joined(home: &Home) -> Result<()> {
     let (out, paper) = (path("joined"), path("paper"));
     let said = home.expect_refusal_on("neuf", &["backup", "join", &out, &folders[0], &folders[1]])?;
     ensure!(said.contains("needs the folders of 3 different friends"), "{said}");
+    // As an interrupted upload leaves it.
+    std::fs::write(format!("{}/index/{}", folders[0], "0".repeat(64)), "left over")?;
     home.run_on("neuf", &["backup", "join", &out, &folders[0], &folders[1], &folders[2], "--kit", &paper])?;
+    let shares = files(&PathBuf::from(&folders[0]).join("data"))?;
+    std::fs::remove_file(&shares.iter().max_by_key(|(_, bytes)| *bytes).context("a share")?.0)?;
+    let said = home.expect_refusal_on(
+        "neuf",
+        &["backup", "join", &path("short"), &folders[0], &folders[1], &folders[2], "--kit", &paper],
+    )?;
+    ensure!(said.contains("`restic check` has failed"), "{said}");
     let dump =
         format!("restic --no-cache -r {out} -p {out}.password dump latest /volumes/notes/second | sha256sum");
     let (joined, live) =
@@ -253,6 +255,34 @@ fn the_home_burns_down(home: &mut Home) -> Result<()> {
         home.run_on("neuf", &["backup", "run", "notes"]).map(Some)
     })?;
     wait_for_spread(home, "neuf", "five complete friends", is_whole)
+}
+
+fn a_friend_leaves_and_another_keeps_a_copy_too(home: &Home) -> Result<()> {
+    let forget = ["backup", "forget", "notes", "--at", "alpes", "--yes"];
+    let said = home.expect_refusal_on("neuf", &forget)?;
+    ensure!(said.contains("alpes keeps a share"), "{said}");
+    home.apply(&maison_yaml(&format!(
+        "    backup: {{ every: 12h, retry: 5s, to: [port], spread: [{}] }}\n",
+        FRIENDS[1..].join(", ")
+    )))?;
+    wait_for("a copy and the shares", || home.run_on("neuf", &["backup", "run", "notes"]).map(Some))?;
+    let copy: u64 =
+        files(&folder(home, "port")?.with_file_name("notes"))?.iter().map(|(_, bytes)| bytes).sum();
+    ensure!(copy > 6_000_000, "the copy has {copy} bytes");
+    home.run_on("neuf", &forget)?;
+    ensure!(is_announced(home, "alpes", "snapshots")?, "alpes keeps its snapshots");
+    Ok(())
+}
+
+/// Whether a friend was told to delete files of that kind from its shares.
+fn is_announced(home: &Home, friend: &str, kind: &str) -> Result<bool> {
+    let records = files(&folder(home, friend)?.join("../../records"))?;
+    let mut lists = records
+        .iter()
+        .filter_map(|(path, _)| serde_json::from_slice::<Value>(&std::fs::read(path).ok()?).ok());
+    let has_kind =
+        |list: &Value| list["blobs"].as_array().is_some_and(|all| all.iter().any(|blob| blob[0] == kind));
+    Ok(lists.any(|list| list["folder"] == "notes.spread" && has_kind(&list)))
 }
 
 fn friends_are_removed(home: &Home) -> Result<()> {

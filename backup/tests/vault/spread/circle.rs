@@ -43,6 +43,8 @@ pub enum Door {
     Breaking,
     /// Changes the last byte of each share or part of one that leaves.
     Lying,
+    /// Can't read its shares.
+    Failing,
     /// Knows no folder of shares, like a released vault.
     Old,
     /// Acknowledges each share, and drops it.
@@ -366,6 +368,9 @@ impl Keeper {
             || door == Door::Unchecking && path.contains("/verify")
         {
             return Err(io::Error::other("not this"));
+        }
+        if door == Door::Failing && is_share {
+            return Ok(Response::builder().status(500).body(Full::default()).unwrap());
         }
         if door == Door::Old {
             path = path.replace(".spread", ".unknown");

@@ -11,7 +11,7 @@ use thermidor_backup::vault::BlobName;
 use thermidor_model::backup::{BackupRecord, FailureEnds};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_three_friends_take_the_key_of_a_new_kit() {
+async fn the_last_three_friends_take_the_key_of_a_new_kit_and_the_others_when_they_return() {
     let mut bob = Circle::new().await;
     bob.back_up().await;
     bob.only(&FIVE[..3]);
@@ -21,6 +21,31 @@ async fn the_last_three_friends_take_the_key_of_a_new_kit() {
     job.kit = &new;
     assert!(job.add_password(&bob.kit).await.unwrap());
     assert_eq!(listed(bob.open().await.at(), &format!("{FOLDER}/keys")).await.len(), 2);
+    bob.only(&FIVE);
+    bob.open().await.prepare_adding_key().await.unwrap();
+    assert_eq!(FIVE.map(|friend| bob.stored(friend, "keys").len()), [2; 5]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_third_share_is_given_up_neither_for_an_absence_nor_for_a_passing_error() {
+    let mut bob = Circle::new().await;
+    bob.back_up().await;
+    for name in ["bois", "dune", "mont"] {
+        bob.add_friend(name).await;
+    }
+    bob.friends.retain(|name, _| !["alpes", "plaine"].contains(name));
+    bob.spread_over(&["bois", "dune", "mont", "port", "colline"]);
+    bob.set(&["lac"], Door::Closed);
+    let why = bob.open().await.ensure_repairable().unwrap_err().to_string();
+    assert!(why.starts_with("lac does not answer"), "{why}");
+
+    bob.set(&["lac"], Door::Open);
+    bob.set(&["port"], Door::Failing);
+    bob.fill().await;
+    assert_eq!((bob.spread().bears, bob.named()), (Some(-2), vec!["port"]));
+    bob.set(&["port"], Door::Open);
+    bob.fill().await;
+    assert_eq!((bob.spread().bears, bob.spread().needs_filling()), (Some(2), false));
 }
 
 #[tokio::test(flavor = "multi_thread")]

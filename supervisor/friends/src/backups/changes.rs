@@ -131,6 +131,16 @@ fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, 
                      old ones, add `--older-than 90d`; to choose another friend, add `--at FRIEND`"
                 )));
             }
+            (BackupChange::ForgetAll, false)
+                if keeps_shares(state, pair)
+                    && state.backup_record(subject, friend) == BackupRecord::default() =>
+            {
+                return Err(CommandError::new(format!("{friend} keeps a share of the spread backup of {subject}"))
+                    .with_hint(format!(
+                        "first put another friend in the place of {friend} in `spread:`; `--at spread` deletes the shares at \
+                         all friends"
+                    )));
+            }
             (BackupChange::Repair, false) => {
                 return Err(CommandError::new(format!(
                     "{subject} is not backed up to {friend}, and a repair needs a new backup"
@@ -141,6 +151,11 @@ fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, 
         }
     }
     Ok(pairs)
+}
+
+/// Whether a friend is one of those over which the subject is spread.
+fn keeps_shares(state: &State, (subject, friend): &JobKey) -> bool {
+    state.spread_of(subject).is_some_and(|spread| spread.present_holders().any(|(name, _)| name == friend))
 }
 
 /// For `status`: backups that home.yaml no longer asks for, at friends whose quota is used up.
@@ -174,6 +189,9 @@ fn date(at: UnixMs) -> String {
 pub(super) async fn tell_forgotten(node: &Node, pair: &JobKey, what: Forget) {
     let (subject, friend) = pair;
     let which = match what {
+        Forget::Everything if keeps_shares(&node.state().borrow(), pair) => {
+            format!("all full copies of {subject}")
+        }
         Forget::Everything => format!("all backups of {subject}"),
         Forget::Before(time) => {
             format!("the backups of {subject} from before {}, except the newest,", date(time))

@@ -35,7 +35,8 @@ pub(super) async fn run(
 ) -> BackupRecord {
     let is_possible = match task {
         Task::Fill => return server.fill(was, FILL_SLICE, unix_ms).await,
-        Task::Forget(_) | Task::Repair => server.ensure_all_answer(),
+        Task::Forget(_) => server.ensure_all_answer(),
+        Task::Repair => server.ensure_repairable(),
         _ => server.ensure_readable(),
     };
     if let Err(error) = is_possible {
@@ -120,27 +121,22 @@ pub(super) async fn forget_everything(
     }
 }
 
-/// Deletes the shares of a friend that `spread:` no longer names, if it has any.
+/// Deletes the shares of a friend that `spread:` no longer names, if it has any. The record says whether some are left.
 pub(super) async fn forget_former_shares(
     parts: &SpreadParts<'_>,
     state: &State,
     subject: &Subject,
     friend: &HomeName,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<BackupRecord> {
     let spread = state
         .spread_of(subject)
         .filter(|spread| spread.holders.get(friend).is_some_and(|holder| holder.is_former));
-    let Some(spread) = spread else { return Ok(()) };
+    let Some(spread) = spread else { return Ok(BackupRecord::default()) };
     anyhow::ensure!(
         !spread.needs_filling(),
         "the shares of {subject} at {friend} may be needed until all friends in `spread:` are filled: try again then"
     );
-    let record = forget_shares(parts, state, subject, friend).await?;
-    anyhow::ensure!(
-        !is_unfinished(&record),
-        "{friend} deletes at most half of this home's data in two weeks: run the command again then, for the other shares"
-    );
-    Ok(())
+    forget_shares(parts, state, subject, friend).await
 }
 
 async fn forget_shares(

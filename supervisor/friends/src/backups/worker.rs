@@ -210,6 +210,11 @@ impl PairTask {
     }
 }
 
+/// Whether a task deletes all backups at a place, or goes on with that.
+fn forgets_everything(what: Forget, was: &BackupRecord) -> bool {
+    what == Forget::Everything || what == Forget::Rest && was.made.is_none()
+}
+
 /// What the friends of a task share.
 struct JobContext<'a> {
     backups: &'a Backups,
@@ -276,14 +281,23 @@ impl JobContext<'_> {
             }
             (None, Task::Ask) => round.audit(was, unix_ms).await,
             (None, Task::Forget(what)) => {
-                if what == Forget::Everything
-                    && let Err(e) =
-                        spread::forget_former_shares(&self.spread_parts(), state, &pair.subject, &pair.friend)
-                            .await
-                {
-                    return failed(was, FailureEnds::ByItself, format!("{e:#}"));
+                let mut shares = BackupRecord::default();
+                if forgets_everything(what, was) {
+                    match spread::forget_former_shares(
+                        &self.spread_parts(),
+                        state,
+                        &pair.subject,
+                        &pair.friend,
+                    )
+                    .await
+                    {
+                        Ok(left) => shares = left,
+                        Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
+                    }
                 }
-                let record = round.forget(what, lost_at(state, &pair.subject), was, unix_ms).await;
+                let mut record = round.forget(what, lost_at(state, &pair.subject), was, unix_ms).await;
+                // A vault deletes at most half of a home's data at a time. The other shares follow like the rest of a copy.
+                record.tidied = shares.tidied.or(record.tidied);
                 if record.failure.is_none() {
                     changes::tell_forgotten(&backups.node, &pair.key(), what).await;
                 }
@@ -351,9 +365,7 @@ impl JobContext<'_> {
         }
         let connected = match (state.is_spread(friend), work.task) {
             (false, _) => connect_to_vault(&backups.node, friend).await,
-            (true, Task::Forget(what))
-                if what == Forget::Everything || was.made.is_none() && what == Forget::Rest =>
-            {
+            (true, Task::Forget(what)) if forgets_everything(what, was) => {
                 let record = spread::forget_everything(&self.spread_parts(), state, &work.subject, was).await;
                 if record.failure.is_none() {
                     changes::tell_forgotten(&backups.node, &work.key(), what).await;

@@ -75,7 +75,9 @@ pub async fn connect_to_spread(
     let kit = if keeps_old_kit(state, subject, &record) { previous_kit(node, state)? } else { kit(node)? };
     let (kit, folder) = (kit.context("the home has no recovery kit")?, spread_folder(state, subject)?);
     let home = state.home.clone().context("this home is not created yet")?;
-    let asked = record.holders.iter().filter(|(_, holder)| !holder.is_former || record.needs_filling());
+    let asked = record.holders.iter().filter(|(name, holder)| {
+        !holder.is_former || record.needs_filling() && state.friends.contains_key(*name)
+    });
     let attempts = asked.map(|(friend, _)| async move {
         let connected = match (connect_to_vault(node, friend).await, new_kit) {
             (Err(_), Some(new)) if state.accepts_only_old_kit(friend) => {

@@ -194,10 +194,13 @@ impl Change<'_> {
         let server = connection.spread().context("this is no spread backup")?;
         server.prepare_adding_key().await?;
         let exists = self.round(&connection, &connection.vault, subject).add_password(self.before).await?;
+        // No head names the new key yet, so it bears as many losses as the packs only once each friend has it.
+        server.prepare_adding_key().await?;
+        let is_everywhere = exists && server.ensure_all_answer().is_ok();
         // While some friend waits, a repository may still be created with the old kit.
-        let is_unused = self.state.recorded_spread(subject).is_some_and(|spread| spread.head.is_none())
-            && self.state.kit_change.as_ref().is_some_and(|change| change.waiting.is_empty());
-        if exists || is_unused {
+        let is_unused = self.state.recorded_spread(subject).is_some_and(|spread| spread.head.is_none());
+        let nobody_waits = self.state.kit_change.as_ref().is_some_and(|change| change.waiting.is_empty());
+        if is_everywhere || nobody_waits && (exists || is_unused) {
             let folder = self.state.backup_folder(subject).to_owned();
             self.note(Command::KitOpensSpread { folder, key: self.key }).await?;
         }
