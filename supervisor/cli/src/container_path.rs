@@ -40,6 +40,9 @@ pub fn part_view(
     part: Option<&str>,
     path: &Path,
 ) -> Result<PartView, UnplacedPath> {
+    if app.is_folder {
+        return PartView::containing(app, &ImageVolumes::new(), part, path).map_err(UnplacedPath);
+    }
     let answer = LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, PATIENCE), &[]);
     let images = answer.and_then(|answer| match answer {
         LiveAnswer::ImageVolumes(images) => Ok(images),
@@ -84,6 +87,11 @@ pub fn for_restore(
         view => view.map_err(advised)?,
     };
     let place = view.place(&path).map_err(UnplacedPath).map_err(advised)?;
+    // That stops other apps too, and `--keep` and `--undo` would need the folder's name.
+    if let Some(folder) = &view.shared_folder {
+        return Err(refused(format!("{text} is in the shared folder {folder}, which has its own backups"))
+            .with_hint(format!("run `thermidor restore {folder}` with the path /{}", place.display())));
+    }
     for point in
         view.mounts_below(&path).filter(|point| !view.place(point).is_ok_and(|it| it.starts_with(&place)))
     {

@@ -91,6 +91,7 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let view = part_view(paths, &name, declared(&state, &name)?, side.part, &rooted(side.path))
         .map_err(|e| e.advised(&name, &format!("{name}/PART:PATH")))?;
+    let name = view.shared_folder.clone().unwrap_or(name);
     let failed = |e: anyhow::Error| refused(format!("{name}: {e:#}"));
     if !is_inward {
         let ends = CopyEnds { from: side.path, to: &args.destination, keeps_owners: args.archive };

@@ -1,8 +1,10 @@
-//! Translates a path in a part's container into its place in the app's volume.
+//! Translates a path in a part's container into its place in the app's volume, or in that of a shared folder.
 
 use crate::live_orders::ImageVolumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
+use thermidor_model::ServiceName;
+use thermidor_model::spec::sharing::FOLDER_CONTENT;
 use thermidor_model::spec::{AppSpec, MountSource, PartName};
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,9 +40,11 @@ pub(super) fn joined(folder: &Path, below: &Path) -> PathBuf {
     if below.as_os_str().is_empty() { folder.to_owned() } else { folder.join(below) }
 }
 
-/// What one part sees of the volume.
+/// What one part sees of one volume.
 #[derive(Debug)]
 pub struct PartView {
+    /// Whose volume it is, if not the app's own.
+    pub shared_folder: Option<ServiceName>,
     /// By path in the container; `None`: a mount that is not in the volume.
     mounts: BTreeMap<PathBuf, Option<PathBuf>>,
     /// The files of the volume that any part mounts singly.
@@ -48,22 +52,29 @@ pub struct PartView {
 }
 
 impl PartView {
-    /// The view of the named part, or else of the parts that have this [`rooted`] path, if they agree on it.
+    /// The view of the named part, or else of the parts that have this [`rooted`] path, if they agree on it. It shows
+    /// the volume that has the path. A shared folder has no parts, and its paths begin at its top.
     pub fn containing(
         app: &AppSpec,
         images: &ImageVolumes,
         part: Option<&str>,
         path: &Path,
     ) -> Result<Self, ContainerPathError> {
+        if app.is_folder {
+            let mounts = BTreeMap::from([(PathBuf::from("/"), Some(PathBuf::from(FOLDER_CONTENT)))]);
+            return Ok(Self { shared_folder: None, mounts, files: BTreeSet::new() });
+        }
         if let Some(part) = part.filter(|part| !app.parts.contains_key(*part)) {
             let parts = app.parts.keys().cloned().collect();
             return Err(ContainerPathError::UnknownPart { part: part.to_owned(), parts });
         }
         let meant = app.parts.keys().filter(|name| part.is_none_or(|part| part == *name));
-        let mut views: Vec<_> = meant.map(|name| (name, Self::of(app, images, name))).collect();
+        let mut views: Vec<_> = meant.map(|name| (name, Self::of(app, images, name, path))).collect();
         let mounted = views.iter().flat_map(|(_, view)| view.mounted()).collect();
         views.retain(|(_, view)| view.place(path).is_ok());
-        if views.windows(2).any(|pair| pair[0].1.place(path) != pair[1].1.place(path)) {
+        let differ =
+            |a: &Self, b: &Self| a.shared_folder != b.shared_folder || a.place(path) != b.place(path);
+        if views.windows(2).any(|pair| differ(&pair[0].1, &pair[1].1)) {
             let parts = views.into_iter().map(|(name, _)| name.clone()).collect();
             return Err(ContainerPathError::Ambiguous { path: path.to_owned(), parts });
         }
@@ -72,20 +83,28 @@ impl PartView {
         fullest.ok_or_else(|| ContainerPathError::Outside { path: path.to_owned(), mounted })
     }
 
-    fn of(app: &AppSpec, images: &ImageVolumes, name: &PartName) -> Self {
+    fn of(app: &AppSpec, images: &ImageVolumes, name: &PartName, wanted: &Path) -> Self {
         let part = &app.parts[name];
-        let of_image = images.get(name).into_iter().flatten().map(|(path, at)| (path, Some(at)));
+        let of_image = images.get(name).into_iter().flatten().map(|(path, at)| (path, None, Some(at)));
         let declared = part.mounts.iter().map(|mount| match &mount.source {
-            MountSource::Volume { at, .. } => (&mount.path, Some(at)),
-            _ => (&mount.path, None),
+            MountSource::Volume { at, .. } => (&mount.path, None, Some(at)),
+            MountSource::Shared { folder, at } => (&mount.path, Some(folder), Some(at)),
+            _ => (&mount.path, None, None),
         });
-        let all = of_image.chain(declared).chain(part.options.tmpfs.keys().map(|path| (path, None)));
+        let all = of_image.chain(declared).chain(part.options.tmpfs.keys().map(|path| (path, None, None)));
+        let all: BTreeMap<PathBuf, (Option<&ServiceName>, Option<&String>)> =
+            all.map(|(path, folder, at)| (rooted(path), (folder, at))).collect();
+        let shared = wanted.ancestors().find_map(|point| all.get(point)).and_then(|(folder, _)| *folder);
         Self {
-            mounts: all.map(|(path, at)| (rooted(path), at.map(PathBuf::from))).collect(),
+            shared_folder: shared.cloned(),
+            mounts: all
+                .into_iter()
+                .map(|(point, (folder, at))| (point, at.filter(|_| folder == shared).map(PathBuf::from)))
+                .collect(),
             files: app
                 .contents
                 .iter()
-                .filter(|(_, it)| it.arrival.is_file())
+                .filter(|(_, it)| shared.is_none() && it.arrival.is_file())
                 .map(|(at, _)| at.into())
                 .collect(),
         }

@@ -145,11 +145,12 @@ impl Outgoing {
         Upload::run(line, &open, &mut count, |upload| {
             open.walk(&mut |step| match step {
                 WalkStep::Enter(entry, _) | WalkStep::Other(entry) if self.takes(&open, entry) => {
-                    let place = view.place(&joined(&target, &entry.at))?;
+                    let path = joined(&target, &entry.at);
+                    let place = view.place(&path)?;
                     let terms = PlacingTerms {
                         expected: self.inbox.is_some().then_some(EntryVersion::Absent),
                         keeps_owner: ends.keeps_owners,
-                        is_mounted: view.is_mounted_file(&place),
+                        is_mounted: view.is_mounted_file(&place) || view.is_mount_point(&path),
                     };
                     upload.add(entry, &place, terms)
                 }

@@ -9,7 +9,8 @@ use crate::protocol::CopyOrder;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
-use thermidor_model::spec::{AppSpec, Arrival};
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{AppSpec, Arrival, MountSource};
 use thermidor_model::testing::app_with_contents;
 
 fn app() -> (AppSpec, ImageVolumes) {
@@ -170,4 +171,25 @@ fn a_part_must_be_named_only_where_parts_disagree() {
     assert!(matches!(place(None, "/mnt/0/cache/a"), Err(ContainerPathError::Ambiguous { .. })));
     assert!(matches!(place(None, "/mnt"), Err(ContainerPathError::Outside { .. })));
     assert!(matches!(place(Some("php"), "/mnt/0"), Err(ContainerPathError::UnknownPart { .. })));
+}
+
+#[test]
+fn a_path_in_a_shared_folder_leads_to_that_folders_volume() {
+    let ((mut app, images), media) = (app(), ServiceName::new("media").unwrap());
+    app.parts.insert("db".into(), app.parts["web"].clone());
+    app.parts.get_mut("web").unwrap().mounts[0].source =
+        MountSource::Shared { folder: media.clone(), at: DATA.into() };
+    let (film, cache) = (Path::new("/mnt/0/film"), Path::new("/mnt/0/cache"));
+    let shared = PartView::containing(&app, &images, Some("web"), film).unwrap();
+    assert_eq!(shared.shared_folder, Some(media));
+    assert_eq!(shared.place(film), Ok("folder/data/film".into()));
+    assert!(shared.place(cache).is_err(), "that is in the app's own volume");
+    assert_eq!(PartView::containing(&app, &images, Some("web"), cache).unwrap().shared_folder, None);
+    assert!(matches!(
+        PartView::containing(&app, &images, None, film),
+        Err(ContainerPathError::Ambiguous { .. })
+    ));
+
+    let (folder, path) = (AppSpec { is_folder: true, ..AppSpec::default() }, Path::new("/data/film"));
+    assert_eq!(PartView::containing(&folder, &images, None, path).unwrap().place(path), shared.place(film));
 }
