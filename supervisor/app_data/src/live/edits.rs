@@ -220,6 +220,7 @@ impl FolderEdits {
             && (!in_app.is_same(&sent.version)
                 || here.is_older_than(&sent.version)
                 || (in_app.is_binary() && has_sqlite_log(line, sent.path.as_path())?));
+        let is_conflict = is_conflict || (here.is_binary() && is_sqlite_log(line, sent.path.as_path())?);
         match (is_conflict, is_new) {
             (true, _) => summary.conflicts.add(&shown),
             (false, true) => summary.added.add(&shown),
@@ -315,4 +316,12 @@ fn has_sqlite_log(line: &mut dyn Destination, database: &Path) -> anyhow::Result
     let mut name = database.file_name().unwrap_or_default().to_owned();
     name.push("-wal");
     Ok(name.len() <= NAME_MAX && entry_at(line, &database.with_file_name(name))?.is_some())
+}
+
+/// Whether it is the log of a database that the app has. SQLite would replay it into any version of that.
+fn is_sqlite_log(line: &mut dyn Destination, path: &Path) -> anyhow::Result<bool> {
+    let Some((database, "wal" | "journal")) = path.to_str().and_then(|path| path.rsplit_once('-')) else {
+        return Ok(false);
+    };
+    Ok(entry_at(line, Path::new(database))?.is_some())
 }

@@ -85,6 +85,15 @@ fn two_versions_of_a_database_are_not_mixed() {
 }
 
 #[test]
+fn the_log_of_a_database_here_is_not_put_beside_the_apps_database() {
+    let (ends, here, there) = applied(&["app.db"]);
+    put(&there, "app.db", "\0theirs");
+    put(&here, "app.db-wal", "\0mine");
+    assert!(apply(&ends, false).has_diverged);
+    assert!(!there.join("app.db-wal").exists());
+}
+
+#[test]
 fn without_a_record_old_files_count_as_copied_and_an_edited_one_needs_consent() {
     let ends = TwoEnds::new();
     ["data/consumed", "data/edited"].iter().for_each(|name| put(&ends.here, name, "1"));
