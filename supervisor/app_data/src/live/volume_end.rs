@@ -223,7 +223,10 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
     let model = present.clone().or(Some(folder.as_file().metadata()?).filter(|about| about.uid() != 0));
     let owner =
         model.filter(|_| !it.terms.keeps_owner).map_or(it.attributes.owner, |it| (it.uid(), it.gid()));
-    let attributes = FileAttributes { owner, ..it.attributes.clone() };
+    // As with chown: whoever wrote the file must not get the rights of its new owner.
+    let keeps_set_id = owner == it.attributes.owner || matches!(it.body, PlacedBody::Folder);
+    let mode = if keeps_set_id { it.attributes.mode } else { it.attributes.mode & !0o6000 };
+    let attributes = FileAttributes { owner, mode, ..it.attributes.clone() };
     if it.terms.is_mounted && present.is_some() {
         let held = folder.hold(name)?;
         ensure!(held.about.is_file(), "it is not a file there");
