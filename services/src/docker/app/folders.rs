@@ -145,7 +145,8 @@ pub(super) fn remove_holders(holders: &BTreeSet<(PathBuf, PathBuf)>) -> Result<(
         });
         removed.map_err(|e| epoch_file::files("remove", &root.join(path), e))?;
     }
-    clear_unmounted(root);
+    let roots: BTreeSet<&Path> = holders.iter().map(|(root, _)| root.as_path()).collect();
+    roots.into_iter().for_each(clear_unmounted);
     Ok(())
 }
 
