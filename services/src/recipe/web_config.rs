@@ -231,7 +231,12 @@ fn choose_path(home: &HomeSpec) -> Vec<Value> {
                 json!({ "handler": "headers", "request": { "set": { "X-Forwarded-Prefix": [site.path] } } }),
             );
         }
-        let matcher = json!({ "host": [site.name], "path": [site.path, format!("{}/*", site.path)] });
+        // `host` also matches spellings such as `[a.lan]`, which find no site's file and so skip the test for the LAN.
+        let matcher = json!({
+            "vars_regexp": { "site": { "pattern": "@" } },
+            "host": [site.name],
+            "path": [site.path, format!("{}/*", site.path)],
+        });
         json!({ "group": "paths", "match": [matcher], "handle": handlers })
     };
     sites.into_iter().map(route).collect()
@@ -420,6 +425,10 @@ mod tests {
         assert!(files.contains_key("a.lan@lan@paths"));
         let front = &files["front.json"];
         assert!(front.find("@lan@").unwrap() < front.find("/api/*").unwrap(), "{front}");
+        let front: Value = serde_json::from_str(front).unwrap();
+        let routes = front["apps"]["http"]["servers"]["https"]["routes"].as_array().unwrap();
+        let route = routes.iter().find(|route| route["group"] == "paths").unwrap();
+        assert_eq!(route["match"][0]["vars_regexp"]["site"]["pattern"], "@");
     }
 
     #[test]
