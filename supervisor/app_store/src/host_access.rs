@@ -17,6 +17,14 @@ const HARMLESS_KEYS: &str = "cap_drop command container_name cpus depends_on dns
 const HARMLESS_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_ADMIN NET_BIND_SERVICE \
     NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
 
+/// The folder that a person offers an app for its media.
+pub struct MediaChoice {
+    /// Clean. That of a shared folder may be relative to home.yaml.
+    pub path: String,
+    /// Whether it lies in a shared folder of the home. Otherwise it is a path of the radiators.
+    pub is_shared: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct HostAccess {
     /// What needs consent, in words.
@@ -24,11 +32,12 @@ pub(crate) struct HostAccess {
     /// The paths that must be under `host:`. Otherwise `apply` would copy them from the user's machine.
     pub paths: BTreeSet<String>,
     pub uses_socket: bool,
+    pub uses_media: bool,
 }
 
 impl HostAccess {
-    /// `app` is what the reader has made of `compose`. The person has offered the folder `media` themselves.
-    pub fn of(compose: &Value, app: &AppSpec, media: Option<&str>) -> Result<Self, StoreError> {
+    /// `app` is what the reader has made of `compose`.
+    pub fn of(compose: &Value, app: &AppSpec, media: Option<&MediaChoice>) -> Result<Self, StoreError> {
         let mut access = Self::default();
         for (section, definitions) in entries(compose) {
             for (name, keys) in entries(definitions) {
@@ -39,8 +48,9 @@ impl HostAccess {
         }
         for content in app.contents.values() {
             let Origin::Path(path) = &content.origin else { continue };
-            if let Some(media) = media.filter(|media| below(media, path).is_some()) {
-                access.paths.insert(media.to_owned());
+            if let Some(media) = media.filter(|media| below(&media.path, path).is_some()) {
+                access.uses_media = true;
+                access.paths.extend((!media.is_shared).then(|| media.path.clone()));
             } else if path.starts_with('/') {
                 access.paths.insert(path.clone());
                 access.demand_path(path);

@@ -21,6 +21,7 @@ pub use entry::StoreEntry;
 pub use error::StoreError;
 pub use folder::NewFolder;
 pub use form::FormField;
+pub use host_access::MediaChoice;
 pub use project::{AppChoices, NewProject};
 pub use store::{DEFAULT_STORE, Store};
 pub use yaml_text::quoted;

@@ -3,13 +3,13 @@
 use crate::compose::without_runtipi;
 use crate::entry::{self, DATA, EntryFiles, StoreEntry};
 use crate::error::StoreError;
-use crate::host_access::HostAccess;
+use crate::host_access::{HostAccess, MediaChoice};
 use crate::variables::{Substitution, Values};
 use crate::yaml_text::{append, quoted};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::app_paths::{below, resolve};
+use thermidor_model::spec::app_paths::{below, is_rooted, resolve};
 use thermidor_model::spec::{AppSpec, Origin};
 
 pub(crate) const COMPOSE_FILE: &str = "compose.yaml";
@@ -28,8 +28,8 @@ pub struct AppChoices {
     pub https_port: u16,
     /// By variable.
     pub answers: BTreeMap<String, String>,
-    /// A clean absolute path on the radiators; `None`: its media are in its own volume.
-    pub media: Option<String>,
+    /// `None`: its media are in its own volume.
+    pub media: Option<MediaChoice>,
     pub home_address: IpAddr,
     pub time_zone: String,
     /// The ports that the home uses already.
@@ -69,15 +69,13 @@ impl NewProject {
             ));
         }
         let app = read(name, &files)?;
-        let access = HostAccess::of(&compose, &app, choices.media.as_deref())?;
+        let access = HostAccess::of(&compose, &app, choices.media.as_ref())?;
         let mounted = app.contents.values().filter_map(|content| match &content.origin {
             Origin::Path(path) => below(&app.folder, path).map(str::to_owned),
             _ => None,
         });
         let mounted: Vec<String> = mounted.collect();
-        if mounted.iter().any(|path| below("media", path).is_some()) {
-            notes.push("Its media folder starts empty, in its own volume. `--media PATH` uses a disk or a NAS instead.".into());
-        }
+        notes.extend(media_note(choices.media.as_ref(), &access, &mounted).map(str::to_owned));
         let (lines, secrets) = (vec![format!("compose: ./{name}")], BTreeMap::new());
         let mut project = Self { files, mounted, lines, secrets, demands: access.demands, notes };
         project.add_site(entry, choices, &mut substitution)?;
@@ -144,6 +142,17 @@ impl NewProject {
     }
 }
 
+fn media_note(media: Option<&MediaChoice>, access: &HostAccess, mounted: &[String]) -> Option<&'static str> {
+    match media {
+        None => mounted.iter().any(|path| below("media", path).is_some()).then_some(
+            "Its media folder starts empty, in its own volume. `--media PATH` uses a disk, a NAS or a shared folder instead.",
+        ),
+        Some(_) if !access.uses_media => Some("It has no media folder, so `--media` has no effect."),
+        Some(media) if media.is_shared => Some("Its backup leaves out the shared folder, which needs its own."),
+        Some(_) => Some("Its media, including what you upload there, are neither replicated nor backed up."),
+    }
+}
+
 fn free_port(wanted: u16, taken: &BTreeSet<u16>) -> u16 {
     let next = if wanted < 1024 { wanted + PORT_STEP } else { wanted };
     [wanted].into_iter().chain(next..=u16::MAX).find(|port| !taken.contains(port)).unwrap_or(wanted)
@@ -189,6 +198,11 @@ fn of_runtipi(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
         (Some(site), port) => format!("{site}:{port}"),
         (None, _) => std::net::SocketAddr::new(choices.home_address, port).to_string(),
     };
+    let media = match &choices.media {
+        Some(media) if is_rooted(&media.path) => media.path.clone(),
+        Some(media) => format!("../{}", media.path),
+        None => "./media".to_owned(),
+    };
     let mut substitution = Substitution::default();
     for (name, value) in [
         ("APP_ID", choices.name.as_str()),
@@ -203,7 +217,7 @@ fn of_runtipi(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
         ("LOCAL_DOMAIN", "lan"),
         ("INTERNAL_IP", &address),
         ("ROOT_FOLDER_HOST", "./runtipi"),
-        ("MEDIA_FOLDER", choices.media.as_deref().unwrap_or("./media")),
+        ("MEDIA_FOLDER", &media),
         ("TZ", &choices.time_zone),
     ] {
         substitution.set(name, value);

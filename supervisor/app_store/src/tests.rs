@@ -1,7 +1,7 @@
 //! Small stores in folders and archives, from an entry to the declaration that `apply` reads.
 
 use crate::download::archive_url;
-use crate::{AppChoices, NewFolder, NewProject, Store, StoreError};
+use crate::{AppChoices, MediaChoice, NewFolder, NewProject, Store, StoreError};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -204,7 +204,7 @@ fn taken_ports_move_and_media_stay_on_the_radiator() {
     let store = store_with(json!([]), &[(YAML, &compose)]);
     let choices = AppChoices {
         site: None,
-        media: Some("/mnt/nas".into()),
+        media: Some(MediaChoice { path: "/mnt/nas".into(), is_shared: false }),
         taken_ports: [443, 8100].into(),
         ..choices(&[])
     };
@@ -215,6 +215,18 @@ fn taken_ports_move_and_media_stay_on_the_radiator() {
         Vec::from_iter(declared(&project, store.path()).ports.iter().map(|port| port.published)),
         [8443, 8101]
     );
+}
+
+#[test]
+fn media_in_a_shared_folder_lead_to_its_volume() {
+    let compose = with_keys("volumes: [ '${ROOT_FOLDER_HOST}/media/films:/films' ]");
+    let store = store_with(json!([]), &[(YAML, &compose)]);
+    let media = Some(MediaChoice { path: "library".into(), is_shared: true });
+    let mut project = project(&store, &AppChoices { media, ..choices(&[]) }).unwrap();
+    assert!(project.demands.is_empty());
+    project.lines.last_mut().unwrap().push_str("\n  library: { folder: ./library }");
+    let service = declared(&project, store.path());
+    assert_eq!(Vec::from_iter(main_part(&service).shared_folders().map(|it| it.as_str())), ["library"]);
 }
 
 /// The entry with one more file, whose path the archive's writer does not check.

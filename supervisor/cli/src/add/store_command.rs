@@ -5,6 +5,7 @@ use super::home_file::HomeFile;
 use super::store_app::{NewApp, choices, free_name, print_origin, site_of};
 use super::stores::Stores;
 use crate::apply::{self, Consent, Proposal};
+use crate::arguments::refused;
 use crate::outcome::{Wait, all_run};
 use crate::output::{confirmed, print_line, table};
 use crate::question::answer;
@@ -17,10 +18,12 @@ use std::io::{IsTerminal, stdin};
 use std::path::{Path, PathBuf};
 use thermidor_api::store::StoreQuestion;
 use thermidor_api::{CommandError, client, request};
-use thermidor_app_store::{AppChoices, FormField, StoreEntry};
+use thermidor_app_data::origins::resolve;
+use thermidor_app_store::{AppChoices, FormField, MediaChoice, StoreEntry};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
-use thermidor_model::spec::app_paths::clean;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::spec::app_paths::{below, clean};
 
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Apps of a store")]
@@ -43,7 +46,7 @@ pub struct StoreFlags {
     /// An env file with answers. Use it for passwords.
     #[arg(long = "answers", value_name = "PATH")]
     answers_file: Option<PathBuf>,
-    /// A folder of the radiators with the app's media, such as a disk or a NAS.
+    /// The folder with the app's media: a disk or a NAS of the radiators, or a shared folder of home.yaml.
     #[arg(long, value_name = "PATH", value_parser = media_folder)]
     media: Option<String>,
     /// Allow what can make the app root on a radiator, such as Docker's socket. `--yes` does not allow that.
@@ -59,9 +62,19 @@ fn assignment(given: &str) -> Result<(String, String), &'static str> {
 }
 
 fn media_folder(given: &str) -> Result<String, &'static str> {
-    (given.starts_with('/') && !given.contains(':'))
-        .then(|| clean(given))
-        .ok_or("write an absolute path without a colon")
+    let whole = std::path::absolute(given).map_err(|_| "write an absolute path")?;
+    whole.to_str().filter(|whole| !whole.contains(':')).map(clean).ok_or("write a path without a colon")
+}
+
+/// Under `host:` a path in a shared folder would lead to its original on one machine, not to its volume.
+fn media_choice(path: &str, file: &Path, home: &HomeSpec) -> Result<MediaChoice, CommandError> {
+    let base = std::path::absolute(file).map_err(refused)?.join("..");
+    let apps = home.services.values().filter_map(|service| service.app.as_deref());
+    let shared = apps.filter(|app| app.is_folder).find_map(|app| {
+        let rest = below(&clean(&resolve(&base, &app.folder).to_string_lossy()), path)?;
+        Some(clean(&format!("{}/{rest}", app.folder)))
+    });
+    Ok(MediaChoice { is_shared: shared.is_some(), path: shared.unwrap_or_else(|| path.to_owned()) })
 }
 
 impl StoreFlags {
@@ -112,8 +125,8 @@ impl StoreFlags {
         let answers = self.answers(&entry, may_ask)?;
         let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;
         let (old, _) = apply::validate(file, &text)?;
-        let choices =
-            AppChoices { media: self.media.clone(), ..choices(name, site.clone(), answers, &old, &state)? };
+        let media = self.media.as_deref().map(|path| media_choice(path, file, &old)).transpose()?;
+        let choices = AppChoices { media, ..choices(name, site.clone(), answers, &old, &state)? };
         let app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
         self.ensure_consent(&app, consent)?;
 
