@@ -51,6 +51,12 @@ impl HostAccess {
             if let Some(media) = media.filter(|media| below(&media.path, path).is_some()) {
                 access.uses_media = true;
                 access.paths.extend((!media.is_shared).then(|| media.path.clone()));
+                if !media.is_shared && is_in_written_mount(app, path) {
+                    access.demands.insert(format!(
+                        "{}, which it could replace with a link to any path of the radiator",
+                        printable(path)
+                    ));
+                }
             } else if path.starts_with('/') {
                 access.paths.insert(path.clone());
                 access.demand_path(path);
@@ -74,6 +80,14 @@ impl HostAccess {
     fn demand_path(&mut self, path: &str) {
         self.demands.insert(format!("the radiator's {}", printable(path)));
     }
+}
+
+/// The engine follows links in the radiator's folders when it mounts them.
+fn is_in_written_mount(app: &AppSpec, path: &str) -> bool {
+    app.contents.values().any(|content| match &content.origin {
+        Origin::Path(outer) => !content.read_only && outer != path && below(outer, path).is_some(),
+        _ => false,
+    })
 }
 
 fn is_harmless(section: &str, key: &str, value: &Value) -> bool {

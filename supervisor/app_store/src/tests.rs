@@ -229,6 +229,17 @@ fn media_in_a_shared_folder_lead_to_its_volume() {
     assert_eq!(Vec::from_iter(main_part(&service).shared_folders().map(|it| it.as_str())), ["library"]);
 }
 
+#[test]
+fn a_host_mount_that_the_app_could_turn_into_a_link_needs_consent() {
+    let compose =
+        with_keys("volumes: [ '${ROOT_FOLDER_HOST}/media:/all', '${ROOT_FOLDER_HOST}/media/a:/a:ro' ]");
+    let store = store_with(json!([]), &[(YAML, &compose)]);
+    for (is_shared, count) in [(false, 1), (true, 0)] {
+        let media = Some(MediaChoice { path: "/mnt/nas".into(), is_shared });
+        assert_eq!(project(&store, &AppChoices { media, ..choices(&[]) }).unwrap().demands.len(), count);
+    }
+}
+
 /// The entry with one more file, whose path the archive's writer does not check.
 fn archive(store: &TempDir, path: &str, size: u64) -> Vec<u8> {
     let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast()));
