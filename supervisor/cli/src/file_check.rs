@@ -97,6 +97,9 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         "{name} has no errors{}",
         if differences.is_empty() { ", and no known differences from Docker Compose" } else { "" }
     ));
+    eprintln!(
+        "It was checked alone. Check your home.yaml to see the networks and folders it shares with other apps."
+    );
     Ok(())
 }
 

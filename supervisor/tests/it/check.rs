@@ -43,5 +43,19 @@ fn a_folder_a_compose_file_and_a_home_yaml_say_what_will_differ() {
     );
     write("home.yaml", "home: a\nradiators: { a: { heats: room, power: 9 } }\napps: { films: ./films }\n");
     assert!(check(&[], 0).contains("/mnt/films: outside the project"));
+    write(
+        "proxy.yaml",
+        "services: { a: { image: a } }\nnetworks: { default: { name: films_default, external: true } }\n",
+    );
+    write(
+        "home.yaml",
+        "home: a\nradiators: { a: { heats: room, power: 9 } }\n\
+         apps: { films: ./films, proxy: ./proxy.yaml, media: { folder: /mnt/films } }\n",
+    );
+    let said = check(&[], 0);
+    for words in ["the shared folder media: ", "the network films_default: "] {
+        assert!(said.contains(words), "{words}: {said}");
+    }
+    assert!(!said.contains("/mnt/films: "), "{said}");
     assert_eq!(fs::read_dir(dir.path().join("films")).unwrap().count(), 2, "it writes nothing");
 }

@@ -13,7 +13,10 @@ enum Deviation {
     WrittenFolder,
     ReadFolder,
     NamedVolume,
+    SharedFolder,
+    SharedNetwork,
     HostPath,
+    Device,
     HostNetwork,
     EngineSocket,
     Job,
@@ -25,10 +28,12 @@ impl Deviation {
         match self {
             Self::OutsideFolder => {
                 "outside the project, but copied into the app's volume, where other programs don't see it. For a media \
-                 disk or a NAS, list it under the app's `host:`"
+                 disk or a NAS, list it under the app's `host:`. To share it with other apps, add \
+                 `NAME: { folder: PATH }` under `apps:`"
             }
             Self::WrittenFolder => {
-                "the app writes to a copy in its replicated volume, so its files do not appear here"
+                "the app writes to a copy in its replicated volume, so its files do not appear here. Your edits arrive \
+                 with `thermidor apply`. `thermidor cp` copies files in and out, and feeds an inbox with `--move`"
             }
             Self::ReadFolder => {
                 "the app reads a copy in its volume, so an edit here has no effect before `thermidor apply`"
@@ -36,7 +41,14 @@ impl Deviation {
             Self::NamedVolume => {
                 "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has"
             }
-            Self::HostPath => "the app runs only on radiators that have this, and each has its own",
+            Self::SharedFolder => {
+                "copied into a volume of its own, which the app's backup leaves out. The apps that mount it move together"
+            }
+            Self::SharedNetwork => "the apps on it run on one radiator, and move together",
+            Self::HostPath => {
+                "the app runs only on radiators that have this. It is not replicated or backed up"
+            }
+            Self::Device => "the app runs only on radiators that have this device",
             Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
             Self::EngineSocket => {
                 "sees only the containers of its present radiator. Those that it creates do not move with it"
@@ -50,8 +62,12 @@ impl Deviation {
 /// One line for each kind of difference, which begins with the paths or parts that it concerns.
 pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
     let mut all: BTreeMap<Deviation, BTreeSet<String>> = BTreeMap::new();
+    let networks =
+        app.shared_networks().map(|name| (Deviation::SharedNetwork, format!("the network {name}")));
+    // The apps that mount a shared folder report it.
+    let contents = of_contents(app).filter(|_| !app.is_folder);
     for (kind, subject) in
-        of_contents(app).chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
+        contents.chain(networks).chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
         all.entry(kind).or_default().insert(subject);
     }
@@ -82,10 +98,13 @@ fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
     let flags = flags.into_iter().filter(|(_, applies)| *applies).map(|(kind, _)| (kind, name.clone()));
     let mounts = part.mounts.iter().filter_map(|mount| match &mount.source {
         MountSource::Host { path, .. } => Some((Deviation::HostPath, path.clone())),
+        MountSource::Shared { folder, .. } => {
+            Some((Deviation::SharedFolder, format!("the shared folder {folder}")))
+        }
         MountSource::EngineSocket => Some((Deviation::EngineSocket, name.clone())),
         _ => None,
     });
-    let devices = part.options.devices.iter().map(|device| (Deviation::HostPath, device.host.clone()));
+    let devices = part.options.devices.iter().map(|device| (Deviation::Device, device.host.clone()));
     let jobs = part.depends_on.iter().filter(|(_, dependency)| dependency.condition == Condition::Completed);
     flags.chain(mounts).chain(devices).chain(jobs.map(|(job, _)| (Deviation::Job, job.clone()))).collect()
 }
