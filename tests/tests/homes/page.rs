@@ -24,6 +24,7 @@ radiators:
   bureau: { heats: room, power: 50 }
   cave: { heats: room, power: 50 }
 notify: { heartbeat: \"http://127.0.0.1:9/sesame\" }
+stores: []
 ";
 
 fn soon(what: &str, is_so: impl Fn() -> bool) {
@@ -110,6 +111,10 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
         ("GET", "/system", admin),
         ("GET", "/edit", admin),
         ("POST", "/edit", admin),
+        ("GET", "/add", admin),
+        ("GET", "/add/{name}", admin),
+        ("POST", "/add/{name}", admin),
+        ("POST", r#"/do {"do":"add-app","order":{"id":"attic"},"apply":true}"#, admin),
         ("POST", "/invite", admin),
         ("POST", r#"/do {"do":"set-mode","mode":"home"}"#, heat),
         ("POST", r#"/do {"do":"set-mode","mode":"summer"}"#, admin),

@@ -151,7 +151,7 @@ fn only_the_admin_has_the_admins_buttons_and_each_shows_its_command() {
             let verb = |command: &str| command.split(' ').take(2).collect::<String>();
             assert!(shown == command || (has_fields && verb(&shown) == verb(&command)), "{page}: {form}");
         }
-        for place in ["/apps", "/backups", "/system", "/edit"] {
+        for place in ["/apps", "/backups", "/system", "/edit", "/add"] {
             assert!(page.role == Some(Admin) || !page.html.contains(&format!("href=\"{place}")), "{page}");
         }
     }
