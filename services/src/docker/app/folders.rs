@@ -145,7 +145,9 @@ pub(super) fn remove_holders(holders: &BTreeSet<(PathBuf, PathBuf)>) -> Result<(
         });
         removed.map_err(|e| epoch_file::files("remove", &root.join(path), e))?;
     }
-    clear_unmounted(root);
+    for root in holders.iter().map(|(root, _)| root).collect::<BTreeSet<_>>() {
+        clear_unmounted(root);
+    }
     Ok(())
 }
 
