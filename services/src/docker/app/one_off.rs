@@ -6,7 +6,7 @@ use super::folders::make_mountable;
 use super::label::{FoundPart, LABEL_ONE_OFF};
 use super::plan::{AppPlan, PartPlan};
 use super::wiring::{PartWiring, wire};
-use crate::docker::lifecycle::{demand_lease, not_prepared, planned_mounts};
+use crate::docker::lifecycle::{demand_lease, demand_mounted, not_prepared, planned_mounts};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use serde_json::{Value, json};
@@ -35,7 +35,12 @@ impl Engine {
         let starting = async {
             let found = self.inspect_named(&id).await?.ok_or_else(|| not_prepared(&shown))?;
             let (binds, files) = (planned_mounts(&found)?, plan.files.clone());
+            for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
+                demand_mounted(service, bind.mountpoint.as_deref())?;
+            }
+            let folders = self.lock_shared_folders(plan).await;
             blocking(move || make_mountable(&binds, &files)).await?;
+            drop(folders);
             let all = AttachContainerOptionsBuilder::default().stdin(true).stdout(true).stderr(true);
             let (client, all) = (self.client().await?, all.stream(true).detach_keys(DETACH_KEYS).build());
             let attaching = client.attach_container(&id, Some(all));

@@ -1,7 +1,7 @@
 //! Starts a person's command on the radiator that has its service.
 
 use crate::containers::Containers;
-use crate::{app_files, app_steps, image_versions, networks};
+use crate::{app_files, app_steps, image_versions, networks, shared_folders};
 use anyhow::{Context as _, anyhow, bail};
 use thermidor_api::CommandError;
 use thermidor_api::command_stream::{CommandOrder, CommandPlace};
@@ -84,6 +84,16 @@ fn awaited(
     if let Some(why) = state.blocked_by_restore(app).or(state.blocked_by_update(app)) {
         return Ok(Some(format!("{app} {why}")));
     }
+    let folders = state.declared_app(app).map(|app| app.shared_folders()).unwrap_or_default();
+    if let Some(folder) = folders.into_iter().find(|folder| state.overrides.stopped.contains(*folder)) {
+        bail!(
+            CommandError::new(format!("{app} needs the shared folder {folder}, which is stopped"))
+                .with_hint(format!("run `thermidor service start {folder}`"))
+        );
+    }
+    if let Some(words) = state.awaited_folder_text(app) {
+        return Ok(Some(format!("{app} {words}")));
+    }
     let volume = state.volumes.get(app.as_str()).context("it has no volume")?;
     containers.follow_apps();
     let may_run = may_run(containers, app, epoch) && state.is_held(app);
@@ -108,9 +118,10 @@ fn awaited(
     }
 }
 
-/// Whether the app is to run here in this epoch, and is not being stopped.
+/// Whether the app is to run here in this epoch, has its shared folders, and is not being stopped.
 fn may_run(containers: &Containers, app: &ServiceName, epoch: u64) -> bool {
     app_steps::is_wanted(containers, app, epoch)
+        && shared_folders::are_open(containers, app)
         && containers.shared.lock().apps.run(app).is_some_and(|run| !run.is_stopping())
 }
 
@@ -132,6 +143,7 @@ async fn one_off(
     if app_steps::running_parts(containers, app).is_empty() {
         app_files::deliver(containers, app).await?;
     }
+    shared_folders::before_start(containers, app).await?;
     networks::before_start(containers).await;
     containers.register_container(app, epoch).await.context("registering the app with the guard")?;
     containers.shared.lock().note_start(app);
