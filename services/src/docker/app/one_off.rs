@@ -103,7 +103,12 @@ impl Engine {
             let hosts = subnets.flat_map(|(subnet, gateway)| subnet.hosts().filter(move |it| *it != gateway));
             let full = || EngineError::Unfit(format!("the network {} has no free address", endpoint.network));
             let free = || hosts.filter(|address| !taken.contains(address)).last().ok_or_else(full);
-            let ipv4_address = endpoint.attachment.ipv4_address.is_some().then(free).transpose()?;
+            // Only the engine knows the addresses of other apps, and its range has none that are fixed.
+            let is_shared = networks
+                .iter()
+                .any(|(key, it)| it.id == endpoint.network_id && plan.shared_name(key).is_some());
+            let is_fixed = endpoint.attachment.ipv4_address.is_some() && !is_shared;
+            let ipv4_address = is_fixed.then(free).transpose()?;
             endpoint.attachment = Attachment { ipv4_address, ..Attachment::default() };
         }
         Ok(wiring)
