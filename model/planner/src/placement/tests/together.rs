@@ -276,16 +276,6 @@ fn thirty_apps_fail_over_together() {
         });
         home.demand_w = [(SALON, 30.0), (BUREAU, 10.0), (CAVE, 20.0)].into();
         home.run(5_000);
-        eprintln!(
-            "TIME {count} {:?}",
-            (0..300)
-                .map(|_| {
-                    let t = std::time::Instant::now();
-                    home.plan();
-                    t.elapsed()
-                })
-                .min()
-        ); //TMP
         unplug(&mut home);
         home.run(5_000);
         assert_eq!((places(&home), starts(&home)), ("c".repeat(count), 2 * count as u64));
