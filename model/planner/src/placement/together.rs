@@ -26,15 +26,23 @@ pub(super) struct Site {
 pub(super) fn sites<'a>(view: &View<'a>, moving: &mut bool) -> BTreeMap<&'a ServiceName, Site> {
     let mut all = BTreeMap::new();
     for group in &view.groups {
-        let present = site::present(view, group);
+        let counted = counted_for_site(view, group);
+        let present = site::present(view, &counted);
         let site = requested(view, group)
-            .or_else(|| forced(view, group, present))
+            .or_else(|| forced(view, &counted, present))
             .or_else(|| Some(for_heat(view, group, present?, *moving)));
         let Some(site) = site else { continue };
         *moving |= present.is_some_and(|node| node != site.node);
         all.extend(group.iter().map(|app| (*app, site.clone())));
     }
     all
+}
+
+/// A command on a stopped app must not move the apps that run. Folders that no other app uses follow it.
+fn counted_for_site<'a>(view: &View<'_>, group: &[&'a ServiceName]) -> Vec<&'a ServiceName> {
+    let mut started = group.to_vec();
+    started.retain(|app| !view.state.overrides.stopped.contains(*app));
+    if started.iter().all(|app| view.state.is_shared_folder(app)) { group.to_vec() } else { started }
 }
 
 /// What is in the way of a person's `move`, and whether it may pass.

@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use crate::placement::{MoveObstacle, move_obstacle};
+use thermidor_model::app_hold::AppHold;
 use thermidor_model::host_needs::lack_words;
 use thermidor_model::spec::{AppNetwork, AppSpec, HomeSpec, MountSource, PartMount, PartSpec, ServiceSpec};
 use thermidor_model::state::Off;
@@ -202,6 +203,21 @@ fn one_app_holds_back_a_move_by_choice_but_no_failover() {
             "ssss",
             0,
         ),
+    ]);
+}
+
+#[test]
+fn a_command_on_a_stopped_app_moves_none_that_run() {
+    fn hold_hub(home: &mut Home, without_stick: &[NodeId]) {
+        home.apply(Command::SetStopped { service: service("hub"), stopped: true });
+        hub_lacks_its_stick(home, without_stick);
+        home.run(5_000);
+        let hold = AppHold { app: service("hub"), holder: CAVE, parts: [].into() };
+        home.apply(Command::HoldApp { id: 7, hold });
+    }
+    check(&[
+        ("it can join the others", |h| hold_hub(h, &[]), "ssss", 1),
+        ("it can only be elsewhere", |h| hold_hub(h, &[SALON, CAVE]), "sbss", 1),
     ]);
 }
 
