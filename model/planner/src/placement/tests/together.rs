@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use crate::placement::{MoveObstacle, move_obstacle};
+use thermidor_model::app_hold::AppHold;
 use thermidor_model::host_needs::lack_words;
 use thermidor_model::spec::{AppNetwork, AppSpec, HomeSpec, MountSource, PartMount, PartSpec, ServiceSpec};
 use thermidor_model::state::Off;
@@ -206,6 +207,21 @@ fn one_app_holds_back_a_move_by_choice_but_no_failover() {
 }
 
 #[test]
+fn a_command_on_a_stopped_app_moves_none_that_run() {
+    fn hold_hub(home: &mut Home, without_stick: &[NodeId]) {
+        home.apply(Command::SetStopped { service: service("hub"), stopped: true });
+        hub_lacks_its_stick(home, without_stick);
+        home.run(5_000);
+        let hold = AppHold { app: service("hub"), holder: CAVE, parts: [].into() };
+        home.apply(Command::HoldApp { id: 7, hold });
+    }
+    check(&[
+        ("it can join the others", |h| hold_hub(h, &[]), "ssss", 1),
+        ("it can only be elsewhere", |h| hold_hub(h, &[SALON, CAVE]), "sbss", 1),
+    ]);
+}
+
+#[test]
 fn leases_that_end_one_after_the_other_lead_to_one_radiator() {
     let mut home = settled(3);
     unplug(&mut home);
@@ -276,16 +292,6 @@ fn thirty_apps_fail_over_together() {
         });
         home.demand_w = [(SALON, 30.0), (BUREAU, 10.0), (CAVE, 20.0)].into();
         home.run(5_000);
-        eprintln!(
-            "TIME {count} {:?}",
-            (0..300)
-                .map(|_| {
-                    let t = std::time::Instant::now();
-                    home.plan();
-                    t.elapsed()
-                })
-                .min()
-        ); //TMP
         unplug(&mut home);
         home.run(5_000);
         assert_eq!((places(&home), starts(&home)), ("c".repeat(count), 2 * count as u64));
