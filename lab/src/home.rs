@@ -99,6 +99,13 @@ pub struct Replica {
 }
 
 impl Status {
+    /// CI cuts long lines.
+    fn lines(&self) -> String {
+        let Self { quorum, leader, address, radiators, services, volumes, warnings, .. } = self;
+        format!("quorum: {quorum}, {leader:?}, {address:?}\n{radiators:?}\n{services:?}\n{volumes:?}\n{warnings:?}")
+            .replace(" { name: ", "\n  { name: ")
+    }
+
     pub fn service(&self, name: &str) -> Option<&Service> {
         self.services.iter().find(|s| s.name == name)
     }
@@ -347,7 +354,7 @@ impl Home {
             Ok(done)
         });
         found.with_context(|| match &last {
-            Some(status) => format!("the last status was {status:?}"),
+            Some(status) => format!("waiting for {what}, the last status was\n{}", status.lines()),
             None => "the home returned no status".into(),
         })
     }

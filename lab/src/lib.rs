@@ -16,6 +16,7 @@ pub mod disk;
 pub mod freeze;
 mod gateway;
 pub mod held_mounts;
+mod hold;
 pub mod home;
 pub mod images;
 pub mod internet;
@@ -140,6 +141,9 @@ pub struct Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
+        if let Err(error) = self.hold_if_asked() {
+            eprintln!("can't keep the lab running: {error}");
+        }
         let checked = self.ensure_no_panic();
         if checked.is_ok() && !std::thread::panicking() {
             return;

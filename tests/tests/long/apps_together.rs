@@ -69,21 +69,6 @@ http.server.HTTPServer(('', 8000), Store).serve_forever()
 fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_together() -> Result<()> {
     let mut homes = FriendHomes::befriend(form_with_examples("apps-together", &MAISON)?)?;
     homes.set_terms("alpes", "lend: 160m")?;
-    for r in homes.home.lab.radiators() {
-        std::fs::write(
-            format!("/tmp/share-sh-{}", r.name()),
-            format!("{}\n{}\n{}\n", r.shell_command()?, r.dir().display(), homes.home.lab.floating()),
-        )?;
-    } //TMP
-    let x = scenario(&mut homes);
-    eprintln!("RESULT {x:?}");
-    while std::path::Path::new("/tmp/share-hold").exists() {
-        std::thread::sleep(std::time::Duration::from_secs(1));
-    }
-    x
-}
-fn scenario(homes: &mut FriendHomes) -> Result<()> {
-    //TMP
     let home = &homes.home;
     write_projects(home)?;
     declare_apps(home, &ENTRIES)?;
