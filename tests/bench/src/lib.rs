@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod app_folders;
 pub mod apps;
 pub mod backup;
 pub mod consensus;
@@ -42,6 +43,7 @@ pub const GROUPS: &[Group] = &[
     failover::GROUP,
     events::GROUP,
     apps::GROUP,
+    app_folders::GROUP,
     mail::GROUP,
     consensus::GROUP,
     volumes::GROUP,

@@ -1,11 +1,11 @@
 //! Living with an app's folders: edits, `cp`, an inbox, a restore by the container's path, and a media disk.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use std::fs;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, declare_apps, eventually, form_with_examples, in_part, in_projects, move_app,
-    wait_until_whole, write_project_file,
+    write_project_file,
 };
 use thermidor_tests::homes::friends::{FriendHomes, MAISON};
 use thermidor_tests::homes::recovery::wait_for_backup;
@@ -176,47 +176,5 @@ fn a_disk_is_left_where_it_is(home: &Home) -> Result<()> {
     declare(LINE)?;
     apply(home, &[])?;
     assert_eq!(eventually("the films", || in_part(home, "films", "web", "ls /media"))?, "a\nb");
-    Ok(())
-}
-
-#[test]
-#[ignore = "a measurement; it needs GNU time"]
-fn folders_of_many_files_are_measured() -> Result<()> {
-    let home = form_with_examples("apps-many-files", &MAISON[..2])?;
-    let radiator = &home.lab.radiators()[0];
-    write_project_file(&home, "many/compose.yaml", &one_mount("./data:/data"))?;
-    declare_apps(&home, &["many: { compose: ./apps/many, size: 4g }"])?;
-    for count in [10_000, 100_000] {
-        wait_until_whole(&home, "many")?;
-        let measure = |what: &str, words: String| {
-            let script = format!(
-                "/usr/bin/time -o /run/took -f '%e s, %M KiB' {} {words} >&2; cat /run/took",
-                thermidor_tests::program("thermidor")?.display()
-            );
-            let took = radiator.run("sh", &["-ec", &script])?;
-            println!("{count} files, {what}: {}", took.lines().last().context("no time")?);
-            anyhow::Ok(())
-        };
-        let write = |n: usize, text: &str| write_project_file(&home, &format!("many/{count}/{n}"), text);
-        (0..count).try_for_each(|n| write(n, &format!("{n:1000}")))?;
-        write_project_file(&home, "many/compose.yaml", &one_mount(&format!("./{count}:/data")))?;
-        let (apply, out) =
-            (format!("apply --yes {}", home_file(&home)), local(&home, &format!("out-{count}"))?);
-        measure("first apply", apply.clone())?;
-        wait_until_whole(&home, "many")?;
-        write(7, "edited")?;
-        measure("apply of one edit", apply)?;
-        measure("cp out", format!("cp many:/data {out}"))?;
-        measure("cp in", format!("cp {out} many:/data/again"))?;
-        let found = in_part(&home, "many", "web", "ls /data/again | wc -l; cat /data/again/7")?;
-        assert_eq!(found, format!("{count}\nedited"));
-        for pid in home.lab.radiators().iter().flat_map(|radiator| radiator.pids_of("run")) {
-            let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-            println!(
-                "{count} files, a daemon: {}",
-                status.lines().find(|it| it.starts_with("VmHWM")).context("no peak")?
-            );
-        }
-    }
     Ok(())
 }

@@ -67,7 +67,7 @@ http.server.HTTPServer(('', 8000), Store).serve_forever()
 
 #[test]
 fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_together() -> Result<()> {
-    let mut homes = FriendHomes::befriend(form_with_examples("apps-together", &MAISON)?)?;
+    let homes = FriendHomes::befriend(form_with_examples("apps-together", &MAISON)?)?;
     homes.set_terms("alpes", "lend: 160m")?;
     let home = &homes.home;
     write_projects(home)?;

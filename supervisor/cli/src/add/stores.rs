@@ -54,23 +54,27 @@ impl Stores {
     }
 
     pub fn entry(&self, id: &str) -> Result<StoreEntry, CommandError> {
+        let recipes = Recipe::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+        let mut known = Vec::from_iter(recipes.map(|it| it.get_name().to_owned()));
+        let guess = |known: &[String]| {
+            let known = || known.iter().map(String::as_str);
+            known()
+                .find(|name| name.starts_with(id))
+                .or(nearest(id, known()))
+                .map(|near| format!("did you mean `{near}`?"))
+        };
+        let mistyped = |error: CommandError, hint: String| CommandError { exit: 2, ..error.with_hint(hint) };
         for store in self.opened() {
-            if let Some(entry) = store?.entry(id)? {
+            let store = store.map_err(|error| match guess(&known) {
+                Some(hint) => mistyped(error.into(), hint),
+                None => error.into(),
+            })?;
+            if let Some(entry) = store.entry(id)? {
                 return Ok(entry);
             }
         }
-        let recipes = Recipe::value_variants()
-            .iter()
-            .filter_map(|it| Some(it.to_possible_value()?.get_name().to_owned()));
-        let known: Vec<String> = recipes.chain(self.search("")?.into_iter().map(|app| app.id)).collect();
-        let known = || known.iter().map(String::as_str);
-        let hint = match known().find(|name| name.starts_with(id)).or(nearest(id, known())) {
-            Some(near) => format!("did you mean `{near}`?"),
-            None => "`thermidor add --list` shows the apps".to_owned(),
-        };
-        Err(CommandError {
-            exit: 2,
-            ..CommandError::new(format!("no store has an app `{id}`; nothing was changed")).with_hint(hint)
-        })
+        known.extend(self.search("")?.into_iter().map(|app| app.id));
+        let hint = guess(&known).unwrap_or_else(|| "`thermidor add --list` shows the apps".to_owned());
+        Err(mistyped(CommandError::new(format!("no store has an app `{id}`; nothing was changed")), hint))
     }
 }

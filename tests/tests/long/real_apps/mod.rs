@@ -123,6 +123,10 @@ fn edit_a_setting(home: &Home, guide: &Guide) -> Result<()> {
     shows(home, guide, guide.show_setting, &["first-setting"])?;
     edit(home, guide, guide.settings_file, "first-setting", "second-setting")?;
     apply(home, "")?;
+    if guide.app == "contacts" {
+        // Radicale reads its settings only when it starts.
+        thermidor(home, &["restart", guide.app])?;
+    }
     eventually("the new setting", || shows(home, guide, guide.show_setting, &["second-setting"]))
 }
 

@@ -1,0 +1,106 @@
+//! `folders`: `apply` and `cp` at the usual size and at ten times that.
+
+use super::figures::{Bound, Figure};
+use super::{BenchEnvironment, Group};
+use crate::vault::peak_mib;
+use anyhow::{Context, Result, ensure};
+use std::time::Instant;
+use thermidor_lab::home::Home;
+use thermidor_tests::homes::apps::{
+    eventually, form_with_examples, in_part, in_projects, wait_until_whole, write_project_file,
+};
+
+pub const GROUP: Group = Group {
+    name: "folders",
+    about: "apply and cp with 100,000 files and with 30 apps, compared with a tenth of that",
+    figures: &[
+        "files_first_apply",
+        "files_edit",
+        "files_cp_out",
+        "files_cp_in",
+        "files_command_rss",
+        "files_daemon_rss",
+        "apps_first_apply",
+        "apps_edit",
+        "apps_command_rss",
+        "apps_daemon_rss",
+    ],
+    chosen_by: None,
+    run: measure,
+};
+
+/// Commands are given on the first.
+const RADIATORS: [&str; 2] = ["salon", "bureau"];
+const COMPOSE: &str = "services:
+  web: { image: 'python:3.11-slim', init: true, command: sleep infinity, volumes: [ './data:/data' ] }
+";
+
+fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let at = |times: usize| {
+        anyhow::Ok([costs(ground, 1, 10_000 * times)?, costs(ground, 3 * times, 10)?].concat())
+    };
+    let figure = |(&name, (usual, large)): (&&'static str, (f64, f64))| {
+        let figure = match name.ends_with("_rss") {
+            true => Figure::new(name, "MiB", large, vec![large]),
+            false => Figure::new(name, "s", large, vec![large]).with_goal(Bound::RatioAtMost(10.0)),
+        };
+        figure.with_baseline("a tenth", usual, vec![usual])
+    };
+    Ok(GROUP.figures.iter().zip(at(1)?.into_iter().zip(at(10)?)).map(figure).collect())
+}
+
+/// The seconds of each step in a new home, then the peak memory of the commands and of the daemons. Only a single app is
+/// copied with `cp`.
+fn costs(ground: &BenchEnvironment, apps: usize, files: usize) -> Result<Vec<f64>> {
+    let home = form_with_examples(&format!("bench-folders-{}", apps * files), &RADIATORS)?;
+    let local = |path| anyhow::Ok(in_projects(&home, path)?.display().to_string());
+    let (file, out, peak) = (local("home.yaml")?, local("out")?, local("peak")?);
+    let (mut all, mut command_mib) = (Vec::new(), 0_f64);
+    let mut timed = |words: &[&str]| {
+        let (program, began) = (ground.thermidor.to_string_lossy(), Instant::now());
+        let arguments = [&["--format=%M", "--output", &peak, &program], words].concat();
+        home.lab.radiator(RADIATORS[0])?.run("time", &arguments)?;
+        all.push(began.elapsed().as_secs_f64());
+        ground.log(format!("{apps} × {files} files, {}: {:.1?}", words[0], began.elapsed()));
+        command_mib = command_mib.max(std::fs::read_to_string(&peak)?.trim().parse::<f64>()? / 1024.0);
+        anyhow::Ok(())
+    };
+    let names = write_projects(&home, apps, files)?;
+    let shell = |app: &str, script| eventually("the app", || in_part(&home, app, "web", script));
+    timed(&["apply", &file])?;
+    for name in &names {
+        wait_until_whole(&home, name)?;
+        write_project_file(&home, &format!("{name}/data/7"), "edited")?;
+    }
+    timed(&["apply", &file])?;
+    for name in &names {
+        ensure!(shell(name, "cat /data/7")? == "edited", "{name} lacks the edit");
+    }
+    if let [name] = &names[..] {
+        timed(&["cp", &format!("{name}:/data"), &out])?;
+        timed(&["cp", &out, &format!("{name}:/data/again")])?;
+        ensure!(shell(name, "ls /data/again | wc -l")? == files.to_string(), "files are missing");
+    }
+    let daemons = home.lab.radiators().iter().flat_map(|radiator| radiator.pids_of("run"));
+    let peaks = daemons.map(peak_mib).collect::<Result<Vec<_>>>()?;
+    all.extend([command_mib, peaks.into_iter().reduce(f64::max).context("no daemon runs")?]);
+    Ok(all)
+}
+
+/// Each file has 1,000 bytes. Returns the names of the apps.
+fn write_projects(home: &Home, apps: usize, files: usize) -> Result<Vec<String>> {
+    let names = Vec::from_iter((0..apps).map(|number| format!("app{number}")));
+    let radiators = RADIATORS.map(|name| format!("{name}: {{ heats: room, power: 250 }}")).join(", ");
+    let mut lines = vec![format!("home: maison\nradiators: {{ {radiators} }}\napps:")];
+    for name in &names {
+        lines.push(format!(
+            "  {name}: {{ compose: ./{name}, size: {} }}",
+            if apps == 1 { "4g" } else { "64m" }
+        ));
+        write_project_file(home, &format!("{name}/compose.yaml"), COMPOSE)?;
+        (0..files)
+            .try_for_each(|n| write_project_file(home, &format!("{name}/data/{n}"), &format!("{n:1000}")))?;
+    }
+    write_project_file(home, "home.yaml", &lines.join("\n"))?;
+    Ok(names)
+}
