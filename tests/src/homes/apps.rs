@@ -1,7 +1,7 @@
 //! Homes that run the projects of `examples/apps/`, and what a person does with them.
 
 use crate::programs::pinned_program;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -87,13 +87,24 @@ pub fn wait_until_whole(home: &Home, app: &str) -> Result<()> {
     home.wait(APP_PATIENCE_S, &format!("{app} to run, in sync everywhere"), is_whole).map(drop)
 }
 
-/// Moves an app unless it is there already, and waits until it runs there.
+/// Moves an app unless it is there already, and waits until it runs there. On a busy machine a stall can end the new lease
+/// during the start; the app then fails over, and is moved once more.
 pub fn move_app(home: &Home, app: &str, to: &str) -> Result<()> {
-    wait_until_whole(home, app)?;
-    if radiator_of(home, app)?.name() != to {
+    let epoch = |status: &Status| status.service(app).map_or(0, |service| service.epoch);
+    for _ in 0..2 {
+        wait_until_whole(home, app)?;
+        let before = home.wait(APP_PATIENCE_S, &format!("{app} to run"), |s| s.runs_on(app).is_some())?;
+        if before.runs_on(app) == Some(to) {
+            return Ok(());
+        }
         home.run_here(&["move", app, to])?;
+        let is_over = |s: &Status| s.runs_on(app).is_some_and(|on| on == to || epoch(s) > epoch(&before) + 1);
+        if home.wait(APP_PATIENCE_S, &format!("{app} to run on {to}"), is_over)?.runs_on(app) == Some(to) {
+            return Ok(());
+        }
+        home.run_here(&["events"])?;
     }
-    home.wait(APP_PATIENCE_S, &format!("{app} to run on {to}"), |s| s.runs_on(app) == Some(to)).map(drop)
+    bail!("{app} has failed over twice while it was moving to {to}")
 }
 
 pub fn container_of(app: &str, part: &str) -> String {

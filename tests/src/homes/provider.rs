@@ -38,7 +38,7 @@ impl ProviderHome {
 
     /// The same with clocks that [`Self::set_clocks`] can set.
     pub fn form_with_clocks(test: &str) -> Result<Self> {
-        Self::form_on(test, Options { own_clocks: true, ..crate::options(&home_images())? }, &[])
+        Self::form_on(test, Options { own_clocks: true, ..crate::options(&home_images())? }, &["--slow", "4"])
     }
 
     fn form_on(test: &str, options: Options, init: &[&str]) -> Result<Self> {
