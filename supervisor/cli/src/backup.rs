@@ -12,9 +12,9 @@ use thermidor_api::format::bytes;
 use thermidor_api::states::BackupState;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
 use thermidor_model::backup::{HOME_ITSELF, Subject};
 use thermidor_model::name::HomeName;
+use thermidor_model::{ServiceName, State};
 
 /// How often the progress is read.
 const LOOK: Duration = Duration::from_millis(500);
@@ -180,9 +180,18 @@ fn order(
     task: BackupTask,
 ) -> Result<(), CommandError> {
     let subject = service.map(subject).transpose()?;
+    let state: State = client::ask(paths, request::State)?;
+    let spec = state.spec().filter(|_| to.as_ref().is_none_or(|place| state.is_spread(place)));
+    let mut unusable = spec.map(|spec| crate::spread_friends::unusable(spec, &state)).unwrap_or_default();
+    unusable.retain(|(name, _)| service.is_none_or(|wanted| wanted == name.as_str()));
+    unusable.iter().for_each(|(_, words)| eprintln!("warning: {words}"));
     let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to, task })?;
     eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
-    let mut failed = Vec::new();
+    let spread = HomeName::spread();
+    unusable
+        .retain(|(name, _)| !ordered.pairs.iter().any(|it| it.0 == name.as_str() && it.1 == spread.as_str()));
+    let mut failed = Vec::from_iter(unusable.iter().map(|(name, _)| format!("{name} at {spread}")));
+    failed.dedup();
     for (subject, friend, at_ms) in &ordered.pairs {
         match wait(paths, subject, friend, *at_ms, false)? {
             (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {

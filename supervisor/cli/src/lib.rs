@@ -66,6 +66,7 @@ mod service_control;
 mod show;
 mod simulate;
 mod snapshots;
+mod spread_friends;
 mod status_screen;
 mod system;
 mod terminal;

@@ -112,6 +112,9 @@ fn set_vault(home: &Home, friend: &str, verb: &str) -> Result<()> {
 
 fn first_backup(home: &Home) -> Result<()> {
     write_note(home, "first")?;
+    home.apply(&maison_yaml("    backup: { every: 12h, spread: [alpes, plaine, lac, port, coline] }\n"))?;
+    let said = home.expect_refusal_on("salon", &["backup", "run", "notes"])?;
+    ensure!(said.contains("names coline, which is not a confirmed friend"), "{said}");
     home.apply(&maison_yaml(&format!(
         "    backup: {{ every: 12h, retry: 5s, spread: [{}] }}\n",
         FRIENDS.join(", ")

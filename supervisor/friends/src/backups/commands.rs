@@ -283,6 +283,17 @@ fn wanted(
         let friends = wish.friends.iter().filter(|friend| to.is_none_or(|to| *friend == to));
         pairs.extend(friends.map(|friend| (wish.subject.clone(), friend.clone())));
     }
+    if let Some(place) = to.filter(|_| pairs.is_empty()) {
+        if declared(state).any(|(_, spec)| spec.spread.contains(place)) {
+            let text = format!("{place} keeps shares, which go to all of their friends at once");
+            return Err(CommandError::advised(text, ": ", "write `--to spread`"));
+        }
+        if state.is_spread(place) {
+            return Err(CommandError::new(
+                "there is no such backup whose friends in `spread:` are all paired",
+            ));
+        }
+    }
     if pairs.is_empty() {
         return Err(CommandError::advised(
             "there is nothing to back up: no service has a `backup:` to a confirmed friend that lends space",
