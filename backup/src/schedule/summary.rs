@@ -7,6 +7,7 @@ use crate::vault::TransferLimits;
 use std::collections::BTreeMap;
 use thermidor_model::name::HomeName;
 use thermidor_model::problem::marked_command;
+use thermidor_model::spread::SpreadRecord;
 
 /// How long a friend of a spread backup is named after it has lost or changed something, in ms.
 const FAULT_SHOWN: u64 = 30 * DAY;
@@ -21,6 +22,8 @@ pub struct BackupSummary {
     pub untried: bool,
     /// Whether a spread backup bears no more loss.
     pub fragile: bool,
+    /// What a spread backup bears, and what is wrong with its friends.
+    pub spread: Option<String>,
     /// Friends whose last task failed.
     pub failing: Vec<HomeName>,
     /// Whether a person has to solve a failure.
@@ -80,23 +83,13 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
             text += &format!("; {run} tries again at once");
         }
     }
-    let mut fragile = false;
-    for spread in wish.friends.iter().filter_map(|friend| of(friend)?.spread.as_deref()) {
-        text += &format!("; spread: {}", spread.describe());
-        fragile |= spread.bears.is_some_and(|bears| bears < 1);
-        for (friend, holder) in spread.present_holders() {
-            text.extend(spread.shortcoming(holder).map(|what| format!("; {friend} {what}")));
-            person |= holder.trouble.as_ref().is_some_and(|trouble| trouble.passes == FailureEnds::ByAPerson);
-            if let Some((at, what)) =
-                holder.fault.as_ref().filter(|(at, _)| now.saturating_sub(*at) < FAULT_SHOWN)
-            {
-                text += &format!(
-                    "; {} ago it was found that {friend} {what}",
-                    duration_text(now.saturating_sub(*at))
-                );
-            }
-        }
-    }
+    let record = wish.friends.iter().find_map(|friend| of(friend)?.spread.as_deref());
+    let fragile = record.and_then(|spread| spread.bears).is_some_and(|bears| bears < 1);
+    let mut troubles =
+        record.into_iter().flat_map(|it| it.present_holders()).flat_map(|(_, holder)| &holder.trouble);
+    person |= troubles.any(|trouble| trouble.passes == FailureEnds::ByAPerson);
+    let spread = record.map(|record| spread_text(record, now));
+    text.extend(spread.iter().map(|words| format!("; spread: {words}")));
     let late = late && !wish.friends.is_empty();
     let mut untried = false;
     for friend in &wish.friends {
@@ -108,7 +101,23 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
         untried |= is_bad;
         text += &format!("; {words}");
     }
-    BackupSummary { age, late, untried, fragile, failing, person, text }
+    BackupSummary { age, late, untried, fragile, spread, failing, person, text }
+}
+
+fn spread_text(spread: &SpreadRecord, now: u64) -> String {
+    let mut text = spread.describe();
+    for (friend, holder) in spread.present_holders() {
+        text.extend(spread.shortcoming(holder).map(|what| format!("; {friend} {what}")));
+        if let Some((at, what)) =
+            holder.fault.as_ref().filter(|(at, _)| now.saturating_sub(*at) < FAULT_SHOWN)
+        {
+            text += &format!(
+                "; {} ago it was found that {friend} {what}",
+                duration_text(now.saturating_sub(*at))
+            );
+        }
+    }
+    text
 }
 
 fn times_text(count: u32) -> String {

@@ -213,6 +213,9 @@ pub struct ServiceBackupStatus {
     /// Whether a spread backup bears no more loss.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fragile: bool,
+    /// The part of `text` about a spread backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread: Option<String>,
     pub text: String,
 }
 
@@ -231,6 +234,7 @@ impl ServiceBackupStatus {
             person: stands.person,
             untried: stands.untried,
             fragile: stands.fragile,
+            spread: stands.spread,
             text: stands.text,
         }
     }

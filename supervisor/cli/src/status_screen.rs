@@ -215,6 +215,11 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
             waits.then(|| format!("The heater of {} waits: the house is at `energy.limit`.", line.name)),
         );
     }
+    for backup in home.backups.iter().filter(|it| !it.is_warning()) {
+        notes.extend(
+            backup.spread.iter().map(|words| format!("The backup of {} is spread: {words}.", backup.subject)),
+        );
+    }
     notes.extend(crate::heat_text::power_notes(&home.radiators, now));
     let starting = home.services.iter().filter(|line| Condition::of(home, line) == Condition::Starting);
     notes.extend(

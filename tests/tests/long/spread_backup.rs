@@ -139,11 +139,16 @@ fn first_backup(home: &Home) -> Result<()> {
     Ok(())
 }
 
+/// Without its line breaks.
+fn plain_status(home: &Home) -> Result<String> {
+    Ok(Vec::from_iter(home.run_on("salon", &["status"])?.split_whitespace()).join(" "))
+}
+
 fn one_friend_is_away(home: &Home) -> Result<()> {
     set_vault(home, "lac", "stop")?;
     write_note(home, "second")?;
     home.run_on("salon", &["backup", "run", "notes"])?;
-    let status = json_output(home, "salon", &["status", "-o", "json"])?["backups"].to_string();
+    let status = plain_status(home)?;
     ensure!(status.contains("the worst pack bears 1 more loss; lac is not available"), "{status}");
     set_vault(home, "lac", "start")?;
     wait_for_spread(home, "salon", "lac to be filled by itself", is_whole)
@@ -162,6 +167,7 @@ fn a_friend_damages_its_shares(home: &Home) -> Result<()> {
         is_whole(line, spread) && named.map(|friend| &friend.friend).eq(["port"])
     })?;
     ensure!(std::fs::read(&share)? == intact, "the share is still damaged");
+    ensure!(plain_status(home)?.contains("it was found that port"), "the status does not name port");
     let events = home.run_on("salon", &["events"])?;
     ensure!(events.contains("port has not kept its part of the backup of notes"), "{events}");
     Ok(())
