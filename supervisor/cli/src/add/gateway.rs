@@ -17,7 +17,7 @@ use thermidor_services::recipe;
 use thermidor_yaml::NewKey;
 
 /// Those of mail and of the web.
-const USUAL_PORTS: [u16; 6] = [25, 80, 443, 465, 587, 993];
+const USUAL_PORTS: [u16; 7] = [25, 80, 443, 465, 587, 993, 4190];
 
 /// The flags that answer what `add gateway` would ask.
 #[derive(Debug, Default, PartialEq, Args)]

@@ -194,6 +194,10 @@ pub async fn accept_friend(
             "a home that has no friends yet can be renamed instead: write `home: NEW` and `formerly: {name}` in its \
              home.yaml, and apply it"
         )),
+        // A gateway answers for itself.
+        PairingError::Burnt | PairingError::Expired if addresses.iter().all(|address| !address.contains('/')) => {
+            refused(&e).with_hint("if that home is behind a gateway, first try the same code with ADDRESS/HOME")
+        }
         _ => refused(&e),
     })?;
     reached_at(&mut paired.friend.addresses, addresses);

@@ -6,12 +6,13 @@ use clap::Args;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
-use thermidor_model::State;
 use thermidor_model::gateway::MailGateway;
 use thermidor_model::mail::findings::CheckFinding;
 use thermidor_model::spec::HomeSpec;
+use thermidor_model::{ProblemCode, State};
 use thermidor_yaml::NewKey;
 
 const FLAG: &str = "--gateway";
@@ -77,10 +78,13 @@ pub fn wait_for_offer(paths: &Paths) -> Result<Option<MailGateway>, CommandError
         let state: State = client::ask(paths, request::State)?;
         match state.mail_gateway() {
             Some(MailGateway { name, receives: None, .. }) if began.elapsed() > ANSWER_MAX => {
-                return Err(CommandError::new(format!(
-                    "the gateway {name} has not answered, so no record was written"
-                ))
-                .with_hint("`thermidor status` shows why; then run this command again"));
+                let home: HomeStatus = client::ask(paths, request::Status)?;
+                let problem = home.problems.into_iter().find(|problem| problem.code == ProblemCode::Gateway);
+                let why =
+                    problem.map_or_else(|| format!("the gateway {name} has not answered"), |it| it.text);
+                return Err(CommandError::new(format!("the DNS does not lead to this home yet: {why}")).with_hint(format!(
+                    "run `thermidor add gateway` at {name}, or correct `gateway:` in home.yaml; then run this command again"
+                )));
             }
             Some(MailGateway { receives: None, .. }) => std::thread::sleep(LOOK_EVERY),
             known => return Ok(known),
