@@ -10,8 +10,9 @@ use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, declare_apps, eventually, form_with_examples, in_part, in_projects, radiator_of,
     request_page, wait_for_page, wait_until_whole, write_project_file,
 };
-use thermidor_tests::homes::friends::{FriendHomes, MAISON};
+use thermidor_tests::homes::friends::FriendHomes;
 use thermidor_tests::homes::recovery::wait_for_backup;
+use thermidor_tests::homes::three_radiators::RADIATORS;
 
 const PORT: u16 = 8090;
 const NAMES: [&str; 4] = ["media", "proxy", "player", "fetcher"];
@@ -67,7 +68,7 @@ http.server.HTTPServer(('', 8000), Store).serve_forever()
 
 #[test]
 fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_together() -> Result<()> {
-    let homes = FriendHomes::befriend(form_with_examples("apps-together", &MAISON)?)?;
+    let homes = FriendHomes::befriend(form_with_examples("apps-together", &RADIATORS)?)?;
     homes.set_terms("alpes", "lend: 160m")?;
     let home = &homes.home;
     write_projects(home)?;
@@ -85,7 +86,7 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
         "player-web-1"
     );
 
-    let second = MAISON
+    let second = RADIATORS
         .into_iter()
         .find(|name| *name != first && *name != home.current_radiator())
         .context("a third")?;

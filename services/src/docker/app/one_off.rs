@@ -134,6 +134,8 @@ fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {
     container.working_dir = command.working_dir.clone().or(container.working_dir.take());
     container.environment.extend(command.environment.clone());
     (options.tty, options.mac_address) = (command.has_terminal, None);
+    // The part's name must lead to the part, as in `pg_dump -h db`.
+    container.hostname = options.hostname.clone().unwrap_or_else(|| "one-off".to_owned());
     // A proxy that routes by labels must not find it.
     options.labels.clear();
     part
