@@ -33,7 +33,8 @@ impl Deviation {
             }
             Self::WrittenFolder => {
                 "the app writes to a copy in its replicated volume, so its files do not appear here. Your edits arrive \
-                 with `thermidor apply`. `thermidor cp` copies files in and out, and feeds an inbox with `--move`"
+                 with `thermidor apply`. `thermidor cp` copies files in and out, and feeds an inbox with `--move`. For \
+                 a library or a folder that other programs use, list it under the app's `host:`"
             }
             Self::ReadFolder => {
                 "the app reads a copy in its volume, so an edit here has no effect before `thermidor apply`"
@@ -51,10 +52,13 @@ impl Deviation {
             Self::Device => "the app runs only on radiators that have this device",
             Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
             Self::EngineSocket => {
-                "sees only the containers of its present radiator. Those that it creates do not move with it"
+                "sees only the containers of its present radiator, named thermidor.HOME.APP.PART. Those that it creates do \
+                 not move with it, and it must not replace the home's, as Watchtower would: use `thermidor update`"
             }
             Self::Job => "runs again after each move and failover",
-            Self::RestartPolicy => "restarts after a failure, even without `restart:`",
+            Self::RestartPolicy => {
+                "restarts after a failure. If it has completed, it runs again after each move and failover"
+            }
         }
     }
 }

@@ -171,8 +171,7 @@ fn named_volume(
         return None;
     }
     if is_external {
-        let sentence =
-            "these external volumes are part of the app's own: %; `thermidor import` brings their data";
+        let sentence = "these external volumes are part of the app's own: %; `thermidor import` brings their data. For one on a NAS, give its `driver_opts` in an override file instead";
         findings.sum_up(place, sentence, key);
     }
     // Two keys with the same `name:` are one volume.
