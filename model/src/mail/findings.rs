@@ -134,7 +134,9 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
             all.extend(facts.router.iter().map(|router| carrier_nat(facts.address, router)));
             all.extend(facts.incoming.iter().map(|greeting| incoming(line, facts.address, greeting)));
             let mut sending = match gateway {
-                Some(GatewayFacts { sender: Some(Ok(sender)), .. }) => of_sender(&line.hostname, sender),
+                Some(GatewayFacts { sender: Some(Ok(sender)), .. }) => {
+                    of_sender(&line.hostname, sender, GATEWAYS_PROVIDER)
+                }
                 Some(GatewayFacts { sender: Some(Err(why)), .. }) => {
                     vec![unchecked("reverse-name", "the gateway's reverse name", why)]
                 }
@@ -145,7 +147,10 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
                          name, so it lands in junk. Ask {name} for `sends: true`, or {USE_RELAY}"
                     ),
                 )],
-                _ => of_sender(&line.hostname, facts),
+                Some(GatewayFacts { receives: true, .. }) => {
+                    of_sender(&line.hostname, facts, GATEWAYS_PROVIDER)
+                }
+                _ => of_sender(&line.hostname, facts, "your internet provider"),
             };
             if line.relayed == Relayed::All {
                 sending = vec![good(
@@ -178,9 +183,12 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
     all
 }
 
-fn of_sender(hostname: &str, facts: &AddressFacts) -> Vec<CheckFinding> {
+const GATEWAYS_PROVIDER: &str = "the gateway's hoster or internet provider";
+
+/// `provider` owns the address.
+fn of_sender(hostname: &str, facts: &AddressFacts, provider: &str) -> Vec<CheckFinding> {
     let lists = facts.lists.iter().map(|(list, entry)| listed(list, facts.address, entry));
-    [reverse_name(hostname, facts), fixed_address(facts)].into_iter().chain(lists).collect()
+    [reverse_name(hostname, facts, provider), fixed_address(facts)].into_iter().chain(lists).collect()
 }
 
 fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> CheckFinding {
@@ -276,7 +284,7 @@ fn outgoing(line: &LineFacts) -> CheckFinding {
     }
 }
 
-fn reverse_name(hostname: &str, facts: &AddressFacts) -> CheckFinding {
+fn reverse_name(hostname: &str, facts: &AddressFacts, provider: &str) -> CheckFinding {
     let (key, address) = ("reverse-name", facts.address);
     let wrong = match &facts.reverse {
         Ok(Some((name, true))) if name == hostname => {
@@ -297,7 +305,7 @@ fn reverse_name(hostname: &str, facts: &AddressFacts) -> CheckFinding {
         Ok(None) => format!("{address} has no reverse name, so large providers refuse mail from here"),
         Err(why) => return unchecked(key, "the reverse name", why),
     };
-    problem(key, format!("{wrong}. Ask your internet provider to set it to {hostname}, or {USE_RELAY}"))
+    problem(key, format!("{wrong}. Ask {provider} to set it to {hostname}, or {USE_RELAY}"))
 }
 
 fn fixed_address(facts: &AddressFacts) -> CheckFinding {
