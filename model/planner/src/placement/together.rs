@@ -183,6 +183,12 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, why: &str)
         let why = wish.or(waits).map_or_else(|| why.to_owned(), |words| format!("it {words}"));
         return (vec![], format!("{name} stays on {here} with {others}: {why}"));
     }
+    if active != to && !view.answered_just_now(active) {
+        return (
+            vec![],
+            format!("{name} follows {others} to {there} once {here} answers or its lease has ended"),
+        );
+    }
     // Its port may be taken on both radiators.
     let follows_anyway = active != to && !is_well_here && case.feasible(to);
     let Some(found) = obstacle(view, name, to).filter(|_| !follows_anyway) else {
