@@ -3,7 +3,6 @@
 
 use crate::name::{NodeId, ServiceName};
 use crate::spec::PartName;
-use crate::state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -14,16 +13,4 @@ pub struct AppHold {
     pub holder: NodeId,
     /// The parts that run meanwhile although the app is stopped.
     pub parts: BTreeSet<PartName>,
-}
-
-impl State {
-    pub fn is_held(&self, app: &ServiceName) -> bool {
-        self.overrides.holds.values().any(|hold| hold.app == *app)
-    }
-
-    /// Of a stopped app, only the parts start that a hold names.
-    pub fn may_start_part(&self, app: &ServiceName, part: &str) -> bool {
-        !self.overrides.stopped.contains(app)
-            || self.overrides.holds.values().any(|hold| hold.app == *app && hold.parts.contains(part))
-    }
 }

@@ -1,11 +1,22 @@
-//! Begins and ends the holds on apps.
+//! The holds on apps in the state: how they begin and end, and what they allow.
 
 use super::{Applied, invalid};
 use crate::app_hold::AppHold;
 use crate::command::Outcome;
+use crate::name::ServiceName;
 use crate::state::{Phase, State};
 
 impl State {
+    pub fn is_held(&self, app: &ServiceName) -> bool {
+        self.overrides.holds.values().any(|hold| hold.app == *app)
+    }
+
+    /// Of a stopped app, only the parts start that a hold names.
+    pub fn may_start_part(&self, app: &ServiceName, part: &str) -> bool {
+        !self.overrides.stopped.contains(app)
+            || self.overrides.holds.values().any(|hold| hold.app == *app && hold.parts.contains(part))
+    }
+
     pub(super) fn hold_app(&mut self, id: u64, hold: &AppHold) -> Applied {
         let app = &hold.app;
         if self.declared_app(app).is_none() {

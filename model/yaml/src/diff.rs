@@ -1,6 +1,7 @@
 //! What `apply` would change, shown before it is done.
 
 mod apps;
+mod changes;
 mod gateway;
 pub(crate) mod heating;
 mod mail;
@@ -15,145 +16,18 @@ mod sites;
 mod value_text;
 mod volumes;
 
+pub use changes::{Change, Difference, Kind};
 pub use heating::unknown_to_a_member;
 use thermidor_model::spec::{
     Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec, exact_size_text, unknown_apps,
 };
 
 use mounts::{handed_on, hidden_files, mounts, unknown_subpath};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS, Subject};
 use thermidor_model::spec::units::{clock_text, duration_text, size_text};
 use thermidor_model::{Feature, ServiceName, State};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Kind {
-    Added,
-    Removed,
-    Changed,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
-    pub kind: Kind,
-    /// Path in the YAML: `volumes.mail.size`.
-    pub what: String,
-    /// The old value; empty if it is new.
-    pub from: String,
-    /// The new value; empty if it is removed.
-    pub to: String,
-    /// The effect on the home, if that is not obvious.
-    pub consequence: String,
-    /// Something is lost, although nothing is removed from the file.
-    pub loses: bool,
-}
-
-impl fmt::Display for Change {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let sign = match self.kind {
-            Kind::Added => '+',
-            Kind::Removed => '-',
-            Kind::Changed => '~',
-        };
-        write!(f, "{sign} {}", self.what)?;
-        match (self.from.as_str(), self.to.as_str()) {
-            ("", "") => {}
-            ("", to) => write!(f, ": {to}")?,
-            (from, "") => write!(f, ": {from}")?,
-            (from, to) => write!(f, ": {from} -> {to}")?,
-        }
-        if !self.consequence.is_empty() {
-            write!(f, "  ({})", self.consequence)?;
-        }
-        Ok(())
-    }
-}
-
-/// `Display` prints the changes, without the refusals.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Difference {
-    /// In the order of the YAML's sections.
-    pub changes: Vec<Change>,
-    /// Why it can't be applied; empty if it can.
-    pub refusals: Vec<String>,
-}
-
-impl fmt::Display for Difference {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_empty() {
-            return writeln!(f, "nothing changes");
-        }
-        for change in &self.changes {
-            writeln!(f, "{change}")?;
-        }
-        Ok(())
-    }
-}
-
-impl Difference {
-    pub fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.refusals.is_empty()
-    }
-
-    /// Whether to ask a person first: something is removed or lost, or an override would be cleared.
-    pub fn needs_consent(&self) -> bool {
-        self.changes.iter().any(|c| c.kind == Kind::Removed || c.loses)
-    }
-
-    fn add(&mut self, what: impl Into<String>, to: impl Into<String>, consequence: impl Into<String>) {
-        self.push(Kind::Added, what, String::new(), to, consequence);
-    }
-
-    fn remove(&mut self, what: impl Into<String>, from: impl Into<String>, consequence: impl Into<String>) {
-        self.push(Kind::Removed, what, from, String::new(), consequence);
-    }
-
-    fn push(
-        &mut self,
-        kind: Kind,
-        what: impl Into<String>,
-        from: impl Into<String>,
-        to: impl Into<String>,
-        consequence: impl Into<String>,
-    ) {
-        let (what, consequence) = (what.into(), consequence.into());
-        // The URL of a sensor or a plug may have a password.
-        let [from, to] =
-            [from.into(), to.into()].map(|text| thermidor_model::spec::masks::with_bare_urls(&text));
-        self.changes.push(Change { kind, what, from, to, consequence, loses: false });
-    }
-
-    /// Adds the change of a value by which something is lost.
-    fn lose(
-        &mut self,
-        what: impl Into<String>,
-        from: impl Into<String>,
-        to: impl Into<String>,
-        consequence: impl Into<String>,
-    ) {
-        self.push(Kind::Changed, what, from, to, consequence);
-        if let Some(change) = self.changes.last_mut() {
-            change.loses = true;
-        }
-    }
-
-    /// Compares one field, and adds a change if it differs.
-    fn field(&mut self, what: String, from: String, to: String, consequence: &str) {
-        if from == to {
-            return;
-        }
-        let kind = match (from.is_empty(), to.is_empty()) {
-            (true, _) => Kind::Added,
-            (_, true) => Kind::Removed,
-            _ => Kind::Changed,
-        };
-        self.push(kind, what, from, to, consequence);
-    }
-}
 
 /// Compares the present declaration with a new one, and with the home's state.
 pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Difference {

@@ -37,9 +37,8 @@ mod stand_in;
 mod subpath;
 mod test_restore;
 
-pub use app::attached::{AttachedCommand, CommandId, CommandOutput, UserCommand};
 pub use app::plan::{AppPlan, PartPlan};
-pub use app::trust::write_trusted_roots;
+pub use app::{attached, trust};
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
 pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
-use thermidor_services::docker::UserCommand;
+use thermidor_services::docker::attached::UserCommand;
 
 /// The longest message, bytes.
 pub const STREAM_MESSAGE_MAX: usize = 4 << 20;

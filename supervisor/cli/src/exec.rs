@@ -12,7 +12,8 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{ServiceName, State};
 use thermidor_raft::Identity;
-use thermidor_services::docker::{Engine, EngineConfig, UserCommand, podman_socket};
+use thermidor_services::docker::attached::UserCommand;
+use thermidor_services::docker::{Engine, EngineConfig, podman_socket};
 
 #[derive(Debug, Args)]
 pub struct ExecArgs {

@@ -13,7 +13,7 @@ use thermidor_model::mail::{checks, sts};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome, State};
 use thermidor_raft::Node;
-use thermidor_services::docker::write_trusted_roots;
+use thermidor_services::docker::trust::write_trusted_roots;
 use thermidor_services::recipe::acme_account::AcmeAccount;
 use thermidor_services::recipe::web_authority::{AUTHORITY_SECRET, WebAuthority};
 use thermidor_services::recipe::web_config;

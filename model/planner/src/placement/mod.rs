@@ -4,6 +4,7 @@
 //! second, so it proposes only what is due now. Every command names the epoch or set version it was computed from, so a
 //! repeated or late one is refused.
 
+mod action;
 mod explanation;
 mod failover;
 mod feasible;
@@ -21,6 +22,7 @@ mod together;
 mod view;
 mod volume_change;
 
+pub use action::Action;
 pub use floating_address::moves_with_address;
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;
@@ -32,21 +34,11 @@ pub use time::{
 pub(crate) use view::{principal, silence_ms};
 
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use thermidor_model::telemetry::Observed;
-use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State};
+use thermidor_model::{NodeId, RadiatorName, ServiceName, State};
 use time::DAY_MS;
 use view::View;
-
-/// Something for the leader to do.
-#[derive(Debug, Clone, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "a plan has few, and lives for one tick")]
-pub enum Action {
-    Propose(Command),
-    SetVoters(BTreeSet<NodeId>),
-    /// Hand leadership over to this voter.
-    TransferLeader(NodeId),
-}
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Plan {

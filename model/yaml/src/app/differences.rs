@@ -89,7 +89,9 @@ fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
             Origin::DockerVolume(_) => Deviation::NamedVolume,
             _ => return None,
         };
-        Some((kind, content.source_text(at)))
+        let source = content.source_text(at);
+        let is_bare = kind != Deviation::NamedVolume && !source.starts_with(['/', '.', '~']);
+        Some((kind, if is_bare { format!("./{source}") } else { source }))
     })
 }
 

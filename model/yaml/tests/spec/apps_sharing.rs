@@ -103,7 +103,7 @@ fn a_wrong_folder_is_refused_with_the_reason() {
         ("media: { folder: [ a ] }", "`apps.media.folder`"),
         ("media: { folder: }", "`apps.media.folder`"),
         (
-            "media: { folder: ./media, backup: { every: 1d, to: [ alpes ], while: paused } }",
+            "media: { folder: ./media, backup: { every: 24h, to: [ alpes ], while: paused } }",
             "backed up while its apps run",
         ),
     ] {

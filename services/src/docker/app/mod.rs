@@ -1,6 +1,6 @@
 //! Apps: several containers, their parts, that lie below one control group and count as one.
 
-pub(super) mod attached;
+pub mod attached;
 mod epochs;
 mod exec;
 mod folders;
@@ -18,7 +18,7 @@ mod shared;
 mod start;
 mod status;
 mod stop;
-pub(super) mod trust;
+pub mod trust;
 mod unnamed_volumes;
 mod wiring;
 

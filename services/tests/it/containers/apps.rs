@@ -17,9 +17,8 @@ use thermidor_model::spec::{
 };
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::testing::{box_volume, service_on};
-use thermidor_services::docker::{
-    AppPlan, CommandOutput, ContainerStatus, Engine, EngineError, ImageSource, UserCommand, cgroup_of,
-};
+use thermidor_services::docker::attached::{CommandOutput, UserCommand};
+use thermidor_services::docker::{AppPlan, ContainerStatus, Engine, EngineError, ImageSource, cgroup_of};
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
 use tokio::io::AsyncWriteExt;
 

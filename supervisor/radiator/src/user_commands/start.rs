@@ -9,7 +9,7 @@ use thermidor_model::app_start::PartState;
 use thermidor_model::reconcile::Device;
 use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::AttachedCommand;
+use thermidor_services::docker::attached::AttachedCommand;
 
 pub(super) enum CommandStart {
     Started(AttachedCommand),

@@ -6,7 +6,10 @@ use std::fs;
 use std::path::Path;
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
-use thermidor_tests::homes::apps::{eventually, form_with_examples, in_part, move_app, write_project_file};
+use thermidor_lab::{Lab, Options};
+use thermidor_tests::homes::apps::{
+    eventually, in_part, move_app, options_with_stand_ins, write_project_file,
+};
 use thermidor_tests::homes::page::{PageClient, link_path, page_command};
 
 /// It counts the roots that Python trusts, and fetches a page with them.
@@ -107,7 +110,13 @@ fn add_on_page(home: &Home) -> Result<()> {
 
 #[test]
 fn apps_of_a_store_run_share_a_name_by_paths_and_trust_the_home() -> Result<()> {
-    let home = form_with_examples("store", &["salon", "bureau"])?;
+    // Only with a router do the lab's containers reach another radiator, as they do with Docker's own rules.
+    let options = Options { routed: true, ..options_with_stand_ins()? };
+    let home = Home::new(
+        Lab::new(&format!("store-{}", std::process::id()), &["salon", "bureau"], options)?,
+        "salon",
+    );
+    home.form()?;
     write_entry(&home, "greeter", false)?;
     write_entry(&home, "rooted", true)?;
     let radiators = "{ salon: { heats: room, power: 250 }, bureau: { heats: room, power: 250 } }";

@@ -42,7 +42,8 @@ fn a_held_app_has_a_radiator_and_keeps_it_until_its_holder_is_gone() {
     home.apply(Command::HoldApp { id: 7, hold: AppHold { app: mail(), holder: CAVE, parts: [].into() } });
     home.run(5_000);
     assert!(!home.state.may_start_part(&mail(), "hub"));
-    home.deadly.insert(SALON, 9);
+    home.demand_w = [(SALON, 0.0), (BUREAU, 250.0), (CAVE, 0.0)].into();
+    home.now_ms += 3_600_000;
     home.run(5_000);
     assert_eq!(home.sentence(), "mail stays on salon: a command is using its volume");
     home.alive.remove(&CAVE);

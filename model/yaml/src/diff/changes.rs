@@ -1,0 +1,140 @@
+//! A list of changes, and how it is printed.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Added,
+    Removed,
+    Changed,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    pub kind: Kind,
+    /// Path in the YAML: `volumes.mail.size`.
+    pub what: String,
+    /// The old value; empty if it is new.
+    pub from: String,
+    /// The new value; empty if it is removed.
+    pub to: String,
+    /// The effect on the home, if that is not obvious.
+    pub consequence: String,
+    /// Something is lost, although nothing is removed from the file.
+    pub loses: bool,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = match self.kind {
+            Kind::Added => '+',
+            Kind::Removed => '-',
+            Kind::Changed => '~',
+        };
+        write!(f, "{sign} {}", self.what)?;
+        match (self.from.as_str(), self.to.as_str()) {
+            ("", "") => {}
+            ("", to) => write!(f, ": {to}")?,
+            (from, "") => write!(f, ": {from}")?,
+            (from, to) => write!(f, ": {from} -> {to}")?,
+        }
+        if !self.consequence.is_empty() {
+            write!(f, "  ({})", self.consequence)?;
+        }
+        Ok(())
+    }
+}
+
+/// `Display` prints the changes, without the refusals.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// In the order of the YAML's sections.
+    pub changes: Vec<Change>,
+    /// Why it can't be applied; empty if it can.
+    pub refusals: Vec<String>,
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_empty() {
+            return writeln!(f, "nothing changes");
+        }
+        for change in &self.changes {
+            writeln!(f, "{change}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Difference {
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty() && self.refusals.is_empty()
+    }
+
+    /// Whether to ask a person first: something is removed or lost, or an override would be cleared.
+    pub fn needs_consent(&self) -> bool {
+        self.changes.iter().any(|c| c.kind == Kind::Removed || c.loses)
+    }
+
+    pub(super) fn add(
+        &mut self,
+        what: impl Into<String>,
+        to: impl Into<String>,
+        consequence: impl Into<String>,
+    ) {
+        self.push(Kind::Added, what, String::new(), to, consequence);
+    }
+
+    pub(super) fn remove(
+        &mut self,
+        what: impl Into<String>,
+        from: impl Into<String>,
+        consequence: impl Into<String>,
+    ) {
+        self.push(Kind::Removed, what, from, String::new(), consequence);
+    }
+
+    pub(super) fn push(
+        &mut self,
+        kind: Kind,
+        what: impl Into<String>,
+        from: impl Into<String>,
+        to: impl Into<String>,
+        consequence: impl Into<String>,
+    ) {
+        let (what, consequence) = (what.into(), consequence.into());
+        // The URL of a sensor or a plug may have a password.
+        let [from, to] =
+            [from.into(), to.into()].map(|text| thermidor_model::spec::masks::with_bare_urls(&text));
+        self.changes.push(Change { kind, what, from, to, consequence, loses: false });
+    }
+
+    /// Adds the change of a value by which something is lost.
+    pub(super) fn lose(
+        &mut self,
+        what: impl Into<String>,
+        from: impl Into<String>,
+        to: impl Into<String>,
+        consequence: impl Into<String>,
+    ) {
+        self.push(Kind::Changed, what, from, to, consequence);
+        if let Some(change) = self.changes.last_mut() {
+            change.loses = true;
+        }
+    }
+
+    /// Compares one field, and adds a change if it differs.
+    pub(super) fn field(&mut self, what: String, from: String, to: String, consequence: &str) {
+        if from == to {
+            return;
+        }
+        let kind = match (from.is_empty(), to.is_empty()) {
+            (true, _) => Kind::Added,
+            (_, true) => Kind::Removed,
+            _ => Kind::Changed,
+        };
+        self.push(kind, what, from, to, consequence);
+    }
+}
