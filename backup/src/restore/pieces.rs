@@ -13,8 +13,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Downloads at the same time, as many as restic makes.
-const CONNECTIONS: usize = 5;
 /// Unwanted bytes between two blobs that cost less than another request.
 const GAP_MAX: u64 = 16 << 10;
 /// The smallest hole in a file, in bytes.
@@ -88,7 +86,7 @@ impl MissingPieces {
         let (runs, damage) = (Mutex::new(self.runs()), Mutex::new(damage));
         let shared = Downloads { missing: &self, target, progress, runs, damage, failure: Mutex::default() };
         std::thread::scope(|scope| {
-            for _ in 0..CONNECTIONS {
+            for _ in 0..session.downloads_at_once() {
                 let (shared, session) = (&shared, session.another());
                 scope.spawn(move || shared.work(session));
             }

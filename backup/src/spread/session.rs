@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, watch};
 /// Packs that are sent at the same time. Each is in memory with its shares.
 pub const PACKS_AT_ONCE: usize = 2;
 /// Packs that are fetched at the same time. One more, so that the lines are busy while another is handed on.
-const READS_AT_ONCE: usize = PACKS_AT_ONCE + 1;
+pub const READS_AT_ONCE: usize = PACKS_AT_ONCE + 1;
 
 /// What is needed to open a spread backup.
 pub struct SpreadSetup {

@@ -161,12 +161,12 @@ pub(super) struct Download<'a> {
 
 impl Download<'_> {
     /// The next bytes of the range.
-    pub fn take(&mut self, length: usize) -> Result<Bytes, ResticError> {
+    pub fn take(&mut self, length: usize) -> Result<BytesMut, ResticError> {
         let route = self.route;
         while self.received.len() < length {
             route.persist(async || self.receive().await)?;
         }
-        Ok(self.received.split_to(length).freeze())
+        Ok(self.received.split_to(length))
     }
 
     /// Receives at least one byte. If it fails or is dropped, so is the connection.

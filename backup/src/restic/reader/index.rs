@@ -75,7 +75,7 @@ impl Index {
     /// Adds a decrypted index file; `None` if it is invalid.
     pub fn add(&mut self, plain: &[u8]) -> Option<()> {
         let file: IndexFile = match plain.split_first()? {
-            (&COMPRESSED, packed) => serde_json::from_slice(&decompress(packed)?).ok()?,
+            (&COMPRESSED, packed) => serde_json::from_slice(&decompress(packed, 0)?).ok()?,
             _ => serde_json::from_slice(plain).ok()?,
         };
         for IndexedPack { id: name, blobs } in file.packs.unwrap_or_default() {
@@ -116,8 +116,8 @@ impl Index {
 }
 
 /// Decompresses a Zstandard frame that was authenticated.
-pub(super) fn decompress(packed: &[u8]) -> Option<Vec<u8>> {
-    let mut plain = Vec::new();
+pub(super) fn decompress(packed: &[u8], expected_bytes: usize) -> Option<Vec<u8>> {
+    let mut plain = Vec::with_capacity(expected_bytes);
     StreamingDecoder::new(packed).ok()?.read_to_end(&mut plain).ok()?;
     Some(plain)
 }

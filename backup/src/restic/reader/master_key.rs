@@ -39,10 +39,10 @@ impl MasterKey {
         Some(Self { encrypt: decode(encrypt)?, mac_k: decode(mac.k)?, mac_r: decode(mac.r)? })
     }
 
-    /// The plain text; `None` if the data were changed, or encrypted with another key.
-    pub fn decrypt(&self, stored: &[u8]) -> Option<Vec<u8>> {
-        let (nonce, rest) = stored.split_first_chunk::<BLOCK>()?;
-        let (encrypted, tag) = rest.split_last_chunk::<BLOCK>()?;
+    /// Decrypts in place, and returns the plain text; `None` if the data were changed, or encrypted with another key.
+    pub fn decrypt<'a>(&self, stored: &'a mut [u8]) -> Option<&'a [u8]> {
+        let (nonce, rest) = stored.split_first_chunk_mut::<BLOCK>()?;
+        let (encrypted, tag) = rest.split_last_chunk_mut::<BLOCK>()?;
         let mut mask = (*nonce).into();
         Aes128::new((&*self.mac_k).into()).encrypt_block(&mut mask);
         let mut mac_key = Zeroizing::new([0; 2 * BLOCK]);
@@ -50,12 +50,11 @@ impl MasterKey {
         mac_key[BLOCK..].copy_from_slice(&mask);
         let expected = Poly1305::new((&*mac_key).into()).compute_unpadded(encrypted);
         // The time that this takes does not depend on where the tags differ.
-        if expected.iter().zip(tag).fold(0, |differ, (one, other)| differ | (one ^ other)) != 0 {
+        if expected.iter().zip(&*tag).fold(0, |differ, (one, other)| differ | (one ^ other)) != 0 {
             return None;
         }
-        let mut plain = encrypted.to_vec();
-        ctr::Ctr128BE::<Aes256>::new((&*self.encrypt).into(), nonce.into()).apply_keystream(&mut plain);
-        Some(plain)
+        ctr::Ctr128BE::<Aes256>::new((&*self.encrypt).into(), (&*nonce).into()).apply_keystream(encrypted);
+        Some(encrypted)
     }
 }
 

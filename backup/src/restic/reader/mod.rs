@@ -28,6 +28,8 @@ use tokio::sync::{oneshot, watch};
 
 /// Priority of the threads that read: the same as restic's.
 const NICE: i32 = 10;
+/// Downloads from one vault at the same time, as many as restic makes.
+const CONNECTIONS: usize = 5;
 /// The largest index file that is read, in bytes; restic writes a few MiB.
 const INDEX_MAX: u64 = 256 << 20;
 
@@ -96,6 +98,11 @@ impl ReadSession {
         Self { reader: self.reader.clone(), route: self.route.clone(), connection: Connection::default() }
     }
 
+    /// How many downloads should run at the same time. Each needs memory for its largest blob.
+    pub fn downloads_at_once(&self) -> usize {
+        if self.route.repository.folder.is_spread() { crate::spread::READS_AT_ONCE } else { CONNECTIONS }
+    }
+
     /// Fails once the result is no longer needed.
     pub fn ensure_wanted(&self) -> Result<(), ResticError> {
         self.route.ensure_wanted()
@@ -115,7 +122,7 @@ impl ReadSession {
             session.cached("data", pack, length, |session, file| {
                 let mut stored = vec![0; location.length as usize];
                 file.read_exact_at(&mut stored, location.offset.into()).ok()?;
-                session.reader.decode(location, &stored)
+                session.reader.decode(location, &mut stored)
             })
         })?;
         tree::parse(&json).map_err(|e| ResticError::Damaged(format!("folder {} is invalid: {e}", id.short())))
@@ -146,7 +153,7 @@ impl ReadSession {
         for (position, location) in run.iter().enumerate() {
             self.route.ensure_wanted()?;
             download.take((u64::from(location.offset) - at) as usize)?;
-            let content = self.reader.decode(location, &download.take(location.length as usize)?);
+            let content = self.reader.decode(location, &mut download.take(location.length as usize)?);
             each(position, content.ok_or_else(|| changed(&path))?)?;
             at = location.end();
         }
@@ -177,7 +184,7 @@ impl ReadSession {
             let added = self.cached("index", stored.name, stored.size, |session, file| {
                 let mut content = vec![0; stored.size as usize];
                 file.read_exact_at(&mut content, 0).ok()?;
-                index.add(&session.reader.key.decrypt(&content)?)
+                index.add(session.reader.key.decrypt(&mut content)?)
             });
             match added {
                 // The wanted snapshot may need nothing of it. Otherwise its blobs are reported as missing.
@@ -218,9 +225,12 @@ impl ReadSession {
 
 impl Reader {
     /// The content of a blob; `None` if it is not what its name says.
-    fn decode(&self, location: &Location, stored: &[u8]) -> Option<Vec<u8>> {
+    fn decode(&self, location: &Location, stored: &mut [u8]) -> Option<Vec<u8>> {
         let plain = self.key.decrypt(stored)?;
-        let content = if location.uncompressed > 0 { index::decompress(&plain)? } else { plain };
+        let content = match location.uncompressed {
+            0 => plain.to_vec(),
+            length => index::decompress(plain, length as usize)?,
+        };
         (content.len() as u64 == location.size() && BlobName::of(&content) == location.id).then_some(content)
     }
 }
