@@ -173,6 +173,7 @@ fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> 
 
 fn the_folder_outlasts_an_app(home: &Home) -> Result<()> {
     home.run_here(&["service", "stop", "media"])?;
+    home.wait(APP_PATIENCE_S, "the stop", |s| s.service("media").is_some_and(|it| it.active.is_none()))?;
     let running = radiator_of(home, "proxy")?.run("docker", &["ps", "--format", "{{.Names}}"])?;
     ensure!(!running.contains("player") && !running.contains("fetcher"), "{running}");
     let said = home.run_here(&["explain", "player"])?;
