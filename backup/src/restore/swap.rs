@@ -13,6 +13,9 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use thermidor_host::durable_file::{read_if_there, sync_dir, write_atomic};
 
+/// How often a restored entry is moved to its place before the exchange fails.
+const ATTEMPTS: usize = 8;
+
 /// Called before each step that changes something. Tests use it to stop there, like a crash.
 type Step<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 
@@ -227,27 +230,55 @@ fn move_out(root: &Path, step: Step<'_>) -> io::Result<()> {
         remove(&before)?;
         DirBuilder::new().mode(0o700).create(&before)?;
     }
-    move_all(root, &before, step)?;
+    for name in data_in(root)? {
+        step()?;
+        // An empty folder must not take the name. Anything else stays.
+        drop(std::fs::remove_dir(before.join(&name)));
+        std::fs::rename(root.join(&name), free_place(&before, &name)?)?;
+    }
     copy_owner(root, &before)?;
     sync_dir(&before)?;
     sync_dir(root)
 }
 
 fn move_in(root: &Path, source: &Path, step: Step<'_>) -> io::Result<()> {
-    move_all(source, root, step)?;
+    for name in data_in(source)? {
+        step()?;
+        put_in_place(&source.join(&name), root, &name)?;
+    }
     copy_owner(source, root)?;
     sync_dir(source)?;
     sync_dir(root)
 }
 
-fn move_all(from: &Path, to: &Path, step: Step<'_>) -> io::Result<()> {
-    for name in data_in(from)? {
-        step()?;
-        // An empty folder, as it is made for a mount, must not take the name. Anything else stays.
-        drop(std::fs::remove_dir(to.join(&name)));
-        std::fs::rename(from.join(&name), free_place(to, &name)?)?;
+/// A container may be created at any moment, and gets empty folders for its mounts. They must not take the name: the service
+/// would start without its files.
+fn put_in_place(entry: &Path, root: &Path, name: &OsStr) -> io::Result<()> {
+    let place = root.join(name);
+    let attempt = || {
+        if has_files(&place)? {
+            return std::fs::rename(entry, free_place(root, name)?);
+        }
+        remove(&place)?;
+        std::fs::rename(entry, &place)
+    };
+    // An attempt fails if such a folder comes or goes during it.
+    (1..ATTEMPTS).fold(attempt(), |last, _| last.or_else(|_| attempt()))
+}
+
+/// Whether anything but folders is at or below a path.
+fn has_files(path: &Path) -> io::Result<bool> {
+    match path.symlink_metadata() {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Ok(about) if about.is_dir() => {}
+        other => return other.map(|_| true),
     }
-    Ok(())
+    for entry in std::fs::read_dir(path)? {
+        if has_files(&entry?.path())? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Names of the data in a folder.

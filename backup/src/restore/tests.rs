@@ -297,6 +297,14 @@ fn an_abandoned_exchange_is_finished_without_removing_files() {
 }
 
 #[test]
+fn folders_that_are_made_for_mounts_meanwhile_do_not_displace_restored_files() {
+    let dir = volume();
+    let root = dir.path();
+    exchange_in_steps(root, 1, 0, from(), &mut || std::fs::create_dir_all(root.join("marie/cur"))).unwrap();
+    assert_eq!((below(root), below(&root.join(BEFORE))), (alone(&NEW), alone(&OLD)));
+}
+
+#[test]
 fn a_merge_adds_missing_files_and_replaces_none() {
     let dir = tempfile::tempdir().unwrap();
     let (from, into) = (dir.path().join("from"), dir.path().join("into"));
