@@ -168,7 +168,7 @@ enum CliCommand {
     ///
     /// It writes the service into home.yaml, applies that, and waits until it answers. An app also gets a folder with its
     /// Compose file beside home.yaml. Add your own projects under `apps:` with `thermidor edit`.
-    Add(add::AddArgs),
+    Add(Box<add::AddArgs>),
     /// Show what a home.yaml would change, and change it.
     Apply(apply::ApplyArgs),
     /// Change home.yaml in your editor, and apply it.
