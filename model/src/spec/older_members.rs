@@ -116,12 +116,15 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
 
 /// Why the newer keys about notifications, heat and work can't be used yet, during an upgrade.
 pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
-    if let Some((name, _)) = new.sites().find(|(_, site)| !site.path.is_empty())
+    let site = new.sites().find(|(_, site)| !site.path.is_empty());
+    let network = new.services.values().find_map(|service| service.app.as_ref()?.shared_networks().next());
+    let network = network.map(|name| format!("the shared network {name}"));
+    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {
         return Some(format!(
-            "`web.path` of {name}: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
+            "{what}: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
         ));
     }
     if state.home.is_none() || state.has(Feature::Verdict) {
