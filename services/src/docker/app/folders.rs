@@ -113,7 +113,7 @@ fn kind_or_folder(root: &Path, below: &Path) -> io::Result<FileType> {
 /// that are missing, and returns the paths at which no empty folder may stay, each after its volume's root. Blocks.
 pub(super) fn place_holders(
     binds: &[BindMount],
-    files: &BTreeSet<String>,
+    files: &BTreeSet<PathBuf>,
 ) -> Result<BTreeSet<(PathBuf, PathBuf)>, EngineError> {
     let mut holders = BTreeSet::new();
     for bind in binds {
@@ -127,7 +127,7 @@ pub(super) fn place_holders(
             }
         }
         // An interrupted creation may have left one.
-        holders.extend(is_file(bind, files).then(|| (bind.host.clone(), path)));
+        holders.extend(files.contains(&bind.source()).then(|| (bind.host.clone(), path)));
     }
     Ok(holders)
 }
@@ -150,14 +150,15 @@ pub(super) fn remove_holders(holders: &BTreeSet<(PathBuf, PathBuf)>) -> Result<(
     Ok(())
 }
 
-fn is_file(bind: &BindMount, files: &BTreeSet<String>) -> bool {
-    bind.subpath.as_ref().is_some_and(|at| files.contains(at))
+/// The sources that are single files. A shared folder may have a folder at the same path of its own volume.
+pub(super) fn file_sources(plan: &AppPlan) -> BTreeSet<PathBuf> {
+    plan.files.iter().map(|at| plan.folder.join(at)).collect()
 }
 
 /// Before a start: creates the folders that are missing, and fails if a file is. Blocks.
-pub(super) fn make_mountable(binds: &[BindMount], files: &BTreeSet<String>) -> Result<(), EngineError> {
+pub(super) fn make_mountable(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> Result<(), EngineError> {
     for bind in binds {
-        let kind = match is_file(bind, files) {
+        let kind = match files.contains(&bind.source()) {
             true => {
                 VolumeEntry::at(&bind.host, subpath(bind)).and_then(|entry| entry.kind()).and_then(|kind| {
                     kind.ok_or_else(|| {

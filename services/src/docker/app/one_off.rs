@@ -2,7 +2,7 @@
 //! status, but the app counts as running while it does, and so whatever stops or fences the app ends it too.
 
 use super::attached::{AttachedCommand, CommandId, DETACH_KEYS, UserCommand};
-use super::folders::make_mountable;
+use super::folders::{file_sources, make_mountable};
 use super::label::{FoundPart, LABEL_ONE_OFF};
 use super::plan::{AppPlan, PartPlan};
 use super::wiring::{PartWiring, wire};
@@ -34,7 +34,7 @@ impl Engine {
         let id = self.create_one_off(plan, name, &with_command(part, command), epoch, &parts).await?;
         let starting = async {
             let found = self.inspect_named(&id).await?.ok_or_else(|| not_prepared(&shown))?;
-            let (binds, files) = (planned_mounts(&found)?, plan.files.clone());
+            let (binds, files) = (planned_mounts(&found)?, file_sources(plan));
             for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
                 demand_mounted(service, bind.mountpoint.as_deref())?;
             }

@@ -1,6 +1,6 @@
 //! Creates an app's networks and containers before they are needed, so that a failover only has to start them.
 
-use super::folders::{image_volumes, place_holders, remove_holders};
+use super::folders::{file_sources, image_volumes, place_holders, remove_holders};
 use super::needs::unknown_folder;
 use super::plan::{AppPlan, PartPlan, short_hash};
 use super::request::NewPart;
@@ -176,7 +176,7 @@ impl Engine {
             path = format!("{path}&platform={}", quoted(platform));
         }
         let _folders = self.lock_shared_folders(new.plan).await;
-        let (binds, files) = (new.binds.clone(), new.plan.files.clone());
+        let (binds, files) = (new.binds.clone(), file_sources(new.plan));
         let holders = blocking(move || place_holders(&binds, &files)).await?;
         let made = self.post::<Value>(&what, &path, &body).await;
         blocking(move || remove_holders(&holders)).await?;

@@ -1,7 +1,7 @@
 //! Starts the parts of an app. The caller decides their order; several may start at the same time.
 
 use super::epochs::AppEpochs;
-use super::folders::{is_empty_folder, make_mountable, subpath};
+use super::folders::{file_sources, is_empty_folder, make_mountable, subpath};
 use super::label::FoundPart;
 use super::plan::AppPlan;
 use crate::docker::lifecycle::{demand_lease, demand_mounted, not_prepared, planned_mounts};
@@ -82,7 +82,7 @@ impl Engine {
         }
         self.ready_volume(plan, name, &app, &parts).await?;
         let (binds, files, epochs) =
-            (planned_mounts(&part.inspected)?, plan.files.clone(), self.epochs.clone());
+            (planned_mounts(&part.inspected)?, file_sources(plan), self.epochs.clone());
         for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
             demand_mounted(service, bind.mountpoint.as_deref())?;
         }

@@ -2,7 +2,7 @@
 
 use super::epochs::AppEpochs;
 use super::exec::health_test;
-use super::folders::{image_volumes, make_mountable, place_holders, remove_holders};
+use super::folders::{file_sources, image_volumes, make_mountable, place_holders, remove_holders};
 use super::label::{FoundPart, PartLabel};
 use super::memory::EngineFacts;
 use super::networks::check_subnets;
@@ -300,7 +300,7 @@ fn place_holders_leave_nothing_and_a_start_needs_its_files_and_follows_no_link()
     let root = dir.path();
     let site = BindMount { read_only: true, ..bind(root, "folder/site", "/site") };
     let binds = [site, bind(root, "folder/data", "/site/data"), bind(root, "folder/app.conf", "/app.conf")];
-    let files = BTreeSet::from(["folder/app.conf".to_owned()]);
+    let files = BTreeSet::from([root.join("folder/app.conf")]);
     let holders = place_holders(&binds, &files).unwrap();
     assert!(binds.iter().all(|bind| bind.source().exists()));
     remove_holders(&holders).unwrap();
@@ -340,4 +340,12 @@ fn only_an_empty_folder_is_filled_and_only_once() {
     assert!(!used.is_due().unwrap() && used.finish(&unpacked).is_err());
     assert!(dir.path().join("volumes/b/letters").exists());
     assert_eq!(used.unpack(std::io::empty()).unwrap(), InImage::NoFolder);
+}
+
+#[test]
+fn a_file_of_the_app_says_nothing_about_that_path_in_a_shared_folder() {
+    let shared = tempfile::tempdir().unwrap();
+    let plan = AppPlan { files: ["folder/notes".to_owned()].into(), ..planned(&app(&["web"])) };
+    make_mountable(&[bind(shared.path(), "folder/notes", "/notes")], &file_sources(&plan)).unwrap();
+    assert!(shared.path().join("folder/notes").is_dir());
 }
