@@ -3,6 +3,7 @@
 use crate::build_contexts::BuildContexts;
 use crate::home_keys;
 use crate::sealed_declaration::SealedDeclaration;
+use crate::web_config::{WrittenRoots, roots_for_parts};
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +41,7 @@ pub struct ContainerSpecs {
     pub build_contexts: BuildContexts,
     pub sealed: SealedDeclaration,
     plans: Arc<Mutex<Option<PlansOfState>>>,
+    roots: Arc<Mutex<WrittenRoots>>,
     write_files: Arc<WriteFiles>,
 }
 
@@ -51,7 +53,15 @@ impl ContainerSpecs {
         write_files: Arc<WriteFiles>,
     ) -> Self {
         let sealed = SealedDeclaration::new(node.clone());
-        Self { node, paths, build_contexts, sealed, plans: Arc::default(), write_files }
+        Self {
+            node,
+            paths,
+            build_contexts,
+            sealed,
+            plans: Arc::default(),
+            roots: Arc::default(),
+            write_files,
+        }
     }
 
     /// The configurations of the services for the present state.
@@ -85,7 +95,7 @@ impl ContainerSpecs {
             }
         }
         if !apps.is_empty() {
-            let roots = crate::web_config::roots_for_parts(&self.node, &state, &self.paths);
+            let roots = self.roots.lock().folder(&state, || roots_for_parts(&self.node, &state, &self.paths));
             apps.values_mut().flatten().for_each(|plan| plan.trusted_roots.clone_from(&roots));
         }
         let (plans, apps) = (Arc::new(plans), Arc::new(apps));

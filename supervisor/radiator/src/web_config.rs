@@ -10,7 +10,7 @@ use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_model::mail::caa::ACCOUNT_SECRET;
 use thermidor_model::mail::{checks, sts};
-use thermidor_model::state::Weight;
+use thermidor_model::state::{Sealed, Weight};
 use thermidor_model::{Command, Outcome, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::trust::write_trusted_roots;
@@ -72,6 +72,25 @@ pub fn authority(node: &Node, state: &State) -> anyhow::Result<Option<WebAuthori
 pub fn root_pem(node: &Node, state: &State) -> Result<Option<String>, CommandError> {
     let found = authority(node, state).map_err(|e| CommandError::new(format!("{e:#}")))?;
     Ok(found.map(|authority| authority.root.pem))
+}
+
+/// The folder of [`roots_for_parts`], with the authority for which it was written.
+#[derive(Default)]
+pub(crate) struct WrittenRoots(Option<(Option<Sealed>, PathBuf)>);
+
+impl WrittenRoots {
+    /// Calls `write` only for another authority, or after a failure: a failover must not wait for the disk.
+    pub(crate) fn folder(
+        &mut self,
+        state: &State,
+        write: impl FnOnce() -> Option<PathBuf>,
+    ) -> Option<PathBuf> {
+        let authority = state.secrets.get(AUTHORITY_SECRET);
+        if self.0.as_ref().is_none_or(|(written, _)| written.as_ref() != authority) {
+            self.0 = write().map(|folder| (authority.cloned(), folder));
+        }
+        self.0.as_ref().map(|(_, folder)| folder.clone())
+    }
 }
 
 /// Updates the folder with the certificates that parts trust. A failure must not keep apps from starting.
@@ -136,4 +155,23 @@ pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<Strin
     let is_there =
         applied.wait_for(|now| now.secrets.get(AUTHORITY_SECRET) != state.secrets.get(AUTHORITY_SECRET));
     tokio::time::timeout(RECORD_MAX, is_there).await?.map(drop).context("the daemon is ending")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_roots_are_written_again_only_after_a_failure_or_for_another_authority() {
+        let (mut roots, mut state) = (WrittenRoots::default(), State::default());
+        let [first, second] = ["first", "second"].map(|name| Some(PathBuf::from(name)));
+        assert_eq!(roots.folder(&state, || None), None);
+        assert_eq!(roots.folder(&state, || first.clone()), first);
+        assert_eq!(roots.folder(&state, || second.clone()), first);
+        state.secrets.insert(
+            AUTHORITY_SECRET.into(),
+            Sealed { nonce: Default::default(), bytes: Default::default(), key: Default::default() },
+        );
+        assert_eq!(roots.folder(&state, || second.clone()), second);
+    }
 }

@@ -4,6 +4,7 @@ use super::folders::{file_sources, image_volumes, place_holders, remove_holders}
 use super::needs::unknown_folder;
 use super::plan::{AppPlan, PartPlan, short_hash};
 use super::request::NewPart;
+use super::trust::add_trusted_roots;
 use super::wiring::{PartWiring, wire};
 use crate::docker::create::{older_one_runs, readiness};
 use crate::docker::inspect::quoted;
@@ -19,6 +20,12 @@ use thermidor_model::telemetry::Readiness;
 
 /// From this version of the API on, a MAC address belongs to a network and not to the container.
 const MAC_BY_NETWORK: (usize, usize) = (1, 44);
+
+/// A part's image, as this radiator has it.
+pub(super) struct LocalImage {
+    name: String,
+    config: Value,
+}
 
 impl Engine {
     /// Prepares an app to start here: gets its images, and creates what has changed of its networks and containers. May
@@ -117,7 +124,6 @@ impl Engine {
         Ok(())
     }
 
-    /// Also returns the name that its image has here.
     pub(super) async fn new_part<'a>(
         &self,
         plan: &'a AppPlan,
@@ -125,7 +131,7 @@ impl Engine {
         part: &'a PartPlan,
         wiring: &'a PartWiring,
         ids: &'a BTreeMap<PartName, String>,
-    ) -> Result<(NewPart<'a>, String), EngineError> {
+    ) -> Result<(NewPart<'a>, LocalImage), EngineError> {
         let configured = self.config.cgroup_parent.as_deref();
         let group = self.facts().await?.group_of_app(&self.app_id(&plan.service), configured);
         // The weight of a restore test only counts beside other containers.
@@ -133,13 +139,14 @@ impl Engine {
         let image = self.local_name(&part.container.image).await?;
         let inspected: Value =
             self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
+        let image = LocalImage { name: image, config: inspected["Config"].clone() };
         let mut binds = part.container.mounts.clone();
         let mut lent = Vec::new();
         for (lender, _) in &part.spec.volumes_from {
             let found = self.inspect_named(&self.part_container(&plan.service, lender)).await?;
             lent.push(planned_mounts(&found.ok_or_else(|| not_prepared(lender))?)?);
         }
-        binds.extend(image_volumes(plan, name, part, &inspected["Config"]["Volumes"], &lent));
+        binds.extend(image_volumes(plan, name, part, &image.config["Volumes"], &lent));
         Ok((NewPart { plan, name, part, binds, wiring, ids, cgroup_parent }, image))
     }
 
@@ -147,7 +154,7 @@ impl Engine {
     pub(super) async fn create_part(
         &self,
         new: &NewPart<'_>,
-        image: &str,
+        image: &LocalImage,
         part: &str,
         adjust: impl FnOnce(&mut Value),
     ) -> Result<String, EngineError> {
@@ -165,8 +172,8 @@ impl Engine {
         }
         let mut body = serde_json::to_value(self.part_body(new)?)
             .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
-        body["Image"] = json!(image);
-        self.add_trusted_roots(&mut body, new, image).await?;
+        body["Image"] = json!(image.name);
+        add_trusted_roots(&mut body, new, &image.config);
         adjust(&mut body);
         if options.mac_address.is_some() && (version.major_version, version.minor_version) < MAC_BY_NETWORK {
             body["MacAddress"] = json!(options.mac_address);

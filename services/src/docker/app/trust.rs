@@ -1,7 +1,6 @@
 //! Lets parts trust the home's root beside the public ones. They mount a folder, so a new root needs no new container.
 
 use super::request::NewPart;
-use crate::docker::{Engine, EngineError};
 use serde_json::{Value, json};
 use std::fs::{self, Permissions};
 use std::io::{self, Write as _};
@@ -81,26 +80,16 @@ fn variables(part: &PartSpec, of_image: &[&str]) -> Vec<String> {
         .collect()
 }
 
-impl Engine {
-    /// Adds the folder and its variables to the request that creates a container.
-    pub(super) async fn add_trusted_roots(
-        &self,
-        body: &mut Value,
-        new: &NewPart<'_>,
-        image: &str,
-    ) -> Result<(), EngineError> {
-        let Some(folder) = &new.plan.trusted_roots else { return Ok(()) };
-        let inspected: Value =
-            self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
-        let of_image = inspected["Config"]["Env"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        prepend(
-            &mut body["Env"],
-            variables(&new.part.spec, &Vec::from_iter(of_image)).into_iter().map(Value::from),
-        );
-        let mount = json!({ "Type": "bind", "Source": folder.to_string_lossy(), "Target": IN_CONTAINER, "ReadOnly": true });
-        prepend(&mut body["HostConfig"]["Mounts"], std::iter::once(mount));
-        Ok(())
-    }
+/// Adds the folder and its variables to the request that creates a container. `image_config` is from the image's inspection.
+pub(super) fn add_trusted_roots(body: &mut Value, new: &NewPart<'_>, image_config: &Value) {
+    let Some(folder) = &new.plan.trusted_roots else { return };
+    let of_image = image_config["Env"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    prepend(
+        &mut body["Env"],
+        variables(&new.part.spec, &Vec::from_iter(of_image)).into_iter().map(Value::from),
+    );
+    let mount = json!({ "Type": "bind", "Source": folder.to_string_lossy(), "Target": IN_CONTAINER, "ReadOnly": true });
+    prepend(&mut body["HostConfig"]["Mounts"], std::iter::once(mount));
 }
 
 fn prepend(list: &mut Value, more: impl Iterator<Item = Value>) {
