@@ -13,9 +13,6 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use thermidor_host::durable_file::{read_if_there, sync_dir, write_atomic};
 
-/// How often a restored entry is moved to its place before the exchange fails.
-const ATTEMPTS: usize = 8;
-
 /// Called before each step that changes something. Tests use it to stop there, like a crash.
 type Step<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 
@@ -251,19 +248,14 @@ fn move_in(root: &Path, source: &Path, step: Step<'_>) -> io::Result<()> {
     sync_dir(root)
 }
 
-/// A container may be created at any moment, and gets empty folders for its mounts. They must not take the name: the service
-/// would start without its files.
+/// A container that was created while the exchange was interrupted may have left empty folders for its mounts. They must not
+/// take the name: the service would start without its files.
 fn put_in_place(entry: &Path, root: &Path, name: &OsStr) -> io::Result<()> {
     let place = root.join(name);
-    let attempt = || {
-        if has_files(&place)? {
-            return std::fs::rename(entry, free_place(root, name)?);
-        }
+    if !has_files(&place)? {
         remove(&place)?;
-        std::fs::rename(entry, &place)
-    };
-    // An attempt fails if such a folder comes or goes during it.
-    (1..ATTEMPTS).fold(attempt(), |last, _| last.or_else(|_| attempt()))
+    }
+    std::fs::rename(entry, free_place(root, name)?)
 }
 
 /// Whether anything but folders is at or below a path.

@@ -21,10 +21,23 @@ impl Engine {
     /// Prepares the service to start here: pulls or builds the image and creates the container. May take as long as a
     /// build does. Problems are returned as a state, not as an error.
     pub async fn prepare(&self, plan: &ContainerSpec) -> Readiness {
-        readiness(self.try_prepare(plan).await)
+        self.prepare_locked(plan, || std::future::ready(())).await
     }
 
-    async fn try_prepare(&self, plan: &ContainerSpec) -> Result<Readiness, EngineError> {
+    /// The same, holding what `lock_volumes` returns while folders are created in its volumes, but not during a download.
+    pub async fn prepare_locked<F: Future>(
+        &self,
+        plan: &ContainerSpec,
+        lock_volumes: impl Fn() -> F,
+    ) -> Readiness {
+        readiness(self.try_prepare(plan, lock_volumes).await)
+    }
+
+    async fn try_prepare<F: Future>(
+        &self,
+        plan: &ContainerSpec,
+        lock_volumes: impl Fn() -> F,
+    ) -> Result<Readiness, EngineError> {
         let hash = plan.hash();
         // Two attempts, because another process may create or remove the container at the same time.
         for _ in 0..2 {
@@ -51,6 +64,8 @@ impl Engine {
             if found.as_ref().is_some_and(|found| found.running) {
                 return Ok(older_one_runs());
             }
+            let has_subpaths = plan.mounts.iter().any(|bind| bind.subpath.is_some());
+            let _volumes = if has_subpaths { Some(lock_volumes().await) } else { None };
             let unkept = found.iter().flat_map(|found| &found.unkept);
             let declared = || plan.mounts.iter().map(|bind| bind.path.as_str());
             let own_volumes: Vec<Mount> = unkept.map(|own| own.mount_beside(declared())).collect();

@@ -89,10 +89,19 @@ impl<'a> Planned<'a> {
         }
     }
 
-    async fn prepare(self, engine: &Engine) -> Readiness {
+    async fn prepare(self, engine: &Engine, shared: &SharedObserved) -> Readiness {
         match self {
-            Self::Service(plan) => engine.prepare(plan).await,
-            Self::App(plan) => engine.prepare_app(plan).await,
+            Self::Service(plan) => engine.prepare_locked(plan, || shared.no_start(&plan.service)).await,
+            Self::App(plan) => {
+                let lock_volumes = async {
+                    let mut held = vec![shared.no_start(&plan.service).await];
+                    for folder in plan.shared_folders() {
+                        held.push(shared.no_start(folder).await);
+                    }
+                    held
+                };
+                engine.prepare_app_locked(plan, lock_volumes).await
+            }
         }
     }
 
@@ -165,7 +174,7 @@ impl Containers {
                     let meanwhile = self.shared.lock().readiness_during_try(service, &image);
                     self.note_readiness(service, meanwhile);
                 }
-                let ready = plan.prepare(&self.engine).await;
+                let ready = plan.prepare(&self.engine, &self.shared).await;
                 self.shared.lock().note_try(service, &image, &ready);
                 ready
             }

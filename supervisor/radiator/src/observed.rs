@@ -176,6 +176,13 @@ impl Default for SharedObserved {
 }
 
 impl SharedObserved {
+    /// Held during a start, while a restore exchanges the service's files, and while a new container needs folders among
+    /// them. An app's is taken before those of its shared folders, and these in the order of their names.
+    pub async fn no_start(&self, service: &ServiceName) -> tokio::sync::OwnedMutexGuard<u64> {
+        let starts = self.lock().covered_starts.entry(service.clone()).or_default().clone();
+        starts.lock_owned().await
+    }
+
     /// Locks the observed state, to read or to write.
     pub fn lock(&self) -> MutexGuard<'_, Observed> {
         // Every writer leaves it consistent, so a panic elsewhere does not spoil it.

@@ -6,10 +6,11 @@ use crate::docker::subpath::{clear_unmounted, create_below};
 use crate::docker::{BindMount, EngineError, epoch_file};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat, unlinkat};
 use rustix::io::Errno;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 /// Mounts for the volumes that a part's image declares, except where the part mounts something itself. The engine would
@@ -109,13 +110,18 @@ fn kind_or_folder(root: &Path, below: &Path) -> io::Result<FileType> {
     }
 }
 
+/// By a volume's root and a path in it: the [`identity`] of what was there.
+type Holders = BTreeMap<(PathBuf, PathBuf), Option<(u64, u64)>>;
+
+/// The device and the inode.
+fn identity(root: &Path, path: &Path) -> Option<(u64, u64)> {
+    root.join(path).symlink_metadata().ok().map(|found| (found.dev(), found.ino()))
+}
+
 /// The engine creates no container whose mounts lead nowhere, but takes a folder in place of a file. Creates the folders
-/// that are missing, and returns the paths at which no empty folder may stay, each after its volume's root. Blocks.
-pub(super) fn place_holders(
-    binds: &[BindMount],
-    files: &BTreeSet<PathBuf>,
-) -> Result<BTreeSet<(PathBuf, PathBuf)>, EngineError> {
-    let mut holders = BTreeSet::new();
+/// that are missing, and returns the paths at which no empty folder may stay. Blocks.
+pub(super) fn place_holders(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> Result<Holders, EngineError> {
+    let mut holders = Holders::new();
     for bind in binds {
         let mut path = PathBuf::new();
         for name in subpath(bind) {
@@ -123,19 +129,25 @@ pub(super) fn place_holders(
             let kind = VolumeEntry::at(&bind.host, &path).and_then(|entry| entry.kind());
             if kind.map_err(|e| cant_mount(bind, e))?.is_none() {
                 create_below(&bind.host, &path).map_err(|e| cant_mount(bind, e))?;
-                holders.insert((bind.host.clone(), path.clone()));
+                holders.insert((bind.host.clone(), path.clone()), identity(&bind.host, &path));
             }
         }
         // An interrupted creation may have left one.
-        holders.extend(files.contains(&bind.source()).then(|| (bind.host.clone(), path)));
+        if files.contains(&bind.source()) {
+            holders.insert((bind.host.clone(), path.clone()), identity(&bind.host, &path));
+        }
     }
     Ok(holders)
 }
 
 /// The volume may be mounted. Then such a folder would be in a file's way, or keep the one above it from being filled.
 /// Blocks.
-pub(super) fn remove_holders(holders: &BTreeSet<(PathBuf, PathBuf)>) -> Result<(), EngineError> {
-    for (root, path) in holders.iter().rev() {
+pub(super) fn remove_holders(holders: &Holders) -> Result<(), EngineError> {
+    for ((root, path), placed) in holders.iter().rev() {
+        // A volume that was mounted meanwhile may have an empty folder of its own there.
+        if identity(root, path) != *placed {
+            continue;
+        }
         let removed = VolumeEntry::at(root, path).and_then(|entry| {
             match unlinkat(&entry.folder, entry.name, AtFlags::REMOVEDIR) {
                 // The last: the mountpoint of a volume that is not mounted is immutable.
@@ -145,7 +157,7 @@ pub(super) fn remove_holders(holders: &BTreeSet<(PathBuf, PathBuf)>) -> Result<(
         });
         removed.map_err(|e| epoch_file::files("remove", &root.join(path), e))?;
     }
-    let roots: BTreeSet<&Path> = holders.iter().map(|(root, _)| root.as_path()).collect();
+    let roots: BTreeSet<&Path> = holders.keys().map(|(root, _)| root.as_path()).collect();
     roots.into_iter().for_each(clear_unmounted);
     Ok(())
 }

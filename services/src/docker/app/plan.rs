@@ -91,6 +91,10 @@ impl PartPlan {
 }
 
 impl AppPlan {
+    pub fn shared_folders(&self) -> BTreeSet<&ServiceName> {
+        self.parts.values().flat_map(|part| part.spec.shared_folders()).collect()
+    }
+
     /// Equals the `plan_hash` of the app's status if every part is as planned. The versions of images are left out.
     pub fn hash(&self) -> String {
         hash_of_parts(self.parts.iter().map(|(name, part)| (name, self.part_hash(part))))

@@ -31,10 +31,19 @@ impl Engine {
     /// Prepares an app to start here: gets its images, and creates what has changed of its networks and containers. May
     /// take as long as a build does. Problems are returned as a state, not as an error.
     pub async fn prepare_app(&self, plan: &AppPlan) -> Readiness {
-        readiness(self.try_prepare_app(plan).await)
+        self.prepare_app_locked(plan, std::future::ready(())).await
     }
 
-    async fn try_prepare_app(&self, plan: &AppPlan) -> Result<Readiness, EngineError> {
+    /// The same, holding what `lock_volumes` returns while folders are created in its volumes, but not during a download.
+    pub async fn prepare_app_locked(&self, plan: &AppPlan, lock_volumes: impl Future) -> Readiness {
+        readiness(self.try_prepare_app(plan, lock_volumes).await)
+    }
+
+    async fn try_prepare_app(
+        &self,
+        plan: &AppPlan,
+        lock_volumes: impl Future,
+    ) -> Result<Readiness, EngineError> {
         let service = &plan.service;
         if let Some(found) = self.find_app(service).await?
             && self.is_app_current(&found, plan).await
@@ -50,6 +59,8 @@ impl Engine {
         for part in plan.parts.values() {
             self.ensure_image(&part.container.image).await?;
         }
+        // In the order in which a start takes them.
+        let _volumes = lock_volumes.await;
         let _alone = self.apps.lock(self.container(service)).await;
         let found = self.find(service).await?;
         if let Some(found) = &found {

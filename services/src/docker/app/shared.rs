@@ -3,7 +3,6 @@
 use super::plan::AppPlan;
 use crate::docker::{Engine, EngineError, LABEL_HOME};
 use std::collections::BTreeSet;
-use thermidor_model::ServiceName;
 use tokio::sync::OwnedMutexGuard;
 
 /// Label of a network that belongs to no single app: the name that the Compose files give it.
@@ -31,10 +30,8 @@ impl Engine {
     /// Keeps other apps from the mount sources in this app's shared folders: one must not start on a placeholder that
     /// another is about to remove.
     pub(super) async fn lock_shared_folders(&self, plan: &AppPlan) -> Vec<OwnedMutexGuard<()>> {
-        let folders: BTreeSet<&ServiceName> =
-            plan.parts.values().flat_map(|part| part.spec.shared_folders()).collect();
         let mut held = Vec::new();
-        for folder in folders {
+        for folder in plan.shared_folders() {
             held.push(self.apps.lock(self.container(folder)).await);
         }
         held

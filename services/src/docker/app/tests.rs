@@ -349,3 +349,14 @@ fn a_file_of_the_app_says_nothing_about_that_path_in_a_shared_folder() {
     make_mountable(&[bind(shared.path(), "folder/notes", "/notes")], &file_sources(&plan)).unwrap();
     assert!(shared.path().join("folder/notes").is_dir());
 }
+
+#[test]
+fn an_empty_folder_that_has_replaced_a_placeholder_stays() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    let holders = place_holders(&[bind(root, "folder/inbox", "/inbox")], &BTreeSet::new()).unwrap();
+    fs::rename(root.join("folder"), root.join("before")).unwrap();
+    fs::create_dir_all(root.join("folder/inbox")).unwrap();
+    remove_holders(&holders).unwrap();
+    assert!(root.join("folder/inbox").is_dir());
+}

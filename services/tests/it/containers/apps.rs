@@ -254,7 +254,10 @@ async fn files_nested_folders_and_the_images_own_volumes_are_in_the_apps_volume(
     let volume = stage.folder("shared/volume");
     let mut plan = plan_on(volume.clone(), Some(volume.clone()), &app);
     plan.parts.get_mut("db").unwrap().container.image = image;
-    assert_eq!(stage.engine.prepare_app(&plan).await, Readiness::Ready);
+    let mut when_locked = None;
+    let lock = async { when_locked = Some(stage.engine.find(&plan.service).await.unwrap()) };
+    assert_eq!(stage.engine.prepare_app_locked(&plan, lock).await, Readiness::Ready);
+    assert_eq!(when_locked, Some(None), "its volumes are locked before a container is created");
     let unmounted = stage.engine.start_part(&plan, "db", 1).await.unwrap_err();
     assert!(matches!(unmounted, EngineError::NotMounted { .. }), "{unmounted}");
 

@@ -71,8 +71,7 @@ pub async fn uncover_volume(paths: &Paths, volume: &VolumeName) -> anyhow::Resul
 
 /// Waits for the end of a start. Until the result is dropped, this machine sees the restore's folders.
 async fn uncovered(shared: &SharedObserved, service: &ServiceName, all: &[Place]) -> anyhow::Result<NoStart> {
-    let starts = shared.lock().covered_starts.entry(service.clone()).or_default().clone();
-    let no_start = starts.lock_owned().await;
+    let no_start = shared.no_start(service).await;
     // A daemon may have been killed during a start.
     move_covers(shared, service, all).await?;
     Ok(no_start)
