@@ -47,6 +47,8 @@ pub enum EngineError {
          `thermidor update` changes the home to the newest one; for a service, `thermidor apply --pull` does too"
     )]
     Version { image: String, why: String },
+    #[error("can't pause a container that writes to a folder above this one's mounts: {why}")]
+    NotPaused { why: std::io::Error },
     /// The app can't run on this radiator as it is.
     #[error("{0}")]
     Unfit(String),
@@ -64,7 +66,7 @@ pub enum EngineError {
 impl EngineError {
     /// Whether the same call may succeed later without any other change.
     pub fn is_temporary(&self) -> bool {
-        matches!(self, Self::Gone { .. } | Self::Slow { .. })
+        matches!(self, Self::Gone { .. } | Self::Slow { .. } | Self::NotPaused { .. })
     }
 
     /// The same error, if it ended the download of the version that the home runs.

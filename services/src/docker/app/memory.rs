@@ -45,7 +45,8 @@ pub(in crate::docker) struct AppMemory {
 }
 
 impl AppMemory {
-    /// Held while an app's containers are replaced, or its volume is made ready for a start.
+    /// Held while an app's containers are replaced, or its volume is made ready for a start. Starts take turns in a volume
+    /// by its path.
     pub(super) async fn lock(&self, app: String) -> OwnedMutexGuard<()> {
         let lock = self.locks.lock().entry(app).or_default().clone();
         lock.lock_owned().await

@@ -7,6 +7,7 @@ mod folders;
 mod label;
 pub(super) mod memory;
 mod needs;
+mod nested_mounts;
 mod networks;
 mod one_off;
 pub(super) mod plan;

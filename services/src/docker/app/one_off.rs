@@ -6,7 +6,7 @@ use super::folders::{file_sources, make_mountable};
 use super::label::{FoundPart, LABEL_ONE_OFF};
 use super::plan::{AppPlan, PartPlan};
 use super::wiring::{PartWiring, wire};
-use crate::docker::lifecycle::{demand_lease, demand_mounted, not_prepared, planned_mounts};
+use crate::docker::lifecycle::{demand_mounted, not_prepared, planned_mounts};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use serde_json::{Value, json};
@@ -45,8 +45,7 @@ impl Engine {
             let (client, all) = (self.client().await?, all.stream(true).detach_keys(DETACH_KEYS).build());
             let attaching = client.attach_container(&id, Some(all));
             let streams = self.call("attach to the command", self.config.limits.act, attaching).await?;
-            demand_lease(service, has_lease())?;
-            self.start_inspected(&found, "the command").await?;
+            self.start_on_checked_mounts(plan, &parts, &found, "the command", has_lease).await?;
             Ok::<_, EngineError>(AttachedCommand::new(CommandId::OneOff(id.clone()), streams))
         };
         let started = starting.await;

@@ -4,7 +4,7 @@ use super::epochs::AppEpochs;
 use super::folders::{file_sources, is_empty_folder, make_mountable, subpath};
 use super::label::FoundPart;
 use super::plan::AppPlan;
-use crate::docker::lifecycle::{demand_lease, demand_mounted, not_prepared, planned_mounts};
+use crate::docker::lifecycle::{demand_mounted, not_prepared, planned_mounts};
 use crate::docker::{BindMount, ContainerStatus, Engine, EngineError};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,9 +38,10 @@ impl Engine {
         has_lease: impl FnOnce() -> bool,
     ) -> Result<ContainerStatus, EngineError> {
         let shown = format!("{}/{part}", plan.service);
-        if let Some(found) = self.ready_to_start(plan, part, epoch).await? {
-            demand_lease(&plan.service, has_lease())?;
-            self.start_inspected(&found.inspected, &shown).await?;
+        if let Some((found, parts)) = self.ready_to_start(plan, part, epoch).await? {
+            // The engine runs no hook in a paused container.
+            let _turns =
+                self.start_on_checked_mounts(plan, &parts, &found.inspected, &shown, has_lease).await?;
             if let Some(planned) = plan.parts.get(part) {
                 let hooks = &planned.spec.post_start;
                 self.run_hooks("post_start", hooks, &found.inspected.id, &shown, POST_START_MAX).await?;
@@ -56,13 +57,13 @@ impl Engine {
         blocking(move || !were_empty.unwrap_or_default().iter().all(is_empty_folder)).await
     }
 
-    /// Does all that precedes a start, for one part at a time. `None`: the part runs already.
+    /// Does all that precedes a start, for one part at a time. Returns it and all parts; `None`: it runs already.
     async fn ready_to_start(
         &self,
         plan: &AppPlan,
         name: &str,
         epoch: u64,
-    ) -> Result<Option<FoundPart>, EngineError> {
+    ) -> Result<Option<(FoundPart, Vec<FoundPart>)>, EngineError> {
         let service = &plan.service;
         let _alone = self.apps.lock(self.container(service)).await;
         let parts = self.with_part_replaced(plan, name).await?;
@@ -94,7 +95,7 @@ impl Engine {
         })
         .await?;
         self.apps.were_empty.lock().insert(self.part_container(service, name), empty);
-        Ok(Some(part.clone()))
+        Ok(Some((part.clone(), parts)))
     }
 
     /// Makes the volume and the control group ready for a container of this part.

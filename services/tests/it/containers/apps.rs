@@ -419,3 +419,21 @@ async fn parts_see_their_options_from_inside() {
     assert_eq!(Path::new(&written(&plan, "host").await), of_other, "both are on the host's network");
     stage.engine.kill(&plan.service).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_part_is_paused_while_a_folder_within_its_own_is_mounted() {
+    let Some(stage) = set("a_part_is_paused_while_a_folder_within_its_own_is_mounted").await else { return };
+    let mut app = app(&[("outer", FOREVER), ("inner", "echo mounted > /data/file")]);
+    part(&mut app, "inner").mounts = vec![mount("folder/sub", "/data")];
+    let (plan, _) = prepared(&stage, &app).await;
+    let outer = stage.engine.start_part(&plan, "outer", 1).await.unwrap();
+    let groups = thermidor_host::cgroup::children(cgroup_of(outer.pid.unwrap()).unwrap().folder()).unwrap();
+    let is_paused = || {
+        let read = |file: &str| fs::read_to_string(groups[0].join(file));
+        matches!(read("freezer.state").or_else(|_| read("cgroup.freeze")).unwrap().trim(), "FROZEN" | "1")
+    };
+    // The lease is checked right before the engine mounts.
+    stage.engine.start_leased_part(&plan, "inner", 1, is_paused).await.expect("the outer part is paused");
+    assert!(!is_paused());
+    assert_eq!(written(&plan, "sub/file").await, "mounted");
+}

@@ -1,0 +1,163 @@
+//! The engine mounts by path, and follows links. So the containers that could replace a mount's source with a link to the
+//! radiator's files are paused from the last check of that source until the engine has mounted it.
+
+use super::folders::{file_sources, make_mountable};
+use super::label::FoundPart;
+use super::plan::AppPlan;
+use crate::docker::inspect::Inspected;
+use crate::docker::lifecycle::{demand_lease, planned_mounts};
+use crate::docker::{BindMount, Engine, EngineError, LABEL_HOME, LABEL_MOUNTS, cgroup_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use thermidor_fence::PausedCgroup;
+use thermidor_host::cgroup::{children, is_app};
+use thermidor_host::threads::blocking;
+use tokio::sync::OwnedMutexGuard;
+
+/// Whether the source of `inner` can be replaced through `outer`.
+fn encloses(outer: &BindMount, inner: &BindMount) -> bool {
+    !outer.read_only && inner.source().parent().is_some_and(|above| above.starts_with(outer.source()))
+}
+
+/// The volumes in which another container may enclose one of these mounts, or be enclosed by one.
+fn contested_volumes(own: &Path, binds: &[BindMount], of_app: &[BindMount]) -> BTreeSet<PathBuf> {
+    let is_nested =
+        |bind: &BindMount| of_app.iter().any(|other| encloses(other, bind) || encloses(bind, other));
+    binds.iter().filter(|bind| bind.host != own || is_nested(bind)).map(|bind| bind.host.clone()).collect()
+}
+
+/// The containers that write anywhere in a mount that encloses one of these: a folder can be moved while it is mounted.
+fn writers_around(binds: &[BindMount], containers: &BTreeMap<String, Vec<BindMount>>) -> Vec<String> {
+    let outer = containers.values().flatten().filter(|outer| binds.iter().any(|bind| encloses(outer, bind)));
+    let outer: Vec<PathBuf> = outer.map(BindMount::source).collect();
+    let writes = |bind: &BindMount| !bind.read_only && outer.iter().any(|it| bind.source().starts_with(it));
+    containers.iter().filter(|(_, theirs)| theirs.iter().any(writes)).map(|(id, _)| id.clone()).collect()
+}
+
+/// The control group of one container, without the rest of its app.
+fn own_group(pid: u32, id: &str) -> io::Result<PathBuf> {
+    let whole = cgroup_of(pid)?.folder().to_owned();
+    if !is_app(&whole) {
+        return Ok(whole);
+    }
+    let own = children(&whole)?.into_iter().find(|group| group.to_string_lossy().contains(id));
+    own.ok_or_else(|| io::Error::other("its control group is gone"))
+}
+
+fn has_ended(pid: u32) -> bool {
+    !Path::new("/proc").join(pid.to_string()).exists()
+}
+
+impl Engine {
+    /// Starts a container of the app that has these `parts`. The lease is checked last. No other start pauses the container
+    /// until the result is dropped, and the app's lock must not be awaited until then.
+    pub(super) async fn start_on_checked_mounts(
+        &self,
+        plan: &AppPlan,
+        parts: &[FoundPart],
+        container: &Inspected,
+        shown: &str,
+        has_lease: impl FnOnce() -> bool,
+    ) -> Result<Vec<OwnedMutexGuard<()>>, EngineError> {
+        let (binds, mut of_app) = (planned_mounts(container)?, Vec::new());
+        for part in parts {
+            of_app.extend(planned_mounts(&part.inspected)?);
+        }
+        let (mut turns, mut pauses) = (Vec::new(), Vec::new());
+        // A container that started at the same time would not be paused.
+        for volume in contested_volumes(&plan.folder, &binds, &of_app) {
+            let key = volume.display().to_string();
+            turns.push(self.apps.lock(key).await);
+        }
+        if !turns.is_empty() {
+            let _folders = self.lock_shared_folders(plan).await;
+            pauses = self.pause_writers_around(plan, &binds).await?;
+            let files = file_sources(plan);
+            blocking(move || make_mountable(&binds, &files)).await?;
+        }
+        demand_lease(&plan.service, has_lease())?;
+        let started = self.start_inspected(container, shown).await;
+        // Without an answer, the engine may have yet to mount.
+        let mut is_safe = pauses.is_empty() || !started.as_ref().is_err_and(EngineError::is_temporary);
+        for (pid, pause) in pauses {
+            is_safe &= matches!(pause.end().await, Ok(true)) || has_ended(pid);
+        }
+        if is_safe {
+            return started.map(|()| turns);
+        }
+        self.kill_named(&container.id, shown).await?;
+        started.and(Err(EngineError::NotPaused { why: io::Error::other("the pause ended too early") }))
+    }
+
+    /// Returns each pause after the pid of its container.
+    async fn pause_writers_around(
+        &self,
+        plan: &AppPlan,
+        binds: &[BindMount],
+    ) -> Result<Vec<(u32, PausedCgroup)>, EngineError> {
+        let listed = match self.is_trial {
+            true => self.with_labels(self.labels_of(&plan.service)).await?,
+            false => self.labelled(LABEL_HOME).await?,
+        };
+        let containers: BTreeMap<String, Vec<BindMount>> = listed
+            .iter()
+            .filter_map(|it| Some((it.id.clone(), serde_json::from_str(it.label(LABEL_MOUNTS)?).ok()?)))
+            .collect();
+        let mut pauses = Vec::new();
+        for id in writers_around(binds, &containers) {
+            let running = self.inspect_named(&id).await?.filter(|found| found.state.running);
+            let Some(pid) = running.and_then(|found| u32::try_from(found.state.pid).ok()) else { continue };
+            let paused = match own_group(pid, &id) {
+                Ok(group) => PausedCgroup::begin(&group, 2 * self.config.limits.act).await,
+                Err(e) => Err(e),
+            };
+            match paused {
+                Ok(pause) => pauses.push((pid, pause)),
+                Err(_) if has_ended(pid) => {}
+                Err(why) => return Err(EngineError::NotPaused { why }),
+            }
+        }
+        Ok(pauses)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mounts(volume: &str, at: &str, read_only: bool) -> Vec<BindMount> {
+        let (host, subpath) = (volume.into(), Some(at.to_owned()));
+        vec![BindMount { host, subpath, path: "/data".into(), read_only, mountpoint: None, seed: false }]
+    }
+
+    #[test]
+    fn only_containers_that_could_replace_a_source_are_paused() {
+        let mut containers = BTreeMap::from([
+            ("above".to_owned(), mounts("/media", "folder", false)),
+            ("beside".to_owned(), mounts("/media", "folder/films", false)),
+            ("elsewhere".to_owned(), mounts("/wiki", "folder", false)),
+            ("reader".to_owned(), mounts("/media", "folder", true)),
+        ]);
+        let series = mounts("/media", "folder/tv/series", true);
+        assert_eq!(writers_around(&series, &containers), ["above", "beside"]);
+        assert!(writers_around(&mounts("/media", "folder", false), &containers).is_empty());
+        containers.remove("above");
+        assert!(writers_around(&series, &containers).is_empty());
+    }
+
+    #[test]
+    fn parts_start_together_unless_their_mounts_are_nested_or_shared() {
+        let of_app = mounts("/wiki", "folder/data", false);
+        for (volume, at, count) in [
+            ("/wiki", "folder/data", 0),
+            ("/wiki", "folder/database", 0),
+            ("/wiki", "folder", 1),
+            ("/wiki", "folder/data/logs", 1),
+            ("/media", "folder", 1),
+        ] {
+            let found = contested_volumes(Path::new("/wiki"), &mounts(volume, at, false), &of_app);
+            assert_eq!(found.len(), count, "{volume}/{at}");
+        }
+    }
+}
