@@ -76,7 +76,25 @@ impl Friend {
     }
 }
 
+/// Why a home can't take this one's backups or shares.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NotLending {
+    Unpaired,
+    Unconfirmed,
+    NoSpace,
+}
+
 impl State {
+    /// `None`: that friend can take backups and shares.
+    pub fn why_not_lending(&self, name: &HomeName) -> Option<NotLending> {
+        match self.friends.get(name) {
+            Some(friend) if friend.lends() => None,
+            Some(friend) if friend.is_confirmed() => Some(NotLending::NoSpace),
+            Some(_) => Some(NotLending::Unconfirmed),
+            None => Some(NotLending::Unpaired),
+        }
+    }
+
     /// The name by which a friend knows this home; `None` before the home is created. Between two friends each goes by
     /// the name that the other has for it: in a vault's greeting and paths, in signed statements, and in the password of
     /// a repository.

@@ -8,7 +8,7 @@ pub fn unusable<'a>(spec: &'a HomeSpec, state: &State) -> Vec<(&'a ServiceName, 
     let mut all = Vec::new();
     for (name, service) in &spec.services {
         for friend in service.backup.iter().flat_map(|backup| &backup.spread) {
-            if state.friends.get(friend).is_none_or(|known| !known.lends()) {
+            if state.why_not_lending(friend).is_some() {
                 let text = format!(
                     "`spread:` of {name} names {friend}, which is not a confirmed friend that lends space: see \
                      `thermidor friend ls`"

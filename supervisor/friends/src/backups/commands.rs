@@ -16,6 +16,7 @@ use thermidor_backup::schedule::{JobKey, Task};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::friends::NotLending;
 use thermidor_model::name::HomeName;
 use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::{Role, State};
@@ -244,14 +245,16 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
 }
 
 pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), CommandError> {
-    let why = match state.friends.get(friend) {
-        None if state.is_spread(friend) => return Ok(()),
-        None => format!("there is no friend {friend}: `thermidor friend ls` lists all friends"),
-        Some(known) if !known.is_confirmed() => {
+    let why = match state.why_not_lending(friend) {
+        Some(NotLending::Unpaired) if state.is_spread(friend) => return Ok(()),
+        Some(NotLending::Unpaired) => {
+            format!("there is no friend {friend}: `thermidor friend ls` lists all friends")
+        }
+        Some(NotLending::Unconfirmed) => {
             format!("{friend} is not confirmed: run `thermidor friend confirm {friend}` first")
         }
-        Some(known) if known.identity.addresses.is_empty() => format!("{friend} lends no space"),
-        Some(_) => return Ok(()),
+        Some(NotLending::NoSpace) => format!("{friend} lends no space"),
+        None => return Ok(()),
     };
     Err(CommandError::new(why))
 }
@@ -324,23 +327,23 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
                 if spec.spread.contains(friend) && !has_begun { ", so no friend gets shares" } else { "" };
             let unusable =
                 |text: String| Problem::new(ProblemCode::FriendUnusable, text + result).about(friend);
-            match state.friends.get(friend) {
-                None => warnings.push(
+            match state.why_not_lending(friend) {
+                Some(NotLending::Unpaired) => warnings.push(
                     unusable(format!("{service} can't be backed up to {friend}, which is not a friend yet"))
                         .advise(": ", "run `thermidor friend invite`"),
                 ),
-                Some(known) if !known.is_confirmed() => {
+                Some(NotLending::Unconfirmed) => {
                     warnings.push(unusable(format!("{friend} is paired but not confirmed")).advise(
                         ": ",
                         format!("compare the words, then run `thermidor friend confirm {friend}`"),
                     ))
                 }
-                Some(known) if known.identity.addresses.is_empty() => {
+                Some(NotLending::NoSpace) => {
                     warnings.push(unusable(format!(
                         "{service} can't be backed up to {friend}, which lends no space"
                     )));
                 }
-                Some(_) => {}
+                None => {}
             }
         }
     }
