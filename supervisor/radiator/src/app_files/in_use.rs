@@ -1,6 +1,6 @@
 //! Answers `cp` and `apply` about a volume that its app already uses.
 
-use super::mounted_volume::{attached_epoch, failed, in_volume};
+use super::mounted_volume::{VolumeClosed, attached_epoch, failed, in_volume};
 use crate::containers::Containers;
 use bytes::Bytes;
 use thermidor_app_data::live::volume_end;
@@ -25,14 +25,16 @@ pub(super) async fn answer(
         let state = node.state().borrow();
         // The awaited copy would find its place taken, and a restore would replace what is written now.
         match state.awaited_data_text(app) {
-            Some(words) if writes => Err(format!("{app} {words}")),
-            _ if writes && state.is_restoring(app) => Err(format!("{app} is being restored")),
+            Some(words) if writes => Err(VolumeClosed::AwaitsData(app.clone(), words)),
+            _ if writes && state.is_restoring(app) => {
+                Err(VolumeClosed::Restoring(app.clone(), "is being restored"))
+            }
             _ => attached_epoch(&state, node.id(), shared, app),
         }
     };
     let epoch = match epoch_now() {
         Ok(epoch) => epoch,
-        Err(why) => return CopyAnswer::Again(why),
+        Err(why) => return CopyAnswer::Again(why.to_string()),
     };
     let working = in_volume(paths, app, move |root| {
         // The lock goes with the work, which goes on if the caller gives up.

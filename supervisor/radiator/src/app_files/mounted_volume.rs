@@ -31,27 +31,46 @@ pub async fn in_volume<T: Send + 'static>(
     working.await?
 }
 
+/// Why an app's volume takes no copy here for now.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum VolumeClosed {
+    #[error("{0} is moving")]
+    Moving(ServiceName),
+    #[error("{0} {1}")]
+    Restoring(ServiceName, &'static str),
+    #[error("{0} is being updated; `thermidor update {0} --cancel` ends that")]
+    Updating(ServiceName),
+    #[error("the volume of {0} is being attached")]
+    Attaching(ServiceName),
+    #[error("{0} is stopping")]
+    Stopping(ServiceName),
+    #[error("{0} {1}")]
+    AwaitsData(ServiceName, String),
+    #[error("{0} waits for no data")]
+    AwaitsNoData(ServiceName),
+}
+
 /// The epoch in which an app's volume is attached here and will keep its files, or why it is not.
 pub(super) fn attached_epoch(
     state: &State,
     node: NodeId,
     shared: &SharedObserved,
     app: &ServiceName,
-) -> Result<u64, String> {
+) -> Result<u64, VolumeClosed> {
     let is_here = state.services.get(app).is_some_and(|s| s.active == Some(node) && s.phase == Phase::Run);
     let Some(volume) = state.volumes.get(app.as_str()).filter(|_| is_here) else {
-        return Err(format!("{app} is moving"));
+        return Err(VolumeClosed::Moving(app.clone()));
     };
     if let Some(why) = state.blocked_by_restore(app) {
-        return Err(format!("{app} {why}"));
+        return Err(VolumeClosed::Restoring(app.clone(), why));
     }
     // Going back would discard the copy, which would still count as arrived.
     if state.is_between_versions(app) {
-        return Err(format!("{app} is being updated; `thermidor update {app} --cancel` ends that"));
+        return Err(VolumeClosed::Updating(app.clone()));
     }
     let found = shared.lock();
     if found.devices.get(app.as_str()) != Some(&Device::Attached(volume.epoch)) {
-        return Err(format!("the volume of {app} is being attached"));
+        return Err(VolumeClosed::Attaching(app.clone()));
     }
     Ok(volume.epoch)
 }

@@ -2,7 +2,7 @@
 //! root on their own machines.
 
 use super::in_use;
-use super::mounted_volume::{attached_epoch, failed, in_volume};
+use super::mounted_volume::{VolumeClosed, attached_epoch, failed, in_volume};
 use crate::command_support::COMMAND_TIMEOUT;
 use crate::containers::Containers;
 use crate::member_call::{Body, BodyError, MemberCall};
@@ -92,7 +92,7 @@ async fn carry_out(
     }
     let epoch = match open_epoch(&state, node.id(), shared, &app) {
         Ok(epoch) => epoch,
-        Err(why) => return CopyAnswer::Again(why),
+        Err(why) => return CopyAnswer::Again(why.to_string()),
     };
     match *session {
         _ if begins => *session = Some((epoch, number)),
@@ -128,13 +128,13 @@ fn open_epoch(
     node: NodeId,
     shared: &SharedObserved,
     app: &ServiceName,
-) -> Result<u64, String> {
+) -> Result<u64, VolumeClosed> {
     if !state.awaits_data(app) {
-        return Err(format!("{app} waits for no data"));
+        return Err(VolumeClosed::AwaitsNoData(app.clone()));
     }
     let epoch = attached_epoch(state, node, shared, app)?;
     match shared.lock().is_in_use(app) {
-        true => Err(format!("{app} is stopping")),
+        true => Err(VolumeClosed::Stopping(app.clone())),
         false => Ok(epoch),
     }
 }
@@ -187,7 +187,7 @@ mod tests {
             home_with_app("wiki", app_with_contents(&[("folder/data", Arrival::CopiedOnce)])),
         );
         done(&mut state, command);
-        assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err("wiki is moving".into()));
+        assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err(VolumeClosed::Moving(wiki.clone())));
         state.services.get_mut("wiki").unwrap().active = Some(1);
         state.volumes.get_mut("wiki").unwrap().epoch = 2;
         shared.lock().devices.insert("wiki".parse().unwrap(), Device::Attached(1));
@@ -210,9 +210,9 @@ mod tests {
             applied: None,
         };
         state.updates.insert(wiki.clone(), update);
-        assert!(open_epoch(&state, 1, &shared, &wiki).unwrap_err().starts_with("wiki is being updated"));
+        assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err(VolumeClosed::Updating(wiki.clone())));
         state.volumes.get_mut("wiki").unwrap().settled.insert("folder/data".into(), Arrival::CopiedOnce);
-        assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err("wiki waits for no data".into()));
+        assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err(VolumeClosed::AwaitsNoData(wiki.clone())));
     }
 
     #[test]
