@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::app_paths::{below, is_rooted, resolve};
-use thermidor_model::spec::{AppSpec, Origin};
+use thermidor_model::spec::{AppSpec, HomeSpec, Origin};
 
 pub(crate) const COMPOSE_FILE: &str = "compose.yaml";
 pub(crate) const ENV_FILE: &str = ".env";
@@ -85,6 +85,15 @@ impl NewProject {
         project.lines.extend(access.uses_socket.then(|| SOCKET_LINE.to_owned()));
         project.add_secrets(name, substitution.sealed);
         Ok(project)
+    }
+
+    /// Its own network `KEY` is `NAME_KEY` to other apps, one of which may have that as an external network. Only a `home`
+    /// that was read with this project shows that.
+    pub fn demand_shared_networks(&mut self, name: &ServiceName, home: &HomeSpec) {
+        let app = home.services.get(name).and_then(|service| service.app.as_deref());
+        for network in app.into_iter().flat_map(|app| app.shared_networks()) {
+            self.demands.insert(format!("the network {network}, which another app uses"));
+        }
     }
 
     fn add_site(

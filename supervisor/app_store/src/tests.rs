@@ -240,6 +240,30 @@ fn a_host_mount_that_the_app_could_turn_into_a_link_needs_consent() {
     }
 }
 
+#[test]
+fn a_network_with_the_name_of_another_apps_needs_consent() {
+    let store = store_with(
+        json!([]),
+        &[(YAML, &(with_keys("networks: [ back ]") + "\nnetworks: { back: { driver: bridge } }"))],
+    );
+    let text = "home: a\nradiators: { a: { heats: room, power: 9 } }\napps: { notes: ./notes, db: ./db }\n";
+    for (network, count) in [("notes_back", 1), ("back", 0)] {
+        let choices = choices(&[]);
+        let mut project = project(&store, &choices).unwrap();
+        let files = |path: &str| match path {
+            "notes/compose.yaml" => Ok(String::from_utf8_lossy(&project.files["compose.yaml"]).into_owned()),
+            "db/compose.yaml" => Ok(format!(
+                "services: {{ db: {{ image: db, networks: [ {network} ] }} }}\nnetworks: {{ {network}: {{ external: true }} }}"
+            )),
+            _ => thermidor_yaml::no_files(path),
+        };
+        let (home, _) = thermidor_yaml::parse(text, "home.yaml", &Default::default(), &files)
+            .unwrap_or_else(|e| panic!("{e}"));
+        project.demand_shared_networks(&choices.name, &home);
+        assert_eq!(project.demands.len(), count, "{network}");
+    }
+}
+
 /// The entry with one more file, whose path the archive's writer does not check.
 fn archive(store: &TempDir, path: &str, size: u64) -> Vec<u8> {
     let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast()));

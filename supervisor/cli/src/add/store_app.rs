@@ -165,15 +165,18 @@ impl NewApp {
         Ok(NewFolder::create(&file.with_file_name(self.name.as_str()), &self.project)?)
     }
 
-    /// What it needs consent for, if anything.
-    pub fn demands(&self) -> Option<String> {
+    /// What it needs consent for in the home of `file`, if anything. Its folder is there for a moment.
+    pub fn demands(&mut self, file: &Path) -> Result<Option<String>, CommandError> {
+        let _folder = self.folder_beside(file)?;
+        apply::without_excerpts(file, &self.text)?;
+        self.project.demand_shared_networks(&self.name, &apply::validate(file, &self.text)?.0);
         let list: String = self.project.demands.iter().flat_map(|demand| ["\n  ", demand]).collect();
-        (!list.is_empty()).then(|| {
+        Ok((!list.is_empty()).then(|| {
             format!(
                 "{} asks for access that can make it root on every radiator that runs it:{list}",
                 self.name
             )
-        })
+        }))
     }
 
     pub fn show(&self, proposal: &Proposal) {

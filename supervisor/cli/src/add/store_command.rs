@@ -127,8 +127,8 @@ impl StoreFlags {
         let (old, _) = apply::validate(file, &text)?;
         let media = self.media.as_deref().map(|path| media_choice(path, file, &old)).transpose()?;
         let choices = AppChoices { media, ..choices(name, site.clone(), answers, &old, &state)? };
-        let app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
-        self.ensure_consent(&app, consent)?;
+        let mut app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
+        self.ensure_consent(app.demands(file)?, consent)?;
 
         let propose = || -> Result<_, CommandError> {
             Ok((
@@ -160,8 +160,8 @@ impl StoreFlags {
         })
     }
 
-    fn ensure_consent(&self, app: &NewApp, consent: &Consent) -> Result<(), CommandError> {
-        let Some(demands) = app.demands() else { return Ok(()) };
+    fn ensure_consent(&self, demands: Option<String>, consent: &Consent) -> Result<(), CommandError> {
+        let Some(demands) = demands else { return Ok(()) };
         eprintln!("warning: {demands}");
         if self.allow_root || consent.dry_run || (stdin().is_terminal() && confirmed("Allow that?")?) {
             return Ok(());

@@ -71,15 +71,14 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     let (old, _) = apply::validate(&file, &text)?;
     let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)?;
     let site = site_of(&order.web, &name, &entry)?;
-    let app =
+    let mut app =
         NewApp::of(paths, &entry, choices(name, site, order.answers, &old, &state)?, (&text, &old), &state)?;
-    if let Some(demands) = app.demands() {
+    if let Some(demands) = app.demands(&file)? {
         return Err(
             CommandError::new(format!("the page may not add this app. {demands}")).with_hint(elsewhere)
         );
     }
     let _folder = app.folder_beside(&file)?;
-    apply::without_excerpts(&file, &app.text)?;
     print_origin(&entry);
     let mut proposal = Proposal::of(paths, &file, app.text.clone(), true)?;
     if proposal.revision() != state.declared.as_ref().map_or(0, |declared| declared.revision) {
