@@ -40,6 +40,9 @@ lab.run({
     const page = await loggedIn(SECURE);
     await visit(page, "/", "/rooms/salon?span=year", "/apps", "/apps/talker", "/mail", "/backups", "/edit");
     await press(page, "Show the plan", "#plan");
+    await visit(page, "/add", "/add/films");
+    assert.equal(await page.getByLabel("Media folder").count(), 1);
+    await press(page, "Show the plan", "#plan");
     await visit(page, "/system");
     await press(page, "Check the home", "#said pre");
     await page.keyboard.press("Escape");

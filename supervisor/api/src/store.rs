@@ -28,6 +28,10 @@ pub struct StoreOffer {
     pub fingerprint: String,
     /// Whether the app has web pages.
     pub has_site: bool,
+    /// Whether it mounts a media folder.
+    pub has_media: bool,
+    /// The names of the home's shared folders. Only the page is given them.
+    pub shared_folders: Vec<String>,
     pub questions: Vec<StoreQuestion>,
 }
 
@@ -52,6 +56,8 @@ pub struct AppOrder {
     pub fingerprint: String,
     pub name: String,
     pub web: String,
+    /// The name of the shared folder with its media.
+    pub media: String,
     /// By variable.
     pub answers: BTreeMap<String, String>,
 }

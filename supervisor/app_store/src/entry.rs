@@ -84,6 +84,8 @@ impl StoreEntry {
             version: printable(&config.version),
             fingerprint: hash.finalize().to_hex().to_string(),
             has_site: main.is_some() && (config.exposable || !config.no_gui),
+            has_media: compose.to_string().contains("${ROOT_FOLDER_HOST}/media"),
+            shared_folders: Vec::new(),
             questions: config.form_fields.iter().filter_map(FormField::question).collect(),
         };
         Ok(Self { offer, config, compose, main, files })

@@ -53,9 +53,15 @@ pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>
         let answers = fields(&visit.body)
             .into_iter()
             .filter_map(|(name, value)| Some((name.strip_prefix(ANSWER_PREFIX)?.to_owned(), value)));
-        let [name, web] = ["name", "web"].map(|name| visit.field(name).trim().to_owned());
-        let order =
-            AppOrder { id, fingerprint: offer.fingerprint.clone(), name, web, answers: answers.collect() };
+        let [name, web, media] = ["name", "web", "media"].map(|name| visit.field(name).trim().to_owned());
+        let order = AppOrder {
+            id,
+            fingerprint: offer.fingerprint.clone(),
+            name,
+            web,
+            media,
+            answers: answers.collect(),
+        };
         // Only the entry and the answers whose plan was shown are applied.
         let apply = visit.field("apply") == store::fingerprint(&order);
         let report = carry_out(&visit, Deed::AddApp { order: Box::new(order.clone()), apply }).await;

@@ -8,6 +8,7 @@ use std::process::Stdio;
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
 use thermidor_lab::home_images;
+use thermidor_tests::homes::apps::write_project_file;
 use thermidor_tests::lab;
 use thermidor_tests::programs::pinned_program;
 
@@ -42,7 +43,7 @@ fn heated_home(test: &str, more_services: &str) -> Result<Home> {
     });
     let (address, radiators) = (home.lab.floating(), radiators.concat());
     home.apply(&format!(
-        "home: maison\naddress: {address}/24\nradiators:\n{radiators}services:{TALKER}{more_services}"
+        "home: maison\naddress: {address}/24\nstores: apps/store\nradiators:\n{radiators}services:{TALKER}{more_services}"
     ))?;
     home.wait(120, "a service and the floating address", |status| {
         status.runs_on("talker").is_some() && status.address_holder().is_some() && status.voters() == 3
@@ -91,5 +92,11 @@ fn a_family_and_its_admin_use_the_page_and_it_outlives_radiators() {
 
 #[test]
 fn every_screen_is_accessible() {
-    run_script(&heated_home("page-access", MAIL).unwrap(), "accessible");
+    let home = heated_home("page-access", MAIL).unwrap();
+    let config = json!({ "name": "Films", "form_fields": [{ "type": "text", "label": "Title", "env_variable": "TITLE" }] });
+    let compose = "services: { main: { image: films, ports: [ '${APP_PORT}:80' ], \
+        volumes: [ '${ROOT_FOLDER_HOST}/media:/media' ] } }";
+    write_project_file(&home, "store/apps/films/config.json", &config.to_string()).unwrap();
+    write_project_file(&home, "store/apps/films/docker-compose.yml", compose).unwrap();
+    run_script(&home, "accessible");
 }

@@ -8,10 +8,12 @@ use crate::arguments::refused;
 use crate::home_yaml;
 use crate::output::print_line;
 use std::path::Path;
-use thermidor_api::store::{AppOrder, StoreApp, StoreListing};
+use thermidor_api::store::{AppOrder, StoreApp, StoreListing, StoreOffer};
 use thermidor_api::{CommandError, client, request};
+use thermidor_app_store::{AppChoices, MediaChoice};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
+use thermidor_model::spec::HomeSpec;
 
 /// The daemon passes on 64 KiB of a command's output.
 const LISTING_MAX_BYTES: usize = 60 << 10;
@@ -36,7 +38,21 @@ pub fn search(paths: &Paths, words: &str) -> Result<(), CommandError> {
 }
 
 pub fn offer(paths: &Paths, id: &str) -> Result<(), CommandError> {
-    print_compact(&stores(paths, &client::ask(paths, request::State)?)?.entry(id)?.offer)
+    let state: State = client::ask(paths, request::State)?;
+    let services = state.spec().into_iter().flat_map(|home| &home.services);
+    let folders = services.filter(|(_, service)| service.app.as_ref().is_some_and(|app| app.is_folder));
+    let shared_folders = folders.map(|(name, _)| name.to_string()).collect();
+    print_compact(&StoreOffer { shared_folders, ..stores(paths, &state)?.entry(id)?.offer })
+}
+
+/// Takes no path of the radiators, which could make the app root there.
+fn shared_media(name: &str, home: &HomeSpec) -> Result<Option<MediaChoice>, CommandError> {
+    match home.services.get(name).and_then(|service| service.app.as_deref()) {
+        Some(app) if app.is_folder => Ok(Some(MediaChoice { path: app.folder.clone(), is_shared: true })),
+        _ if name.is_empty() => Ok(None),
+        _ => Err(CommandError::new(format!("this home has no shared folder `{name}`; nothing was added"))
+            .with_hint("choose another media folder")),
+    }
 }
 
 /// Shows the plan, and with `is_final` applies it. Like an edit, it starts from the files that the home keeps.
@@ -71,8 +87,9 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     let (old, _) = apply::validate(&file, &text)?;
     let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)?;
     let site = site_of(&order.web, &name, &entry)?;
-    let mut app =
-        NewApp::of(paths, &entry, choices(name, site, order.answers, &old, &state)?, (&text, &old), &state)?;
+    let media = shared_media(&order.media, &old)?;
+    let choices = AppChoices { media, ..choices(name, site, order.answers, &old, &state)? };
+    let mut app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
     if let Some(demands) = app.demands(&file)? {
         return Err(
             CommandError::new(format!("the page may not add this app. {demands}")).with_hint(elsewhere)
@@ -91,4 +108,23 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     proposal.keep_folder();
     let folder = own.as_ref().map(|own| app.folder_beside(own.path)).transpose()?;
     app.declare(paths, proposal, own.as_ref().zip(folder))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::spec::AppSpec;
+    use thermidor_model::testing::home_with_app;
+
+    #[test]
+    fn the_page_takes_only_a_shared_folder_for_media() {
+        let home = |is_folder| {
+            home_with_app("media", AppSpec { is_folder, folder: "library".into(), ..AppSpec::default() })
+        };
+        let chosen = shared_media("media", &home(true)).unwrap().unwrap();
+        assert_eq!((chosen.path.as_str(), chosen.is_shared), ("library", true));
+        assert!(shared_media("", &home(true)).unwrap().is_none());
+        assert!(shared_media("/mnt/nas", &home(true)).is_err());
+        assert!(shared_media("media", &home(false)).is_err());
+    }
 }

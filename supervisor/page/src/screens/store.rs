@@ -68,6 +68,21 @@ fn field(question: &StoreQuestion, order: &AppOrder) -> Markup {
     }
 }
 
+fn media_field(offer: &StoreOffer, order: &AppOrder) -> Markup {
+    html! {
+        label {
+            "Media folder"
+            select name="media" {
+                option value="" { "Its own, which starts empty" }
+                @for name in &offer.shared_folders {
+                    option value=(name) selected[*name == order.media] { "The shared folder " (name) }
+                }
+            }
+            span { "For a disk or a NAS, run the command above with " code { "--media PATH" } "." }
+        }
+    }
+}
+
 fn output(report: &DeedReport) -> Markup {
     html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
 }
@@ -93,6 +108,7 @@ pub fn form(
                         span { "A name that ends in .lan answers only at home. A public name answers everybody." }
                     }
                 }
+                @if offer.has_media { (media_field(offer, order)) }
                 @for question in &offer.questions { (field(question, order)) }
                 .do { button.first[plan.is_none()] { "Show the plan" } a.button href="/add" { "Other apps" } }
             }
