@@ -246,6 +246,7 @@ fn old_message(folder: &SourceFolder, facts: &MessageFacts, bytes: Vec<u8>) -> O
         flags: flags(facts),
         received: facts.date.as_deref().and_then(imap_date),
         bytes,
+        ..OldMessage::default()
     }
 }
 

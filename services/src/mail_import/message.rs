@@ -33,6 +33,10 @@ pub struct OldMessage {
     pub flags: Vec<String>,
     pub received: Option<Timestamp>,
     pub bytes: Vec<u8>,
+    /// The folder that earlier releases chose for it, if that is another one.
+    pub former_folder: Option<String>,
+    /// The fingerprint of what earlier releases stored for it, if they took the next messages for a part of it.
+    pub former_print: Option<[u8; 32]>,
 }
 
 impl OldMessage {

@@ -133,7 +133,7 @@ impl OwnMailbox {
         counts: &mut ImportCounts,
     ) -> Result<(), ImportError> {
         let print = fingerprint(&message.bytes);
-        if self.is_new(&print, &message.folder, round) {
+        if self.is_new(&print, message, round) {
             self.store(message).await?;
             self.note_stored(message, &print, round, counts);
             return Ok(());
@@ -158,10 +158,7 @@ impl OwnMailbox {
         let mut folders: BTreeMap<String, Vec<(usize, [u8; 32])>> = BTreeMap::new();
         for (index, message) in messages.iter().enumerate() {
             let print = fingerprint(&message.bytes);
-            if !message.bytes.is_empty()
-                && self.is_new(&print, &message.folder, round)
-                && prints.insert(print)
-            {
+            if !message.bytes.is_empty() && self.is_new(&print, message, round) && prints.insert(print) {
                 folders.entry(message.folder.clone()).or_default().push((index, print));
             }
         }
@@ -186,8 +183,15 @@ impl OwnMailbox {
         Ok(stored)
     }
 
-    fn is_new(&self, print: &[u8], folder: &str, round: Option<&str>) -> bool {
-        let [anywhere, in_folder] = marks(print, folder);
+    fn is_new(&self, print: &[u8], message: &OldMessage, round: Option<&str>) -> bool {
+        let former = [
+            message.former_print.map(|former| marks(&former, "")[0]),
+            message.former_folder.as_deref().map(|former| marks(print, former)[1]),
+        ];
+        if former.into_iter().flatten().any(|mark| self.ledger.has(mark)) {
+            return false;
+        }
+        let [anywhere, in_folder] = marks(print, &message.folder);
         let is_copy = round_mark(print, round).is_some_and(|mark| self.ledger.has(mark));
         !self.ledger.has(in_folder) && (is_copy || !self.ledger.has(anywhere))
     }

@@ -1,7 +1,7 @@
 //! Splits an mbox into its messages, with LF or CRLF, quoted as mboxrd or mboxo.
 
 use crate::imap::MESSAGE_MAX;
-use crate::mail_import::message::{OldMessage, header_date, quoted_from, without_line_end};
+use crate::mail_import::message::{OldMessage, fingerprint, header_date, quoted_from, without_line_end};
 use jiff::Timestamp;
 use std::io::{self, BufRead, Read};
 
@@ -11,16 +11,44 @@ const PIECE_MAX: u64 = 64 << 10;
 pub struct MboxMessage {
     /// The number of its `From ` line.
     pub line: u64,
+    /// Where that line begins in the file.
+    pub offset: u64,
     /// Without folder and flags. One that is too large is cut off after the limit.
     pub message: OldMessage,
+}
+
+/// A `From ` line, and where it is in the file.
+struct MboxSeparator {
+    text: Vec<u8>,
+    line: u64,
+    offset: u64,
+}
+
+impl MboxSeparator {
+    fn message(self, bytes: Vec<u8>, former_print: Option<[u8; 32]>) -> MboxMessage {
+        // Thunderbird writes `From -` and the time at which it fetched the message.
+        let written = self.text.starts_with(b"From - ").then(|| header_date(&bytes)).flatten();
+        let received = written.or_else(|| separator_date(&self.text));
+        let message = OldMessage { received, bytes, former_print, ..OldMessage::default() };
+        MboxMessage { line: self.line, offset: self.offset, message }
+    }
+
+    /// Whether a line may begin a later message although it has neither a date nor an empty line before it.
+    fn may_be_followed_by(&self, line: &[u8]) -> bool {
+        is_separator(line, true)
+            && (line.trim_ascii_end() == b"From -" || separator_date(&self.text).is_none())
+    }
 }
 
 pub struct MboxReader<R> {
     from: R,
     /// How many lines have been read to their end.
     lines: u64,
-    /// The `From ` line of the next message, and its number.
-    next: Option<(Vec<u8>, u64)>,
+    /// How many bytes have been read.
+    offset: u64,
+    next: Option<MboxSeparator>,
+    /// Messages that are read already, the last one first.
+    ready: Vec<MboxMessage>,
 }
 
 /// Without the byte order mark and the empty lines that an editor may have put first.
@@ -65,7 +93,7 @@ fn is_separator(line: &[u8], is_before_header: bool) -> bool {
 
 impl<R: BufRead> MboxReader<R> {
     pub fn new(from: R) -> Self {
-        Self { from, lines: 0, next: None }
+        Self { from, lines: 0, offset: 0, next: None, ready: Vec::new() }
     }
 
     /// Returns false at the end of the file.
@@ -73,37 +101,61 @@ impl<R: BufRead> MboxReader<R> {
         piece.clear();
         let read = (&mut self.from).take(PIECE_MAX).read_until(b'\n', piece)?;
         self.lines += u64::from(piece.ends_with(b"\n"));
+        self.offset += read as u64;
         Ok(read > 0)
     }
 
+    /// For the line that was read last.
+    fn separator(&self, text: &[u8]) -> MboxSeparator {
+        MboxSeparator { text: text.to_vec(), line: self.lines, offset: self.offset - text.len() as u64 }
+    }
+
+    /// Messages with only an undated line between them are read together and then cut apart. Earlier releases stored
+    /// them as one, and a repeated import must recognise that.
     fn message(&mut self) -> io::Result<Option<MboxMessage>> {
+        if let Some(ready) = self.ready.pop() {
+            return Ok(Some(ready));
+        }
         let mut piece = Vec::new();
         if self.lines == 0 {
             while self.next.is_none() && self.piece(&mut piece)? {
                 let first = without_preamble(&piece);
-                self.next = (!first.is_empty()).then(|| (first.to_vec(), self.lines));
+                self.next = (!first.is_empty()).then(|| self.separator(first));
             }
         }
-        let Some((separator, line)) = self.next.take() else { return Ok(None) };
-        let (mut bytes, mut begins_line, mut empty_line) = (Vec::new(), true, 0);
+        let Some(separator) = self.next.take() else { return Ok(None) };
+        let (mut bytes, mut begins_line, mut empty_line) = (Vec::<u8>::new(), true, 0);
+        let mut cuts: Vec<(usize, MboxSeparator)> = Vec::new();
+        let mut possible_cut: Option<(usize, MboxSeparator)> = None;
         while self.piece(&mut piece)? {
-            if begins_line && is_separator(&piece, empty_line > 0 && begins_field(self.from.fill_buf()?)) {
-                self.next = Some((piece, self.lines));
-                break;
+            cuts.extend(possible_cut.take().filter(|_| piece.contains(&b':') && begins_field(&piece)));
+            if begins_line && piece.starts_with(b"From ") {
+                let may_cut = separator.may_be_followed_by(&piece);
+                let is_full = bytes.len() > MESSAGE_MAX;
+                let may_end = empty_line > 0 || (may_cut && is_full);
+                if is_separator(&piece, may_end && begins_field(self.from.fill_buf()?)) {
+                    self.next = Some(self.separator(&piece));
+                    break;
+                }
+                possible_cut = (may_cut && !is_full).then(|| (bytes.len(), self.separator(&piece)));
             }
             empty_line = if begins_line && without_line_end(&piece).is_empty() { piece.len() } else { 0 };
+            let start = cuts.last().map_or(0, |(at, cut)| at + cut.text.len());
             // The margin keeps a message that was cut off above the limit.
-            if bytes.len() <= MESSAGE_MAX + PIECE_MAX as usize {
+            if bytes.len() - start <= MESSAGE_MAX + PIECE_MAX as usize {
                 let marks = usize::from(begins_line && quoted_from(&piece).is_some());
                 bytes.extend_from_slice(&piece[marks..]);
             }
             begins_line = piece.ends_with(b"\n");
         }
         bytes.truncate(bytes.len() - empty_line);
-        // Thunderbird writes `From -` and the time at which it fetched the message.
-        let written = separator.starts_with(b"From - ").then(|| header_date(&bytes)).flatten();
-        let received = written.or_else(|| separator_date(&separator));
-        Ok(Some(MboxMessage { line, message: OldMessage { received, bytes, ..OldMessage::default() } }))
+        let former_print = (!cuts.is_empty()).then(|| fingerprint(&bytes));
+        for (at, cut) in cuts.into_iter().rev() {
+            let text = bytes.split_off(at + cut.text.len());
+            bytes.truncate(at);
+            self.ready.push(cut.message(text, None));
+        }
+        Ok(Some(separator.message(bytes, former_print)))
     }
 }
 

@@ -1,9 +1,12 @@
 //! Old mail in files: mbox, Maildir and .eml, read a group of messages at a time.
 
+mod folder_index;
 mod labels;
 mod maildir;
 mod mbox;
+mod mork;
 mod survey;
+mod takeout;
 
 pub use survey::{MailFiles, SurveyError, survey};
 
@@ -12,6 +15,7 @@ use super::fetch::{GROUP_BYTES_MAX, GROUP_MAX};
 use super::message::{OldMessage, TOO_LARGE, header_date, left_behind};
 use super::own_mailbox::OwnMailbox;
 use crate::imap::MESSAGE_MAX;
+use folder_index::FolderIndex;
 use jiff::Timestamp;
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -23,6 +27,8 @@ use thermidor_model::mail::imports::ImportCounts;
 pub enum FileReport<'a> {
     Progress(&'a ImportCounts),
     LeftBehind(&'a str),
+    /// Worth knowing, but no failure.
+    Note(&'a str),
 }
 
 /// What a file holds next.
@@ -33,6 +39,13 @@ enum FileEntry {
     /// The mail program had deleted it, and not yet compacted the file.
     Deleted,
     Unreadable(String),
+    Note(String),
+}
+
+impl FileEntry {
+    fn is_counted(&self) -> bool {
+        matches!(self, Self::Message(..) | Self::Unreadable(_))
+    }
 }
 
 /// Messages that are stored together, and the place of each.
@@ -93,7 +106,7 @@ pub async fn copy_files(
     for folder in &files.empty_folders {
         own.make_folder_once(folder).await?;
     }
-    let mut unread = files.files.iter().flat_map(entries).peekable();
+    let mut unread = files.files.iter().flat_map(|file| entries(files, file)).peekable();
     while unread.peek().is_some() {
         let mut group = FileGroup::default();
         for entry in unread.by_ref() {
@@ -105,6 +118,7 @@ pub async fn copy_files(
                     }
                 }
                 FileEntry::Deleted => deleted += 1,
+                FileEntry::Note(what) => report(FileReport::Note(&what)),
                 FileEntry::Unreadable(what) => leave(what, counts, &mut report),
             }
         }
@@ -121,34 +135,27 @@ pub async fn copy_files(
 /// How many messages [`copy_files`] will count, with the files that it can't read. It reads through each mbox.
 pub fn count_messages(files: &MailFiles) -> u64 {
     let count = |file: &MailFile| match file.kind {
-        MailFileKind::Mbox => entries(file).filter(|entry| !matches!(entry, FileEntry::Deleted)).count(),
+        MailFileKind::Mbox | MailFileKind::NotDownloaded => {
+            entries(files, file).filter(FileEntry::is_counted).count()
+        }
         MailFileKind::Maildir => maildir::list(&file.path).map_or(1, |listed| listed.len()),
         MailFileKind::Single | MailFileKind::Other(_) => 1,
     };
     files.files.iter().map(count).sum::<usize>() as u64
 }
 
-fn entries(file: &MailFile) -> Box<dyn Iterator<Item = FileEntry> + '_> {
-    let MailFile { path, folder, kind } = file;
+fn entries<'a>(files: &'a MailFiles, file: &'a MailFile) -> Box<dyn Iterator<Item = FileEntry> + 'a> {
+    let MailFile { path, kind, .. } = file;
     let unreadable = move |e: io::Error| FileEntry::Unreadable(format!("{}: {e}", path.display()));
     match kind {
         MailFileKind::Mbox => match File::open(path) {
-            Ok(opened) => {
-                Box::new(mbox::MboxReader::new(BufReader::new(opened)).map(move |read| match read {
-                    Ok(found) => {
-                        let place = format!("{}, line {}", path.display(), found.line);
-                        let message = OldMessage { folder: folder.clone(), ..found.message };
-                        labels::with_status(message)
-                            .map_or(FileEntry::Deleted, |message| entry(place, message))
-                    }
-                    Err(e) => unreadable(e),
-                }))
-            }
+            Ok(opened) => Box::new(mbox_entries(files, file, opened)),
             Err(e) => Box::new(std::iter::once(unreadable(e))),
         },
+        MailFileKind::NotDownloaded => Box::new(mbox_entries(files, file, io::empty())),
         MailFileKind::Maildir => match maildir::list(path) {
             Ok(listed) => Box::new(listed.into_iter().map(move |found| {
-                single(&found.path, folder, found.flags, |_, changed| {
+                single(&found.path, file, found.flags, |_, changed| {
                     [found.delivered, changed].into_iter().flatten().min()
                 })
             })),
@@ -156,12 +163,54 @@ fn entries(file: &MailFile) -> Box<dyn Iterator<Item = FileEntry> + '_> {
         },
         MailFileKind::Single => {
             let date = |bytes: &[u8], changed: Option<Timestamp>| header_date(bytes).or(changed);
-            Box::new(std::iter::once(single(path, folder, vec!["\\Seen".into()], date)))
+            Box::new(std::iter::once(single(path, file, vec!["\\Seen".into()], date)))
         }
         MailFileKind::Other(why) => {
             Box::new(std::iter::once(FileEntry::Unreadable(format!("{}: {why}", path.display()))))
         }
     }
+}
+
+/// The messages of an mbox, and then how Thunderbird's index differs from them.
+fn mbox_entries(files: &MailFiles, file: &MailFile, text: impl Read) -> impl Iterator<Item = FileEntry> {
+    let about = move |what: String| format!("{}: {what}", file.path.display());
+    let (mut index, mut remarks) = match FolderIndex::beside(&file.path) {
+        Ok(index) => (index.filter(FolderIndex::is_of_imap), Vec::new()),
+        Err(e) => {
+            let what = format!(
+                "can't read its .msf file, so flags, deletions and missing mail may go unnoticed: {e}"
+            );
+            (None, vec![FileEntry::Note(about(what))])
+        }
+    };
+    let mut reader = mbox::MboxReader::new(BufReader::new(text));
+    std::iter::from_fn(move || match reader.next() {
+        Some(Ok(found)) => {
+            let place = format!("{}, line {}", file.path.display(), found.line);
+            let message = in_folder(file, found.message);
+            let message = match (index.as_mut(), takeout::labels_of(&message.bytes)) {
+                (Some(index), _) => index.with_status(found.offset, message),
+                (None, Some(labels)) => Some(files.labels().place(message, labels)),
+                (None, None) => labels::with_status(message),
+            };
+            Some(message.map_or(FileEntry::Deleted, |message| entry(place, message)))
+        }
+        Some(Err(e)) => {
+            index = None;
+            Some(FileEntry::Unreadable(about(e.to_string())))
+        }
+        None => {
+            if let Some(index) = index.take() {
+                remarks.extend(index.about_missing().map(about).map(FileEntry::Unreadable));
+                remarks.extend(index.about_unlisted().map(about).map(FileEntry::Note));
+            }
+            remarks.pop()
+        }
+    })
+}
+
+fn in_folder(file: &MailFile, message: OldMessage) -> OldMessage {
+    OldMessage { folder: file.folder.clone(), former_folder: file.former_folder.clone(), ..message }
 }
 
 fn entry(place: String, message: OldMessage) -> FileEntry {
@@ -174,7 +223,7 @@ fn entry(place: String, message: OldMessage) -> FileEntry {
 /// A file that is one message. `date` gets its text, and the time at which the file was changed.
 fn single(
     path: &Path,
-    folder: &str,
+    file: &MailFile,
     flags: Vec<String>,
     date: impl FnOnce(&[u8], Option<Timestamp>) -> Option<Timestamp>,
 ) -> FileEntry {
@@ -182,7 +231,10 @@ fn single(
     match read_message(path) {
         Ok((bytes, changed)) => entry(
             place,
-            OldMessage { folder: folder.to_owned(), flags, received: date(&bytes, changed), bytes },
+            in_folder(
+                file,
+                OldMessage { flags, received: date(&bytes, changed), bytes, ..OldMessage::default() },
+            ),
         ),
         Err(e) => FileEntry::Unreadable(format!("{place}: {e}")),
     }

@@ -1,12 +1,15 @@
 //! Finds the mail in a file or below a folder, by what the files begin with, and the folder here for each.
 
+use super::folder_index::FolderIndex;
 use super::maildir::is_maildir;
-use super::mbox::without_preamble;
+use super::mbox::{MboxReader, without_preamble};
+use super::takeout::{TakeoutLabels, UNKNOWN_LANGUAGE, labels_of};
 use crate::mail_import::folder_name;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 const DEPTH_MAX: usize = 40;
 const START_BYTES: u64 = 4096;
@@ -33,6 +36,8 @@ pub(super) enum MailFileKind {
     Mbox,
     Maildir,
     Single,
+    /// Thunderbird has an index for this mbox, but has not written the mbox.
+    NotDownloaded,
     /// With the reason why it is not read.
     Other(String),
 }
@@ -41,7 +46,39 @@ pub(super) enum MailFileKind {
 pub(super) struct MailFile {
     pub path: PathBuf,
     pub folder: String,
+    /// The folder that earlier releases chose, if that is another one.
+    pub former_folder: Option<String>,
     pub kind: MailFileKind,
+}
+
+/// The names of a mail folder and of those above it.
+#[derive(Clone, Default)]
+struct FolderNames {
+    real: Vec<String>,
+    /// As the files are named, which is all that earlier releases read.
+    former: Vec<String>,
+}
+
+impl FolderNames {
+    fn with(mut self, name: String) -> Self {
+        self.real.push(name.clone());
+        self.former.push(name);
+        self
+    }
+
+    /// With the folder that an mbox or a directory stands for.
+    fn with_file(&self, file: &Path, name: &str) -> Self {
+        let plain = plain_name(name);
+        let is_at_top = self.real.iter().all(|above| folder_name::is_gmail_parent(above));
+        let mut names = self.clone();
+        names.real.push(match FolderIndex::beside(&file.with_file_name(name.trim_end_matches(".sbd"))) {
+            Ok(Some(index)) => index.name(&plain, is_at_top),
+            // A damaged index is reported when its mbox is read.
+            Ok(None) | Err(_) => folder_name::decode(&plain),
+        });
+        names.former.push(plain);
+        names
+    }
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +88,10 @@ pub struct MailFiles {
     pub(super) empty_folders: Vec<String>,
     /// A copy of a mailbox at Gmail, which has a message in the folder of each of its labels.
     pub(super) is_gmail: bool,
+    /// What can't be kept, other than messages.
+    notes: Vec<String>,
+    is_takeout: bool,
+    labels: OnceLock<TakeoutLabels>,
     /// Links may lead to a folder again.
     visited: BTreeSet<PathBuf>,
 }
@@ -71,12 +112,12 @@ pub fn survey(path: &Path) -> Result<MailFiles, SurveyError> {
     let describe = |why| SurveyError::Unreadable { path: path.to_owned(), why };
     let real = fs::canonicalize(path).map_err(describe)?;
     let name = real.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let mut found = MailFiles::default();
+    let (mut found, top) = (MailFiles::default(), FolderNames::default());
     if real.is_dir() {
-        let named = if name.ends_with(".mbox") { vec![plain_name(&name)] } else { Vec::new() };
+        let named = if name.ends_with(".mbox") { top.with(plain_name(&name)) } else { top };
         found.folder(path, &named, &name).map_err(describe)?;
     } else {
-        found.file(path, &name, &[], "");
+        found.file(path, &name, &top, "");
     }
     if found.files.iter().all(|file| matches!(file.kind, MailFileKind::Other(_))) {
         return Err(match found.files.first() {
@@ -86,24 +127,65 @@ pub fn survey(path: &Path) -> Result<MailFiles, SurveyError> {
             _ => SurveyError::Empty(path.to_owned()),
         });
     }
+    found.set_takeout_settings_aside();
     found.files.sort_by_key(|file| (file.folder == folder_name::ARCHIVE, file.folder != folder_name::INBOX));
     Ok(found)
 }
 
 impl MailFiles {
+    /// The first call reads through each mbox. One that can't be read is reported when its turn comes.
+    pub(super) fn labels(&self) -> &TakeoutLabels {
+        self.labels.get_or_init(|| {
+            let messages = self.mboxes().flat_map(|file| MboxReader::new(BufReader::new(file))).flatten();
+            TakeoutLabels::count(messages.filter_map(|found| labels_of(&found.message.bytes)).flatten())
+        })
+    }
+
+    /// What a person should know before the import begins.
+    pub fn notes(&self) -> Vec<&str> {
+        let language = (self.is_takeout && !self.labels().knows_language()).then_some(UNKNOWN_LANGUAGE);
+        self.notes.iter().map(String::as_str).chain(language).collect()
+    }
+
+    fn mboxes(&self) -> impl Iterator<Item = File> {
+        let mboxes = self.files.iter().filter(|file| file.kind == MailFileKind::Mbox);
+        mboxes.filter_map(|file| File::open(&file.path).ok())
+    }
+
+    /// Their folder's name depends on the language.
+    fn set_takeout_settings_aside(&mut self) {
+        let is_takeout = self
+            .mboxes()
+            .flat_map(|file| MboxReader::new(BufReader::new(file.take(START_BYTES))))
+            .any(|read| read.is_ok_and(|found| labels_of(&found.message.bytes).is_some()));
+        self.is_takeout = is_takeout;
+        let is_setting = |file: &mut MailFile| {
+            is_takeout
+                && matches!(file.kind, MailFileKind::Other(_))
+                && file.path.extension().is_some_and(|end| end == "json" || end == "xml" || end == "html")
+        };
+        for file in self.files.extract_if(.., is_setting) {
+            self.notes.push(format!("{}: Google's settings aren't imported", file.path.display()));
+        }
+    }
+
     /// `path` has the names of the mail folder that the directory stands for. Single messages that are in none go to
     /// the folder `loose`.
-    fn folder(&mut self, directory: &Path, path: &[String], loose: &str) -> io::Result<()> {
-        if path.len() > DEPTH_MAX {
+    fn folder(&mut self, directory: &Path, path: &FolderNames, loose: &str) -> io::Result<()> {
+        if path.real.len() > DEPTH_MAX {
             return Err(io::Error::other("its folders are nested too deeply"));
         }
         if !self.visited.insert(fs::canonicalize(directory)?) {
             return Ok(());
         }
         let is_maildir = is_maildir(directory);
-        self.is_gmail |= path.iter().any(|name| folder_name::is_gmail_parent(name));
+        self.is_gmail |= path.real.iter().any(|name| folder_name::is_gmail_parent(name));
         if is_maildir {
-            self.empty_folders.push(folder_name::from_path(path));
+            self.empty_folders.push(folder_name::from_path(&path.real));
+            if matches!(FolderIndex::beside(directory), Ok(Some(_))) {
+                let place = directory.display();
+                self.notes.push(format!("{place}: Thunderbird's flags are read only for mbox files"));
+            }
             self.add(directory, path, MailFileKind::Maildir);
         }
         let mut names =
@@ -120,12 +202,13 @@ impl MailFiles {
             if is_index || (is_maildir && ["cur", "new", "tmp"].contains(&name.as_str())) {
                 continue;
             }
-            let mut below = path.to_vec();
-            match name.strip_prefix('.') {
-                Some(dotted) => below.extend(dotted.split('.').map(folder_name::decode)),
-                None if name == "Maildir" => {}
-                None => below.push(plain_name(&name)),
-            }
+            let below = match name.strip_prefix('.') {
+                Some(dotted) => {
+                    dotted.split('.').map(folder_name::decode).fold(path.clone(), FolderNames::with)
+                }
+                None if name == "Maildir" => path.clone(),
+                None => path.with_file(&inner, &name),
+            };
             if let Err(e) = self.folder(&inner, &below, loose) {
                 self.add(&inner, &below, MailFileKind::Other(e.to_string()));
             }
@@ -133,25 +216,42 @@ impl MailFiles {
         Ok(())
     }
 
-    fn file(&mut self, file: &Path, name: &str, path: &[String], loose: &str) {
+    fn file(&mut self, file: &Path, name: &str, path: &FolderNames, loose: &str) {
+        if let Some(stem) = name.strip_suffix(".msf").filter(|_| !name.starts_with('.')) {
+            self.index(&file.with_file_name(stem), stem, path);
+        }
         let is_index = INDEX_ENDS.iter().any(|end| name.ends_with(end))
             || INDEX_STARTS.iter().any(|start| name.starts_with(start));
-        let mut named = path.to_vec();
         // Apple Mail exports a folder as NAME.mbox/mbox.
-        if name != "mbox" {
-            named.push(plain_name(name));
-        }
+        let named = if name == "mbox" { path.clone() } else { path.with_file(file, name) };
         match kind(file, name).unwrap_or_else(|e| Some(MailFileKind::Other(e.to_string()))) {
             Some(MailFileKind::Mbox) => self.add(file, &named, MailFileKind::Mbox),
             _ if is_index && !is_eml(name) => {}
-            None => self.empty_folders.push(folder_name::from_path(&named)),
-            Some(kind) if path.is_empty() => self.add(file, &[loose.to_owned()], kind),
+            None => self.empty_folders.push(folder_name::from_path(&named.real)),
+            Some(kind) if path.real.is_empty() => self.add(file, &path.clone().with(loose.to_owned()), kind),
             Some(kind) => self.add(file, path, kind),
         }
     }
 
-    fn add(&mut self, file: &Path, path: &[String], kind: MailFileKind) {
-        self.files.push(MailFile { path: file.to_owned(), folder: folder_name::from_path(path), kind });
+    /// Finds a folder of which Thunderbird has only the index.
+    fn index(&mut self, mbox: &Path, name: &str, path: &FolderNames) {
+        if fs::metadata(mbox).is_ok_and(|about| about.is_dir() || about.len() > 0) {
+            return;
+        }
+        let named = path.with_file(mbox, name);
+        match FolderIndex::beside(mbox).map(|index| index.filter(FolderIndex::is_of_imap)) {
+            Ok(None) => {}
+            Ok(Some(index)) if !index.has_messages() => {
+                self.empty_folders.push(folder_name::from_path(&named.real))
+            }
+            Ok(Some(_)) | Err(_) => self.add(mbox, &named, MailFileKind::NotDownloaded),
+        }
+    }
+
+    fn add(&mut self, file: &Path, path: &FolderNames, kind: MailFileKind) {
+        let folder = folder_name::from_path(&path.real);
+        let former_folder = Some(folder_name::from_path(&path.former)).filter(|former| *former != folder);
+        self.files.push(MailFile { path: file.to_owned(), folder, former_folder, kind });
     }
 }
 

@@ -15,8 +15,8 @@ fn tree(files: &[(&str, &str)]) -> tempfile::TempDir {
 
 fn read(path: &Path) -> Vec<FileEntry> {
     let files = survey(path).unwrap();
-    let read: Vec<FileEntry> = files.files.iter().flat_map(entries).collect();
-    let counted = read.iter().filter(|entry| !matches!(entry, FileEntry::Deleted)).count();
+    let read: Vec<FileEntry> = files.files.iter().flat_map(|file| entries(&files, file)).collect();
+    let counted = read.iter().filter(|entry| entry.is_counted()).count();
     assert_eq!(count_messages(&files), counted as u64);
     read
 }
@@ -26,7 +26,7 @@ fn placed(path: &Path) -> Vec<String> {
     let describe = |entry: FileEntry| match entry {
         FileEntry::Message(_, message) => format!("{} {}", message.folder, message.arguments().trim_end()),
         FileEntry::Deleted => "deleted".into(),
-        FileEntry::Unreadable(what) => what.replace(path.to_str().unwrap(), ""),
+        FileEntry::Unreadable(what) | FileEntry::Note(what) => what.replace(path.to_str().unwrap(), ""),
     };
     read(path).into_iter().map(describe).collect()
 }
@@ -125,6 +125,96 @@ fn a_message_of_takeout_goes_to_one_folder() {
         "Archive (\\Seen)",
     ];
     assert_eq!(placed(dir.path()), wanted.map(|start| format!("{start} \"01-Mar-2021 10:00:00 +0000\"")));
+}
+
+fn assert_begin(found: &[String], starts: &[&str]) {
+    assert_eq!(found.len(), starts.len(), "{found:#?}");
+    assert!(found.iter().zip(starts).all(|(line, start)| line.starts_with(*start)), "{found:#?}");
+}
+
+/// The files in `thunderbird` were written by Thunderbird 153.
+const INBOX: &str = include_str!("thunderbird/INBOX");
+const INBOX_INDEX: &str = include_str!("thunderbird/INBOX.msf");
+
+#[test]
+fn an_imap_account_of_thunderbird_is_read_with_its_indexes() {
+    // Messages are found by their offsets alone, and by their IDs alone.
+    for inbox in [INBOX.to_owned(), INBOX.replace("Message-ID", "Message-No"), format!("\n{INBOX}")] {
+        let dir = tree(&[
+            ("INBOX", &inbox),
+            ("INBOX.msf", INBOX_INDEX),
+            ("Junk.msf", include_str!("thunderbird/Junk.msf")),
+            ("Wer079e8361", include_str!("thunderbird/Wer079e8361")),
+            ("Wer079e8361.msf", include_str!("thunderbird/Wer079e8361.msf")),
+            ("Wer079e8361.sbd/Entw&APw-rfe", "From -\nSubject: 1\n"),
+        ]);
+        let wanted = [
+            "INBOX (\\Seen)",
+            "INBOX ()",
+            "INBOX (\\Seen \\Answered \\Flagged)",
+            "deleted",
+            "deleted",
+            "INBOX (\\Seen)",
+            "/INBOX: Thunderbird's index doesn't list 2 of its messages. They are left out",
+            "/Junk: Thunderbird has not downloaded 1 of its messages",
+            "Wer? Was: Wo (\\Seen)",
+            "Wer? Was: Wo.Entw&APw-rfe ()",
+        ];
+        assert_begin(&placed(dir.path()), &wanted);
+    }
+}
+
+#[test]
+fn a_doubtful_index_costs_no_message() {
+    for (index, note) in [
+        (&INBOX_INDEX[..2000], "/INBOX: can't read its .msf file"),
+        (INBOX_INDEX.replace("(^A1=4)", "(^A1=6)").as_str(), "They are copied"),
+        (INBOX_INDEX.replace("(^A4^BA)", "").as_str(), "They are copied"),
+    ] {
+        let found = placed(tree(&[("INBOX", INBOX), ("INBOX.msf", index)]).path());
+        assert_begin(&found[..6], &["INBOX ("; 6]);
+        assert!(found[6].contains(note), "{found:#?}");
+    }
+}
+
+#[test]
+fn a_bare_separator_needs_no_empty_line_before_it() {
+    let wanted = ["Subject: 1\n\none\n", "Subject: 2\n\ntwo\nFrom -\nto +\n", "Subject: 3\n\nthree\n"];
+    assert_eq!(texts(&wanted.map(|text| format!("From - \n{text}")).concat()), wanted);
+    let quoting = "Subject: 1\n\nShe wrote:\nFrom a@b\nTo: c@d\n";
+    assert_eq!(texts(&format!("From a@b Mon Mar  1 10:00:00 2021\n{quoting}")), [quoting]);
+}
+
+fn takeout_with(labels: &[&str]) -> tempfile::TempDir {
+    let message =
+        |labels: &&str| format!("From 1@xxx Mon Mar 01 10:00:00 +0000 2021\nX-Gmail-Labels: {labels}\n\n");
+    let mbox = Vec::from_iter(labels.iter().map(message)).concat();
+    tree(&[("Mail/All.mbox", &mbox), ("Mail/Paramètres/Filtres.json", "{}")])
+}
+
+#[test]
+fn a_takeout_is_read_in_its_own_language() {
+    let dir = takeout_with(&[
+        "Archivés,Envoyé",
+        "Messages archivés,Ouvert,Impôts",
+        "Boîte de réception,Favoris,Non lus,Catégorie\u{a0}: Forums",
+        "Ouvert,Important,Concept",
+    ]);
+    let wanted =
+        ["Sent (\\Seen)", "Imp&APQ-ts (\\Seen Imp&APQ-ts)", "INBOX (\\Flagged)", "Concept (\\Seen Concept)"];
+    assert_begin(&placed(dir.path()), &wanted);
+    let files = survey(dir.path()).unwrap();
+    assert!(matches!(files.notes()[..], [note] if note.contains("Filtres.json")), "{files:?}");
+}
+
+#[test]
+fn an_unknown_language_swallows_no_folder() {
+    let dir = takeout_with(&["Arkistoitu,Verot", "Koulu,Arkistoitu"]);
+    assert_begin(
+        &placed(dir.path()),
+        &["Verot (\\Seen Arkistoitu Verot)", "Koulu (\\Seen Koulu Arkistoitu)"],
+    );
+    assert!(survey(dir.path()).unwrap().notes().contains(&takeout::UNKNOWN_LANGUAGE));
 }
 
 #[test]

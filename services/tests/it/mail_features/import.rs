@@ -89,6 +89,24 @@ async fn old_mail_comes_along_once() {
     assert_eq!(from_files(&file, &to).await.unwrap().copied, 1);
     std::fs::rename(boxes.join("paul"), boxes.join("paul.lost")).unwrap();
     assert_eq!(from_files(&file, &to).await.unwrap().copied, 1);
+    after_an_earlier_release(&new.folder("export").join("earlier"), ip, &paper).await;
+}
+
+/// Earlier releases named a folder after its file, and missed some separators.
+async fn after_an_earlier_release(folder: &Path, ip: IpAddr, paper: &TestCertificate) {
+    let glued = "first\r\nFrom - \r\nSubject: second\r\n\r\nhidden";
+    let mut here = inbox(ip, paper, "paul", "open it").await.unwrap();
+    ask(&mut here, &["CREATE B&-APw-ro", "CREATE Glued"]).await;
+    std::fs::create_dir_all(folder).unwrap();
+    for (file, former, text) in
+        [("Inbox", "INBOX", "twice"), ("B&APw-ro", "B&-APw-ro", "twice"), ("Glued", "Glued", glued)]
+    {
+        put(&mut here, former, text).await;
+        let mbox = format!("From - \r\nMessage-ID: <same@example.net>\r\n\r\n{text}\r\n");
+        std::fs::write(folder.join(file), mbox).unwrap();
+    }
+    let counts = from_files(folder, &access(ip, paper, "paul")).await.unwrap();
+    assert_eq!(counts.summary(), "1 copied, 3 here before, 0 left behind");
 }
 
 async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {

@@ -40,6 +40,9 @@ pub fn import(
         request::Mail { service: service.clone(), ask: Address { account: account.clone() } },
     )?;
     eprintln!("Counting the messages in {}", from.display());
+    for note in files.notes() {
+        eprintln!("note: {note}");
+    }
     let total = count_messages(&files);
     let runtime = runtime()?;
     let mut access: Result<MailboxAccess, ImportError> = Ok(ask(again)?);
@@ -101,6 +104,7 @@ async fn attempt(
     let mut shown = Instant::now();
     let report = |report: FileReport<'_>| match report {
         FileReport::LeftBehind(what) => eprintln!("left behind: {what}"),
+        FileReport::Note(what) => eprintln!("note: {what}"),
         FileReport::Progress(so_far) if shown.elapsed() >= SHOW_EVERY => {
             let dealt_with = so_far.dealt_with();
             eprintln!("{dealt_with} of {} messages: {}", total.max(dealt_with), so_far.summary());

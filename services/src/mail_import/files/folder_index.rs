@@ -1,0 +1,161 @@
+//! Thunderbird's index of a folder, `NAME.msf`. For an IMAP account only the index knows the folder's real name, the
+//! flags, which messages in the mbox were deleted, and which were never downloaded.
+
+use super::labels::{self, mozilla_flags};
+use super::mork::MorkStore;
+use crate::mail_import::folder_name::{self, ARCHIVE, INBOX};
+use crate::mail_import::message::{OldMessage, header};
+use std::collections::HashMap;
+use std::path::Path;
+use std::{fs, io};
+
+const INDEX_MAX: u64 = 256 << 20;
+const COLUMNS: [&str; 9] = [
+    "flags",
+    "keywords",
+    "message-id",
+    "storeToken",
+    "msgOffset",
+    "onlineName",
+    "folderName",
+    "numMsgs",
+    "expungedBytes",
+];
+/// Bits of `nsMsgFolderFlags`.
+const SAVED_SEARCH: u64 = 0x20;
+const IMAP: u64 = 0x2000;
+const USES: [(u64, &str); 6] = [
+    (0x1000, INBOX),
+    (0x100, "Trash"),
+    (0x200, "Sent"),
+    (0x400, "Drafts"),
+    (0x4000_0000, "Junk"),
+    (0xc000, ARCHIVE),
+];
+
+struct IndexedMessage {
+    /// `None`: it is marked as deleted.
+    flags: Option<Vec<String>>,
+    is_found: bool,
+}
+
+#[derive(Default)]
+pub struct FolderIndex {
+    bits: u64,
+    online_name: String,
+    shown_name: String,
+    messages: Vec<IndexedMessage>,
+    by_offset: HashMap<u64, usize>,
+    by_id: HashMap<String, Vec<usize>>,
+    /// The index agrees with its own count, and says that the mbox still has deleted messages.
+    knows_deletions: bool,
+    /// How many messages of the mbox it has not listed so far.
+    unlisted: u64,
+}
+
+impl FolderIndex {
+    /// The index beside an mbox, which itself need not exist. `None`: there is none, or an empty one.
+    pub fn beside(mbox: &Path) -> io::Result<Option<Self>> {
+        let mut path = mbox.as_os_str().to_owned();
+        path.push(".msf");
+        if !Path::new(&path).is_file() {
+            return Ok(None);
+        }
+        match fs::metadata(&path)?.len() {
+            0 => Ok(None),
+            1..=INDEX_MAX => Self::read(&fs::read(&path)?),
+            _ => Err(io::Error::other("it is larger than 256 MiB")),
+        }
+    }
+
+    fn read(text: &[u8]) -> io::Result<Option<Self>> {
+        let store = MorkStore::read(text, &COLUMNS)?;
+        let Some(folder) = store.first_table("ns:msg:db:row:scope:dbfolderinfo:all").pop() else {
+            return Ok(None);
+        };
+        let rows = store.first_table("ns:msg:db:row:scope:msgs:all");
+        let number = |column: &str| folder.number(column).unwrap_or(0);
+        let mut index = Self {
+            bits: number("flags"),
+            online_name: folder.text("onlineName"),
+            shown_name: folder.text("folderName"),
+            knows_deletions: number("expungedBytes") > 0 && number("numMsgs") == rows.len() as u64,
+            ..Self::default()
+        };
+        for (at, row) in rows.into_iter().enumerate() {
+            let offset = row.text("storeToken").parse::<u64>().ok().or_else(|| row.number("msgOffset"));
+            index.by_offset.extend(offset.map(|offset| (offset, at)));
+            index.by_id.entry(row.text("message-id")).or_default().push(at);
+            let flags = mozilla_flags(row.number("flags").unwrap_or(0), &row.text("keywords"));
+            index.messages.push(IndexedMessage { flags, is_found: false });
+        }
+        Ok(Some(index))
+    }
+
+    /// Local folders keep their flags and deletions in the mbox.
+    pub fn is_of_imap(&self) -> bool {
+        self.bits & (IMAP | SAVED_SEARCH) == IMAP
+    }
+
+    pub fn has_messages(&self) -> bool {
+        !self.messages.is_empty()
+    }
+
+    /// The folder's own name. That of its file ends in a hash if a file system might refuse the real one.
+    pub fn name(&self, of_file: &str, is_at_top: bool) -> String {
+        if !self.is_of_imap() {
+            let is_hashed = of_file.bytes().rev().take_while(u8::is_ascii_hexdigit).count() >= 8;
+            return if is_hashed && !self.shown_name.is_empty() {
+                self.shown_name.clone()
+            } else {
+                of_file.into()
+            };
+        }
+        let special = USES.iter().find(|(bits, _)| is_at_top && self.bits & bits != 0).map(|(_, name)| *name);
+        let online = self.online_name.rsplit('/').find(|name| !name.is_empty());
+        folder_name::decode(special.or(online).unwrap_or(of_file))
+    }
+
+    /// The message at this offset of the mbox, with its flags; `None`: it was deleted.
+    pub fn with_status(&mut self, offset: u64, message: OldMessage) -> Option<OldMessage> {
+        let field = header(&message.bytes, "Message-ID").unwrap_or_default();
+        let id = field.split(['<', '>']).nth(1).unwrap_or(&field);
+        let at_offset = self.by_offset.get(&offset).copied();
+        // An ID may be missing or repeated, and offsets are wrong once the file's line ends were converted.
+        let at = match self.by_id.get(id) {
+            Some(same) if !at_offset.is_some_and(|at| same.contains(&at)) => {
+                same.iter().find(|at| !self.messages[**at].is_found).or(same.first()).copied()
+            }
+            _ => at_offset,
+        };
+        let Some(at) = at else {
+            self.unlisted += 1;
+            return if self.knows_deletions { None } else { labels::with_status(message) };
+        };
+        self.messages[at].is_found = true;
+        Some(OldMessage { flags: self.messages[at].flags.clone()?, ..message })
+    }
+
+    /// Once the mbox is read: what became of the messages that only it has.
+    pub fn about_unlisted(&self) -> Option<String> {
+        let outcome = match self.knows_deletions {
+            true => "left out as deleted or moved; to copy them too, remove the .msf file and import again",
+            false => "copied, but their flags may be wrong",
+        };
+        (self.unlisted > 0).then(|| {
+            format!("Thunderbird's index doesn't list {} of its messages. They are {outcome}", self.unlisted)
+        })
+    }
+
+    /// Once the mbox is read: what to do about the messages that it lacks.
+    pub fn about_missing(&self) -> Option<String> {
+        let missing =
+            self.messages.iter().filter(|listed| !listed.is_found && listed.flags.is_some()).count();
+        (missing > 0).then(|| {
+            format!(
+                "Thunderbird has not downloaded {missing} of its messages: select the folder under File, Offline, \
+                 Download/Sync Now, and copy the files again"
+            )
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! Folders and flags from the labels of a Google Takeout, which names Gmail's own labels in the account's language.
+
+use crate::mail_import::folder_name::{self, ARCHIVE, INBOX};
+use crate::mail_import::message::{OldMessage, header};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use std::collections::HashMap;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LabelMeaning {
+    Folder(&'static str),
+    Unread,
+    Starred,
+    Nothing,
+}
+
+/// The columns of `LANGUAGES`.
+const MEANINGS: [LabelMeaning; 9] = [
+    LabelMeaning::Folder(INBOX),
+    LabelMeaning::Nothing,
+    LabelMeaning::Unread,
+    LabelMeaning::Starred,
+    LabelMeaning::Folder("Sent"),
+    LabelMeaning::Folder("Drafts"),
+    LabelMeaning::Folder("Trash"),
+    LabelMeaning::Folder("Junk"),
+    LabelMeaning::Nothing,
+];
+/// The labels in the first columns tell the language.
+const TELLING_COLUMNS: usize = 2;
+/// In lower case, with `;` between columns and `|` between spellings. `*` stands for any ending.
+const LANGUAGES: [&str; 8] = [
+    "inbox;archived|opened;unread;starred;sent;drafts;trash;spam;important|category *|imap_*",
+    "boîte de réception;archivé|archivés|messages archivés|ouvert|ouverts;non lu|non lus;\
+     favoris|suivis|messages suivis;envoyé;brouillon;corbeille;spam;catégorie*",
+    "posteingang;archiviert|geöffnet;ungelesen;markiert;gesendet;entwurf;papierkorb;spam;wichtig|kategorie*",
+    "recibidos;archivado|archivados|abierto|abiertos;no leído|no leídos;destacado|destacados;enviado;borrador;\
+     papelera;spam;importante|categoría*",
+    "posta in arrivo;archiviato|archiviati|aperto|aperti;da leggere|non letti;speciali;inviato|inviati;bozza;\
+     cestino;spam;importante|importanti|categoria*",
+    "caixa de entrada;arquivado|arquivados|arquivadas|aberto|abertos|abertas;não lido|não lida|não lidas;\
+     com estrela;enviado;rascunho|rascunhos;lixeira|lixo;spam;importante|categoria*",
+    "postvak in;gearchiveerd|geopend;ongelezen;met ster;verzonden;concept;prullenbak;spam;belangrijk|categorie*",
+    "odebrane;zarchiwizowane|otwarte;nieprzeczytane;oznaczone gwiazdką;wysłane;wersje robocze;kosz;spam;\
+     ważne|kategoria*",
+];
+
+pub const UNKNOWN_LANGUAGE: &str = "the language of this Takeout is unknown, so Gmail's labels for the inbox, \
+    unread mail and stars may become ordinary folders and keywords. To avoid that, set the Google account to English \
+    and export again, or import from imap.gmail.com";
+
+/// The labels of a whole export.
+#[derive(Debug)]
+pub struct TakeoutLabels {
+    /// How many messages have each.
+    counts: HashMap<String, u64>,
+    /// A word of another language is a person's own label.
+    languages: Vec<&'static str>,
+}
+
+pub fn labels_of(message: &[u8]) -> Option<Vec<String>> {
+    header(message, "X-Gmail-Labels").map(|labels| split(&decoded(&labels)))
+}
+
+fn column(language: &str, label: &str) -> Option<usize> {
+    let label = label.to_lowercase();
+    let fits = |name: &str| name.strip_suffix('*').map_or(label == name, |start| label.starts_with(start));
+    language.split(';').position(|names| names.split('|').any(fits))
+}
+
+impl TakeoutLabels {
+    pub fn count(labels: impl Iterator<Item = String>) -> Self {
+        let mut counts: HashMap<String, u64> = HashMap::new();
+        for label in labels {
+            *counts.entry(label).or_default() += 1;
+        }
+        let mut languages = LANGUAGES.to_vec();
+        languages.retain(|language| {
+            counts.keys().filter_map(|label| column(language, label)).any(|at| at < TELLING_COLUMNS)
+        });
+        Self { counts, languages }
+    }
+
+    pub fn knows_language(&self) -> bool {
+        !self.languages.is_empty()
+    }
+
+    /// `None`: it is a person's own label.
+    fn meaning(&self, label: &str) -> Option<LabelMeaning> {
+        let languages: &[&str] = if self.knows_language() { &self.languages } else { &LANGUAGES };
+        // Some labels are English in every export.
+        let at = languages.iter().copied().chain([LANGUAGES[0]]).find_map(|language| column(language, label));
+        at.map(|at| MEANINGS[at]).or_else(|| folder_name::special(label).map(LabelMeaning::Folder))
+    }
+
+    /// One folder: a special one, or else that of the rarest label, so that an unknown word for "archived" doesn't
+    /// swallow a person's folders. A person's labels also become keywords.
+    pub fn place(&self, mut message: OldMessage, labels: Vec<String>) -> OldMessage {
+        let (mut special, mut own, mut is_read) = (Vec::new(), Vec::<String>::new(), true);
+        for label in labels {
+            match self.meaning(&label) {
+                Some(LabelMeaning::Folder(folder)) => special.push(folder),
+                Some(LabelMeaning::Unread) => is_read = false,
+                Some(LabelMeaning::Starred) => message.flags.push("\\Flagged".into()),
+                Some(LabelMeaning::Nothing) => {}
+                None => own.push(label),
+            }
+        }
+        let first =
+            ["Trash", "Junk", "Drafts", INBOX, "Sent"].into_iter().find(|name| special.contains(name));
+        // Of equally rare labels the last: Gmail lists its own first.
+        let rarest = own.iter().rev().min_by_key(|label| self.counts.get(label.as_str()).copied());
+        message.folder = match (first, rarest) {
+            (Some(folder), _) => folder.into(),
+            (None, Some(label)) => folder_name::from_path(&Vec::from_iter(label.split('/'))),
+            (None, None) => ARCHIVE.into(),
+        };
+        message.flags.extend(is_read.then(|| "\\Seen".to_owned()));
+        message.flags.extend((first == Some("Drafts")).then(|| "\\Draft".to_owned()));
+        message.flags.extend(own.iter().map(|label| folder_name::encode(label)));
+        message
+    }
+}
+
+/// At the commas that are not between quotes.
+fn split(labels: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let parts = labels.split(|c: char| {
+        is_quoted ^= c == '"';
+        c == ',' && !is_quoted
+    });
+    parts.map(|part| part.trim().trim_matches('"').to_owned()).filter(|part| !part.is_empty()).collect()
+}
+
+/// With the encoded words of RFC 2047 in plain; Takeout's are UTF-8.
+fn decoded(mut text: &str) -> String {
+    let mut bytes = Vec::new();
+    while let Some((before, word)) = text.split_once("=?")
+        && let Some((plain, rest)) = encoded_word(word)
+    {
+        if !before.trim().is_empty() {
+            bytes.extend(before.bytes());
+        }
+        bytes.extend(plain);
+        text = rest;
+    }
+    bytes.extend(text.bytes());
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// The bytes of a word without its `=?`, and what follows it.
+fn encoded_word(word: &str) -> Option<(Vec<u8>, &str)> {
+    let (encoding, rest) = word.split_once('?')?.1.split_once('?')?;
+    let (coded, rest) = rest.split_once("?=")?;
+    if encoding.eq_ignore_ascii_case("B") {
+        return Some((STANDARD.decode(coded).ok()?, rest));
+    }
+    let coded = coded.replace('_', " ");
+    let mut runs = coded.split('=');
+    let mut bytes = runs.next()?.as_bytes().to_vec();
+    for run in runs {
+        let (digits, plain) = run.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(plain.bytes());
+    }
+    Some((bytes, rest))
+}
