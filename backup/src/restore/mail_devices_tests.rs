@@ -384,3 +384,25 @@ fn keywords_that_have_no_letter_outlast_a_new_start() {
     assert_eq!(folders.map(flags), before, "{said}");
     assert_eq!(stage.shell(&format!("echo {former}")), "\n");
 }
+
+#[test]
+fn merged_folders_are_subscribed_and_keep_their_keywords() {
+    let stage = Stage::new();
+    stage.imap(&["CREATE Work", "SUBSCRIBE Work", "CREATE B&APw-ro.2024"]);
+    stage.deliver_with("Work", "old", "taxes urgent");
+    stage.deliver_with("B&APw-ro.2024", "filed", "paid");
+    stage.back_up();
+    stage.imap(&["DELETE Work", "DELETE B&APw-ro.2024", "CREATE Work"]);
+    stage.deliver_with("Work", "new", "urgent $Forwarded");
+    stage.merge_backup();
+    let answers = stage.imap(&[
+        "LSUB \"\" *",
+        "EXAMINE Work",
+        "SEARCH SUBJECT old KEYWORD taxes KEYWORD urgent UNKEYWORD $Forwarded",
+        "EXAMINE B&APw-ro.2024",
+        "SEARCH KEYWORD paid",
+    ]);
+    for line in ["\".\" Work\n", "\".\" B&APw-ro.2024\n", "* SEARCH 2\n", "* SEARCH 1\n"] {
+        assert!(answers.contains(line), "{line}: {answers}");
+    }
+}

@@ -24,7 +24,7 @@ const COUNTER: &str = "dovecot-uidvalidity";
 /// Dovecot's cache of the state of all folders of an account.
 const OVERVIEW: &str = "dovecot.list.index";
 /// So many keywords of a folder have a letter in the messages' names. Further ones are only in its index.
-const LETTERS: usize = 26;
+pub(super) const LETTERS: usize = 26;
 /// Keeps the lists of a folder with further keywords, until the mail container has put those back.
 const FORMER_LISTS: &str = "dovecot-former";
 /// More than the small files have that are read here.
@@ -220,7 +220,7 @@ fn read_small(folder: &OpenFolder, name: &str) -> io::Result<Vec<u8>> {
 }
 
 /// Creates a file that belongs to the owner of its folder.
-fn create(folder: &OpenFolder, name: &str, content: &[u8]) -> io::Result<File> {
+pub(super) fn create(folder: &OpenFolder, name: &str, content: &[u8]) -> io::Result<File> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(folder.entry(name))?;
     give_to_owner(folder, &file)?;
     file.write_all(content)?;

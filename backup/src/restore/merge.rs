@@ -1,12 +1,12 @@
 //! Merges restored files into the present ones: missing files are added, and existing ones stay unchanged. In a Maildir
 //! the unique part of a file's name identifies a message, whatever its flags are now, so no message appears twice.
 
-use super::maildir::{self, KEYWORDS};
+use super::mail_lists::{KeywordLetters, SUBSCRIPTIONS, subscribe_missing};
+use super::maildir;
 use super::open_folder::OpenFolder;
 use super::volume_root::is_not_service_data;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MergeResult {
@@ -32,6 +32,10 @@ pub fn merge(from: &OpenFolder, into: &OpenFolder, label: &str) -> io::Result<Me
 
 fn merge_folder(from: &OpenFolder, into: &OpenFolder, label: &str, done: &mut MergeResult) -> io::Result<()> {
     let mail = maildir::is_maildir(into)?;
+    if mail {
+        // Before the folders move: a repeated merge would no longer see which were missing.
+        subscribe_missing(from, into)?;
+    }
     let mut changed = false;
     for name in from.names()?.iter().filter(|name| !is_not_service_data(name)) {
         let (new, old) = ((from, name.as_os_str()), (into, name.as_os_str()));
@@ -47,7 +51,7 @@ fn merge_folder(from: &OpenFolder, into: &OpenFolder, label: &str, done: &mut Me
             changed = true;
         } else if let Some((folder, present)) = folder.zip(into.folder(name)?) {
             merge_folder(&folder, &present, label, done)?;
-        } else if is_same(new, old)? {
+        } else if (mail && name == SUBSCRIPTIONS) || is_same(new, old)? {
             done.there += 1;
         } else {
             changed |= put_beside(new, into, label, done)?;
@@ -115,29 +119,18 @@ fn is_same((one, name): Named<'_>, (other, other_name): Named<'_>) -> io::Result
 
 fn merge_messages(from: &OpenFolder, into: &OpenFolder, done: &mut MergeResult) -> io::Result<()> {
     let mut known = maildir::messages(into)?;
-    let letters_mean_the_same = is_same((from, KEYWORDS.as_ref()), (into, KEYWORDS.as_ref()))?;
     for folder in ["cur", "new"] {
         let Some(source) = from.folder(folder)? else { continue };
         let target = into.existing_folder(folder)?;
-        for name in source.names()? {
-            if !known.insert(maildir::message_id(&name).to_vec()) {
-                done.there += 1;
-                continue;
-            }
-            let new_name = if letters_mean_the_same { name.clone() } else { without_keywords(name.clone()) };
-            rename((&source, &name), (&target, &new_name))?;
+        let (missing, there): (Vec<OsString>, Vec<OsString>) =
+            source.names()?.into_iter().partition(|name| known.insert(maildir::message_id(name).to_vec()));
+        done.there += there.len() as u64;
+        let letters = KeywordLetters::assign(from, into, &missing)?;
+        for name in missing {
+            rename((&source, &name), (&target, &letters.renamed(&name)))?;
             done.added += 1;
         }
         target.as_file().sync_all()?;
     }
     Ok(())
-}
-
-/// Small letters among the flags refer to a list of keywords, whose order may have changed.
-fn without_keywords(name: OsString) -> OsString {
-    let bytes = name.as_bytes();
-    let Some(at) = bytes.windows(3).position(|three| three == b":2,") else { return name };
-    let (base, flags) = bytes.split_at(at + 3);
-    let flags = flags.iter().filter(|flag| !flag.is_ascii_lowercase());
-    OsString::from_vec(base.iter().chain(flags).copied().collect())
 }

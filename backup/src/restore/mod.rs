@@ -7,6 +7,7 @@ mod contents;
 mod damage;
 mod fetch;
 mod free_space;
+mod mail_lists;
 mod mail_uids;
 mod maildir;
 mod merge;

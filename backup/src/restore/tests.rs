@@ -369,7 +369,8 @@ fn a_merge_duplicates_no_maildir_message() {
     let done = merge(&from, &into, DAY).unwrap();
     let mut expected = live.to_vec();
     expected.extend([
-        // The lists that explain the letters differ.
+        ("marie/subscriptions", "V\t2\n\nGone\n"),
+        // No list explains the letters.
         ("marie/cur/102.M1P1.salon:2,FS", "gone since"),
         ("marie/new/103.M1P1.salon", "gone unread"),
         ("marie/.Archive/cur/91.M1P1.salon:2,S", "archived"),
