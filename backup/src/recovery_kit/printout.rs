@@ -30,7 +30,7 @@ impl Kit {
             "{TITLE} of the home `{home}`, {date}\n\n\
              With these {} words anyone can read the backups of this home and restore all\n\
              of it; nothing else is needed. Keep this page secret, and outside of the house.\n\n\
-             On a new machine:  thermidor recover\n\n",
+             On a new machine:  thermidor recover --radiator NAME --kit -\n\n",
             words.len()
         );
         write_words(&mut page, &KIT_FORMAT, &words)?;

@@ -47,7 +47,7 @@ impl Share {
              With {needed} of them anyone can read the home's backups and restore it; fewer\n\
              reveal nothing. Keep this page away from the other shares, and give it only to\n\
              the home's person, who asks you by voice.\n\n\
-             On a new machine:  thermidor recover{}\n\n",
+             On a new machine:\n  thermidor recover --radiator NAME{}\n\n",
             self.number,
             self.id,
             " --share FILE".repeat(needed.min(3)),

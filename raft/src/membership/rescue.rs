@@ -45,6 +45,8 @@ pub struct RescueReport {
     pub uncertain: u64,
     /// Whether the home has a mail service whose replica may be behind.
     pub has_mail: bool,
+    /// The friends, who must confirm the new generation, each with the home's name there.
+    pub friends: Vec<(String, String)>,
 }
 
 /// Why the home was not rescued.
@@ -145,6 +147,11 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
         gone: gone.iter().map(name_of).collect(),
         kept: kept.iter().map(name_of).collect(),
         uncertain,
+        friends: before
+            .friends
+            .keys()
+            .filter_map(|friend| Some((friend.to_string(), before.name_at(friend)?.to_string())))
+            .collect(),
         has_mail: before.services.keys().any(|service| stored.state.mail_rewound(service).is_some()),
     })
 }

@@ -49,6 +49,11 @@ pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandEr
             report.uncertain
         );
     }
+    for (friend, there) in &report.friends {
+        eprintln!(
+            "Backups at {friend} continue once its person has run `thermidor friend confirm {there}` there."
+        );
+    }
     eprintln!("Next: start it with `systemctl start thermidor`, then see `thermidor status`.");
     Ok(())
 }
