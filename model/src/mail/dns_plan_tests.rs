@@ -125,7 +125,6 @@ _submission._tcp.example.org SRV 0 1 587 mail.example.org.
 _autodiscover._tcp.example.org SRV 0 1 443 mail.example.org.
 mail.example.org TXT "v=spf1 a:mail.example.org include:relay.net ~all"
 mail.example.org CAA 0 issue "letsencrypt.org"
-mail.example.org CAA 0 issue "sectigo.com"
 "#;
     assert_eq!(zone.text(), expected);
     assert!(zone.is_right());
@@ -300,6 +299,7 @@ fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
         ["photos", "wiki", "shop", "nowhere"].map(|it| format!("{it}.{DOMAIN}"));
     let mut zone = TestZone::with(&[
         (HOST, Caa, report),
+        (HOST, Caa, "0 issue \"sectigo.com\""),
         (DOMAIN, A, "192.0.2.1"),
         (&photos, A, "192.0.2.1"),
         (&wiki, Cname, HOST),

@@ -1,6 +1,6 @@
 //! The DNS records that a mail service wants. Names have no final dot, and a text is whole and has no quotes.
 
-use super::caa::CaaBinding;
+use super::caa::{CaaBinding, LETS_ENCRYPT};
 use super::spf;
 use crate::gateway::MailGateway;
 use crate::spec::MailSpec;
@@ -12,8 +12,8 @@ pub(super) const MX_PRIORITY: u16 = 10;
 pub(super) const FRIENDS_LATER: u16 = 10;
 pub(super) const DMARC_LENIENT: &str = "v=DMARC1; p=none";
 
-/// The two that the web server asks for a certificate: Let's Encrypt and ZeroSSL.
-pub(super) const AUTHORITIES: [&str; 2] = ["letsencrypt.org", "sectigo.com"];
+/// Those that the home's own CAA records may name. Earlier releases also allowed ZeroSSL, which is never asked.
+pub(super) const AUTHORITIES: [&str; 2] = [LETS_ENCRYPT, "sectigo.com"];
 
 /// The longest piece of a text.
 const PIECE_MAX_BYTES: usize = 255;
@@ -213,7 +213,7 @@ pub fn wanted(settings: &MailSpec, inputs: &RecordInputs) -> Vec<WantedRecord> {
         // Bounces are checked by the server's name.
         add(For::Spf, host, Kind::Txt, vec![senders]);
         if features.acme && inputs.has_usual_authorities && binding.is_none() {
-            add(For::Caa, host, Kind::Caa, AUTHORITIES.map(|name| format!("0 issue \"{name}\"")).into());
+            add(For::Caa, host, Kind::Caa, vec![format!("0 issue \"{LETS_ENCRYPT}\"")]);
         }
     }
     if let Some(binding) = binding {

@@ -284,6 +284,16 @@ fn outgoing(line: &LineFacts) -> CheckFinding {
     }
 }
 
+impl AddressFacts {
+    /// Before the home has written its records, a right reverse name can't lead back to the address yet.
+    pub fn expect_record_of(&mut self, hostname: &str) {
+        if matches!(&self.reverse, Ok(Some((name, false))) if name == hostname) {
+            self.reverse =
+                Err(Unseen::failed(format!("it is {hostname}, whose A record is still to be written")));
+        }
+    }
+}
+
 fn reverse_name(hostname: &str, facts: &AddressFacts, provider: &str) -> CheckFinding {
     let (key, address) = ("reverse-name", facts.address);
     let wrong = match &facts.reverse {

@@ -41,6 +41,11 @@ fn each_trait_of_an_address_has_its_finding() {
     };
     assert_eq!(with(|_| ()), "");
     assert_eq!(with(|a| a.reverse = Ok(None)), "!reverse-name");
+    let before_setup = with(|a| {
+        a.reverse = Ok(Some(("mail.example.org".into(), false)));
+        a.expect_record_of("mail.example.org");
+    });
+    assert_eq!(before_setup, "?reverse-name");
     assert_eq!(with(|a| a.reverse = Ok(Some(("mail.example.org".into(), false)))), "!reverse-name");
     assert_eq!(with(|a| a.reverse = Ok(Some(("liverpool.example.net".into(), true)))), "!reverse-name");
     assert_eq!(

@@ -26,7 +26,7 @@ const CUT_OFF: &str = r#"cd /srv/mail/holding/for/maison
     ls -A | wc -l"#;
 
 /// What other servers say, and whether a relay helps.
-const ANSWERS: [(&str, bool); 9] = [
+const ANSWERS: [(&str, bool); 10] = [
     (
         "4.4.1 host mx[192.0.2.1] refused to talk to me: 421 4.4.1 the gateway a got no connection to 192.0.2.1: no",
         true,
@@ -40,6 +40,7 @@ const ANSWERS: [(&str, bool); 9] = [
         true,
     ),
     ("5.7.25 host x said: 550-5.7.25 The IP address sending this message does not have a PTR record", true),
+    ("5.7.511 host x said: 550 5.7.511 Access denied, banned sender[192.0.2.1]", true),
     ("4.0.0 host x refused to talk to me: 554 Nemesis ESMTP Service not available", true),
     ("4.4.1 connect to x[192.0.2.1]:25: Connection timed out", true),
     ("4.2.0 host x said: 450 4.2.0 Your IP is greylisted", false),

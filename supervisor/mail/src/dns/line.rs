@@ -45,6 +45,9 @@ pub(super) async fn findings(
         Box::pin(domains(settings, resolver)),
         Box::pin(leftovers(settings, resolver)),
     );
+    if let (None, Ok(facts)) = (record, &mut ipv4) {
+        facts.expect_record_of(&settings.hostname);
+    }
     let are_open = [Some(&direct), through_gateway.as_ref()].map(|way| matches!(way, Some(Ok(Ok(_)))));
     let gateway = match gateway {
         Some(gateway) => Some(
