@@ -1,17 +1,46 @@
 //! What the Compose file shows of how an app's parts relate to one another.
 
-use crate::spec::{AppSpec, PartName};
-use std::collections::BTreeSet;
+use super::report::{PartReport, PartState};
+use crate::spec::{AppSpec, Condition, PartName};
+use std::collections::{BTreeMap, BTreeSet};
 
 impl AppSpec {
     /// The parts on which this one depends, also through others.
     pub fn needed_by(&self, part: &str) -> BTreeSet<PartName> {
         let (mut needed, mut next) = (BTreeSet::new(), vec![part]);
         while let Some(name) = next.pop() {
-            let others = self.parts.get(name).into_iter().flat_map(|part| part.depends_on.keys());
+            let others = self.any_part(name).into_iter().flat_map(|part| part.depends_on.keys());
             next.extend(others.filter(|other| needed.insert((*other).clone())).map(String::as_str));
         }
         needed
+    }
+
+    /// The parts of inactive profiles that must complete before this one runs, in their order.
+    pub fn jobs_before(&self, part: &str) -> Vec<PartName> {
+        let mut jobs = Vec::from_iter(self.needed_by(part));
+        jobs.retain(|name| self.on_demand.contains_key(name));
+        jobs.sort_by_cached_key(|name| self.needed_by(name).len());
+        jobs
+    }
+
+    /// The active part for which one of an inactive profile still has to wait.
+    pub fn unmet_dependency(
+        &self,
+        part: &str,
+        reports: &BTreeMap<PartName, PartReport>,
+    ) -> Option<&PartName> {
+        let unmet = self.on_demand.get(part)?.depends_on.iter().find(|(other, dependency)| {
+            let is_met = reports.get(*other).is_some_and(|report| match dependency.condition {
+                _ if dependency.is_optional && report.state == PartState::Failed => true,
+                Condition::Started => {
+                    !matches!(report.state, PartState::Waits | PartState::Blocked | PartState::Starts)
+                }
+                Condition::Healthy => report.state == PartState::Healthy,
+                Condition::Completed => report.state == PartState::Completed,
+            });
+            self.parts.contains_key(*other) && !is_met
+        });
+        unmet.map(|(other, _)| other)
     }
 
     /// Whether a part runs a command of its own in another part's image, whose `EXPOSE` then says nothing about it.

@@ -21,6 +21,10 @@ pub struct AppSpec {
     pub folder: String,
     /// Those of its active profiles.
     pub parts: BTreeMap<PartName, PartSpec>,
+    /// The services of inactive profiles that `thermidor run` can use. They add nothing to the app's networks, contents,
+    /// builds or secrets, and depend on each other only to complete, without a circle.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub on_demand: BTreeMap<PartName, PartSpec>,
     /// Those that a part uses, `default` included.
     pub networks: BTreeMap<String, AppNetwork>,
     /// Where the contents of its volume come from, by the path in the volume: one for each [`MountSource::Volume`].
@@ -301,6 +305,17 @@ pub struct EngineOptions {
     pub cpuset: Option<String>,
     /// -1: no limit.
     pub pids_limit: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub container_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logging: Option<LogDriver>,
+}
+
+/// `logging:` with a driver that sends the log elsewhere.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogDriver {
+    pub driver: String,
+    pub options: BTreeMap<String, String>,
 }
 
 /// A device of the radiator. The app runs only where it exists.
@@ -322,7 +337,34 @@ pub struct DeviceRequestSpec {
     pub capabilities: Vec<String>,
 }
 
+impl PartSpec {
+    /// The parts whose name spaces or volumes it shares.
+    pub fn owners(&self) -> impl Iterator<Item = &str> {
+        let network = match &self.network {
+            PartNetwork::OfPart(owner) => Some(owner.as_str()),
+            _ => None,
+        };
+        let modes = [&self.options.pid, &self.options.ipc].into_iter().flatten();
+        let lenders = self.volumes_from.iter().map(|(lender, _)| lender.as_str());
+        modes.filter_map(|mode| mode.strip_prefix("service:")).chain(network).chain(lenders)
+    }
+}
+
 impl AppSpec {
+    /// Also one of an inactive profile.
+    pub fn any_part(&self, name: &str) -> Option<&PartSpec> {
+        self.parts.get(name).or(self.on_demand.get(name))
+    }
+
+    /// The active part that runs the same image as this one.
+    pub fn part_with_image_of(&self, part: &PartSpec) -> Option<&PartName> {
+        let source = |it: &PartSpec| {
+            let build = it.build.clone().map(|build| BuildSpec { hash: None, ..build });
+            (it.image.clone(), build, it.build_target.clone(), it.options.platform.clone())
+        };
+        self.parts.iter().find(|(_, other)| source(other) == source(part)).map(|(name, _)| name)
+    }
+
     /// Each published port with the part that declares it.
     pub fn ports(&self) -> impl Iterator<Item = (&PartName, AppPort)> {
         self.parts.iter().flat_map(|(name, part)| part.ports.iter().map(move |port| (name, *port)))

@@ -24,8 +24,12 @@ impl HomeSpec {
         for (name, service) in &self.services {
             let Some(app) = &service.app else { continue };
             let former = old.and_then(|old| old.services.get(name));
-            for (part, spec) in &app.parts {
-                let before = former.and_then(|former| former.app.as_ref()?.parts.get(part));
+            for (part, spec) in app.parts.iter().chain(&app.on_demand) {
+                let is_active = app.parts.contains_key(part);
+                let before = former.and_then(|former| {
+                    let former = former.app.as_ref()?;
+                    if is_active { former.parts.get(part) } else { former.any_part(part) }
+                });
                 let keys = ways_to_root(spec);
                 if !keys.is_subset(&before.map(ways_to_root).unwrap_or_default()) {
                     warnings.push(format!(

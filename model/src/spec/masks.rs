@@ -37,8 +37,9 @@ impl ValueMask {
         // Masking these would hide nothing, and make every message about them unreadable.
         let mut public: BTreeSet<&str> = ["true", "false"].into();
         for (name, service) in &spec.services {
-            let is_variable =
-                |key: &str| ["environment", "args", "contents"].iter().any(|end| key.ends_with(end));
+            let is_variable = |key: &str| {
+                ["environment", "args", "contents", "logging"].iter().any(|end| key.ends_with(end))
+            };
             let values = service.values().into_iter().filter(|(place, _)| is_variable(&place.key));
             named.extend(values.map(|(place, value)| (names_a_secret(&place.name), value)));
             let parts = || service.app.iter().flat_map(|app| &app.parts);

@@ -13,6 +13,7 @@ pub mod mail_sites;
 mod mail_types;
 pub mod masks;
 mod mount_places;
+mod nas_volumes;
 mod notify;
 pub mod older_members;
 mod page;
@@ -30,8 +31,8 @@ mod work;
 
 pub use app_types::{
     APP_RECORDS, AppNetwork, AppPort, AppSpec, AppSubnet, Arrival, Attachment, Condition, Content,
-    Dependency, DeviceMapping, DeviceRequestSpec, EngineOptions, Hook, MountSource, Origin, PartMount,
-    PartName, PartNetwork, PartSpec, Restart, WebSite,
+    Dependency, DeviceMapping, DeviceRequestSpec, EngineOptions, Hook, LogDriver, MountSource, Origin,
+    PartMount, PartName, PartNetwork, PartSpec, Restart, WebSite,
 };
 pub use bare_service::STOP_GRACE_DEFAULT_S;
 pub use comfort::{ComfortSpan, ComfortSpec, DAY_MINUTES, WEEK_MINUTES, Weekdays};

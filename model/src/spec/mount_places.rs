@@ -59,6 +59,14 @@ impl AppSpec {
                 *at = moved(at);
             }
         }
+        // These may lie below a content without being one.
+        for mount in self.on_demand.values_mut().flat_map(|part| &mut part.mounts) {
+            let MountSource::Volume { at, .. } = &mut mount.source else { continue };
+            let place = places.iter().find_map(|(from, to)| Some(format!("{to}/{}", below(from, at)?)));
+            if let Some(place) = place {
+                *at = clean(&place);
+            }
+        }
         Ok(())
     }
 }

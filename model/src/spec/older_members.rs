@@ -79,6 +79,21 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         .or_else(|| with_address.map(|(name, _)| format!("accounts.{name}.aliases")))
 }
 
+impl HomeSpec {
+    /// Leaves out what older members ignore in a Compose file. Returns whether there was any.
+    pub fn drop_newer_compose_keys(&mut self) -> bool {
+        let mut had_any = false;
+        for app in self.services.values_mut().filter_map(|service| service.app.as_deref_mut()) {
+            had_any |= !std::mem::take(&mut app.on_demand).is_empty();
+            for part in app.parts.values_mut() {
+                had_any |= part.options.container_name.take().is_some();
+                had_any |= part.options.logging.take().is_some();
+            }
+        }
+        had_any
+    }
+}
+
 /// Why apps and web sites can't be used yet, during an upgrade.
 pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
     if state.home.is_none() || state.has(Feature::Safeguards) {

@@ -191,6 +191,8 @@ impl<'s> PrivateValues<'s> {
         let prefix = format!("{name}.");
         self.of_container(&prefix, &mut part.environment, commands, &mut part.healthcheck, &mut part.build);
         self.named(&format!("{name}.labels"), &mut part.options.labels);
+        let log_options = part.options.logging.iter_mut().flat_map(|logging| &mut logging.options);
+        self.named(&format!("{name}.logging"), log_options);
         for (key, hooks) in [("post_start", &mut part.post_start), ("pre_stop", &mut part.pre_stop)] {
             for (at, hook) in hooks.iter_mut().enumerate() {
                 self.words(&format!("{name}.{key}.{at}.command"), &mut hook.command);
@@ -219,7 +221,7 @@ impl ServiceSpec {
         let commands = [&mut self.command, &mut self.entrypoint];
         all.of_container("", &mut self.environment, commands, &mut self.healthcheck, &mut self.build);
         if let Some(app) = self.app.as_deref_mut() {
-            app.parts.iter_mut().for_each(|(name, part)| all.of_part(name, part));
+            app.parts.iter_mut().chain(&mut app.on_demand).for_each(|(name, part)| all.of_part(name, part));
             let texts = app.contents.iter_mut().filter_map(|(at, content)| match &mut content.origin {
                 Origin::Text(text) => Some((at, plain(text)?)),
                 _ => None,

@@ -32,6 +32,14 @@ impl HomeSpec {
         app
     }
 
+    /// The project that an app's containers are labelled with. Traefik takes like-named parts of one project for replicas,
+    /// so apps that have the same project get none.
+    pub fn unique_project(&self, app: &AppSpec) -> Option<String> {
+        let apps = self.services.values().filter_map(|service| service.app.as_deref());
+        (apps.filter(|it| !it.is_folder && it.project == app.project).count() == 1)
+            .then(|| app.project.clone())
+    }
+
     /// Makes every network private to its app, as older members have it. Returns whether any was shared.
     pub fn unshare_networks(&mut self) -> bool {
         let apps = self.services.values_mut().filter_map(|service| service.app.as_deref_mut());

@@ -98,6 +98,8 @@ pub struct Notice {
     pub file: String,
     pub place: Place,
     pub message: String,
+    /// A line for the app's entry in home.yaml that makes it behave as under Compose.
+    pub remedy: Option<String>,
 }
 
 impl fmt::Display for Notice {
@@ -251,7 +253,12 @@ impl Findings {
     }
 
     pub fn notice(&mut self, place: Place, message: impl Into<String>) {
-        self.notices.push(Notice { file: String::new(), place, message: message.into() });
+        self.propose(place, message.into(), None);
+    }
+
+    /// Adds a notice with its [`Notice::remedy`].
+    pub fn propose(&mut self, place: Place, message: String, remedy: Option<String>) {
+        self.notices.push(Notice { file: String::new(), place, message, remedy });
     }
 
     /// Adds an item to the notice with this sentence, in which `%` stands for the list of all.

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const LABEL_PROJECT: &str = "com.docker.compose.project";
+pub(super) const LABEL_PROJECT: &str = "com.docker.compose.project";
 const LABEL_FOLDER: &str = "com.docker.compose.project.working_dir";
-const LABEL_PART: &str = "com.docker.compose.service";
+pub(super) const LABEL_PART: &str = "com.docker.compose.service";
 /// `True` for the containers of `docker compose run`.
 const LABEL_ONE_OFF: &str = "com.docker.compose.oneoff";
 
@@ -34,6 +34,8 @@ pub struct ComposeProject {
     pub containers: Vec<ProjectContainer>,
     /// The folder of each volume that exists, or why it has none that can be read.
     pub volumes: BTreeMap<String, Result<PathBuf, NoFolder>>,
+    /// The options of those that are shares of a NAS.
+    pub shares: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -121,7 +123,14 @@ impl Engine {
         for name in named {
             match self.call(&what, limit, client.inspect_volume(&name)).await {
                 Err(e) if e.is_status(404) => {}
-                found => project.volumes.extend([(name, folder_of(&found?))]),
+                found => {
+                    let volume = found?;
+                    project.volumes.insert(name.clone(), folder_of(&volume));
+                    let kind = volume.options.get("type").map_or("", String::as_str);
+                    if volume.driver == "local" && matches!(kind, "nfs" | "nfs4" | "cifs" | "smb3") {
+                        project.shares.insert(name, volume.options.into_iter().collect());
+                    }
+                }
             }
         }
         Ok(project)

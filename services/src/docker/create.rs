@@ -17,6 +17,9 @@ use thermidor_model::telemetry::Readiness;
 
 pub(super) const OOM_SCORE_USUAL: i64 = 500;
 
+/// Watchtower skips a container that has `false` here. It would replace it on one radiator, without a lease or a snapshot.
+const LABEL_WATCHTOWER: &str = "com.centurylinklabs.watchtower.enable";
+
 impl Engine {
     /// Prepares the service to start here: pulls or builds the image and creates the container. May take as long as a
     /// build does. Problems are returned as a state, not as an error.
@@ -181,6 +184,7 @@ pub(super) fn body(
         .map_err(|e| EngineError::Garbled { what: "describe the mounts".into(), why: e.to_string() })?;
     labels.insert(LABEL_MOUNTS.to_owned(), mounts_label);
     labels.insert(LABEL_INIT.to_owned(), plan.init.to_string());
+    labels.insert(LABEL_WATCHTOWER.to_owned(), false.to_string());
     let nanoseconds = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
     // For an empty test and each 0 Docker takes the image's own value, else its default.
     let healthcheck = plan.healthcheck.as_ref().map(|h| HealthConfig {
@@ -302,6 +306,7 @@ mod tests {
         assert_eq!(host.init, Some(false), "the image may have its own");
         let labels = body.labels.unwrap();
         assert_eq!(labels[LABEL_HOME], "maison");
+        assert_eq!(labels[LABEL_WATCHTOWER], "false");
         assert_eq!(labels[LABEL_MOUNTS], "[]");
     }
 

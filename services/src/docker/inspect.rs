@@ -24,6 +24,8 @@ const ANSWER_MAX: usize = 16 << 20;
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Inspected {
     pub id: String,
+    /// With a leading slash; empty if it was only listed.
+    pub name: String,
     pub image: String,
     pub config: Config,
     pub state: ContainerState,

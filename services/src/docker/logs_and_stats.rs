@@ -58,7 +58,10 @@ impl Engine {
     ) -> Result<impl Stream<Item = Result<LogLine, EngineError>> + Send + use<>, EngineError> {
         let client = self.client().await?;
         let what = format!("read the log of {service}");
-        let name = part.map_or_else(|| self.container(service), |part| self.part_container(service, part));
+        let name = match part {
+            Some(part) => self.present_name(service, part).await?,
+            None => self.container(service),
+        };
         let lines = client.logs(&name, Some(options));
         Ok(lines.map(move |line| match line {
             Ok(out) => {

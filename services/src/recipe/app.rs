@@ -25,10 +25,13 @@ pub fn resolve(
     let volume = &spec.volumes.first().ok_or_else(no_volume)?.volume;
     let no_place = || RecipeError::NoVolume { service: service.clone(), volume: volume.clone() };
     let place = inputs.volumes.get(volume).ok_or_else(no_place)?;
-    let mut parts = BTreeMap::new();
-    for (name, part) in &app.parts {
-        let image = image(service, app, name, part, inputs)?;
-        let agreed = version(name, &image.name());
+    let (mut parts, mut on_demand) = (BTreeMap::new(), BTreeMap::new());
+    for (name, part) in app.parts.iter().chain(&app.on_demand) {
+        let is_active = app.parts.contains_key(name);
+        // A command must not migrate the data with a newer version than the app runs.
+        let owner = if is_active { name } else { app.part_with_image_of(part).unwrap_or(name) };
+        let image = image(service, app, owner, app.parts.get(owner).unwrap_or(part), inputs)?;
+        let agreed = version(owner, &image.name());
         let options = &part.options;
         let container = ContainerSpec {
             service: service.clone(),
@@ -53,12 +56,15 @@ pub fn resolve(
             reach: reach(spec),
         };
         let settings = settings_hash(app, part, inputs)?;
-        parts.insert(name.clone(), PartPlan { container, spec: part.clone(), settings });
+        let planned = if is_active { &mut parts } else { &mut on_demand };
+        planned.insert(name.clone(), PartPlan { container, spec: part.clone(), settings });
     }
     let files = app.contents.iter().filter(|(_, content)| content.arrival.is_file());
     Ok(AppPlan {
         service: service.clone(),
         parts,
+        on_demand,
+        project: None,
         networks: app.networks.clone(),
         folder: place.folder.clone(),
         mountpoint: place.mountpoint.clone(),

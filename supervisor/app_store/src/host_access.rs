@@ -9,7 +9,7 @@ use thermidor_model::spec::{AppSpec, MountSource, Origin};
 
 /// Of these, `volumes` is judged once the project is read.
 const HARMLESS_KEYS: &str = "cap_drop command container_name cpus depends_on dns dns_opt dns_search domainname entrypoint \
-    environment expose extra_hosts group_add healthcheck hostname image init links logging mem_limit mem_reservation \
+    environment expose extra_hosts group_add healthcheck hostname image init links mem_limit mem_reservation \
     networks platform ports pull_policy read_only restart shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs \
     tty ulimits user volumes working_dir";
 
@@ -64,7 +64,7 @@ impl HostAccess {
                 return Err(StoreError::Refused(format!("it mounts {path}, which is outside its folder")));
             }
         }
-        for mount in app.parts.values().flat_map(|part| &part.mounts) {
+        for mount in app.parts.values().chain(app.on_demand.values()).flat_map(|part| &part.mounts) {
             match &mount.source {
                 MountSource::Volume { .. } => {}
                 MountSource::HostIfThere(_) if mount.read_only => {}
@@ -94,6 +94,10 @@ fn is_harmless(section: &str, key: &str, value: &Value) -> bool {
     let is_in = |list: &str, word: &str| list.split(' ').any(|known| known == word);
     let all = |fits: &dyn Fn(&str) -> bool| value.is_array() && items(value).map(text).all(fits);
     match (section, key) {
+        // The engine connects to a log server as root, also to a socket of the radiator.
+        ("services", "logging") => {
+            value["driver"].is_null() || is_in("json-file local none", text(&value["driver"]))
+        }
         ("services", "privileged") => value == "false",
         ("services", "network_mode") => {
             is_in("bridge none", text(value)) || text(value).starts_with("service:")

@@ -27,9 +27,7 @@ type CommandEnd = Result<i32, CommandError>;
 /// Returns the command's exit code.
 pub fn run(paths: &Paths, order: CommandOrder) -> CommandEnd {
     let has_terminal = order.command.has_terminal;
-    let mut socket = client::send(paths, &request::Attach.into_table(), None)?;
-    StreamMessage::Open(order.into()).write_to(&mut socket).map_err(lost)?;
-    wait_for_start(&mut socket)?;
+    let socket = start(paths, order)?;
     let _raw = has_terminal.then(RawTerminal::begin).transpose().map_err(refused)?;
     let (mut writer, (outgoing, queue)) =
         (socket.try_clone().map_err(lost)?, sync_channel::<StreamMessage>(1));
@@ -44,9 +42,24 @@ pub fn run(paths: &Paths, order: CommandOrder) -> CommandEnd {
     in_thread(&end, move || {
         pass_input(&outgoing).err().map(|e| Err(CommandError::new(format!("can't read the input: {e}"))))
     });
-    in_thread(&end, move || Some(pass_output(socket)));
+    in_thread(&end, move || Some(pass_output(socket, stdout())));
     drop(end);
     ended.recv().map_err(refused)?
+}
+
+/// Runs a command without input, and with all its output on standard error.
+pub fn run_aside(paths: &Paths, order: CommandOrder) -> CommandEnd {
+    let mut socket = start(paths, order)?;
+    // If the daemon has closed the connection, its last message says why.
+    let _has_ended = StreamMessage::StdinEnd.write_to(&mut socket);
+    pass_output(socket, stderr())
+}
+
+fn start(paths: &Paths, order: CommandOrder) -> Result<UnixStream, CommandError> {
+    let mut socket = client::send(paths, &request::Attach.into_table(), None)?;
+    StreamMessage::Open(order.into()).write_to(&mut socket).map_err(lost)?;
+    wait_for_start(&mut socket)?;
+    Ok(socket)
 }
 
 /// The first thread that returns something ends the command.
@@ -99,10 +112,10 @@ fn pass_input(outgoing: &SyncSender<StreamMessage>) -> io::Result<()> {
     }
 }
 
-fn pass_output(mut socket: UnixStream) -> CommandEnd {
+fn pass_output(mut socket: UnixStream, mut output: impl Write) -> CommandEnd {
     loop {
         let written = match StreamMessage::read_from(&mut socket).map_err(lost)? {
-            StreamMessage::Stdout(data) => stdout().write_all(&data).and_then(|()| stdout().flush()),
+            StreamMessage::Stdout(data) => output.write_all(&data).and_then(|()| output.flush()),
             StreamMessage::Stderr(data) => stderr().write_all(&data),
             StreamMessage::Exit(code) => return Ok(u8::try_from(code).unwrap_or(u8::MAX).into()),
             StreamMessage::Failed(error) => return Err(error),

@@ -1,6 +1,6 @@
 //! `thermidor exec` and `thermidor run APP`.
 
-use super::arguments::refused;
+use super::arguments::{refused, runtime};
 use super::attach;
 use super::checks::own_engine;
 use clap::Args;
@@ -108,6 +108,21 @@ pub fn one_off(paths: &Paths, args: &OneOffArgs) -> Result<(), CommandError> {
         return Err(refused(format!("{service} is a service, not an app")).with_hint(hint));
     }
     let place = CommandPlace::OneOff { with_dependencies: !args.no_deps };
+    let declared = state.declared_app(&service).zip(part.as_deref()).filter(|_| !args.no_deps);
+    for job in declared.map(|(app, part)| app.jobs_before(part)).unwrap_or_default() {
+        eprintln!("Running {service}/{job} first.");
+        let order = CommandOrder {
+            service: service.clone(),
+            part: Some(job.clone()),
+            place,
+            command: UserCommand::default(),
+        };
+        let code = attach::run_aside(paths, order)?;
+        if code != 0 {
+            return Err(CommandError::new(format!("{service}/{job} has failed with code {code}"))
+                .with_hint("`--no-deps` runs the command anyway"));
+        }
+    }
     std::process::exit(attach::run(paths, CommandOrder { service, part, place, command })?)
 }
 
@@ -117,6 +132,14 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let identity = Identity::load(&paths.data).map_err(refused)?;
     let (service, part) = find_part(&state, &args.target, "exec")?;
+    if state
+        .declared_app(&service)
+        .zip(part.as_ref())
+        .is_some_and(|(app, part)| app.on_demand.contains_key(part))
+    {
+        let hint = format!("`thermidor run {} COMMAND` uses a new container", args.target);
+        return Err(refused(format!("{} is in an inactive profile", args.target)).with_hint(hint));
+    }
     let Some(active) = state.services[&service].active else {
         let hint = match part.filter(|_| state.overrides.stopped.contains(&service)) {
             Some(part) => format!("`thermidor run {service}/{part} COMMAND` works for a stopped app"),
@@ -132,7 +155,7 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
     let engine =
         Engine::new(EngineConfig::new(identity.own.home.to_string(), &paths.data)).map_err(refused)?;
     let container = match part {
-        Some(part) => engine.part_container(&service, &part),
+        Some(part) => runtime()?.block_on(engine.present_name(&service, &part)).map_err(refused)?,
         None => engine.container(&service),
     };
     let mut command = engine_client();
@@ -170,6 +193,7 @@ fn find_part(state: &State, target: &str, verb: &str) -> Result<(ServiceName, Op
         (None, []) => None,
         (None, [only]) => Some(*only),
         (Some(part), _) if parts.contains(&part) => Some(part),
+        (Some(part), _) if app.is_some_and(|app| app.on_demand.contains_key(part)) => Some(part),
         (Some(_), []) => {
             let hint = format!("run `thermidor exec {name} -- COMMAND`");
             return Err(refused(format!("{name} has no parts")).with_hint(hint));

@@ -10,8 +10,9 @@ use thermidor_api::CommandError;
 use thermidor_app_data::origins::resolve;
 use thermidor_app_store::quoted;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{AppSpec, Arrival, Origin};
-use thermidor_yaml::{COMPOSE_FILE_NAMES, differences_from_compose, written_keys};
+use thermidor_model::spec::app_paths::below;
+use thermidor_model::spec::{AppSpec, Arrival, HomeSpec, Origin, exact_size_text};
+use thermidor_yaml::{COMPOSE_FILE_NAMES, SOCKET_CONSENT, differences_from_compose, written_keys};
 
 const HOME_FILE: &str = "home.yaml";
 
@@ -65,7 +66,7 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
     for (name, app) in
         spec.services.iter().filter_map(|(name, service)| Some((name, service.app.as_deref()?)))
     {
-        print_differences(name, &differences_from_compose(app));
+        print_differences(name, &differences_of(&spec, name.as_str(), app));
     }
     print_step(&format!("{} has no errors", file.display()));
     Ok(())
@@ -75,12 +76,23 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
 fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), CommandError> {
     let (file, name) = (folder.join(ASSUMED_FILE), app_name(folder));
     let compose = format!("compose: {}", quoted(&format!("./{compose}").replace('$', "$$")));
-    let keys: String = [&compose].into_iter().chain(lines).flat_map(|line| ["    ", line, "\n"]).collect();
-    let text =
-        format!("home: any\nradiators: {{ any: {{ heats: room, power: 100 }} }}\napps:\n  {name}:\n{keys}");
-    let (mut spec, notices) = apply::validate(&file, &text).map_err(|error| {
-        error.with_hint("`--with 'KEY: VALUE'` checks the project with a line in its entry of home.yaml")
-    })?;
+    let read = |lines: &[String]| {
+        let home = "home: any\nradiators: { any: { heats: room, power: 100 } }";
+        apply::validate(&file, &format!("{home}\napps:\n  {name}:\n    {compose}\n{}", indented(lines)))
+    };
+    // The socket's refusal would hide all else that the project needs.
+    let mut needed = lines.to_vec();
+    let ((mut spec, notices), refusal) = match read(lines) {
+        Ok(found) => (found, None),
+        Err(error) => {
+            let error = error
+                .with_hint("`--with 'KEY: VALUE'` checks the project with a line in its entry of home.yaml");
+            needed.push(format!("docker_socket: {SOCKET_CONSENT}"));
+            let Ok(found) = read(&needed) else { return Err(error) };
+            (found, Some(error))
+        }
+    };
+    needed.extend(notices.iter().filter_map(|notice| notice.remedy.clone()));
     apply::pack_contexts(&file, &mut spec)?;
     let prefix = format!("{name}: ");
     let of_reader = notices.iter().map(|notice| match notice.message.trim_start_matches(&prefix) {
@@ -90,9 +102,16 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
     let mut differences: Vec<String> = of_reader.collect();
     for app in spec.services.values().filter_map(|service| service.app.as_deref()) {
         ensure_configs_exist(folder, app)?;
-        differences.extend(differences_from_compose(app));
+        differences.extend(differences_of(&spec, &name, app));
+        needed.extend(host_line(app));
     }
     print_differences(&name, &differences);
+    if needed.len() > lines.len() {
+        print_line(&format!("For its entry in home.yaml, below `compose:`:\n{}", indented(&needed)));
+    }
+    if let Some(error) = refusal {
+        return Err(error);
+    }
     print_step(&format!(
         "{name} has no errors{}",
         if differences.is_empty() { ", and no known differences from Docker Compose" } else { "" }
@@ -101,6 +120,34 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         "It was checked alone. Check your home.yaml to see the networks and folders it shares with other apps."
     );
     Ok(())
+}
+
+fn indented(lines: &[String]) -> String {
+    lines.iter().flat_map(|line| ["    ", line, "\n"]).collect()
+}
+
+fn differences_of(home: &HomeSpec, name: &str, app: &AppSpec) -> Vec<String> {
+    let mut all = differences_from_compose(app);
+    let volume = home.volumes.get(name).filter(|it| !it.driver.is_folder() && !app.contents.is_empty());
+    all.extend(
+        volume.map(|it| format!("its volume holds {}; `size:` changes that", exact_size_text(it.size_bytes))),
+    );
+    all
+}
+
+/// It is commented out, because only the user knows which of these folders are the app's own data.
+fn host_line(app: &AppSpec) -> Option<String> {
+    let paths = app.contents.values().filter_map(|content| match &content.origin {
+        Origin::Path(path)
+            if content.arrival != Arrival::File && (!content.read_only || below(".", path).is_none()) =>
+        {
+            Some(quoted(&path.replace('$', "$$")))
+        }
+        _ => None,
+    });
+    let list = paths.collect::<Vec<_>>().join(", ");
+    (!list.is_empty())
+        .then(|| format!("# host: [ {list} ]  # only those that other programs use; not replicated"))
 }
 
 /// The folder's name, if an app may have it.

@@ -116,7 +116,8 @@ impl ContainerSpecs {
             places.extend(self.places(folder)?);
         }
         let plan = self.app_plan_on(state, name, spec, &places, [&config, &run])?;
-        Ok(AppPlan { host_folders: state.least_in_host_folders(name, self.node.id()), ..plan })
+        let project = state.spec().and_then(|home| home.unique_project(spec.app.as_deref()?));
+        Ok(AppPlan { project, host_folders: state.least_in_host_folders(name, self.node.id()), ..plan })
     }
 
     /// The configuration of an app's containers on this volume.

@@ -88,7 +88,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(context.restores.history(&state, &subject).await?)
         }
         Request::Explain { service, reply } => {
-            reply.with(explain(leader, &context.engine, &state, service).await?)
+            reply.with(explain(node, leader, &context.engine, &state, service).await?)
         }
         Request::Jobs(reply) => reply.with(thermidor_work::access::of_home(node, &state)?),
         Request::History { radiator, from_ms, until_ms, reply } => {
@@ -347,6 +347,7 @@ async fn ensure_data_stays(
 }
 
 async fn explain(
+    node: &Node,
     leader: &Leader,
     engine: &Engine,
     state: &State,
@@ -357,11 +358,21 @@ async fn explain(
     };
     match view.reasons.get(&service) {
         Some(reason) => {
-            let is_active = state.services.get(&service).is_some_and(|placed| placed.active.is_some());
-            let app = state.spec().and_then(|spec| spec.services.get(&service)?.app.as_deref());
-            let parts = app.filter(|_| is_active).into_iter().flat_map(|app| app.parts.keys());
-            let containers =
-                parts.map(|part| (part.clone(), engine.part_container(&service, part))).collect();
+            let active = state.services.get(&service).and_then(|placed| placed.active);
+            let mut containers = std::collections::BTreeMap::new();
+            if let Some(app) = active.and(state.declared_app(&service)) {
+                for (part, spec) in &app.parts {
+                    let name = match spec.options.container_name.clone() {
+                        // Another container may have that name. An engine that is away must not hide the explanation.
+                        Some(name) if active == Some(node.id()) => {
+                            engine.present_name(&service, part).await.unwrap_or(name)
+                        }
+                        Some(name) => name,
+                        None => engine.part_container(&service, part),
+                    };
+                    containers.insert(part.clone(), name);
+                }
+            }
             Ok(Explanation {
                 version: VERSION,
                 service: service.to_string(),

@@ -29,7 +29,9 @@ fn a_folder_a_compose_file_and_a_home_yaml_say_what_will_differ() {
     write("films/.env", "VERSION=1\n");
     let said = check(&["films"], 0);
     for words in [
-        "logging",
+        "this log driver",
+        "`size:` changes that",
+        "# host: [ ",
         "/mnt/films: outside the project",
         "./config: the app writes to a copy",
         "`web: { name: films.lan, part: player, port: 8096 }`",
@@ -58,4 +60,17 @@ fn a_folder_a_compose_file_and_a_home_yaml_say_what_will_differ() {
     }
     assert!(!said.contains("/mnt/films: "), "{said}");
     assert_eq!(fs::read_dir(dir.path().join("films")).unwrap().count(), 2, "it writes nothing");
+}
+
+#[test]
+fn all_lines_that_a_project_needs_are_named_at_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let compose = "services: { a: { image: a, use_api_socket: true, ports: [ '192.168.0.9:80:80' ] } }";
+    fs::write(dir.path().join("compose.yaml"), compose).unwrap();
+    let done = thermidor(dir.path(), &["check"]).output().unwrap();
+    let lines = "    docker_socket: root-on-every-radiator\n    ports: { 80: 80 }\n";
+    assert!(
+        done.status.code() == Some(1) && String::from_utf8_lossy(&done.stdout).contains(lines),
+        "{done:?}"
+    );
 }

@@ -29,6 +29,8 @@ pub fn facts(app: &AppSpec, beside: &Path, home: &Path) -> Facts {
         let mut options = part.options.clone();
         // Docker Compose prints them sorted.
         options.extra_hosts.sort();
+        // The first is compared among the names on its networks, the second not at all.
+        (options.container_name, options.logging) = (None, None);
         facts.put(name, options);
         put_process(&mut facts, name, part);
         put_network(&mut facts, name, part);

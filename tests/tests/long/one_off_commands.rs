@@ -27,6 +27,17 @@ const COMPOSE: &str = r#"services:
     command: sleep infinity
     environment: { PASSWORD: only-for-the-database }
     healthcheck: { test: "true" }
+  setup:
+    image: debian:bookworm-slim
+    profiles: [ tools ]
+    command: sh -c 'echo done | tee /data/setup'
+    volumes: [ "data:/data" ]
+  cli:
+    image: debian:bookworm-slim
+    profiles: [ tools ]
+    command: sh -c 'getent hosts db >&2 && cat /data/setup -'
+    volumes: [ "data:/data" ]
+    depends_on: { db: { condition: service_healthy }, setup: { condition: service_completed_successfully } }
 volumes:
   data:
 "#;
@@ -47,6 +58,11 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     for verb in ["exec", "run"] {
         streams_and_codes_arrive(&home, verb)?;
     }
+    assert_eq!(shell(&home, "echo typed | $T run notes/cli")?, "done\ntyped");
+    let labels = r#"{{index .Config.Labels "com.docker.compose.project"}} {{index .Config.Labels "com.docker.compose.service"}}"#;
+    let said = radiator_of(&home, "notes")?
+        .run("docker", &["inspect", "-f", labels, &container_of("notes", "db")])?;
+    assert_eq!(said.trim(), "notes db");
     a_variable_restarts_only_its_part(&home)?;
     a_stopped_app_starts_only_dependencies(&home)?;
     no_command_is_left_behind(&home)

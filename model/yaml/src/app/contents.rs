@@ -91,6 +91,25 @@ pub(super) fn place(
     contents
 }
 
+/// `volumes_from:`. A part's own mounts win, then those of the last one that it names.
+pub(super) fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDraft>) {
+    let Some(draft) = drafts.get(name) else { return };
+    let (mut mounts, mut sources) = (draft.spec.mounts.clone(), Vec::new());
+    for (other, read_only) in draft.volumes_from.iter().rev() {
+        let Some(source) = drafts.get(other) else { continue };
+        sources.insert(0, (other.clone(), *read_only));
+        for mount in &source.spec.mounts {
+            let is_taken = mounts.iter().any(|own| own.path == mount.path);
+            if !is_taken && !draft.spec.options.tmpfs.contains_key(&mount.path) {
+                mounts.push(PartMount { read_only: mount.read_only || *read_only, ..mount.clone() });
+            }
+        }
+    }
+    if let Some(draft) = drafts.get_mut(name) {
+        (draft.spec.mounts, draft.spec.volumes_from) = (mounts, sources);
+    }
+}
+
 fn path_of(mount: &MountDraft) -> Option<&MachinePath> {
     match &mount.source {
         DraftSource::Path { path, .. } => Some(path),

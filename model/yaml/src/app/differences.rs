@@ -19,6 +19,10 @@ enum Deviation {
     Device,
     HostNetwork,
     EngineSocket,
+    Updater,
+    Logging,
+    Ipv6,
+    OnDemand,
     Job,
     RestartPolicy,
 }
@@ -40,7 +44,8 @@ impl Deviation {
                 "the app reads a copy in its volume, so an edit here has no effect before `thermidor apply`"
             }
             Self::NamedVolume => {
-                "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has"
+                "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has on its \
+                 own disk"
             }
             Self::SharedFolder => {
                 "copied into a volume of its own, which the app's backup leaves out. The apps that mount it move together"
@@ -52,8 +57,20 @@ impl Deviation {
             Self::Device => "the app runs only on radiators that have this device",
             Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
             Self::EngineSocket => {
-                "sees only the containers of its present radiator, named thermidor.HOME.APP.PART. Those that it creates do \
-                 not move with it, and it must not replace the home's, as Watchtower would: use `thermidor update`"
+                "sees only the containers of its present radiator, and those that it creates do not move with it. Parts \
+                 have Compose's project and service labels, and their `container_name` unless another container has it. \
+                 Otherwise they are named thermidor.HOME.APP.PART"
+            }
+            Self::Updater => {
+                "Watchtower skips the home's containers. `thermidor update APP` does its job, and rolls back if the \
+                 update fails; run it from a timer"
+            }
+            Self::Logging => {
+                "each radiator needs Docker with this log driver. Where the driver fails, the part runs with a local log"
+            }
+            Self::Ipv6 => "has IPv6 between parts and for clients, but not for outbound connections",
+            Self::OnDemand => {
+                "in an inactive profile: use `thermidor run APP/PART`, or set the app's `profiles:`"
             }
             Self::Job => "runs again after each move and failover",
             Self::RestartPolicy => {
@@ -68,10 +85,15 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
     let mut all: BTreeMap<Deviation, BTreeSet<String>> = BTreeMap::new();
     let networks =
         app.shared_networks().map(|name| (Deviation::SharedNetwork, format!("the network {name}")));
+    let ipv6 = app.networks.iter().filter(|(_, network)| network.ipv6 && !network.internal);
+    let networks = networks.chain(ipv6.map(|(name, _)| (Deviation::Ipv6, format!("the network {name}"))));
+    let inactive = app.on_demand.keys().map(|name| (Deviation::OnDemand, name.clone()));
     // The apps that mount a shared folder report it.
     let contents = of_contents(app).filter(|_| !app.is_folder);
-    for (kind, subject) in
-        contents.chain(networks).chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
+    for (kind, subject) in contents
+        .chain(networks)
+        .chain(inactive)
+        .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
         all.entry(kind).or_default().insert(subject);
     }
@@ -96,7 +118,10 @@ fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
 }
 
 fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
+    let mut image = part.image.as_deref().unwrap_or_default().split(['/', ':', '@']);
     let flags = [
+        (Deviation::Updater, image.any(|word| word == "watchtower")),
+        (Deviation::Logging, part.options.logging.is_some()),
         (Deviation::HostNetwork, part.network == PartNetwork::Host),
         (Deviation::Job, part.restart == Restart::No),
         (Deviation::RestartPolicy, part.restart == Restart::OnFailure),

@@ -6,10 +6,12 @@ use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, boolean, items, non_empty_text, text};
 use crate::secret_reference::secret_name;
 use crate::yaml_tree::{Key, Node, Value};
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use thermidor_model::spec::VolumeSpec;
 
-pub(super) const SOCKET_CONSENT: &str = "root-on-every-radiator";
+/// The value of `docker_socket:`.
+pub const SOCKET_CONSENT: &str = "root-on-every-radiator";
 
 pub(super) struct AppEntry {
     pub name: String,
@@ -34,6 +36,8 @@ pub(super) struct AppEntry {
 pub(super) struct PortChange {
     /// As the Compose file has them.
     pub from: RangeInclusive<u16>,
+    /// The address that the file binds them to; `None`: any.
+    pub ip: Option<IpAddr>,
     /// `None`: both protocols.
     pub udp: Option<bool>,
     /// Where the first of them is published.
@@ -42,8 +46,10 @@ pub(super) struct PortChange {
 }
 
 impl PortChange {
-    pub fn names(&self, port: u16, udp: bool) -> bool {
-        self.from.contains(&port) && self.udp.is_none_or(|only| only == udp)
+    pub fn names(&self, ip: Option<IpAddr>, port: u16, udp: bool) -> bool {
+        self.from.contains(&port)
+            && self.udp.is_none_or(|only| only == udp)
+            && (self.ip.is_none() || self.ip == ip)
     }
 }
 
@@ -161,13 +167,17 @@ fn port_changes(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<PortCha
 fn port_change(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<PortChange> {
     let given = text(node, path, findings)?;
     let read = || {
-        let (from, udp) = match key.text.split_once('/') {
+        let (ip, ports) = match key.text.rsplit_once(':') {
+            Some((ip, ports)) => (Some(ip.trim_matches(['[', ']']).parse::<IpAddr>().ok()?), ports),
+            None => (None, key.text.as_str()),
+        };
+        let (from, udp) = match ports.split_once('/') {
             Some((from, protocol)) => (port_range(from)?, Some(is_udp(protocol)?)),
-            None => (port_range(&key.text)?, None),
+            None => (port_range(ports)?, None),
         };
         let fits = |first: &u16| *first > 0 && first.checked_add(from.end() - from.start()).is_some();
         let to = if given == "none" { None } else { Some(given.parse::<u16>().ok().filter(fits)?) };
-        Some(PortChange { from, udp, to, place: key.place })
+        Some(PortChange { from, ip, udp, to, place: key.place })
     };
     let change = read();
     if change.is_none() {

@@ -5,7 +5,7 @@ use super::merge::{SERVICE, merge, remove_reset, unify};
 use super::project::{ComposeProject, FileScope};
 use super::tree::{as_text, empty_map, entries, get, get_mut, remove, retain, services_mut};
 use super::values::{close, needed_word, placed_words, word};
-use super::variables::{Variables, interpolate, of_process, refuse_secrets, unset_in_source};
+use super::variables::{Variables, for_other_file, interpolate, of_process, refuse_secrets, unset_in_source};
 use super::yaml;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items};
@@ -296,7 +296,7 @@ fn included(
     };
     let folder = folder.map_or_else(|| parent(first), |folder| resolve(&scope.folder, &folder));
     let variables =
-        with_env_files(project, scope.variables.clone(), &folder, env_files, item.place, findings);
+        with_env_files(project, for_other_file(&scope.variables), &folder, env_files, item.place, findings);
     let documents = read_all(project, &files, findings)?;
     merged(project, documents, &Rc::new(FileScope { folder, variables }), item.place, chain + 1, findings)
 }
@@ -330,7 +330,8 @@ fn extend(
         None => (Some(services), Rc::clone(scope)),
         Some(file) => {
             let path = resolve(&scope.folder, file);
-            let inner = Rc::new(FileScope { folder: parent(&path), variables: scope.variables.clone() });
+            let inner =
+                Rc::new(FileScope { folder: parent(&path), variables: for_other_file(&scope.variables) });
             for mut document in read_all(project, &[(path, place)], findings)? {
                 prepare(project, &mut document, &inner, findings);
                 merge(&mut other_file, document, "", &project.marks);

@@ -171,7 +171,8 @@ fn named_volume(
         return None;
     }
     if is_external {
-        let sentence = "these external volumes are part of the app's own: %; `thermidor import` brings their data. For one on a NAS, give its `driver_opts` in an override file instead";
+        let sentence = "the first `apply` looks these external volumes up in its machine's Docker: %; an NFS or CIFS volume stays \
+                        on its server, a local one is copied by `thermidor import`, and a missing one starts empty";
         findings.sum_up(place, sentence, key);
     }
     // Two keys with the same `name:` are one volume.

@@ -10,6 +10,7 @@ use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use thermidor_model::spec::app_paths::is_compose_name;
 use thermidor_model::spec::{AppNetwork, AppSubnet, Attachment, EngineOptions, PartNetwork};
 
 const BY_MODE: &str = "these networks of `network_mode:` join only this app's parts: %; to share one, name it under `networks:`";
@@ -43,7 +44,11 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> PartNetwork {
     let mut own_names = BTreeSet::from([name.to_string()]);
-    own_names.extend(word(service, "container_name", findings));
+    let container_name = word(service, "container_name", findings);
+    // The home finds its other containers by such names.
+    options.container_name =
+        container_name.clone().filter(|it| is_compose_name(it) && !it.starts_with("thermidor"));
+    own_names.extend(container_name);
     own_names.extend(options.hostname.clone());
     let mut listed = child(service, "networks", findings);
     let entries = listed.take_all();

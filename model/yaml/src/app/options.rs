@@ -2,15 +2,17 @@
 
 use super::environment::pairs;
 use super::project::ComposeProject;
-use super::tree::as_text;
-use super::values::{child, close, flag, integer, needed_word, placed_words, whole_number, word, words};
+use super::tree::{as_text, entries, get};
+use super::values::{
+    child, close, flag, integer, needed_word, no_effect, placed_words, whole_number, word, words,
+};
 use super::variables::Variables;
 use crate::diagnostics::Findings;
 use crate::fields::{Fields, items};
 use crate::yaml_tree::Node;
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::clean;
-use thermidor_model::spec::{DeviceMapping, DeviceRequestSpec, EngineOptions};
+use thermidor_model::spec::{DeviceMapping, DeviceRequestSpec, EngineOptions, LogDriver};
 
 pub(super) fn read(
     fields: &mut Fields<'_>,
@@ -51,6 +53,7 @@ pub(super) fn read(
         uts: word(fields, "uts", findings),
         userns_mode: word(fields, "userns_mode", findings),
         cgroup: word(fields, "cgroup", findings),
+        logging: log_driver(fields, findings),
         ..EngineOptions::default()
     };
     let path = fields.at("devices");
@@ -70,6 +73,19 @@ pub(super) fn read(
         }
     }
     options
+}
+
+/// Only the engine can judge a driver and its options, so nothing is refused here.
+fn log_driver(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<LogDriver> {
+    let (key, node) = fields.take_entry("logging")?;
+    let driver = get(node, "driver").and_then(as_text).unwrap_or_default();
+    if matches!(driver, "" | "json-file" | "k8s-file" | "local" | "none") {
+        no_effect(key.place, "logging", "logs are kept bounded and shown by `thermidor logs`", findings);
+        return None;
+    }
+    let given = get(node, "options").map(entries).unwrap_or_default();
+    let options = given.iter().filter_map(|(key, node)| Some((key.text.clone(), as_text(node)?.to_owned())));
+    Some(LogDriver { driver: driver.to_owned(), options: options.collect() })
 }
 
 fn texts(

@@ -32,7 +32,7 @@ const KEYS: &str = "build cap_add cap_drop cgroup command configs container_name
     volumes_from working_dir";
 
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
-    ("logging attach", "logs are kept bounded and shown by `thermidor logs`"),
+    ("attach", "logs are kept bounded and shown by `thermidor logs`"),
     ("develop", "that is for development"),
     ("annotations", "they are not passed on"),
     ("external_links", "other apps are reached at the home's address"),

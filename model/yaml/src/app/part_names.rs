@@ -6,7 +6,7 @@ use super::tree::{as_text, entries, get, get_mut, retain};
 use super::values::whole_number;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::items;
-use crate::yaml_tree::Node;
+use crate::yaml_tree::{Key, Node};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::app_paths::is_compose_name;
 use thermidor_model::spec::{PartName, nearest};
@@ -18,6 +18,8 @@ pub(super) struct PartNames {
     pub without_instance: BTreeSet<PartName>,
     /// Those that are in no active profile, each with one of its own.
     pub of_other_profiles: BTreeMap<PartName, String>,
+    /// The same as they are written.
+    inactive: Vec<(Key, Node)>,
     /// By the names that Compose gives their containers.
     containers: BTreeMap<String, PartName>,
 }
@@ -54,6 +56,7 @@ impl PartNames {
                 findings.error(key.place, message);
             } else if let (false, Some(first)) = (is_wanted, profiles.first()) {
                 names.of_other_profiles.insert(name, first.to_string());
+                names.inactive.push((key.clone(), service.clone()));
             } else if instances(service).and_then(whole_number) == Some(0) {
                 names.without_instance.insert(name);
             } else {
@@ -80,6 +83,12 @@ impl PartNames {
         }
         retain(get_mut(&mut project.root, "services")?, |key, _| names.active.contains(&key.text));
         Some(names)
+    }
+
+    /// Returns the services of inactive profiles, which can be named from now on.
+    pub fn admit_inactive(&mut self) -> Vec<(Key, Node)> {
+        self.active.extend(self.of_other_profiles.keys().cloned());
+        std::mem::take(&mut self.inactive)
     }
 
     /// The part that a service's key at `path` names.

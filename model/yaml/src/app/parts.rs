@@ -8,8 +8,8 @@ use super::project::ComposeProject;
 use super::shared_folders::SharedFolder;
 use super::tree::{entries, entries_mut};
 use super::values::{child, close, refuse};
-use super::variables::refuse_secrets;
-use super::{contents, load, ports};
+use super::variables::{refuse_secrets, refuse_secrets_of_service};
+use super::{contents, load, on_demand, ports};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::service::SpecInputs;
@@ -17,7 +17,7 @@ use crate::yaml_tree::Node;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use thermidor_model::spec::app_paths::resolve;
-use thermidor_model::spec::{AppPort, AppSpec, PartMount, PartName, PartNetwork};
+use thermidor_model::spec::{AppPort, AppSpec, PartName, PartNetwork};
 
 #[derive(Default)]
 pub(super) struct AppDraft {
@@ -37,7 +37,7 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> Option<AppDraft> {
     let mut project = load::load(entry, inputs, findings)?;
-    let names = PartNames::select(&mut project, entry, findings)?;
+    let mut names = PartNames::select(&mut project, entry, findings)?;
     refuse_misplaced_secrets(&mut project.root, findings);
     let mut top = Fields::of(&project.root, project.root.place, "", findings)?;
     let services = child(&mut top, "services", findings).take_all();
@@ -57,14 +57,14 @@ pub(super) fn read(
     let contents = contents::place(&mut drafts, entry, &project, folders, findings);
     let order = start_order(&drafts, findings);
     for name in &order {
-        inherit_mounts(name, &mut drafts);
+        contents::inherit_mounts(name, &mut drafts);
     }
     let ports = ports::publish(&mut drafts, &networks, entry, home_ip, findings);
     let links: Vec<(PartName, String)> = drafts.values().flat_map(|draft| draft.links.clone()).collect();
     let mut spec = AppSpec {
         project: project.name.clone(),
         folder: project.own.folder.clone(),
-        parts: drafts.into_iter().map(|(name, draft)| (name, draft.spec)).collect(),
+        parts: drafts.iter().map(|(name, draft)| (name.clone(), draft.spec.clone())).collect(),
         networks,
         contents,
         shared_paths: entry
@@ -76,24 +76,21 @@ pub(super) fn read(
         ..AppSpec::default()
     };
     add_link_names(&mut spec, links);
+    let inactive = names.admit_inactive();
+    let active = on_demand::ActiveApp { spec: &spec, project: &project, entry, names: &names, folders };
+    spec.on_demand = active.read_inactive(inactive, drafts, findings);
     say_what_is_not_used(&project, entry, findings);
     let networks = spec.networks.keys().map(|key| name_of(key, &project)).collect();
     Some(AppDraft { stop_grace_s: stop_grace_s(&spec, &order), spec, ports, networks })
 }
 
-/// Everywhere but in a service's `environment:`, which checks its values itself.
 fn refuse_misplaced_secrets(root: &mut Node, findings: &mut Findings) {
     for (section, node) in entries_mut(root) {
         if section.text != "services" || entries(node).is_empty() {
             refuse_secrets(node, findings);
             continue;
         }
-        let keys = entries_mut(node).iter_mut().flat_map(|(_, service)| entries_mut(service));
-        for (key, value) in keys {
-            if key.text != "environment" && !key.text.starts_with("x-") {
-                refuse_secrets(value, findings);
-            }
-        }
+        entries_mut(node).iter_mut().for_each(|(_, service)| refuse_secrets_of_service(service, findings));
     }
 }
 
@@ -142,25 +139,6 @@ fn start_order(drafts: &BTreeMap<PartName, PartDraft>, findings: &mut Findings) 
             .help("`links:`, `volumes_from:` and `service:NAME` count as `depends_on:` too");
     }
     order
-}
-
-/// `volumes_from:`. A part's own mounts win, then those of the last one that it names.
-fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDraft>) {
-    let Some(draft) = drafts.get(name) else { return };
-    let (mut mounts, mut sources) = (draft.spec.mounts.clone(), Vec::new());
-    for (other, read_only) in draft.volumes_from.iter().rev() {
-        let Some(source) = drafts.get(other) else { continue };
-        sources.insert(0, (other.clone(), *read_only));
-        for mount in &source.spec.mounts {
-            let is_taken = mounts.iter().any(|own| own.path == mount.path);
-            if !is_taken && !draft.spec.options.tmpfs.contains_key(&mount.path) {
-                mounts.push(PartMount { read_only: mount.read_only || *read_only, ..mount.clone() });
-            }
-        }
-    }
-    if let Some(draft) = drafts.get_mut(name) {
-        (draft.spec.mounts, draft.spec.volumes_from) = (mounts, sources);
-    }
 }
 
 fn add_link_names(spec: &mut AppSpec, links: Vec<(PartName, String)>) {

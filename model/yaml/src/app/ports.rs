@@ -11,13 +11,16 @@ use thermidor_model::spec::{AppNetwork, AppPort, PartName, PartNetwork};
 /// Most ports that one app publishes: every radiator has a socket for each.
 const PORTS_MAX: usize = 1024;
 
+/// The first number that is proposed for a port whose own is taken.
+const SPARE_FIRST: u16 = 8001;
+
 /// The UDP ports of DHCP clients, for IPv4 and IPv6. A radiator that can't open them may lose its address.
 const DHCP_CLIENT: [u16; 2] = [68, 546];
 
 const OF_RADIATORS: &str = "not published, since the radiators renew their own addresses there: %; DHCP needs \
                             `network_mode: host`";
 const OF_ONE_ADDRESS: &str = "not published, since they are for one address of a machine: %; the app's `web:` shows one \
-                              under a name, and its `ports: { PORT: PORT }` publishes it";
+                              under a name";
 const WITHOUT_NUMBER: &str = "not published, since the file gives them no port outside: %; the app's `ports: { PORT: \
                               PORT }` publishes one";
 const OF_HOST: &str =
@@ -53,7 +56,9 @@ pub(super) fn publish(
     let mut changes = Vec::new();
     for change in &entry.ports {
         let usable = drafts.values().filter(|draft| obstacle(&draft.spec.network, networks).is_none());
-        let named = usable.flat_map(|draft| &draft.ports).filter(|port| change.names(number(port), port.udp));
+        let named = usable
+            .flat_map(|draft| &draft.ports)
+            .filter(|port| change.names(port.ip, number(port), port.udp));
         match named.map(reach).min() {
             Some(kind) => changes.push((change, kind)),
             None => {
@@ -68,14 +73,19 @@ pub(super) fn publish(
         }
     }
 
-    let mut all = Vec::new();
+    changes.sort_by_key(|(change, _)| change.ip.is_none());
+
+    let written: Vec<FilePort> = drafts.values().flat_map(|draft| &draft.ports).copied().collect();
+    let mut bound: Vec<FilePort> = Vec::new();
+    let mut all: Vec<(AppPort, Place)> = Vec::new();
     for (name, draft) in drafts {
         let obstacle = obstacle(&draft.spec.network, networks);
         let (mut said, mut taken) = (BTreeSet::new(), BTreeSet::new());
         for port in &draft.ports {
             let kind = reach(port);
-            let change =
-                changes.iter().find(|(change, of)| *of == kind && change.names(number(port), port.udp));
+            let change = changes
+                .iter()
+                .find(|(change, of)| *of == kind && change.names(port.ip, number(port), port.udp));
             let published = match (obstacle, change, kind) {
                 (Some(sentence), ..) => {
                     findings.sum_up(port.place, sentence, name.as_str());
@@ -87,6 +97,7 @@ pub(super) fn publish(
                 (None, None, PortReach::Everybody) => Some((number(port), port.place)),
                 (None, None, _) => {
                     let sentence = if kind == PortReach::NoNumber { WITHOUT_NUMBER } else { OF_ONE_ADDRESS };
+                    bound.extend((kind == PortReach::OneAddress).then_some(*port));
                     // One number stands for a whole range.
                     if said.insert(port.place) {
                         findings.sum_up(port.place, sentence, format!("{} of {name}", number(port)));
@@ -119,7 +130,41 @@ pub(super) fn publish(
             .help("leave most of a range out with the app's `ports: { FIRST-LAST: none }`, or use `network_mode: host`");
         return Vec::new();
     }
+    let mut taken: BTreeSet<u16> = all.iter().map(|(port, _)| port.published).collect();
+    let (local, outer): (Vec<FilePort>, Vec<FilePort>) =
+        bound.into_iter().partition(|port| port.ip.is_some_and(|ip| ip.is_loopback()));
+    for (ports, whose, is_needed) in [(outer, "another address", true), (local, "localhost", false)] {
+        let Some(first) = ports.first().filter(|_| ports.len() <= PORTS_MAX) else { continue };
+        let line = publishing_line(&ports, &written, &mut taken);
+        let message =
+            format!("{}: `{line}` opens the ports of {whose} to the LAN, at the home's address", entry.name);
+        findings.propose(first.place, message, (is_needed && entry.ports.is_empty()).then_some(line));
+    }
     all
+}
+
+/// The line of home.yaml that publishes these of the `written` ports, each at a number that is not `taken`.
+fn publishing_line(ports: &[FilePort], written: &[FilePort], taken: &mut BTreeSet<u16>) -> String {
+    let (mut keys, mut changes) = (BTreeSet::new(), Vec::new());
+    for range in ports.chunk_by(|a, b| a.place == b.place && number(a) < number(b)) {
+        let (ip, first, last) = (range[0].ip, number(&range[0]), number(&range[range.len() - 1]));
+        let numbers = if first == last { first.to_string() } else { format!("{first}-{last}") };
+        let is_ambiguous = written
+            .iter()
+            .any(|it| it.ip != ip && it.published.is_some_and(|at| (first..=last).contains(&at)));
+        let key = match ip.filter(|_| is_ambiguous) {
+            Some(ip) => format!("\"{ip}:{numbers}\""),
+            None => numbers,
+        };
+        let more = last - first;
+        let mut starts = std::iter::once(first).chain(SPARE_FIRST..=u16::MAX - more);
+        let free = starts.find(|start| taken.range(*start..=*start + more).next().is_none());
+        if let Some(start) = free.filter(|_| keys.insert(key.clone())) {
+            taken.extend(start..=start + more);
+            changes.push(format!("{key}: {start}"));
+        }
+    }
+    format!("ports: {{ {} }}", changes.join(", "))
 }
 
 /// Why no port of a part can be published.

@@ -1,7 +1,7 @@
 //! A Compose project whose files are merged into one tree, and what each position in it refers to.
 
 use super::tree::{empty_map, entries, get};
-use super::variables::{Variables, read_env_text};
+use super::variables::{PROJECT_FOLDER, Variables, read_env_text};
 use super::yaml::YamlMarks;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
@@ -96,7 +96,10 @@ impl<'a> ComposeProject<'a> {
 
     /// The path from home.yaml of one that is written at `place`.
     pub fn path(&self, written: &str, place: Place) -> String {
-        resolve(&self.scope(place).folder, written)
+        match written.strip_prefix(PROJECT_FOLDER) {
+            Some(rest) if rest.is_empty() || rest.starts_with('/') => resolve(&self.own.folder, written),
+            _ => resolve(&self.scope(place).folder, written),
+        }
     }
 
     pub fn without_tilde(&self, path: &str) -> String {

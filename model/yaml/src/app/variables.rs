@@ -1,6 +1,7 @@
 //! The variables of a Compose project. One that home.yaml gives as `secret:NAME` has a marker as its value, which no file
 //! can contain; so it is seen wherever the variable is used.
 
+use super::tree::entries_mut;
 use crate::diagnostics::{Findings, Place};
 use crate::env_file::{EnvFileError, parse_env_file, parse_env_file_after};
 use crate::interpolate::{
@@ -49,6 +50,19 @@ pub(super) fn of_process(inputs: &SpecInputs<'_>) -> Variables {
     variables.retain(|name, value| !name.starts_with("COMPOSE_") && of_home.get(name) != Some(&*value));
     // Compose is run in the project's folder.
     variables.insert("PWD".into(), ".".into());
+    variables
+}
+
+/// `${PWD}` in an included or extended file. It is a spelling of `.` by which paths that begin in the project's folder can be
+/// told from those that begin in that file's. An absolute path would tie their places in the volume to one machine.
+pub(super) const PROJECT_FOLDER: &str = "././.";
+
+/// The variables that an included or extended file inherits.
+pub(super) fn for_other_file(outer: &Variables) -> Variables {
+    let mut variables = outer.clone();
+    if outer.get("PWD").is_some_and(|folder| folder == ".") {
+        variables.insert("PWD".into(), PROJECT_FOLDER.into());
+    }
     variables
 }
 
@@ -168,6 +182,15 @@ pub(super) fn refuse_secrets(node: &mut Node, findings: &mut Findings) {
         Value::Text(text) => *text = without_secret(std::mem::take(text), node.place, findings),
         Value::List(items) => items.iter_mut().for_each(|item| refuse_secrets(item, findings)),
         Value::Map(entries) => entries.iter_mut().for_each(|(_, node)| refuse_secrets(node, findings)),
+    }
+}
+
+/// The same for a service, except in its `environment:`, which checks its values itself.
+pub(super) fn refuse_secrets_of_service(service: &mut Node, findings: &mut Findings) {
+    for (key, value) in entries_mut(service) {
+        if key.text != "environment" && !key.text.starts_with("x-") {
+            refuse_secrets(value, findings);
+        }
     }
 }
 

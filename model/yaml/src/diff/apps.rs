@@ -12,6 +12,10 @@ use thermidor_model::spec::{
 use thermidor_model::{ServiceName, State};
 
 const APP_RESTARTS: &str = "the app restarts";
+const PART_RESTARTS: &str = "the part restarts";
+
+/// The keys of a part, beside its variables, that concern no other part.
+const OWN_KEYS: [&str; 5] = ["command", "entrypoint", "healthcheck", "labels", "logging"];
 
 /// Compose's keys for the fields that have other names.
 const KEYS: [(&str, &str); 12] = [
@@ -90,7 +94,8 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
             of_the_radiator(&what(part), now, spec, out);
             continue;
         };
-        part_fields(&what(part), before, spec, out);
+        let is_shared = now.parts.values().any(|other| other.owners().any(|owner| owner == part));
+        part_fields(&what(part), before, spec, if is_shared { APP_RESTARTS } else { PART_RESTARTS }, out);
         mounts(
             &what(&format!("{part}.volumes")),
             (was, before),
@@ -105,7 +110,8 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
     let shared = |app: &AppSpec| app.shared_paths.iter().cloned().collect::<Vec<_>>().join(", ");
     out.field(what("host.shared"), shared(was), shared(now), "");
     out.field(what("sync_writes"), was.sync_writes.to_string(), now.sync_writes.to_string(), APP_RESTARTS);
-    by_name(&what("networks"), &was.networks, &now.networks, out);
+    by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
+    by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);
     let both = now.contents.iter().filter_map(|(at, content)| Some((at, was.contents.get(at)?, content)));
     for (at, before, content) in both {
         let is_text = [before, content].iter().any(|content| matches!(content.origin, Origin::Text(_)));
@@ -150,10 +156,11 @@ fn fields(part: &PartSpec) -> BTreeMap<String, Value> {
     all.map(|(field, value)| (key(field), value)).collect()
 }
 
-fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, out: &mut Difference) {
+/// `own` is the consequence of a change that concerns no other part.
+fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, own: &'static str, out: &mut Difference) {
     let image = |part: &PartSpec| part.image.clone().unwrap_or_default();
     out.field(format!("{what}.image"), image(was), image(now), APP_RESTARTS);
-    by_name(&format!("{what}.environment"), &was.environment, &now.environment, out);
+    by_name(&format!("{what}.environment"), &was.environment, &now.environment, |_| own, out);
     set(format!("{what}.ports"), &was.ports, &now.ports, port_text, "", out);
     let (had, has) = (&was.options.devices, &now.options.devices);
     for gone in had.iter().filter(|device| !has.contains(device)) {
@@ -169,7 +176,12 @@ fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, out: &mut Difference)
         });
         all
     };
-    by_name(what, &others(was), &others(now), out);
+    let consequence = |key: &str| match key {
+        "container_name" => "its container is renamed at its next start",
+        _ if OWN_KEYS.contains(&key) => own,
+        _ => APP_RESTARTS,
+    };
+    by_name(what, &others(was), &others(now), consequence, out);
 }
 
 /// Shows names only.
@@ -177,6 +189,7 @@ fn by_name<T: PartialEq>(
     what: &str,
     was: &BTreeMap<String, T>,
     now: &BTreeMap<String, T>,
+    consequence: impl Fn(&str) -> &'static str,
     out: &mut Difference,
 ) {
     for name in was.keys().chain(now.keys()).collect::<BTreeSet<_>>() {
@@ -186,7 +199,7 @@ fn by_name<T: PartialEq>(
             (a, b) if a == b => continue,
             _ => Kind::Changed,
         };
-        out.push(kind, format!("{what}.{name}"), "", "", APP_RESTARTS);
+        out.push(kind, format!("{what}.{name}"), "", "", consequence(name));
     }
 }
 
@@ -341,9 +354,9 @@ mod tests {
         app.files_hash = Some("another".into());
         let lines = [
             "~ apps.wiki.web.image: example/web:1 -> example/web:2  (the app restarts)",
-            "+ apps.wiki.web.environment.PASSWORD  (the app restarts)",
+            "+ apps.wiki.web.environment.PASSWORD  (the part restarts)",
             "+ apps.wiki.web.ports: 53:53/udp",
-            "~ apps.wiki.web.command  (the app restarts)",
+            "~ apps.wiki.web.command  (the part restarts)",
             "~ apps.wiki.web.mem_limit  (the app restarts)",
             "~ apps.wiki.files  (the app restarts)",
         ];

@@ -58,7 +58,7 @@ impl Engine {
         part: &str,
     ) -> Result<Option<Result<(), ExecError>>, EngineError> {
         let not_running = || Some(Err(ExecError::PartNotRunning));
-        let Some(found) = self.inspect_named(&self.part_container(service, part)).await? else {
+        let Some(found) = self.container_of_part(service, part).await? else {
             return Ok(not_running());
         };
         let Some((command, limit)) = health_test(&found.config) else { return Ok(None) };

@@ -41,6 +41,8 @@ pub(in crate::docker) struct AppMemory {
     pub(super) hung: Mutex<HashMap<String, AbortHandle>>,
     /// By the name of a part's container: the folders that were empty at its last start.
     pub(super) were_empty: Mutex<HashMap<String, Vec<BindMount>>>,
+    /// By the name of a part's container: when it last failed to start with its log driver.
+    pub(super) failed_log_drivers: Mutex<HashMap<String, Instant>>,
     locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 

@@ -48,7 +48,7 @@ impl Engine {
     /// Fails unless the folders under `host:` that a part mounts are what the home knows. The engine looks a path up again
     /// at each start, also while the other parts run.
     pub(super) async fn check_folders_of(&self, plan: &AppPlan, part: &str) -> Result<(), EngineError> {
-        let mounts = || plan.parts.get(part).into_iter().flat_map(|part| &part.spec.mounts);
+        let mounts = || plan.any_part(part).into_iter().flat_map(|part| &part.spec.mounts);
         let is_mounted = |folder: &str| {
             mounts().any(|mount| matches!(&mount.source, MountSource::Host { path, .. } if path == folder))
         };

@@ -2,7 +2,7 @@
 //! status, but the app counts as running while it does, and so whatever stops or fences the app ends it too.
 
 use super::attached::{AttachedCommand, CommandId, DETACH_KEYS, UserCommand};
-use super::folders::make_mountable;
+use super::folders::{make_mountable, subpath};
 use super::label::{FoundPart, LABEL_ONE_OFF};
 use super::plan::{AppPlan, PartPlan};
 use super::wiring::{PartWiring, wire};
@@ -12,7 +12,10 @@ use bollard::query_parameters::AttachContainerOptionsBuilder;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use thermidor_host::threads::blocking;
-use thermidor_model::spec::Attachment;
+use thermidor_model::spec::{Attachment, PartNetwork};
+
+/// Sorts after the name of every part, so that theirs keep their addresses.
+const LAST_PART: &str = "~";
 
 impl Engine {
     /// Starts a command with the image, mounts, variables and networks of a prepared part. The lease is checked last.
@@ -27,7 +30,7 @@ impl Engine {
         let (service, shown) = (&plan.service, format!("{}/{name}", plan.service));
         let _alone = self.apps.lock(self.container(service)).await;
         let parts = self.found_parts(service).await?;
-        let (Some(app), Some(part)) = (self.app_status(service, &parts), plan.parts.get(name)) else {
+        let (Some(app), Some(part)) = (self.app_status(service, &parts), plan.any_part(name)) else {
             return Err(not_prepared(&shown));
         };
         self.ready_volume(plan, name, &app, &parts).await?;
@@ -37,6 +40,14 @@ impl Engine {
             let (binds, files) = (planned_mounts(&found)?, plan.files.clone());
             for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
                 demand_mounted(service, bind.mountpoint.as_deref())?;
+            }
+            // No start of the app fills the unnamed volumes of such a part.
+            if let Some(own) = FoundPart::of(found.clone()).filter(|_| plan.on_demand.contains_key(name)) {
+                for bind in &binds {
+                    if bind.seed && subpath(bind).starts_with(format!("unnamed/{name}")) {
+                        self.seed_part(plan, &own, bind).await?;
+                    }
+                }
             }
             let folders = self.lock_shared_folders(plan).await;
             blocking(move || make_mountable(&binds, &files)).await?;
@@ -68,6 +79,8 @@ impl Engine {
     ) -> Result<String, EngineError> {
         let wiring = self.wire_one_off(plan, name, parts).await?;
         let ids = parts.iter().map(|part| (part.name.clone(), part.inspected.id.clone())).collect();
+        // Traefik would take it for a replica of the part.
+        let plan = &AppPlan { project: None, ..plan.clone() };
         let (new, image) = self.new_part(plan, name, part, &wiring, &ids).await?;
         let own_name = format!("{name}-run-{:x}", thermidor_host::clock::boottime_ns());
         let adjust = |body: &mut Value| {
@@ -91,12 +104,12 @@ impl Engine {
         parts: &[FoundPart],
     ) -> Result<PartWiring, EngineError> {
         let (networks, facts) = (self.ensure_app_networks(plan).await?, self.facts().await?);
-        let mut wirings = wire(plan, &networks, facts.is_podman)?;
+        let mut wirings = wire(&with_inactive(plan, name), &networks, facts.is_podman)?;
         let fixed = wirings.values().flat_map(|it| &it.endpoints).filter_map(|it| it.attachment.ipv4_address);
         let joined = parts.iter().flat_map(|part| part.inspected.network_settings.networks.iter().flatten());
         let used = joined.filter_map(|(_, network)| network.ip_address.as_ref()?.parse().ok());
         let taken: Vec<Ipv4Addr> = fixed.chain(used).collect();
-        let mut wiring = wirings.remove(name).unwrap_or_default();
+        let mut wiring = wirings.remove(name).or_else(|| wirings.remove(LAST_PART)).unwrap_or_default();
         for endpoint in &mut wiring.endpoints {
             let network = networks.values().filter(|network| network.id == endpoint.network_id);
             let subnets = network.flat_map(|network| network.subnets());
@@ -121,6 +134,18 @@ impl Engine {
     }
 }
 
+/// Adds the part as [`LAST_PART`], if it is of an inactive profile.
+fn with_inactive(plan: &AppPlan, name: &str) -> AppPlan {
+    let mut plan = plan.clone();
+    if let Some(mut part) = plan.on_demand.remove(name) {
+        if let PartNetwork::Joined(joined) = &mut part.spec.network {
+            joined.values_mut().for_each(|attachment| *attachment = Attachment::default());
+        }
+        plan.parts.insert(LAST_PART.to_owned(), part);
+    }
+    plan
+}
+
 fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {
     let mut part = part.clone();
     let (container, options) = (&mut part.container, &mut part.spec.options);
@@ -133,7 +158,7 @@ fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {
     container.user = command.user.clone().or(container.user.take());
     container.working_dir = command.working_dir.clone().or(container.working_dir.take());
     container.environment.extend(command.environment.clone());
-    (options.tty, options.mac_address) = (command.has_terminal, None);
+    (options.tty, options.mac_address, options.logging) = (command.has_terminal, None, None);
     // The part's name must lead to the part, as in `pg_dump -h db`.
     container.hostname = options.hostname.clone().unwrap_or_else(|| "one-off".to_owned());
     // A proxy that routes by labels must not find it.

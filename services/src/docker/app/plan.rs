@@ -36,6 +36,10 @@ const SHARED_PREFIX: u8 = 24;
 pub struct AppPlan {
     pub service: ServiceName,
     pub parts: BTreeMap<PartName, PartPlan>,
+    /// The parts of inactive profiles, for one-off commands.
+    pub on_demand: BTreeMap<PartName, PartPlan>,
+    /// For Compose's labels. It is in no hash, so containers from before an upgrade stay.
+    pub project: Option<String>,
     pub networks: BTreeMap<String, AppNetwork>,
     /// The root of its volume.
     pub folder: PathBuf,
@@ -80,17 +84,15 @@ impl PartPlan {
 
     /// The parts whose name spaces or volumes it shares. It is created after them, and again with them.
     pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
-        let network = match &self.spec.network {
-            PartNetwork::OfPart(owner) => Some(owner.as_str()),
-            _ => None,
-        };
-        let modes = [&self.spec.options.pid, &self.spec.options.ipc].into_iter().flatten();
-        let lenders = self.spec.volumes_from.iter().map(|(lender, _)| lender.as_str());
-        modes.filter_map(|mode| mode.strip_prefix("service:")).chain(network).chain(lenders)
+        self.spec.owners()
     }
 }
 
 impl AppPlan {
+    pub(super) fn any_part(&self, name: &str) -> Option<&PartPlan> {
+        self.parts.get(name).or(self.on_demand.get(name))
+    }
+
     /// Equals the `plan_hash` of the app's status if every part is as planned. The versions of images are left out.
     pub fn hash(&self) -> String {
         hash_of_parts(self.parts.iter().map(|(name, part)| (name, self.part_hash(part))))
@@ -98,7 +100,7 @@ impl AppPlan {
 
     /// A hash of what a part's container is created from.
     pub(super) fn part_hash(&self, part: &PartPlan) -> String {
-        let spec = PartSpec {
+        let mut spec = PartSpec {
             ports: Vec::new(),
             inner_ports: Vec::new(),
             restart: Restart::default(),
@@ -106,13 +108,15 @@ impl AppPlan {
             pre_stop: Vec::new(),
             ..part.spec.clone()
         };
+        // It gets that name when it starts.
+        spec.options.container_name = None;
         let networks: Vec<_> = part.networks().map(|key| self.network_hash(key)).collect();
         let hash = short_hash(&(part.container.hash(), spec, &part.settings, networks));
         // The option is set when a part starts.
         if self.sync_writes { short_hash(&(hash, "sync_writes")) } else { hash }
     }
 
-    /// The same without its variables, command, health test and labels, which concern no other part.
+    /// The same without its variables, command, health test, labels and log driver, which concern no other part.
     pub(super) fn surroundings_hash(&self, part: &PartPlan) -> String {
         let mut bare = part.clone();
         let (container, spec) = (&mut bare.container, &mut bare.spec);
@@ -120,6 +124,7 @@ impl AppPlan {
             Default::default();
         (spec.environment, spec.command, spec.entrypoint, spec.healthcheck) = Default::default();
         spec.options.labels.clear();
+        spec.options.logging = None;
         self.part_hash(&bare)
     }
 
@@ -148,6 +153,7 @@ impl AppPlan {
     /// out, because the app itself has them.
     pub fn for_test_restore(mut self) -> Self {
         (self.host_folders, self.sync_writes) = (BTreeMap::new(), false);
+        self.project = None;
         for part in self.parts.values_mut() {
             let spec = &mut part.spec;
             spec.mounts.retain(|mount| {
@@ -177,6 +183,7 @@ impl AppPlan {
             }
             // A proxy of the radiator that routes by labels must not find it.
             options.labels.clear();
+            (options.container_name, options.logging) = (None, None);
         }
         for network in self.networks.values_mut() {
             *network = AppNetwork { internal: true, ..AppNetwork::default() };

@@ -136,7 +136,7 @@ impl Engine {
         let mut binds = part.container.mounts.clone();
         let mut lent = Vec::new();
         for (lender, _) in &part.spec.volumes_from {
-            let found = self.inspect_named(&self.part_container(&plan.service, lender)).await?;
+            let found = self.container_of_part(&plan.service, lender).await?;
             lent.push(planned_mounts(&found.ok_or_else(|| not_prepared(lender))?)?);
         }
         binds.extend(image_volumes(plan, name, part, &inspected["Config"]["Volumes"], &lent));
@@ -178,7 +178,7 @@ impl Engine {
         let _folders = self.lock_shared_folders(new.plan).await;
         let (binds, files) = (new.binds.clone(), new.plan.files.clone());
         let holders = blocking(move || place_holders(&binds, &files)).await?;
-        let made = self.post::<Value>(&what, &path, &body).await;
+        let made = self.create_with_log_driver(new, &what, &path, body).await;
         blocking(move || remove_holders(&holders)).await?;
         let made = made?;
         for warning in made["Warnings"].as_array().into_iter().flatten() {

@@ -7,7 +7,7 @@ use crate::docker::create::{OOM_SCORE_USUAL, body};
 use crate::docker::test_restore::{CPU_SHARES, OOM_SCORE};
 use crate::docker::{
     BindMount, ContainerSpec, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_NETWORK,
-    LABEL_PART, LABEL_PLAN,
+    LABEL_PART, LABEL_PLAN, compose_project,
 };
 use bollard::models::{
     ContainerCreateBody, DeviceMapping, DeviceRequest, HostConfig, Mount, MountBindOptions, MountType,
@@ -120,6 +120,11 @@ impl Engine {
             && new.part.networks().any(|key| new.plan.shared_name(key) == Some(name.as_str()))
         {
             *name = self.shared_network_name(name);
+        }
+        // Compose takes a container for its own only if that also has its `config-hash`.
+        if let Some(project) = &new.plan.project {
+            labels.entry(compose_project::LABEL_PROJECT.into()).or_insert_with(|| project.clone());
+            labels.entry(compose_project::LABEL_PART.into()).or_insert_with(|| new.name.to_owned());
         }
         labels.extend(self.labels_of(&new.plan.service));
         let creation = serde_json::to_string(&new.label())

@@ -39,8 +39,13 @@ impl Engine {
     ) -> Result<ContainerStatus, EngineError> {
         let shown = format!("{}/{part}", plan.service);
         if let Some(found) = self.ready_to_start(plan, part, epoch).await? {
+            self.name_as_declared(plan, &found).await?;
             demand_lease(&plan.service, has_lease())?;
-            self.start_inspected(&found.inspected, &shown).await?;
+            let started = self.start_inspected(&found.inspected, &shown).await;
+            if matches!(started, Err(EngineError::Refused { .. })) {
+                self.suspend_log_driver(&plan.service, &found);
+            }
+            started?;
             if let Some(planned) = plan.parts.get(part) {
                 let hooks = &planned.spec.post_start;
                 self.run_hooks("post_start", hooks, &found.inspected.id, &shown, POST_START_MAX).await?;
@@ -112,7 +117,7 @@ impl Engine {
                 tracing::warn!(%service, "can't reset its control group: {e}");
             }
             self.seed_app(plan, parts).await?;
-        } else if plan.parts.get(name).is_some_and(|planned| planned.container.cpus_max.is_some()) {
+        } else if plan.any_part(name).is_some_and(|planned| planned.container.cpus_max.is_some()) {
             // Version 1 of control groups would refuse its limit while filler's quota for the app is lower.
             for other in parts {
                 other.inspected.lift_quota();

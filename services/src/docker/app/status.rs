@@ -48,7 +48,7 @@ impl Engine {
 
     /// The TCP ports that a part's image exposes.
     pub async fn exposed_ports(&self, service: &ServiceName, part: &str) -> Result<Vec<u16>, EngineError> {
-        let Some(found) = self.inspect_named(&self.part_container(service, part)).await? else {
+        let Some(found) = self.container_of_part(service, part).await? else {
             return Ok(Vec::new());
         };
         let image: serde_json::Value =
@@ -119,7 +119,7 @@ impl Engine {
             // Its only volumes are those of other machines.
             status.unkept.clear();
             status.folders.clone_from(&part.label.folders);
-            if !is_intact(part, found) {
+            if !is_intact(part, found) || self.has_wrong_log_driver(service, part, found) {
                 status.plan_hash.clear();
             }
             parts.insert(part.name.clone(), status);

@@ -40,7 +40,7 @@ impl Engine {
         part: &str,
         app: Option<&AppSpec>,
     ) -> Result<(), EngineError> {
-        match self.inspect_named(&self.part_container(service, part)).await?.and_then(FoundPart::of) {
+        match self.container_of_part(service, part).await?.and_then(FoundPart::of) {
             Some(found) => self.stop_found(service, &found, app, Duration::MAX).await,
             None => Ok(()),
         }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use thermidor_fence::FenceTarget;
 use thermidor_model::spec::{
     AppNetwork, AppSpec, AppSubnet, Arrival, Attachment, Condition, Content, Dependency, DeviceMapping,
-    EnvValue, HealthSpec, Hook, MountSource, Origin, PartMount, PartNetwork, PartSpec,
+    EnvValue, HealthSpec, Hook, LogDriver, MountSource, Origin, PartMount, PartNetwork, PartSpec,
 };
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::testing::{box_volume, service_on};
@@ -415,4 +415,49 @@ async fn parts_see_their_options_from_inside() {
     let of_other = fs::read_link(format!("/proc/{}/ns/net", started.parts["dns"].pid.unwrap())).unwrap();
     assert_eq!(Path::new(&written(&plan, "host").await), of_other, "both are on the host's network");
     stage.engine.kill(&plan.service).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_taken_name_or_a_failing_log_driver_keeps_no_part_from_running() {
+    let Some(stage) = set("a_taken_name_or_a_failing_log_driver_keeps_no_part_from_running").await else {
+        return;
+    };
+    let (engine, script) = (&stage.engine, format!("echo hello; {FOREVER}"));
+    let mut app = app(&[("db", FOREVER), ("web", script.as_str())]);
+    let socket = stage.folder("log").join("s");
+    let server = tokio::net::UnixDatagram::bind(&socket).unwrap();
+    let wanted = format!("diary-{}", std::process::id());
+    // The engine rejects this option for `gelf`.
+    for (name, driver) in [("db", "gelf"), ("web", "syslog")] {
+        let options = [("syslog-address".to_owned(), format!("unixgram://{}", socket.display()))].into();
+        part(&mut app, name).options.logging = Some(LogDriver { driver: driver.into(), options });
+        part(&mut app, name).options.container_name = Some(wanted.clone());
+    }
+    let (plan, _) = prepared(&stage, &app).await;
+    let diary = &plan.service;
+    for (name, container) in [("web", wanted), ("db", engine.part_container(diary, "db"))] {
+        engine.start_part(&plan, name, 1).await.unwrap();
+        assert_eq!(engine.present_name(diary, name).await.unwrap(), container);
+    }
+    let began = Instant::now();
+    loop {
+        let lines: Vec<_> = engine.stamped_logs(diary, Some("web"), 9, None).await.unwrap().collect().await;
+        if lines.iter().flatten().any(|line| line.text.ends_with("hello")) {
+            break;
+        }
+        assert!(began.elapsed() < PATIENCE, "{lines:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    engine.stop(diary, Duration::ZERO).await.unwrap();
+    if stage.config.socket.ends_with("podman.sock") {
+        return;
+    }
+    let mut line = [0; 512];
+    let length = tokio::time::timeout(PATIENCE, server.recv(&mut line)).await.unwrap().unwrap();
+    assert!(String::from_utf8_lossy(&line[..length]).contains("hello"));
+    drop(server);
+    engine.start_part(&plan, "web", 2).await.unwrap_err();
+    prepared(&stage, &app).await;
+    assert!(engine.start_part(&plan, "web", 2).await.unwrap().running);
+    engine.kill(diary).await.unwrap();
 }

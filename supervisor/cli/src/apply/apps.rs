@@ -60,6 +60,12 @@ impl AppFolders {
                 "warning: apps share no networks until all radiators are upgraded: apply this again then"
             );
         }
+        if state.is_some_and(|state| !state.has(Feature::LivingApps)) && spec.drop_newer_compose_keys() {
+            eprintln!(
+                "warning: containers' names, log drivers and inactive profiles are ignored until all radiators are \
+                 upgraded: apply this again then"
+            );
+        }
         for (name, service) in &mut spec.services {
             let Some(app) = service.app.as_deref_mut() else { continue };
             let size =
@@ -99,6 +105,13 @@ impl AppFolders {
         } else {
             ComposeProject::default()
         };
+        for volume in app.adopt_nas_volumes(&project.shares, former, settled) {
+            self.show(
+                name,
+                format!("the volume {volume}"),
+                "mounted from its server; not replicated or backed up",
+            );
+        }
         if project.containers.iter().any(|container| container.is_running) {
             for folder in app.shared_folders() {
                 eprintln!(

@@ -31,6 +31,11 @@ pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyh
     if let Some(why) = awaited()? {
         return Ok(CommandStart::Waits(why));
     }
+    let plans = containers.specs.app_plans();
+    let inactive = plans.get(service).and_then(|plan| plan.as_ref().ok()?.on_demand.get(part));
+    if let Some(inactive) = inactive {
+        containers.engine.ensure_image(&inactive.container.image).await?;
+    }
     let mut outcome = None;
     let starting = async {
         // This may have waited for the start of a part, or for a restore.
@@ -54,7 +59,7 @@ pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyh
 async fn exec(containers: &Containers, order: &CommandOrder) -> anyhow::Result<CommandStart> {
     let (engine, service) = (&containers.engine, &order.service);
     let container = match &order.part {
-        Some(part) => engine.part_container(service, part),
+        Some(part) => engine.present_name(service, part).await?,
         None => engine.container(service),
     };
     match (engine.start_exec(&container, &order.command).await?, &order.part) {
@@ -105,6 +110,12 @@ fn awaited(
         && !state.awaits_snapshot(app);
     if !may_run || !is_ready {
         return Ok(Some(format!("the volume or the containers of {app} are not ready")));
+    }
+    if let Some((part, declared)) = part.zip(state.declared_app(app)) {
+        let reports = found.apps.decisions().get(app).map(|it| it.parts.clone()).unwrap_or_default();
+        if let Some(other) = declared.unmet_dependency(part, &reports) {
+            return Ok(Some(format!("{part} waits for {other}; `--no-deps` runs the command anyway")));
+        }
     }
     match part.and_then(|part| found.apps.decisions().get(app)?.parts.get_key_value(part)) {
         Some((part, report)) if report.state == PartState::Waits => Ok(Some(format!("{part} {report}"))),

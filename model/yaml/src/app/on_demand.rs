@@ -1,0 +1,135 @@
+//! The services of inactive profiles, for `thermidor run`. They must not change the app or have it refused, so one that has
+//! an error, or needs something that the active parts lack, is left out with a notice.
+
+use super::contents;
+use super::entry::AppEntry;
+use super::part::{self, PartDraft};
+use super::part_names::PartNames;
+use super::project::ComposeProject;
+use super::shared_folders::SharedFolder;
+use super::variables::refuse_secrets_of_service;
+use crate::diagnostics::Findings;
+use crate::yaml_tree::{Key, Node};
+use std::collections::BTreeMap;
+use thermidor_model::spec::app_paths::{below, clean};
+use thermidor_model::spec::{AppSpec, Condition, Content, EnvValue, MountSource, Origin, PartName, PartSpec};
+
+const LEFT_OUT: &str = "`thermidor run` can't use these services until their profile is active: %";
+
+#[derive(Debug, thiserror::Error)]
+enum NotRunnable {
+    #[error("it has an error")]
+    Invalid,
+    #[error("no active part uses {0}")]
+    Needs(String),
+    #[error("it depends on another inactive service")]
+    Dependency,
+}
+
+pub(super) struct ActiveApp<'a, 'p> {
+    pub spec: &'a AppSpec,
+    pub project: &'a ComposeProject<'p>,
+    pub entry: &'a AppEntry,
+    pub names: &'a PartNames,
+    pub folders: &'a [SharedFolder],
+}
+
+impl ActiveApp<'_, '_> {
+    /// `drafts` are those of the active parts.
+    pub fn read_inactive(
+        &self,
+        services: Vec<(Key, Node)>,
+        mut drafts: BTreeMap<PartName, PartDraft>,
+        findings: &mut Findings,
+    ) -> BTreeMap<PartName, PartSpec> {
+        let mut leave_out = |key: &Key, why: NotRunnable| {
+            let profile = &self.names.of_other_profiles[&key.text];
+            findings.sum_up(key.place, LEFT_OUT, format!("{} (`profiles: [ {profile} ]`; {why})", key.text));
+        };
+        let mut waiting: Vec<(Key, PartDraft)> = Vec::new();
+        for (key, node) in services {
+            match self.read(&key, node, &drafts) {
+                Ok(draft) => waiting.push((key, draft)),
+                Err(why) => leave_out(&key, why),
+            }
+        }
+        while let Some(at) = waiting.iter().position(|(_, draft)| self.has_dependencies(&draft.spec, &drafts))
+        {
+            let (key, draft) = waiting.remove(at);
+            drafts.insert(key.text.clone(), draft);
+            contents::inherit_mounts(&key.text, &mut drafts);
+        }
+        waiting.iter().for_each(|(key, _)| leave_out(key, NotRunnable::Dependency));
+        drafts.retain(|name, _| !self.spec.parts.contains_key(name));
+        drafts.into_iter().map(|(name, draft)| (name, draft.spec)).collect()
+    }
+
+    fn has_dependencies(&self, part: &PartSpec, usable: &BTreeMap<PartName, PartDraft>) -> bool {
+        part.depends_on.iter().all(|(other, dependency)| {
+            self.spec.parts.contains_key(other)
+                || (usable.contains_key(other) && dependency.condition == Condition::Completed)
+        })
+    }
+
+    fn read(
+        &self,
+        key: &Key,
+        mut node: Node,
+        active: &BTreeMap<PartName, PartDraft>,
+    ) -> Result<PartDraft, NotRunnable> {
+        let (mut findings, mut networks) = (Findings::default(), BTreeMap::new());
+        refuse_secrets_of_service(&mut node, &mut findings);
+        let draft = part::read(key, &node, self.project, self.names, &mut networks, &mut findings);
+        let mut alone = BTreeMap::from([(key.text.clone(), draft.ok_or(NotRunnable::Invalid)?)]);
+        let contents = contents::place(&mut alone, self.entry, self.project, self.folders, &mut findings);
+        // It need not mount all that `host:` names.
+        findings.problems.retain(|problem| self.entry.host.iter().all(|(_, place)| *place != problem.place));
+        let mut draft =
+            alone.remove(&key.text).filter(|_| findings.problems.is_empty()).ok_or(NotRunnable::Invalid)?;
+        if let Some(name) = networks.keys().find(|name| !self.spec.networks.contains_key(*name)) {
+            return Err(NotRunnable::Needs(format!("the network {name}")));
+        }
+        let part = &mut draft.spec;
+        let untagged =
+            |image: &Option<String>| image.as_ref().map(|it| it.trim_end_matches(":latest").to_owned());
+        let image = untagged(&part.image);
+        if let Some(builder) = active.values().find(|it| image.is_some() && untagged(&it.built_as) == image) {
+            (part.image, part.build) = (None, builder.spec.build.clone());
+            part.build_target.clone_from(&builder.spec.build_target);
+        }
+        if part.build.is_some() && self.spec.part_with_image_of(part).is_none() {
+            return Err(NotRunnable::Needs("its `build:`".into()));
+        }
+        for value in part.environment.values() {
+            if let EnvValue::Secret(name) = value
+                && self.spec.secrets().all(|used| used != name)
+            {
+                return Err(NotRunnable::Needs(format!("`secret:{}`", name.0)));
+            }
+        }
+        for mount in &mut part.mounts {
+            match &mut mount.source {
+                MountSource::Volume { at, .. } => *at = self.place_of(at, &contents[at.as_str()])?,
+                MountSource::Shared { folder, .. } if !self.spec.shared_folders().contains(&*folder) => {
+                    return Err(NotRunnable::Needs(format!("the shared folder {folder}")));
+                }
+                _ => {}
+            }
+        }
+        Ok(draft)
+    }
+
+    /// Where the app's volume has what the service alone would keep `at` this place.
+    fn place_of(&self, at: &str, content: &Content) -> Result<String, NotRunnable> {
+        let found =
+            self.spec.contents.iter().find_map(|(place, active)| match (&active.origin, &content.origin) {
+                (Origin::Path(outer), Origin::Path(path)) => {
+                    let (outer, path) = (self.project.whole(outer), self.project.whole(path));
+                    below(&outer, &path).map(|rest| clean(&format!("{place}/{rest}")))
+                }
+                _ => (place == at).then(|| at.to_owned()),
+            });
+        let unnamed = below("unnamed", at).map(|_| at.to_owned());
+        found.or(unnamed).ok_or_else(|| NotRunnable::Needs(content.source_text(at)))
+    }
+}
