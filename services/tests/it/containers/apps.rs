@@ -143,7 +143,7 @@ async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
 async fn a_command_has_the_mounts_and_networks_of_its_part() {
     let Some(stage) = set("a_command_has_the_mounts_and_networks_of_its_part").await else { return };
     let (plan, _) = prepared(&stage, &app(&[("db", FOREVER), ("web", FOREVER)])).await;
-    let words = shell("cat > /data/in; sleep 0.2; getent hosts db >&2 && cat /data/in; exit 3");
+    let words = shell("in=$(cat); echo $in > /data/in; sleep 0.2; getent hosts db >&2 && echo $in; exit 3");
     let (engine, command) = (&stage.engine, UserCommand { words, ..UserCommand::default() });
     let one_off = engine.start_one_off(&plan, "web", &command, 4, || true).await.unwrap();
     let found = engine.find(&plan.service).await.unwrap().unwrap();
