@@ -53,7 +53,7 @@ impl State {
     ) -> Applied {
         let Some(invitation) = self.tokens.get(token_hash) else {
             return advise(
-                "this token is not known: it was used, or was never given out",
+                "this token is not known: it was used, has expired, or was never given out",
                 ". ",
                 "ask for a new one with `thermidor invite`",
             );

@@ -52,14 +52,15 @@ fn invalid_tokens_are_refused_with_the_reason_and_change_nothing() {
     let listen = home.home.listener("grenier").unwrap();
     let args = ["join", &used, "--radiator", "grenier", "--listen", &listen, "--witness"];
     home.home.run_on("grenier", &args).unwrap();
-    let expired = invited(&home, "1s");
     let good = invited(&home, "1h");
+    // This one comes last, because an invitation makes the home forget those that have expired.
+    let expired = invited(&home, "1s");
     std::thread::sleep(Duration::from_secs(2));
 
     let before = state(&home);
     let damaged = good.replacen('a', "b", 1);
     let cases = [
-        (expired, "has expired"),
+        (expired, "this token has expired"),
         (used, "it was used"),
         (forged(&good, 3, &"5e".repeat(20)), "was never given out"),
         (forged(&good, 2, &"ab".repeat(32)), "is not the home maison"),
