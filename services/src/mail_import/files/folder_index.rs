@@ -47,10 +47,11 @@ pub struct FolderIndex {
     messages: Vec<IndexedMessage>,
     by_offset: HashMap<u64, usize>,
     by_id: HashMap<String, Vec<usize>>,
-    /// The index agrees with its own count, and says that the mbox still has deleted messages.
-    knows_deletions: bool,
-    /// How many messages of the mbox it has not listed so far.
-    unlisted: u64,
+    /// The size of the deleted messages that are still to come in the mbox; 0 if the index disagrees with its own count.
+    /// Unlisted messages beyond that may be newer than the index.
+    deleted_bytes: u64,
+    unlisted_left_out: u64,
+    unlisted_copied: u64,
 }
 
 impl FolderIndex {
@@ -79,7 +80,7 @@ impl FolderIndex {
             bits: number("flags"),
             online_name: folder.text("onlineName"),
             shown_name: folder.text("folderName"),
-            knows_deletions: number("expungedBytes") > 0 && number("numMsgs") == rows.len() as u64,
+            deleted_bytes: if number("numMsgs") == rows.len() as u64 { number("expungedBytes") } else { 0 },
             ..Self::default()
         };
         for (at, row) in rows.into_iter().enumerate() {
@@ -129,22 +130,33 @@ impl FolderIndex {
             _ => at_offset,
         };
         let Some(at) = at else {
-            self.unlisted += 1;
-            return if self.knows_deletions { None } else { labels::with_status(message) };
+            let size = message.bytes.len() as u64;
+            // Line ends and quoting make Thunderbird's count differ a little.
+            if size - size / 8 < self.deleted_bytes {
+                self.deleted_bytes = self.deleted_bytes.saturating_sub(size);
+                self.unlisted_left_out += 1;
+                return None;
+            }
+            self.unlisted_copied += 1;
+            return labels::with_status(message);
         };
         self.messages[at].is_found = true;
         Some(OldMessage { flags: self.messages[at].flags.clone()?, ..message })
     }
 
     /// Once the mbox is read: what became of the messages that only it has.
-    pub fn about_unlisted(&self) -> Option<String> {
-        let outcome = match self.knows_deletions {
-            true => "left out as deleted or moved; to copy them too, remove the .msf file and import again",
-            false => "copied, but their flags may be wrong",
+    pub fn about_unlisted(&self) -> Vec<String> {
+        let outcomes = [
+            (self.unlisted_copied, "copied, but their flags may be wrong"),
+            (
+                self.unlisted_left_out,
+                "left out as deleted or moved; to copy them too, remove the .msf file and import again",
+            ),
+        ];
+        let note = |(count, outcome): (u64, &str)| {
+            format!("Thunderbird's index doesn't list {count} of its messages. They are {outcome}")
         };
-        (self.unlisted > 0).then(|| {
-            format!("Thunderbird's index doesn't list {} of its messages. They are {outcome}", self.unlisted)
-        })
+        outcomes.into_iter().filter(|(count, _)| *count > 0).map(note).collect()
     }
 
     /// Once the mbox is read: what to do about the messages that it lacks.

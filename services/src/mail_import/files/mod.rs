@@ -202,7 +202,7 @@ fn mbox_entries(files: &MailFiles, file: &MailFile, text: impl Read) -> impl Ite
         None => {
             if let Some(index) = index.take() {
                 remarks.extend(index.about_missing().map(about).map(FileEntry::Unreadable));
-                remarks.extend(index.about_unlisted().map(about).map(FileEntry::Note));
+                remarks.extend(index.about_unlisted().into_iter().map(about).map(FileEntry::Note));
             }
             remarks.pop()
         }

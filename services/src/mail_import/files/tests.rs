@@ -178,6 +178,21 @@ fn a_doubtful_index_costs_no_message() {
 }
 
 #[test]
+fn mail_that_is_newer_than_the_index_is_not_taken_for_deleted() {
+    let inbox = format!("{INBOX}From - Wed Dec 30 03:50:13 2026\nMessage-ID: <o7@old.example>\n\nnew\n");
+    let found = placed(tree(&[("INBOX", inbox.as_str()), ("INBOX.msf", INBOX_INDEX)]).path());
+    let wanted = [
+        "deleted",
+        "deleted",
+        "INBOX (\\Seen)",
+        "INBOX ()",
+        "/INBOX: Thunderbird's index doesn't list 2 of its messages. They are left out",
+        "/INBOX: Thunderbird's index doesn't list 1 of its messages. They are copied",
+    ];
+    assert_begin(&found[3..], &wanted);
+}
+
+#[test]
 fn a_bare_separator_needs_no_empty_line_before_it() {
     let wanted = ["Subject: 1\n\none\n", "Subject: 2\n\ntwo\nFrom -\nto +\n", "Subject: 3\n\nthree\n"];
     assert_eq!(texts(&wanted.map(|text| format!("From - \n{text}")).concat()), wanted);
