@@ -5,6 +5,7 @@ mod changed_images;
 mod edited_folders;
 mod old_copy;
 mod reader;
+mod side_by_side;
 #[cfg(test)]
 mod sources_tests;
 

@@ -15,10 +15,11 @@ use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_M
 use thermidor_app_data::sender::{CopyInterrupted, Destination};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_model::{Feature, ServiceName, State};
+use thermidor_model::ServiceName;
+use thermidor_model::spec::AppSpec;
 
 /// How long a copy waits for the app's radiator, which downloads the images first.
-const PATIENCE: Duration = Duration::from_secs(3600);
+pub const COPY_PATIENCE: Duration = Duration::from_secs(3600);
 
 const RECORD_PATIENCE: Duration = Duration::from_secs(15);
 
@@ -53,7 +54,7 @@ pub struct CopyConnection<'a> {
 
 impl<'a> CopyConnection<'a> {
     pub fn new(paths: &'a Paths, app: &'a ServiceName, copy: &DataCopy) -> Self {
-        Self::waiting(paths, app, copy.bytes(), PATIENCE)
+        Self::waiting(paths, app, copy.bytes(), COPY_PATIENCE)
     }
 
     pub fn waiting(paths: &'a Paths, app: &'a ServiceName, total_bytes: u64, patience: Duration) -> Self {
@@ -160,15 +161,11 @@ impl Destination for CopyConnection<'_> {
 }
 
 /// Records in the volume what a copy has brought, so that `apply` can tell later edits from the app's own changes.
-pub fn record_copied(paths: &Paths, name: &ServiceName, copy: &DataCopy) {
+pub fn record_copied(paths: &Paths, name: &ServiceName, app: &AppSpec, copy: &DataCopy) {
     let record = || {
-        let state: State = client::ask(paths, request::State)?;
-        let Some(app) = state.declared_app(name).filter(|_| state.has(Feature::LivingApps)) else {
-            return Ok(());
-        };
         let (mut line, now_ms) = (CopyConnection::waiting(paths, name, 0, RECORD_PATIENCE), unix_ms() as i64);
         for folder in FollowedFolder::copied(app, &copy.sources, (now_ms / 1000, now_ms % 1000 * 1_000_000)) {
-            FolderEdits::find(&mut line, folder, &paths.data)?.send(&mut line, false)?;
+            FolderEdits::find(&mut line, folder, &paths.data, &Default::default())?.send(&mut line, false)?;
         }
         anyhow::Ok(())
     };

@@ -115,7 +115,9 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     imported.map_err(|e| {
         refused(e).with_hint(format!("`thermidor import {name}` goes on where this has ended"))
     })?;
-    crate::data_copy::record_copied(paths, name, &copy);
+    if state.has(thermidor_model::Feature::LivingApps) {
+        crate::data_copy::record_copied(paths, name, app, &copy);
+    }
     say(&format!(
         "{name} has its data, and starts: `thermidor status` shows it. The old containers and their data are still \
          there; don't start them again.\n"

@@ -21,12 +21,19 @@ impl Engine {
     ) -> Result<BTreeMap<String, ListedNetwork>, EngineError> {
         let _one_at_a_time = self.networking.lock().await;
         let mut own = BTreeMap::new();
-        for network in self.networks_of(None).await? {
-            let key = plan.networks.keys().find(|key| self.network_name(plan, key) == network.name);
-            let [_, owner] = self.owner_labels();
-            if key.is_none() && network.label(owner).is_none_or(|owner| owner != plan.service.as_str()) {
-                continue;
-            }
+        let [home, owner] = self.owner_labels();
+        let key_of = |network: &ListedNetwork| {
+            plan.networks.keys().find(|key| self.network_name(plan, key) == network.name)
+        };
+        let (found, others): (Vec<_>, Vec<_>) = self.networks().await?.into_iter().partition(|network| {
+            network.label(home) == Some(&self.config.home)
+                && (key_of(network).is_some()
+                    || network.label(owner).is_some_and(|owner| owner == plan.service.as_str()))
+        });
+        // All apps wait for each listing, so a new one does not ask twice.
+        let mut listed = found.is_empty().then_some(others);
+        for network in found {
+            let key = key_of(&network);
             match key.filter(|key| network.label(LABEL_PLAN) == Some(&plan.network_hash(key))) {
                 Some(key) => {
                     own.insert(key.clone(), network);
@@ -38,7 +45,11 @@ impl Engine {
         // A subnet that is chosen must not take the place of one that is declared.
         missing.sort_by_key(|(_, declared)| declared.subnets.is_empty());
         for (key, declared) in missing {
-            let (others, routes) = (self.networks().await?, routes()?);
+            let others = match listed.take() {
+                Some(others) => others,
+                None => self.networks().await?,
+            };
+            let routes = routes()?;
             check_subnets(key, declared, &others, &routes)?;
             let wanted = self.new_app_network(plan, key, &used_subnets(&others, &routes))?;
             let what = format!("create the network {key} of {}", plan.service);

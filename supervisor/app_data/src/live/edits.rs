@@ -6,7 +6,7 @@ use super::asking::{UnexpectedAnswer, entry_at, volume_facts};
 use super::copy_out::read_file;
 use super::followed::{FolderBeginning, FollowedFolder};
 use super::upload::{Upload, UploadOutcome};
-use super::writers::open_for_writing;
+use super::writers::WrittenFiles;
 use crate::attributes::RawPath;
 use crate::entry_version::{EntryVersion, modified};
 use crate::live_orders::{ENTRIES_MAX, LiveAnswer, LiveOrder, PlacingTerms};
@@ -98,7 +98,12 @@ fn version_here(open: &OpenSource<'_>, entry: &SourceEntry) -> anyhow::Result<En
 
 impl FolderEdits {
     /// Changes nothing. `scratch` is a folder on a disk.
-    pub fn find(line: &mut dyn Destination, folder: FollowedFolder, scratch: &Path) -> anyhow::Result<Self> {
+    pub fn find(
+        line: &mut dyn Destination,
+        folder: FollowedFolder,
+        scratch: &Path,
+        written: &WrittenFiles,
+    ) -> anyhow::Result<Self> {
         let (free_bytes, filled) = volume_facts(line)?;
         let (record, place) = (tempfile::tempfile_in(scratch)?, record_place(&folder));
         let sent_until = match (folder.beginning, entry_at(line, &place)?) {
@@ -114,7 +119,7 @@ impl FolderEdits {
         let plan = tempfile::tempfile_in(scratch)?;
         let mut edits =
             Self { folder, summary, plan, scratch: scratch.into(), is_record_stale: sent_until.is_some() };
-        let (open, written) = (source.open()?, open_for_writing(&source.origin)?);
+        let open = source.open()?;
         let (mut recorded, mut batch) = (lines::<SentEntry>(&record)?.peekable(), Vec::new());
         open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
@@ -131,7 +136,7 @@ impl FolderEdits {
             let is_copied = sent_until.is_some_and(|until| modified(&entry.about) <= until);
             let here = if sent.version.describes(&entry.about) {
                 sent.version.clone()
-            } else if !is_copied && written.contains(&open.shown(entry)) {
+            } else if !is_copied && entry.about.is_file() && written.contains(&open.shown(entry))? {
                 edits.summary.busy.add(&edits.folder.shown(&entry.at));
                 sent.version.clone()
             } else {

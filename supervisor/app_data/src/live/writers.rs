@@ -5,6 +5,24 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+const SCAN_KEPT: Duration = Duration::from_secs(1);
+
+/// A recent scan that many folders share, because each app adds processes to it. It is made only when it is needed.
+#[derive(Default)]
+pub struct WrittenFiles(Mutex<Option<(HashSet<PathBuf>, Instant)>>);
+
+impl WrittenFiles {
+    pub(super) fn contains(&self, real_path: &Path) -> io::Result<bool> {
+        let mut scan = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if scan.as_ref().is_none_or(|(_, ended)| ended.elapsed() > SCAN_KEPT) {
+            *scan = Some((open_for_writing(Path::new("/"))?, Instant::now()));
+        }
+        Ok(scan.as_ref().is_some_and(|(files, _)| files.contains(real_path)))
+    }
+}
 
 /// Those at or below a path, by their real paths. Only `/proc` is read, so a mount that hangs does not hold this up.
 pub fn open_for_writing(below: &Path) -> io::Result<HashSet<PathBuf>> {

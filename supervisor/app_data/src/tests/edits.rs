@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 fn find(ends: &TwoEnds, beginning: FolderBeginning) -> FolderEdits {
     let folder = FollowedFolder { name: "./data".into(), source: ends.copy().sources.remove(0), beginning };
-    FolderEdits::find(&mut ends.line(&[]), folder, &ends.here).unwrap()
+    FolderEdits::find(&mut ends.line(&[]), folder, &ends.here, &Default::default()).unwrap()
 }
 
 fn apply(ends: &TwoEnds, overwrites: bool) -> EditSummary {

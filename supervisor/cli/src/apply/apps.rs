@@ -1,9 +1,10 @@
 //! What `apply` does with the folders of apps: looks at them, shows what travels and what is copied, and copies it.
 
 use super::edited_folders::FollowedApp;
+use super::side_by_side;
 use crate::arguments::refused;
 use crate::compose_project::{ProjectEngine, project_socket};
-use crate::data_copy::{CopyConnection, record_copied, say, warn_of_kept, warn_of_skipped};
+use crate::data_copy::{COPY_PATIENCE, CopyConnection, record_copied, say, warn_of_kept, warn_of_skipped};
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -40,10 +41,17 @@ pub struct AppFolders {
 /// What is left to do once the declaration is applied.
 #[derive(Default)]
 pub struct PendingCopies {
-    copies: Vec<(ServiceName, DataCopy)>,
+    copies: Vec<PendingCopy>,
     imports: Vec<ServiceName>,
     /// One of the folders would be better left where it is.
     pub has_media: bool,
+}
+
+struct PendingCopy {
+    name: ServiceName,
+    copy: DataCopy,
+    /// The app, if the home can record what it was sent.
+    followed: Option<AppSpec>,
 }
 
 impl AppFolders {
@@ -177,7 +185,8 @@ impl AppFolders {
                     self.show(name, format!("from {from}, {}", bytes(survey.bytes)), &once);
                 }
                 warn_of_skipped(name, &copy);
-                self.copies.copies.push((name.clone(), copy));
+                let followed = state.has(Feature::LivingApps).then(|| app.clone());
+                self.copies.copies.push(PendingCopy { name: name.clone(), copy, followed });
             }
             None => {
                 if let Some(words) = state.awaited_data_text(name).filter(|_| !awaited.is_empty()) {
@@ -239,6 +248,26 @@ fn project_of(
     }
 }
 
+impl PendingCopy {
+    fn run(self, paths: &Paths, shown_bytes: u64) -> anyhow::Result<()> {
+        let Self { name, mut copy, followed } = self;
+        say(&format!(
+            "Copying the data of {name}, {}. After an interruption `thermidor apply` goes on.\n",
+            bytes(copy.bytes())
+        ));
+        let mut to = CopyConnection::waiting(paths, &name, shown_bytes, COPY_PATIENCE);
+        let copied = copy.at_rest(&mut to);
+        to.end_stage();
+        warn_of_kept(&name, &copy);
+        copied.with_context(|| format!("{name} still waits for its data"))?;
+        if let Some(app) = &followed {
+            record_copied(paths, &name, app, &copy);
+        }
+        say(&format!("{name} has its data.\n"));
+        Ok(())
+    }
+}
+
 impl PendingCopies {
     /// One app's failure does not hold up the others.
     pub fn run(self, paths: &Paths) -> Result<(), CommandError> {
@@ -247,24 +276,10 @@ impl PendingCopies {
                 "{name} waits for its data: run `thermidor import {name}`, or add `--start-empty` to go without.\n"
             ));
         }
-        let mut failures = Vec::new();
-        for (name, mut copy) in self.copies {
-            say(&format!(
-                "Copying the data of {name}, {}. After an interruption `thermidor apply` goes on.\n",
-                bytes(copy.bytes())
-            ));
-            let mut to = CopyConnection::new(paths, &name, &copy);
-            let copied = copy.at_rest(&mut to);
-            to.end_stage();
-            warn_of_kept(&name, &copy);
-            match copied {
-                Ok(()) => {
-                    record_copied(paths, &name, &copy);
-                    say(&format!("{name} has its data.\n"));
-                }
-                Err(e) => failures.push(format!("{name} still waits for its data: {e:#}")),
-            }
-        }
+        let ends =
+            side_by_side::transfer(self.copies, |it| it.copy.bytes(), |it, shown| it.run(paths, shown));
+        let failures: Vec<String> =
+            ends.into_iter().filter_map(Result::err).map(|e| format!("{e:#}")).collect();
         match failures.is_empty() {
             true => Ok(()),
             false => Err(refused(failures.join("\n"))

@@ -1,14 +1,17 @@
 //! Shows and sends what was edited in the folders that apps have as their data.
 
+use super::side_by_side;
 use crate::arguments::refused;
 use crate::data_copy::CopyConnection;
 use crate::output::confirmed;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_app_data::live::edits::FolderEdits;
 use thermidor_app_data::live::followed::FollowedFolder;
+use thermidor_app_data::live::writers::WrittenFiles;
 use thermidor_app_data::media::{LARGE_BYTES, MediaFolder, host_advice};
 use thermidor_host::paths::Paths;
 use thermidor_model::{Feature, ServiceName, State};
@@ -37,21 +40,31 @@ pub struct EditedFolders(Vec<EditedFolder>);
 impl EditedFolders {
     /// An app that can't be asked gets a warning, and its edits wait for the next `apply`.
     pub fn find(paths: &Paths, state: &State, apps: &[FollowedApp], overwritten: &[ServiceName]) -> Self {
-        let (mut all, mut patience) = (Vec::new(), LOOK_PATIENCE);
-        for app in apps.iter().filter(|app| !app.folders.is_empty()) {
+        let (written, has_given_up) = (WrittenFiles::default(), AtomicBool::new(false));
+        let apps: Vec<&FollowedApp> = apps.iter().filter(|app| !app.folders.is_empty()).collect();
+        let found = side_by_side::map(apps, |app| {
+            // Without a majority every app would take as long.
+            let patience =
+                if has_given_up.load(Ordering::Relaxed) { LOOK_PATIENCE / 6 } else { LOOK_PATIENCE };
             let mut line = CopyConnection::waiting(paths, &app.name, 0, patience);
+            let edits: Vec<_> = app
+                .folders
+                .iter()
+                .map(|folder| app.edits(paths, state, folder, &mut line, &written))
+                .collect();
+            has_given_up.fetch_or(line.has_given_up(), Ordering::Relaxed);
+            (app, edits)
+        });
+        let mut all = Vec::new();
+        for (app, of_folders) in found {
             let overwrites = overwritten.contains(&app.name);
-            for folder in &app.folders {
-                match app.edits(paths, state, folder, &mut line) {
+            for (folder, edits) in app.folders.iter().zip(of_folders) {
+                match edits {
                     Ok(edits) => all.push(EditedFolder { app: app.name.clone(), edits, overwrites }),
                     Err(e) => {
                         eprintln!("warning: {}: edits in {} are not sent: {e:#}", app.name, folder.name)
                     }
                 }
-            }
-            // Without a majority every app would take as long.
-            if line.has_given_up() {
-                patience = LOOK_PATIENCE / 6;
             }
         }
         Self(all)
@@ -124,11 +137,17 @@ impl EditedFolders {
 
     /// One folder's failure does not hold up the others.
     pub fn send(self, paths: &Paths) -> Result<(), CommandError> {
-        let mut failures = Vec::new();
-        for EditedFolder { app, edits, overwrites } in self.0 {
-            let mut line = CopyConnection::waiting(paths, &app, edits.summary.bytes, SEND_PATIENCE);
-            let (sent, folder) = (edits.send(&mut line, overwrites), &edits.folder.name);
+        let send = |it: EditedFolder, shown_bytes: u64| {
+            let mut line = CopyConnection::waiting(paths, &it.app, shown_bytes, SEND_PATIENCE);
+            let sent = it.edits.send(&mut line, it.overwrites);
             line.end_stage();
+            drop(line);
+            (it, sent)
+        };
+        let ends = side_by_side::transfer(self.0, |it| it.edits.summary.bytes, send);
+        let mut failures = Vec::new();
+        for (EditedFolder { app, edits, overwrites }, sent) in ends {
+            let folder = &edits.folder.name;
             match (sent, edits.sends_files(overwrites)) {
                 (Ok(_), false) => {}
                 (Err(e), false) => eprintln!("warning: {app}: can't record the state of {folder}: {e:#}"),
@@ -158,6 +177,7 @@ impl FollowedApp {
         state: &State,
         folder: &FollowedFolder,
         line: &mut CopyConnection<'_>,
+        written: &WrittenFiles,
     ) -> anyhow::Result<FolderEdits> {
         let (name, origin) = (&self.name, &folder.source.origin);
         anyhow::ensure!(state.has(Feature::LivingApps), "a radiator has an older version: upgrade it first");
@@ -165,7 +185,7 @@ impl FollowedApp {
             !state.is_restoring(name) && !state.is_between_versions(name) && !state.awaits_data(name),
             "a restore, an update or a copy is under way: run `thermidor apply` again after it"
         );
-        let edits = FolderEdits::find(line, folder.clone(), &paths.data)?;
+        let edits = FolderEdits::find(line, folder.clone(), &paths.data, written)?;
         let (more, free) = (edits.summary.growth_bytes, edits.summary.free_bytes);
         let content = state.declared_app(name).and_then(|app| app.contents.get(&folder.source.at));
         if more >= LARGE_BYTES

@@ -3,6 +3,7 @@
 use crate::observed::SharedObserved;
 use anyhow::{Context as _, ensure};
 use rustix::io::Errno;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use thermidor_app_data::protocol::CopyAnswer;
 use thermidor_backup::restore::OpenFolder;
@@ -22,10 +23,12 @@ pub async fn in_volume<T: Send + 'static>(
     app: &ServiceName,
     work: impl FnOnce(&OpenFolder) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let point = mountpoint(paths, app);
+    let (point, above) = (mountpoint(paths, app), paths.volume(app.as_str()));
     let working = tokio::task::spawn_blocking(move || {
         let root = OpenFolder::open(&point).with_context(|| format!("can't open {}", point.display()))?;
-        ensure!(mountinfo::mount_at(&point)?.is_some(), "its volume is not mounted");
+        // The table of mounts grows with every app, and only a bind mount needs it.
+        let is_own_device = root.as_file().metadata()?.dev() != above.metadata()?.dev();
+        ensure!(is_own_device || mountinfo::mount_at(&point)?.is_some(), "its volume is not mounted");
         work(&root)
     });
     working.await?

@@ -8,6 +8,7 @@ use crate::member_call::call;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{SinkExt, StreamExt};
+use std::time::Duration;
 use thermidor_app_data::live_orders::LiveOrder;
 use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_MAX, ORDER_MAX};
 use thermidor_host::ticks::within;
@@ -15,6 +16,9 @@ use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use tokio_util::codec::LengthDelimitedCodec;
+
+/// How long a request waits for its app to get a radiator. Each attempt before that fetches the leader's whole view.
+const PLACED_MAX: Duration = Duration::from_secs(2);
 
 /// After its first line the connection has messages that begin with their length.
 pub async fn relay(
@@ -87,9 +91,11 @@ async fn pass_on(
     request: &EncodedCopyRequest,
 ) -> Result<Bytes, CopyAnswer> {
     let mut states = node.state();
-    let state = states.borrow_and_update();
     let place =
         |state: &State| state.services.get(app).and_then(|placed| Some((placed.active?, placed.epoch)));
+    let is_placed = async { states.wait_for(|now| place(now).is_some()).await.is_ok() };
+    let _explained_below = tokio::time::timeout(PLACED_MAX, is_placed).await;
+    let state = states.borrow_and_update();
     let Some((active, epoch)) = place(&state) else { return Err(why_not_placed(node, leader, app).await) };
     let has_moved = async { states.wait_for(|now| place(now) != Some((active, epoch))).await.is_ok() };
     tokio::select! {
