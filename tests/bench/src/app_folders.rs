@@ -25,7 +25,7 @@ pub const GROUP: Group = Group {
         "apps_command_rss",
         "apps_daemon_rss",
     ],
-    chosen_by: None,
+    chosen_by: Some("THERMIDOR_BENCH_FOLDERS"),
     run: measure,
 };
 
@@ -36,17 +36,22 @@ const COMPOSE: &str = "services:
 ";
 
 fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let at = |times: usize| {
-        anyhow::Ok([costs(ground, 1, 10_000 * times)?, costs(ground, 3 * times, 10)?].concat())
-    };
-    let figure = |(&name, (usual, large)): (&&'static str, (f64, f64))| {
+    let figure = |(name, (usual, large)): (&'static str, (f64, f64))| {
         let figure = match name.ends_with("_rss") {
             true => Figure::new(name, "MiB", large, vec![large]),
             false => Figure::new(name, "s", large, vec![large]).with_goal(Bound::RatioAtMost(10.0)),
         };
         figure.with_baseline("a tenth", usual, vec![usual])
     };
-    Ok(GROUP.figures.iter().zip(at(1)?.into_iter().zip(at(10)?)).map(figure).collect())
+    let (wanted, mut all) = (GROUP.wanted_figures()?, Vec::new());
+    for (half, usual, large) in [("files_", (1, 10_000), (1, 100_000)), ("apps_", (3, 10), (30, 10))] {
+        if wanted.iter().any(|name| name.starts_with(half)) {
+            let both = costs(ground, usual.0, usual.1)?.into_iter().zip(costs(ground, large.0, large.1)?);
+            let names = GROUP.figures.iter().copied().filter(|name| name.starts_with(half));
+            all.extend(names.zip(both).filter(|(name, _)| wanted.contains(name)).map(figure));
+        }
+    }
+    Ok(all)
 }
 
 /// The seconds of each step in a new home, then the peak memory of the commands and of the daemons. Only a single app is
