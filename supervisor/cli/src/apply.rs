@@ -8,13 +8,14 @@ mod reader;
 mod side_by_side;
 #[cfg(test)]
 mod sources_tests;
+mod volume_sizes;
 
 use super::checks::is_witness;
 use super::{certificates, text_file};
 use crate::outcome::{self, Wait};
 use crate::output::confirmed;
 use apps::{AppFolders, PendingCopies};
-use changed_images::{ChangedImageArgs, ChangedImages};
+use changed_images::{ChangedImageArgs, ChangedImages, renew_images};
 use clap::Args;
 use edited_folders::{EditedFolders, FollowedApp};
 pub(crate) use old_copy::note_applied;
@@ -22,18 +23,16 @@ use reader::{HomeReader, ParsedHome};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use thermidor_api::format::bytes;
 use thermidor_api::sources::SourceFiles;
-use thermidor_api::states::RadiatorUse;
-use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::base64_bytes::SharedBytes;
-use thermidor_model::spec::{HomeSpec, VolumeSpec};
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{Overrides, Role, State};
-use thermidor_model::{ServiceName, VolumeName};
 use thermidor_network::PortHolder;
 use thermidor_services::recipe;
 use thermidor_yaml::{Difference, FormerDeclaration, Notice};
@@ -125,33 +124,34 @@ pub fn carry_out(
         .iter()
         .filter(|(name, new)| before.and_then(|old| old.services.get(*name)) != Some(new));
     let changed: Vec<String> = changed.map(|(name, _)| name.to_string()).collect();
-    // First, so that an app which restarts reads them.
-    let sent = edits.send(paths);
-    proposal.execute(paths)?;
+    let (early, late) = edits.split(&proposal.spec, &changed);
+    let sends_early = early.sends_files();
+    if sends_early {
+        edited_folders::ensure_acceptable(
+            &client::ask(paths, request::State)?,
+            &proposal.spec,
+            proposal.revision(),
+        )?;
+    }
+    let (sent_early, mut sent_late) = (early.send(paths), Ok(()));
+    let executed = proposal.execute(paths);
+    if executed.is_err() && sends_early {
+        eprintln!("warning: the edits that were sent stay in their apps");
+    }
+    executed?;
     applied()?;
     eprintln!("Applied.");
-    updates.follow(paths, || copies.run(paths))?;
-    sent?;
+    updates.follow(paths, || {
+        sent_late = late.send(paths);
+        copies.run(paths)
+    })?;
+    sent_early.and(sent_late)?;
     match changed.is_empty() {
         true => Ok(()),
         false => wait.until(paths, "`thermidor status` shows when the services run.", |home| {
             outcome::all_run(home, &changed)
         }),
     }
-}
-
-/// Changes the home to the newest images. That takes as long as downloading and building them here.
-fn renew_images(paths: &Paths) -> Result<(), CommandError> {
-    let done = client::follow(paths, request::RenewImages, None, |text| {
-        eprintln!("{text}");
-        true
-    })?;
-    if done.is_none() {
-        return Err(CommandError::new("the daemon closed the connection before the images were here")
-            .with_hint("run `thermidor apply --pull` again"));
-    }
-    eprintln!("Services with a newer image restart with it. `thermidor status` shows how the home follows.");
-    Ok(())
 }
 
 /// What the last `apply` has read, if the home has kept that.
@@ -477,32 +477,9 @@ fn compared(
         }
     }
     let mut difference = thermidor_yaml::difference(old, new, &now);
-    difference.refusals.extend(too_large(new, state, home));
+    difference.refusals.extend(volume_sizes::too_large(new, state, home));
     difference.refusals.extend(new.backup_refusals(state));
     difference
-}
-
-/// Volumes that are new or to grow, and would be larger than the disk of every radiator.
-fn too_large(new: &HomeSpec, state: &State, home: &HomeStatus) -> Vec<String> {
-    let disk = |radiator: &RadiatorLine| Some((radiator.disk_size_bytes?, radiator.name.clone()));
-    let radiators = home.radiators.iter().filter(|r| r.address.is_some() && r.heats != RadiatorUse::Witness);
-    // A radiator that is silent may have a larger disk.
-    let disks: Option<Vec<(u64, String)>> = radiators.map(disk).collect();
-    let Some((most_bytes, largest)) = disks.and_then(|disks| disks.into_iter().max()) else { return vec![] };
-    let grows = |name: &VolumeName, wanted_bytes| {
-        state.volumes.get(name).is_none_or(|volume| wanted_bytes > volume.size_bytes)
-    };
-    let refused = new.volumes.iter().filter(|(name, volume)| {
-        !volume.driver.is_folder() && volume.size_bytes > most_bytes && grows(name, volume.size_bytes)
-    });
-    let words = |(name, volume): (&VolumeName, &VolumeSpec)| {
-        format!(
-            "volume {name} can't have {}: the largest disk, that of {largest}, has {} in all; give it a smaller `size:`",
-            bytes(volume.size_bytes),
-            bytes(most_bytes)
-        )
-    };
-    refused.map(words).collect()
 }
 
 fn agreed(question: &str, plain: bool) -> Result<bool, CommandError> {

@@ -4,7 +4,7 @@
 use crate::update::{UpdateLimits, follow_order, send_order};
 use clap::Args;
 use std::io::IsTerminal;
-use thermidor_api::CommandError;
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::HomeSpec;
@@ -112,6 +112,20 @@ impl ChangedImages {
                 .with_hint("the rest of home.yaml is applied")),
         }
     }
+}
+
+/// Changes the home to the newest images. That takes as long as downloading and building them here.
+pub fn renew_images(paths: &Paths) -> Result<(), CommandError> {
+    let done = client::follow(paths, request::RenewImages, None, |text| {
+        eprintln!("{text}");
+        true
+    })?;
+    if done.is_none() {
+        return Err(CommandError::new("the daemon closed the connection before the images were here")
+            .with_hint("run `thermidor apply --pull` again"));
+    }
+    eprintln!("Services with a newer image restart with it. `thermidor status` shows how the home follows.");
+    Ok(())
 }
 
 fn without_snapshot(name: &ServiceName, why: &str) -> String {

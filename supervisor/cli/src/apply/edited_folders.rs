@@ -14,6 +14,7 @@ use thermidor_app_data::live::followed::FollowedFolder;
 use thermidor_app_data::live::writers::WrittenFiles;
 use thermidor_app_data::media::{LARGE_BYTES, MediaFolder, host_advice};
 use thermidor_host::paths::Paths;
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::{Feature, ServiceName, State};
 use thermidor_yaml::{Change, Kind};
 
@@ -68,6 +69,16 @@ impl EditedFolders {
             }
         }
         Self(all)
+    }
+
+    /// The edits that the changed apps must find when they restart, and those that can wait for the declaration.
+    pub fn split(self, spec: &HomeSpec, changed: &[String]) -> (Self, Self) {
+        let apps = changed.iter().filter_map(|name| spec.services.get(name.as_str())?.app.as_deref());
+        let shared: Vec<&ServiceName> = apps.flat_map(|app| app.shared_folders()).collect();
+        let is_needed =
+            |it: &EditedFolder| changed.contains(&it.app.to_string()) || shared.contains(&&it.app);
+        let (early, late) = self.0.into_iter().partition(is_needed);
+        (Self(early), Self(late))
     }
 
     pub fn sends_files(&self) -> bool {
@@ -202,5 +213,34 @@ impl FollowedApp {
             host_advice(origin)
         );
         Ok(edits)
+    }
+}
+
+/// Fails if the home has come to refuse a declaration since it was compared, as while a person was reading the plan.
+pub fn ensure_acceptable(now: &State, spec: &HomeSpec, revision_was: u64) -> Result<(), CommandError> {
+    let is_acceptable = now.declared.as_ref().map_or(0, |declared| declared.revision) == revision_was
+        && now.interrupted_restores(spec).is_empty()
+        && now.interrupted_updates(spec).is_empty()
+        && now.services_without_complete_radiator(spec).is_empty();
+    match is_acceptable {
+        true => Ok(()),
+        false => Err(CommandError::new("the home was changed meanwhile, so nothing was applied")
+            .with_hint("run the command again")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{declare, done, serving_home};
+
+    #[test]
+    fn a_plan_that_another_apply_has_overtaken_is_refused() {
+        let mut state = serving_home(3, 1);
+        let seen = state.declared.clone().unwrap();
+        assert_eq!(ensure_acceptable(&state, &seen.spec, seen.revision), Ok(()));
+        let other = declare(&state, seen.spec.clone());
+        done(&mut state, other);
+        assert!(ensure_acceptable(&state, &seen.spec, seen.revision).is_err());
     }
 }
