@@ -83,7 +83,8 @@ pub fn media_advice(
         let Some(Content { origin: Origin::Path(path), read_only, .. }) = app.contents.get(&source.at) else {
             continue;
         };
-        let (path, project) = (resolve(base, path), resolve(base, &app.folder));
+        let path = resolve(base, path);
+        let project = if app.is_folder { base.to_owned() } else { resolve(base, &app.folder) };
         // An import may copy from another place than the declared one.
         if !path.is_dir() || !project.is_dir() {
             continue;
@@ -95,6 +96,11 @@ pub fn media_advice(
                 all.push(format!("{} has {}. {}", path.display(), bytes(survey.bytes), host_advice(&path)));
             }
             None => {}
+        }
+    }
+    if app.is_folder {
+        for advice in &mut all {
+            advice.push_str(". Do that for each app that mounts it, and remove this `folder:` entry");
         }
     }
     Ok(all)

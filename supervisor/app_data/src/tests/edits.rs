@@ -7,6 +7,7 @@ use crate::media::media_advice;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use thermidor_model::spec::Origin;
 
 fn find(ends: &TwoEnds, beginning: FolderBeginning) -> FolderEdits {
     let folder = FollowedFolder { name: "./data".into(), source: ends.copy().sources.remove(0), beginning };
@@ -129,4 +130,16 @@ fn a_large_folder_counts_as_media_if_it_is_only_read() {
         let advice = media_advice(&super::arrivals::mounting(&[mount]), &ends.here, &copy, Some(25 << 30));
         assert_eq!(advice.unwrap().len(), count, "{mount} {bytes}");
     }
+}
+
+#[test]
+fn a_shared_folder_away_from_home_yaml_gets_advice_too() {
+    let ends = TwoEnds::new();
+    ["data/film", "home/home.yaml"].iter().for_each(|name| put(&ends.here, name, "1"));
+    let (mut app, mut copy) = (super::arrivals::mounting(&["./data"]), ends.copy());
+    (app.is_folder, app.folder) = (true, ends.here.join("data").display().to_string());
+    app.contents.get_mut(&copy.sources[0].at).unwrap().origin = Origin::Path(app.folder.clone());
+    copy.surveys[0].bytes = 2 << 30;
+    let advice = media_advice(&app, &ends.here.join("home"), &copy, Some(1 << 30)).unwrap().concat();
+    assert!(advice.contains("`host: [") && advice.contains("remove this `folder:`"), "{advice}");
 }
