@@ -81,6 +81,18 @@ impl Engine {
         Ok(all)
     }
 
+    /// The engine's name for the network that a label calls by its name under Compose.
+    pub(super) fn labelled_network(&self, plan: &AppPlan, name: &str) -> Option<String> {
+        let keys = || plan.networks.keys();
+        let key = keys()
+            .find(|key| plan.shared_name(key) == Some(name))
+            .or_else(|| keys().find(|key| key.as_str() == name))
+            .or_else(|| {
+                keys().filter(|key| name.ends_with(&format!("_{key}"))).max_by_key(|key| key.len())
+            })?;
+        Some(self.network_name(plan, key))
+    }
+
     fn network_name(&self, plan: &AppPlan, key: &str) -> String {
         match plan.shared_name(key) {
             Some(name) => self.shared_network_name(name),

@@ -13,7 +13,7 @@ use bollard::models::{
     ContainerCreateBody, DeviceMapping, DeviceRequest, HostConfig, Mount, MountBindOptions, MountType,
     MountVolumeOptions, NetworkingConfig, ResourcesUlimits,
 };
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::sharing::TRAEFIK_NETWORK;
 use thermidor_model::spec::{EngineOptions, MountSource, PartMount, PartName, PartNetwork};
@@ -49,6 +49,16 @@ impl NewPart<'_> {
             (_, Some(endpoint)) => Some(endpoint.network.clone()),
             (_, None) => Some("none".into()),
         }
+    }
+
+    /// They publish nothing, but a proxy without a label for the port takes the lowest. The engine refuses them for a
+    /// part on another's network.
+    fn exposed_ports(&self) -> Option<Vec<String>> {
+        let spec = &self.part.spec;
+        let published = spec.ports.iter().map(|port| (port.target, if port.udp { "udp" } else { "tcp" }));
+        let all: BTreeSet<_> = published.chain(spec.inner_ports.iter().map(|port| (*port, "tcp"))).collect();
+        (matches!(spec.network, PartNetwork::Joined(_)) && !all.is_empty())
+            .then(|| all.iter().map(|(port, protocol)| format!("{port}/{protocol}")).collect())
     }
 
     fn label(&self) -> PartLabel {
@@ -104,6 +114,7 @@ impl Engine {
         });
         Ok(ContainerCreateBody {
             domainname: options.domainname.clone(),
+            exposed_ports: new.exposed_ports(),
             tty: Some(options.tty),
             open_stdin: Some(options.stdin_open),
             stop_signal: options.stop_signal.clone(),
@@ -117,9 +128,9 @@ impl Engine {
         let mut labels: HashMap<String, String> = new.part.spec.options.labels.clone().into_iter().collect();
         labels.retain(|name, _| !name.starts_with("thermidor."));
         if let Some(name) = labels.get_mut(TRAEFIK_NETWORK)
-            && new.part.networks().any(|key| new.plan.shared_name(key) == Some(name.as_str()))
+            && let Some(in_engine) = self.labelled_network(new.plan, name)
         {
-            *name = self.shared_network_name(name);
+            *name = in_engine;
         }
         labels.extend(self.labels_of(&new.plan.service));
         let creation = serde_json::to_string(&new.label())

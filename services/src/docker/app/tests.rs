@@ -149,6 +149,19 @@ fn a_subnet_has_room_for_all_parts() {
 }
 
 #[test]
+fn traefik_finds_the_port_and_the_network_of_a_part() {
+    let (dir, label) = (tempfile::tempdir().unwrap(), "traefik.docker.network");
+    let mut app = app(&["web"]);
+    let web = part(&mut app, "web");
+    web.inner_ports = vec![8000];
+    web.options.labels.insert(label.into(), "project_default".into());
+    let (engine, plan) = (engine(dir.path()), planned(&app));
+    let body = serde_json::to_value(request(&engine, &plan, "web")).unwrap();
+    assert_eq!(body["ExposedPorts"], serde_json::json!({ "8000/tcp": {} }));
+    assert_eq!(body["Labels"][label], format!("{}_default", engine.container(&plan.service)));
+}
+
+#[test]
 fn a_part_gets_what_compose_gives_and_keeps_our_labels_and_logs() {
     let dir = tempfile::tempdir().unwrap();
     let mut app = app(&["db", "web"]);
