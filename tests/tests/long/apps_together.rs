@@ -1,5 +1,5 @@
-//! Three projects as people combine them: their own Caddy in front, on an external network, of one app that stores films
-//! and one that serves them from the same folder.
+//! Projects as people combine them: their own Caddy and Traefik in front, on an external network, of one app that stores
+//! films and one that serves them from the same folder.
 
 use anyhow::{Context, Result, ensure};
 use std::net::SocketAddr;
@@ -13,9 +13,11 @@ use thermidor_tests::homes::apps::{
 use thermidor_tests::homes::friends::FriendHomes;
 use thermidor_tests::homes::recovery::wait_for_backup;
 use thermidor_tests::homes::three_radiators::RADIATORS;
+use thermidor_tests::programs::pinned_program;
 
 const PORT: u16 = 8090;
-const NAMES: [&str; 4] = ["media", "proxy", "player", "fetcher"];
+const TRAEFIK_PORT: u16 = 8091;
+const NAMES: [&str; 5] = ["media", "proxy", "traefik", "player", "fetcher"];
 const ENTRIES: [&str; 4] = [
     "media: { folder: ./apps/media, size: 128m, backup: { every: 12h, to: [alpes], drill: never, retry: 5s } }",
     "proxy: { compose: ./apps/proxy, size: 64m }",
@@ -33,6 +35,21 @@ networks: { default: { name: proxy } }
 ";
 const CADDYFILE: &str =
     ":80 {\n@post method POST\nreverse_proxy @post fetcher:8000\nreverse_proxy cinema:8000\n}\n";
+/// The program is mounted, which saves loading an image of 270 MB into each engine.
+const TRAEFIK: &str = "services:
+  traefik:
+    image: python:3.11-slim
+    entrypoint: [ /traefik/traefik ]
+    command:
+      - --entrypoints.web.address=:80
+      - --providers.docker.exposedbydefault=false
+      - --providers.providersthrottleduration=100ms
+      - --global.checknewversion=false
+    ports: [ '8091:80' ]
+    volumes: [ '/var/run/docker.sock:/var/run/docker.sock:ro', 'FOLDER:/traefik:ro' ]
+    networks: [ proxy ]
+networks: { proxy: { external: true } }
+";
 const PLAYER: &str = "services:
   web:
     image: python:3.11-slim
@@ -41,6 +58,11 @@ const PLAYER: &str = "services:
     command: python3 -m http.server --directory /films
     volumes: [ '../media/films:/films:ro' ]
     networks: [ default, proxy ]
+    expose: [ 8000 ]
+    labels:
+      - traefik.enable=true
+      - traefik.docker.network=proxy
+      - traefik.http.routers.films.rule=PathPrefix(`/`)
   private: { image: 'python:3.11-slim', init: true, command: sleep infinity }
 networks: { proxy: { external: true } }
 ";
@@ -72,10 +94,11 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
     homes.set_terms("alpes", "lend: 160m")?;
     let home = &homes.home;
     write_projects(home)?;
-    declare_apps(home, &ENTRIES)?;
+    declare_with_traefik(home, &ENTRIES)?;
     let first = gathered(home)?;
     plays(home, "old")?;
     store(home, "first")?;
+    wait_for_page(home, TRAEFIK_PORT, "/first", "first")?;
     assert_eq!(
         in_part(
             home,
@@ -112,6 +135,18 @@ fn write_projects(home: &Home) -> Result<()> {
         write_project_file(home, path, text)?;
     }
     Ok(chown(in_projects(home, "media/films")?, Some(1000), None)?)
+}
+
+fn declare_with_traefik(home: &Home, entries: &[&str]) -> Result<()> {
+    let folder = pinned_program("traefik")?.parent().context("it is in no folder")?.display().to_string();
+    write_project_file(home, "traefik/compose.yaml", &TRAEFIK.replace("FOLDER", &folder))?;
+    let traefik = format!(
+        "traefik: {{ compose: ./apps/traefik, size: 64m, docker_socket: root-on-every-radiator, \
+         host: [ {{ path: '{folder}', shared: true }} ] }}"
+    );
+    let mut all = entries.to_vec();
+    all.push(&traefik);
+    declare_apps(home, &all)
 }
 
 fn common_radiator(status: &Status) -> Option<&str> {
@@ -152,6 +187,7 @@ fn a_power_cut_loses_no_stored_film(home: &Home) -> Result<()> {
     })?;
     films.iter().try_for_each(|film| plays(home, film))?;
     store(home, "after-the-cut")?;
+    wait_for_page(home, TRAEFIK_PORT, "/after-the-cut", "after-the-cut")?;
     active.power_on()?;
     gathered(home).map(drop)
 }
@@ -183,7 +219,7 @@ fn the_folder_outlasts_an_app(home: &Home) -> Result<()> {
 
     let started = || in_part(home, "player", "web", "cut -d' ' -f22 /proc/1/stat");
     let before = started()?;
-    declare_apps(home, &ENTRIES[..3])?;
+    declare_with_traefik(home, &ENTRIES[..3])?;
     home.wait(APP_PATIENCE_S, "the removal", |status| status.service("fetcher").is_none())?;
     plays(home, "last")?;
     ensure!(started()? == before, "the player has restarted");
