@@ -149,6 +149,13 @@ fn declare_with_traefik(home: &Home, entries: &[&str]) -> Result<()> {
     declare_apps(home, &all)
 }
 
+/// Runs a script in the player's web part, whatever the engine calls it.
+fn in_cinema(home: &Home, script: &str) -> Result<String> {
+    let radiator = radiator_of(home, "player")?;
+    let id = radiator.run("docker", &["ps", "--quiet", "--filter", "label=traefik.enable=true"])?;
+    Ok(radiator.run("docker", &["exec", id.trim(), "sh", "-ec", script])?)
+}
+
 fn common_radiator(status: &Status) -> Option<&str> {
     status.runs_on("media").filter(|here| NAMES.iter().all(|name| status.runs_on(name) == Some(*here)))
 }
@@ -201,7 +208,7 @@ fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> 
     store(home, "late")?;
     homes.run_ok(&["restore", "media"])?;
     plays(home, "moved")?;
-    in_part(home, "player", "web", "test ! -e /films/late")?;
+    in_cinema(home, "test ! -e /films/late")?;
     store(home, "restored")?;
     homes.run_ok(&["restore", "media", "--undo"])?;
     plays(home, "late")
@@ -211,13 +218,13 @@ fn the_folder_outlasts_an_app(home: &Home) -> Result<()> {
     home.run_here(&["service", "stop", "media"])?;
     home.wait(APP_PATIENCE_S, "the stop", |s| s.service("media").is_some_and(|it| it.active.is_none()))?;
     let running = radiator_of(home, "proxy")?.run("docker", &["ps", "--format", "{{.Names}}"])?;
-    ensure!(!running.contains("player") && !running.contains("fetcher"), "{running}");
+    ensure!(["player", "cinema", "fetcher"].iter().all(|name| !running.contains(name)), "{running}");
     let said = home.run_here(&["explain", "player"])?;
     ensure!(said.contains("waits for the folder media, which is stopped"), "{said}");
     home.run_here(&["service", "start", "media"])?;
     store(home, "last")?;
 
-    let started = || in_part(home, "player", "web", "cut -d' ' -f22 /proc/1/stat");
+    let started = || in_cinema(home, "cut -d' ' -f22 /proc/1/stat");
     let before = started()?;
     declare_with_traefik(home, &ENTRIES[..3])?;
     home.wait(APP_PATIENCE_S, "the removal", |status| status.service("fetcher").is_none())?;
