@@ -33,7 +33,7 @@ fix:
 demo:
 	scripts/setup
 	scripts/with-images "mail jobs" $(MAKE) all
-	target/debug/thermidor demo $(ARGS)
+	scripts/with-locked-program target/debug/thermidor demo $(ARGS)
 
 # All tests; TIER=unit runs one tier.
 test:

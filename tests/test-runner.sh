@@ -9,6 +9,7 @@ trap 'rm -rf "$dir"' EXIT
 mkdir -p "$dir"/{.config,scripts,tests,target/debug}
 cp scripts/{test,one-test} "$dir/scripts/"
 ln -s /bin/true "$dir/scripts/setup"
+ln -s /usr/bin/env "$dir/scripts/with-locked-program"
 ln -s /bin/true "$dir/scripts/schemathesis"
 ln -s /bin/true "$dir/target/debug/thermidor"
 printf '#!/bin/sh\necho %s\n' "$nextest" >"$dir/scripts/program"

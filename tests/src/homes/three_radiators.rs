@@ -32,6 +32,7 @@ pub struct RecordHome {
     pub home: Home,
     acknowledged: Vec<String>,
     rounds: u32,
+    timing: Timing,
 }
 
 /// The home's `home.yaml`, with additional services and volumes.
@@ -59,6 +60,11 @@ impl RecordHome {
         Self::form_on(test, &|_| {}, &[])
     }
 
+    /// The same with long leases, for a test in which a stall of a second must cause no failover.
+    pub fn form_patient(test: &str) -> Result<Self> {
+        Ok(Self { timing: Timing::default().slower(3), ..Self::form_on(test, &|_| {}, &["--slow=3"])? })
+    }
+
     /// Runs a test in a new home, which must heal afterwards and report no problem.
     pub fn test(test: impl FnOnce(&mut Self)) {
         let mut home = Self::form("record").expect("a home of three");
@@ -79,7 +85,7 @@ impl RecordHome {
         let lab = Lab::new(&name, &RADIATORS, options)?;
         let home = Home::new(lab, RADIATORS[0]);
         home.form_with(init)?;
-        let formed = Self { home, acknowledged: Vec::new(), rounds: 0 };
+        let formed = Self { home, acknowledged: Vec::new(), rounds: 0, timing: Timing::default() };
         formed.declare("")?;
         formed.wait_until_healed()?;
         Ok(formed)
@@ -161,7 +167,7 @@ impl RecordHome {
     /// Waits until the status shows what a fault has caused that ends now: the leases of now have run out or were
     /// renewed, and every radiator has reported since.
     fn wait_for_fresh_status(&self) -> Result<()> {
-        let (began, timing) = (Instant::now(), Timing::default());
+        let (began, timing) = (Instant::now(), self.timing);
         let is_fresh = |member: &Member| {
             let noticed_ms = timing.lease_ms + timing.margin_ms + timing.report_ms;
             began.elapsed() > Duration::from_millis(noticed_ms + member.silent_ms.unwrap_or(0))

@@ -14,7 +14,7 @@ const DOCKERFILE: &str = "FROM thermidor/record:1\nCOPY page /page\nCMD [\"sleep
 
 #[test]
 fn a_radiator_that_was_off_during_apply_fetches_the_context_and_builds() {
-    let home = RecordHome::form("build-context").unwrap();
+    let home = RecordHome::form_patient("build-context").unwrap();
     let site = home.radiator("salon").unwrap().dir().join("site");
     std::fs::create_dir(&site).unwrap();
     std::fs::write(site.join("Dockerfile"), DOCKERFILE).unwrap();

@@ -218,7 +218,7 @@ fn calm_state(radiator: &Radiator) -> Result<State> {
 
 #[test]
 fn what_was_decided_in_an_epoch_that_is_over_is_refused_and_changes_nothing() {
-    let mut home = RecordHome::form("late").unwrap();
+    let mut home = RecordHome::form_patient("late").unwrap();
     let active = home.active().unwrap();
     let other = *RADIATORS.iter().find(|r| **r != active).unwrap();
     let then = state_of(home.radiator(&active).unwrap());

@@ -41,7 +41,7 @@ fn wait(what: &str, is_so: impl Fn() -> bool) -> Result<()> {
 
 #[test]
 fn a_container_reaches_only_what_is_declared() -> Result<()> {
-    let home = RecordHome::form("networks")?;
+    let home = RecordHome::form_patient("networks")?;
     let (lab, salon, bureau) = (&home.home.lab, home.radiator("salon")?, home.radiator("bureau")?);
     let client = thermidor_lab::switch::address(thermidor_lab::CLIENT);
     let routes = format!("ip addr add {PUBLIC}/32 dev eth0; ip route add {SUBNETS} via {}", salon.address());

@@ -6,7 +6,7 @@ use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 #[test]
 fn an_open_file_does_not_keep_a_service_down() {
-    let mut home = RecordHome::form("open-file").unwrap();
+    let mut home = RecordHome::form_patient("open-file").unwrap();
     let active = home.active().unwrap();
     let other = RADIATORS.iter().find(|name| **name != active).unwrap();
     home.run_commands_away_from(&[&active]).unwrap();

@@ -46,7 +46,7 @@ fn move_on(home: &RecordHome, service: &str) -> Result<()> {
 
 #[test]
 fn a_page_is_served_through_a_move_of_its_service_and_of_the_web_server() -> Result<()> {
-    let home = RecordHome::form("web")?;
+    let home = RecordHome::form_patient("web")?;
     home.declare(PAGE)?;
     let patience = Duration::from_secs(PATIENCE_S);
     let report =

@@ -39,7 +39,7 @@ fn invited(home: &RecordHome, ttl: &str) -> String {
 
 #[test]
 fn invalid_tokens_are_refused_with_the_reason_and_change_nothing() {
-    let mut home = RecordHome::form("tokens").unwrap();
+    let mut home = RecordHome::form_patient("tokens").unwrap();
     home.home.lab.add_witness("grenier").unwrap();
     home.home.lab.add_witness("cave").unwrap();
     let join = |home: &RecordHome, name: &str, token: &str| {
