@@ -54,6 +54,8 @@ pub enum AttachError {
     /// The image contains no file system although one was created.
     #[error("the volume's file system can't be found: its first block is damaged")]
     Unformatted,
+    #[error("the volume is still empty, because its service has never started")]
+    NeverUsed,
     #[error("the device has failed: {0}")]
     Fenced(String),
     #[error("not every in-sync replica confirmed the last writes within {HAND_OVER_MAX:?}")]

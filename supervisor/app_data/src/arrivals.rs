@@ -130,13 +130,21 @@ impl AppSurroundings<'_> {
 
     fn followed(&self, it: &FoundContent, arrival: Arrival) -> Option<FollowedFolder> {
         let (at, settled) = (it.source.at.as_str(), self.origins.settled);
-        let is_data =
-            matches!(it.content.origin, Origin::Path(_)) && !travels(arrival) && it.kind.fills(arrival);
+        let is_writable_setting = arrival == Arrival::File && !it.content.read_only;
+        let is_data = matches!(it.content.origin, Origin::Path(_))
+            && (is_writable_setting || !travels(arrival))
+            && it.kind.fills(arrival);
         // An import has taken all folders, also those that were empty when the app was declared.
         let was_copied = settled
             .iter()
             .any(|(folder, was)| was.is_copied_once() && (folder == UNNAMED || is_within(at, folder)));
-        let beginning = if was_copied { FolderBeginning::Copied } else { FolderBeginning::Empty };
+        let beginning = if is_writable_setting {
+            FolderBeginning::Delivered
+        } else if was_copied {
+            FolderBeginning::Copied
+        } else {
+            FolderBeginning::Empty
+        };
         (is_data && self.former.is_some() && self.is_settled(at)).then(|| FollowedFolder {
             name: it.name(),
             source: it.source.clone(),

@@ -3,6 +3,7 @@
 
 use super::archive::{ArchivedEntry, EntryBody, FileArchive};
 use super::attributes::{FileAttributes, RawPath};
+use super::entry_version::EntryVersion;
 use super::placing::discard_staging;
 use super::volume_files::{is_vacant, parent_of, read_piece, read_record, records, write_record};
 use anyhow::{Context as _, ensure};
@@ -37,6 +38,9 @@ struct DeliveryRecord {
 struct EntryHashes {
     body: String,
     attributes: String,
+    /// The owner and mode of a file. Records of earlier versions lack them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    access: Option<((u32, u32), u32)>,
 }
 
 #[derive(Clone)]
@@ -48,13 +52,52 @@ pub struct Delivery {
     version: String,
 }
 
-fn hash_of(value: &impl Serialize) -> io::Result<String> {
+pub(crate) fn hash_of(value: &impl Serialize) -> io::Result<String> {
     Ok(blake3::hash(&serde_json::to_vec(value)?).to_hex().to_string())
 }
 
 /// The paths of the files that were not delivered, because the app has changed them.
 pub fn kept_files(root: &OpenFolder) -> anyhow::Result<Vec<String>> {
     read_record(root, KEPT)
+}
+
+/// If both the app and the source have changed a file: the app's version, and the mode that was last delivered.
+pub(crate) fn conflict(
+    root: &OpenFolder,
+    path: &Path,
+    source: &str,
+) -> anyhow::Result<Option<(EntryVersion, Option<u32>)>> {
+    let record: DeliveryRecord = read_record(root, RECORD)?;
+    let known = record.entries.iter().find(|(at, _)| at.as_path() == path).map(|(_, known)| known);
+    let is_delivered = |hash: &str| known.is_some_and(|known| known.body == hash);
+    if record.version.is_empty() || is_delivered(source) {
+        return Ok(None);
+    }
+    let in_app = EntryVersion::at(root, path)?;
+    if !matches!(in_app, EntryVersion::File { .. }) || (known.is_none() && in_app.size() == 0) {
+        return Ok(None);
+    }
+    let (folder, name) = parent_of(root, path)?;
+    let differs =
+        body_hash(&folder, name)?.is_some_and(|present| present != source && !is_delivered(&present));
+    let mode = known.and_then(|known| known.access).map(|(_, mode)| mode);
+    Ok(differs.then_some((in_app, mode)))
+}
+
+/// Counts a source as delivered once `apply` has written it over the app's version.
+pub(crate) fn resolve_conflict(root: &OpenFolder, path: &Path, source: String) -> anyhow::Result<()> {
+    let mut record: DeliveryRecord = read_record(root, RECORD)?;
+    match record.entries.iter_mut().find(|(at, _)| at.as_path() == path) {
+        Some((_, known)) => known.body = source,
+        None => {
+            let hashes = EntryHashes { body: source, attributes: String::new(), access: None };
+            record.entries.push((RawPath::of(path), hashes));
+        }
+    }
+    write_record(root, RECORD, &record)?;
+    let mut kept = kept_files(root)?;
+    kept.retain(|other| Path::new(other) != path);
+    write_record(root, KEPT, &kept)
 }
 
 impl Delivery {
@@ -94,7 +137,10 @@ impl Delivery {
         let (records, mut kept) = (records(root)?, Vec::new());
         for (path, entry) in &archive.0 {
             ensure!(!path.starts_with(APP_RECORDS), "nothing is delivered to {APP_RECORDS}");
-            let hashes = EntryHashes { body: hash_of(&entry.body)?, attributes: hash_of(&entry.attributes)? };
+            let access = matches!(entry.body, EntryBody::File(_))
+                .then_some((entry.attributes.owner, entry.attributes.mode));
+            let hashes =
+                EntryHashes { body: hash_of(&entry.body)?, attributes: hash_of(&entry.attributes)?, access };
             let is_mounted = self.contents.contains_key(path);
             let one =
                 EntryDelivery { path, entry, hashes: &hashes, known: known.get(path), is_mounted, is_first };
@@ -151,7 +197,10 @@ struct EntryDelivery<'a> {
 impl EntryDelivery<'_> {
     /// Returns `false` if the app's version stays although the source has changed.
     fn carry_out(&self, root: &OpenFolder, records: &OpenFolder) -> io::Result<bool> {
-        if self.known == Some(self.hashes) && (!self.is_mounted || root.hold(self.path).is_ok()) {
+        let is_known = self
+            .known
+            .is_some_and(|it| it.body == self.hashes.body && it.attributes == self.hashes.attributes);
+        if is_known && (!self.is_mounted || root.hold(self.path).is_ok()) {
             return Ok(true);
         }
         let (folder, name) = parent_of(root, self.path)?;
@@ -159,7 +208,8 @@ impl EntryDelivery<'_> {
         let is_unused = match &present {
             None => true,
             Some(present) if *present == self.hashes.body => {
-                self.entry.attributes.give_to(&folder.hold(name)?, self.entry.attributes.modified)?;
+                self.attributes(&folder, name)?
+                    .give_to(&folder.hold(name)?, self.entry.attributes.modified)?;
                 return Ok(true);
             }
             Some(_) if delivered.is_none() || folder.folder(name)?.is_some() => is_vacant(&folder, name)?,
@@ -170,6 +220,18 @@ impl EntryDelivery<'_> {
         }
         // Before the first start it has come with a copy, which is newer than the archive.
         Ok(self.is_first || delivered == Some(&self.hashes.body))
+    }
+
+    /// A file keeps the owner and mode that the app has given it, unless those of its source have changed.
+    fn attributes(&self, folder: &OpenFolder, name: &OsStr) -> io::Result<FileAttributes> {
+        let mut attributes = self.entry.attributes.clone();
+        let is_unchanged =
+            self.known.is_some_and(|it| it.access.is_some() && it.access == self.hashes.access);
+        if let Some(about) = folder.about(name)?.filter(|about| is_unchanged && about.is_file()) {
+            let present = FileAttributes::plain(&about);
+            (attributes.owner, attributes.mode) = (present.owner, present.mode);
+        }
+        Ok(attributes)
     }
 
     fn replace(&self, folder: &OpenFolder, name: &OsStr, records: &OpenFolder) -> io::Result<()> {
@@ -185,7 +247,7 @@ impl EntryDelivery<'_> {
                 Some(file)
             }
         };
-        self.entry.attributes.give_to(&records.hold(NEXT)?, self.entry.attributes.modified)?;
+        self.attributes(folder, name)?.give_to(&records.hold(NEXT)?, self.entry.attributes.modified)?;
         opened.map_or(Ok(()), |file| file.sync_all())?;
         if self.entry.body == EntryBody::Folder || folder.folder(name)?.is_some() {
             remove(&folder.entry(name))?;

@@ -24,6 +24,16 @@ pub enum LiveOrder {
     ImageVolumes,
     Facts,
     Versions(Vec<RawPath>),
+    /// Whether a delivery would keep the app's version of a settings file, if the source had this hash.
+    Conflict {
+        path: RawPath,
+        source: String,
+    },
+    /// Records that a source with this hash has replaced the app's version.
+    Resolve {
+        path: RawPath,
+        source: String,
+    },
     Entry(RawPath),
     /// The next entries of a folder, from a position that the last answer has given, or 0.
     List {
@@ -59,6 +69,8 @@ pub enum LiveAnswer {
         filled: Option<FileTime>,
     },
     Versions(Vec<EntryVersion>),
+    /// The app's version, and the mode that was last delivered.
+    Conflict(Option<(EntryVersion, Option<u32>)>),
     Entry(Option<ListedEntry>),
     /// Without `next` the folder has no more.
     Listed {
@@ -126,12 +138,15 @@ pub struct PlacingTerms {
     pub expected: Option<EntryVersion>,
     /// Else it gets the owner of the file that it replaces, or of its folder unless that is root.
     pub keeps_owner: bool,
+    /// It gets the mode of the file that it replaces.
+    #[serde(default)]
+    pub inherits_mode: bool,
     /// A part mounts this very file, and would not see another one under its name.
     pub is_mounted: bool,
 }
 
 impl LiveOrder {
     pub fn writes(&self) -> bool {
-        matches!(self, Self::Stage { .. } | Self::Place { .. })
+        matches!(self, Self::Stage { .. } | Self::Place { .. } | Self::Resolve { .. })
     }
 }

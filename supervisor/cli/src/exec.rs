@@ -155,7 +155,14 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
     let engine =
         Engine::new(EngineConfig::new(identity.own.home.to_string(), &paths.data)).map_err(refused)?;
     let container = match part {
-        Some(part) => runtime()?.block_on(engine.present_name(&service, &part)).map_err(refused)?,
+        Some(part) => {
+            let runtime = runtime()?;
+            if !runtime.block_on(engine.is_part_running(&service, &part)).map_err(refused)? {
+                let hint = format!("`thermidor run {service}/{part} COMMAND` uses a new container");
+                return Err(CommandError::new(format!("{service}/{part} is not running")).with_hint(hint));
+            }
+            runtime.block_on(engine.present_name(&service, &part)).map_err(refused)?
+        }
         None => engine.container(&service),
     };
     let mut command = engine_client();

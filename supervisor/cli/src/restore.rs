@@ -27,6 +27,7 @@ const HEARD_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     /// Name of the service.
+    #[arg(value_parser = service_alone)]
     service: ServiceName,
     /// Restore only this part, and merge it with the current files.
     ///
@@ -75,6 +76,17 @@ pub struct RestoreArgs {
     no_wait: bool,
 }
 
+/// Parses the service for clap. `cp` and `exec` take a part and a path in the same word, so people try that here too.
+fn service_alone(text: &str) -> Result<ServiceName, String> {
+    let (target, path) = text.split_once(':').unwrap_or((text, "/PATH"));
+    let (name, part) =
+        target.split_once('/').map_or((target, String::new()), |(name, part)| (name, format!("{part}:")));
+    ServiceName::new(text).map_err(|e| match ServiceName::new(name) {
+        Ok(_) => format!("give the service's name by itself: `thermidor restore {name} {part}{path}`"),
+        Err(_) => e.to_string(),
+    })
+}
+
 pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     let as_of_s = args.as_of.as_deref().map(moment_s).transpose()?;
     let deleted_since_s = args.deleted_since.as_deref().map(past_start_s).transpose()?;
@@ -87,6 +99,9 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         }
         None => args.path,
     };
+    // A part without a leading slash or a container is a mailbox.
+    let is_mailbox = args.part.as_ref().is_some_and(|part| !part.starts_with('/') && !part.contains(':'));
+    let puts_beside = path.is_some() && !is_mailbox && deleted_since_s.is_none();
     let wish = RestoreOptions {
         from: args.from,
         snapshot: args.snapshot,
@@ -150,7 +165,13 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         return Ok(());
     }
     wait_until_heard(paths, &service, &ask, &before)?;
-    follow(paths, &service, &ask, &before)
+    follow(paths, &service, &ask, &before)?;
+    if puts_beside {
+        eprintln!(
+            "Nothing was overwritten: if a file differs, the backup's version is beside it, as NAME.restored-DATE."
+        );
+    }
+    Ok(())
 }
 
 /// Says which files `--keep` deletes, and asks. If none are set aside, the home refuses the request.

@@ -302,6 +302,15 @@ impl Observed {
         }
     }
 
+    pub fn has_failed_to_prepare(&self, service: &ServiceName) -> bool {
+        self.failed_tries.contains_key(service)
+    }
+
+    pub fn has_run_for(&self, service: &ServiceName, time: Duration) -> bool {
+        self.containers.get(service).is_some_and(|seen| seen.found.running)
+            && self.changed_at.get(service).is_some_and(|at| at.elapsed() > time)
+    }
+
     /// The readiness while the next try is under way. A build may take minutes to fail again in the same way.
     pub fn readiness_during_try(&self, service: &ServiceName, image: &str) -> Readiness {
         let what = "its image is being downloaded or built";

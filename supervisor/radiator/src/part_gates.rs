@@ -1,5 +1,5 @@
 //! Keeps clients away from a part that has just started until the other parts listen: without its database, a web server
-//! would answer with an error page. The ingress parks them meanwhile.
+//! would answer with an error page. So would a proxy without the apps on its network. The ingress parks them meanwhile.
 
 use crate::containers::Containers;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use thermidor_host::port_queues::PortQueues;
 use thermidor_host::slowness;
 use thermidor_model::ServiceName;
 use thermidor_model::app_start::PartState;
-use thermidor_model::spec::{AppSpec, PartName, PartNetwork};
+use thermidor_model::spec::{AppSpec, HomeSpec, PartName, PartNetwork};
 use thermidor_services::recipe::publications::publications;
 
 /// A part may never open the port that it exposes.
@@ -18,21 +18,39 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Called before a part starts. The gate opens by itself.
 pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
     let state = containers.node.state().borrow();
-    let Some(spec) = state.spec().and_then(|home| home.services.get(service)) else { return };
+    let Some(home) = state.spec() else { return };
+    let Some(spec) = home.services.get(service) else { return };
     let has_clients = publications(spec).iter().any(|port| port.part == Some(part));
-    let Some(app) = spec.app.clone().filter(|app| has_clients && app.parts.len() > 1) else { return };
+    let Some(app) = spec.app.clone().filter(|_| has_clients) else { return };
+    let neighbours = neighbours(home, service, &app, part);
+    if app.parts.len() == 1 && neighbours.is_empty() {
+        return;
+    }
     let (containers, gate, turn) = (containers.clone(), (service.clone(), part.clone()), rand::random());
     containers.shared.lock().closed_gates.insert(gate.clone(), turn);
     tokio::spawn(async move {
         let ((service, part), mut awaited) = (&gate, BTreeMap::new());
         let waiting = async {
-            awaited = awaited_ports(&containers, service, &app, part).await;
+            awaited = awaited_ports(&containers, service, &app, Some(part.as_str())).await;
             loop {
                 awaited.retain(|other, ports| is_coming_up(&containers, service, &app, other, ports));
                 if awaited.is_empty() {
                     break;
                 }
                 tokio::time::sleep(LOOK_EVERY).await;
+            }
+            for (name, theirs) in &neighbours {
+                awaited = awaited_ports(&containers, name, theirs, None).await;
+                while !awaited.is_empty() && is_starting(&containers, name, theirs) {
+                    // It may still be stopping on its former radiator.
+                    let is_here = containers.shared.lock().apps.decisions().contains_key(name);
+                    awaited.retain(|other, ports| {
+                        !is_here || is_coming_up(&containers, name, theirs, other, ports)
+                    });
+                    if !awaited.is_empty() {
+                        tokio::time::sleep(LOOK_EVERY).await;
+                    }
+                }
             }
         };
         if tokio::time::timeout(slowness::stretched_less(CLOSED_MAX), waiting).await.is_err() {
@@ -43,16 +61,49 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
     });
 }
 
-/// The other parts that may serve this one, each with the ports of which it is expected to open one.
+/// The other apps on this part's networks.
+fn neighbours(
+    home: &HomeSpec,
+    service: &ServiceName,
+    app: &AppSpec,
+    part: &PartName,
+) -> Vec<(ServiceName, AppSpec)> {
+    let Some(PartNetwork::Joined(joined)) = app.parts.get(app.network_owner(part)).map(|it| &it.network)
+    else {
+        return Vec::new();
+    };
+    let shared: BTreeSet<&str> =
+        joined.keys().filter_map(|key| app.networks.get(key)?.shared.as_deref()).collect();
+    let apps = home.services.iter().filter_map(|(name, it)| Some((name, it.app.as_deref()?)));
+    apps.filter(|(name, other)| *name != service && other.shared_networks().any(|it| shared.contains(it)))
+        .map(|(name, other)| (name.clone(), other.clone()))
+        .collect()
+}
+
+/// Whether a neighbour has just started, or can be expected to.
+fn is_starting(containers: &Containers, name: &ServiceName, app: &AppSpec) -> bool {
+    let state = containers.node.state().borrow();
+    let is_held_back = app.shared_folders().into_iter().chain([name]).any(|it| {
+        state.overrides.stopped.contains(it)
+            || state.awaits_data(it)
+            || state.blocked_by_restore(it).is_some()
+    });
+    let found = containers.shared.lock();
+    !is_held_back
+        && !found.has_failed_to_prepare(name)
+        && !found.has_run_for(name, slowness::stretched_less(CLOSED_MAX))
+}
+
+/// The parts that may serve this one, or else another app, each with the ports of which it is expected to open one.
 async fn awaited_ports(
     containers: &Containers,
     service: &ServiceName,
     app: &AppSpec,
-    part: &str,
+    part: Option<&str>,
 ) -> BTreeMap<PartName, BTreeSet<u16>> {
     let mut all = BTreeMap::new();
     for (name, other) in &app.parts {
-        if name == part || app.needed_by(name).contains(part) {
+        if part.is_some_and(|part| name == part || app.needed_by(name).contains(part)) {
             continue;
         }
         let published = other.ports.iter().filter(|port| !port.udp).map(|port| port.target);

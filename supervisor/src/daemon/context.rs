@@ -93,7 +93,8 @@ impl Context {
     pub fn new(options: RunOptions, node: Node) -> anyhow::Result<Self> {
         let (leader, paths) = (Leader::new(node.clone()), options.paths);
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);
-        let engine = Engine::new(EngineConfig { socket: options.engine_socket, ..config })?;
+        let pause_markers = Some(paths.pause_markers());
+        let engine = Engine::new(EngineConfig { socket: options.engine_socket, pause_markers, ..config })?;
         let shared = SharedObserved::default();
         shared.lock().apps = AppRuns::load(&paths.run);
         let build_contexts = BuildContexts::new(node.clone(), &paths);

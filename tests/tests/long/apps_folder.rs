@@ -18,7 +18,7 @@ const COMPOSE: &str = r#"services:
     image: python:3.11-slim
     init: true
     command: sh -c 'echo started >>/config/starts; exec sleep infinity'
-    volumes: [ "./config:/config", "./consume:/consume" ]
+    volumes: [ "./config:/config", "./consume:/consume", "./local.php:/local.php" ]
   cache:
     image: redis:7
 "#;
@@ -58,6 +58,7 @@ fn the_folders_of_an_app_are_alive() -> Result<()> {
     let home = &homes.home;
     write_project_file(home, "papers/compose.yaml", COMPOSE)?;
     write_project_file(home, "papers/config/app.yml", "first")?;
+    write_project_file(home, "papers/local.php", "first")?;
     write_project_file(home, "scans/letter.pdf", "letter")?;
     declare_apps(home, &[APP])?;
     wait_for_backup(home, home.current_radiator(), "papers")?;
@@ -66,7 +67,18 @@ fn the_folders_of_an_app_are_alive() -> Result<()> {
     a_stopped_app_gives_and_takes_files(home)?;
     an_inbox_is_emptied(home)?;
     a_restore_takes_the_containers_path(&homes)?;
+    a_single_file_is_overwritten_on_request(home)?;
     a_disk_is_left_where_it_is(home)
+}
+
+fn a_single_file_is_overwritten_on_request(home: &Home) -> Result<()> {
+    in_web(home, "echo own >/local.php")?;
+    write_project_file(home, "papers/local.php", "second")?;
+    ensure!(apply(home, &["--yes"])?.contains("keeps its own version"));
+    assert_eq!(in_web(home, "cat /local.php")?, "own");
+    apply(home, &["--overwrite", "papers"])?;
+    assert_eq!(in_web(home, "cat /local.php")?, "second");
+    Ok(())
 }
 
 fn edits_arrive(home: &Home) -> Result<()> {
@@ -143,6 +155,15 @@ fn a_restore_takes_the_containers_path(homes: &FriendHomes) -> Result<()> {
         run("rm")?;
         homes.run_ok(&["restore", "papers", typed])?;
         assert_eq!(run("cat")?, text);
+    }
+    for (typed, words) in [
+        ("papers:/config", "restore papers /config"),
+        ("papers/web", "restore papers web:/PATH"),
+        ("papers", "NAME.restored-DATE"),
+    ] {
+        let said = homes.home.lab.radiators()[0].thermidor(&["restore", typed, "/config"], APP_PATIENCE_S)?;
+        let said = String::from_utf8(said.stderr)?;
+        ensure!(said.contains(words), "{said}");
     }
     Ok(())
 }

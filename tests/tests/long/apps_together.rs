@@ -2,8 +2,10 @@
 //! films and one that serves them from the same folder.
 
 use anyhow::{Context, Result, ensure};
-use std::net::SocketAddr;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::chown;
+use std::time::Duration;
 use thermidor_lab::home::{Home, Status};
 use thermidor_services::recipe::web::web_image;
 use thermidor_tests::homes::apps::{
@@ -55,7 +57,7 @@ const PLAYER: &str = "services:
     image: python:3.11-slim
     container_name: cinema
     init: true
-    command: python3 -m http.server --directory /films
+    command: sh -c 'test ! -e /films/slow || sleep 5; exec python3 -m http.server --directory /films'
     volumes: [ '../media/films:/films:ro' ]
     networks: [ default, proxy ]
     expose: [ 8000 ]
@@ -113,10 +115,18 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
         .into_iter()
         .find(|name| *name != first && *name != home.current_radiator())
         .context("a third")?;
-    home.run_here(&["move", "player", second])?;
+    let refusal = home.expect_refusal_on(home.current_radiator(), &["cp", "player:/tmp", "/run"])?;
+    ensure!(refusal.contains("/films"), "{refusal}");
+    store(home, "slow")?;
+    home.run_here(&["move", "player", second, "--no-wait"])?;
+    home.wait(APP_PATIENCE_S, "the proxy to move", |status| status.runs_on("proxy") == Some(second))?;
+    let to = SocketAddr::from((home.lab.floating(), PORT));
+    let answer = eventually("an answer", || home.lab.as_client(|| first_answer(to))?)?;
+    ensure!(answer.ends_with("200"), "the proxy got clients before the player listened: {answer}");
     home.wait(APP_PATIENCE_S, "all to move", |status| common_radiator(status) == Some(second))?;
     plays(home, "first")?;
     store(home, "moved")?;
+    in_part(home, "fetcher", "fetcher", "rm /media/films/slow")?;
 
     a_power_cut_loses_no_stored_film(home)?;
     a_restore_of_the_folder_reaches_both_apps(&homes)?;
@@ -171,6 +181,15 @@ fn gathered(home: &Home) -> Result<String> {
 /// A film's content is its name.
 fn plays(home: &Home, film: &str) -> Result<()> {
     wait_for_page(home, PORT, &format!("/{film}"), film)
+}
+
+/// The protocol and the status code, also of an error page.
+fn first_answer(to: SocketAddr) -> Result<String> {
+    let (mut stream, mut head) = (TcpStream::connect(to)?, [0; 12]);
+    stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+    stream.write_all(b"GET /first HTTP/1.1\r\nHost: films\r\n\r\n")?;
+    stream.read_exact(&mut head)?;
+    Ok(String::from_utf8_lossy(&head).into_owned())
 }
 
 fn post(home: &Home, film: &str) -> Result<()> {

@@ -53,6 +53,12 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     home.form_with(&["--slow=3"])?;
     write_project_file(&home, "notes/compose.yaml", COMPOSE)?;
     declare_apps(&home, &[APP])?;
+    eventually("the advice to use `run`", || {
+        let said =
+            home.expect_refusal_on(radiator_of(&home, "notes")?.name(), &["exec", "notes/web", "true"])?;
+        ensure!(said.contains("thermidor run notes/web"), "{said}");
+        Ok(())
+    })?;
     shell(&home, "echo open | $T run --rm notes/web sh -c 'getent hosts db && cat > /data/key'")?;
     away_from_seat(&home)?;
     for verb in ["exec", "run"] {
@@ -65,7 +71,22 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     assert_eq!(said.trim(), "notes db");
     a_variable_restarts_only_its_part(&home)?;
     a_stopped_app_starts_only_dependencies(&home)?;
-    no_command_is_left_behind(&home)
+    no_command_is_left_behind(&home)?;
+    a_part_that_cant_be_created_ends_the_wait(&home)
+}
+
+fn a_part_that_cant_be_created_ends_the_wait(home: &Home) -> Result<()> {
+    let compose = "services:
+  web: { image: 'debian:bookworm-slim' }
+  bare: { image: 'debian:bookworm-slim', entrypoint: [ '' ] }
+";
+    write_project_file(home, "broken/compose.yaml", compose)?;
+    eventually("the new app", || {
+        declare_apps(home, &[APP, "broken: { compose: ./apps/broken, size: 64m }"])
+    })?;
+    let said = shell(home, "! $T run --no-deps broken/web true 2>&1")?;
+    ensure!(said.to_lowercase().contains("no command specified"), "{said}");
+    Ok(())
 }
 
 /// Runs a script in which `$T` is `thermidor`.

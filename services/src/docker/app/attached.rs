@@ -92,9 +92,17 @@ impl Engine {
             attach_stderr: Some(true),
             ..Default::default()
         };
-        let id = self.call(what, limit, client.create_exec(&container, config)).await?.id;
-        let options = StartExecOptions { tty: command.has_terminal, ..Default::default() };
-        let started = self.call(what, limit, client.start_exec(&id, Some(options))).await?;
+        let starting = async {
+            let id = self.call(what, limit, client.create_exec(&container, config)).await?.id;
+            let options = StartExecOptions { tty: command.has_terminal, ..Default::default() };
+            let started = self.call(what, limit, client.start_exec(&id, Some(options))).await?;
+            Ok::<_, EngineError>((id, started))
+        };
+        let (id, started) = match starting.await {
+            // It has just ended, or is paused.
+            Err(e) if e.is_status(409) => return Ok(None),
+            started => started?,
+        };
         let StartExecResults::Attached { output, input } = started else {
             return Err(EngineError::Garbled { what: what.into(), why: "it is not attached".into() });
         };

@@ -32,6 +32,10 @@ impl Engine {
         Ok(found.as_ref().and_then(name_of).unwrap_or_else(|| self.part_container(service, part)))
     }
 
+    pub async fn is_part_running(&self, service: &ServiceName, part: &str) -> Result<bool, EngineError> {
+        Ok(self.container_of_part(service, part).await?.is_some_and(|found| found.state.running))
+    }
+
     pub(super) async fn name_as_declared(
         &self,
         plan: &AppPlan,

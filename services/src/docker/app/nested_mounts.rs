@@ -49,6 +49,26 @@ fn has_ended(pid: u32) -> bool {
     !Path::new("/proc").join(pid.to_string()).exists()
 }
 
+/// Tells the next daemon of a pause, in case both this one and the pause's shell are killed.
+struct PauseMarker(PathBuf);
+
+impl PauseMarker {
+    fn write(folder: &Path, group: &Path) -> io::Result<Self> {
+        let file = folder.join(format!("mount.{}", thermidor_host::clock::boottime_ns()));
+        std::fs::create_dir_all(folder)?;
+        std::fs::write(&file, group.as_os_str().as_encoded_bytes())?;
+        Ok(Self(file))
+    }
+}
+
+impl Drop for PauseMarker {
+    fn drop(&mut self) {
+        if let Err(e) = std::fs::remove_file(&self.0) {
+            tracing::debug!("can't remove {}: {e}", self.0.display());
+        }
+    }
+}
+
 impl Engine {
     /// Starts a container of the app that has these `parts`. The lease is checked last. No other start pauses the container
     /// until the result is dropped, and the app's lock must not be awaited until then.
@@ -80,7 +100,7 @@ impl Engine {
         let started = self.start_inspected(container, shown).await;
         // Without an answer, the engine may have yet to mount.
         let mut is_safe = pauses.is_empty() || !started.as_ref().is_err_and(EngineError::is_temporary);
-        for (pid, pause) in pauses {
+        for (pid, pause, _marker) in pauses {
             is_safe &= matches!(pause.end().await, Ok(true)) || has_ended(pid);
         }
         if is_safe {
@@ -95,7 +115,7 @@ impl Engine {
         &self,
         plan: &AppPlan,
         binds: &[BindMount],
-    ) -> Result<Vec<(u32, PausedCgroup)>, EngineError> {
+    ) -> Result<Vec<(u32, PausedCgroup, Option<PauseMarker>)>, EngineError> {
         let listed = match self.is_trial {
             true => self.with_labels(self.labels_of(&plan.service)).await?,
             false => self.labelled(LABEL_HOME).await?,
@@ -108,12 +128,13 @@ impl Engine {
         for id in writers_around(binds, &containers) {
             let running = self.inspect_named(&id).await?.filter(|found| found.state.running);
             let Some(pid) = running.and_then(|found| u32::try_from(found.state.pid).ok()) else { continue };
-            let paused = match own_group(pid, &id) {
-                Ok(group) => PausedCgroup::begin(&group, 2 * self.config.limits.act).await,
-                Err(e) => Err(e),
+            let paused = async {
+                let (group, markers) = (own_group(pid, &id)?, self.config.pause_markers.as_deref());
+                let marker = markers.map(|folder| PauseMarker::write(folder, &group)).transpose()?;
+                io::Result::Ok((pid, PausedCgroup::begin(&group, 2 * self.config.limits.act).await?, marker))
             };
-            match paused {
-                Ok(pause) => pauses.push((pid, pause)),
+            match paused.await {
+                Ok(pause) => pauses.push(pause),
                 Err(_) if has_ended(pid) => {}
                 Err(why) => return Err(EngineError::NotPaused { why }),
             }
@@ -129,6 +150,15 @@ mod tests {
     fn mounts(volume: &str, at: &str, read_only: bool) -> Vec<BindMount> {
         let (host, subpath) = (volume.into(), Some(at.to_owned()));
         vec![BindMount { host, subpath, path: "/data".into(), read_only, mountpoint: None, seed: false }]
+    }
+
+    #[test]
+    fn a_marker_names_the_group_for_as_long_as_the_pause_lasts() {
+        let run = tempfile::tempdir().unwrap();
+        let marker = PauseMarker::write(run.path(), Path::new("/group")).unwrap();
+        assert_eq!(std::fs::read_to_string(&marker.0).unwrap(), "/group");
+        drop(marker);
+        assert_eq!(run.path().read_dir().unwrap().count(), 0);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::mount::MountedSnapshot;
 use super::{Snapshot, SnapshotError, SnapshotView};
+use crate::attachment::AttachError;
 use crate::control::Refused;
 use crate::image::Image;
 use crate::primary::Primary;
@@ -173,7 +174,11 @@ impl Process {
         if let Some(mounted) = mounts.get(name) {
             return Ok(mounted.point());
         }
-        let made = blocking(move || MountedSnapshot::make(snapshot)).await;
+        let was_formatted = self.image()?.header().formatted;
+        let made = match blocking(move || MountedSnapshot::make(snapshot)).await {
+            Err(AttachError::Unformatted) if !was_formatted => Err(AttachError::NeverUsed),
+            made => made,
+        };
         let made = made.map_err(|e| Refused::Failed(chain(&e)))?;
         let point = made.point();
         self.mounted.lock().insert(name.clone(), point.clone());

@@ -377,7 +377,7 @@ fn invalid_snapshot_requests_are_refused_with_the_reason() {
     };
     // Before the first attach there is no file system.
     home.wait(control.take_snapshot(name("blank"))).unwrap();
-    refused(home.wait(control.mount_snapshot(name("blank"))).map(drop), "file system can't be found");
+    refused(home.wait(control.mount_snapshot(name("blank"))).map(drop), "has never started");
     let at = home.attach(1).unwrap();
     let mut writer = Writer::start(&at);
     writer.goes_on(&home, 3);

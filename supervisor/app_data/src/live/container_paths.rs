@@ -49,6 +49,8 @@ pub struct PartView {
     mounts: BTreeMap<PathBuf, Option<PathBuf>>,
     /// The files of the volume that any part mounts singly.
     files: BTreeSet<PathBuf>,
+    /// The mount points of the app's volume and of all shared folders.
+    reachable: BTreeSet<PathBuf>,
 }
 
 impl PartView {
@@ -62,7 +64,12 @@ impl PartView {
     ) -> Result<Self, ContainerPathError> {
         if app.is_folder {
             let mounts = BTreeMap::from([(PathBuf::from("/"), Some(PathBuf::from(FOLDER_CONTENT)))]);
-            return Ok(Self { shared_folder: None, mounts, files: BTreeSet::new() });
+            return Ok(Self {
+                shared_folder: None,
+                mounts,
+                files: BTreeSet::new(),
+                reachable: BTreeSet::new(),
+            });
         }
         if let Some(part) = part.filter(|part| !app.parts.contains_key(*part)) {
             let parts = app.parts.keys().cloned().collect();
@@ -70,7 +77,7 @@ impl PartView {
         }
         let meant = app.parts.keys().filter(|name| part.is_none_or(|part| part == *name));
         let mut views: Vec<_> = meant.map(|name| (name, Self::of(app, images, name, path))).collect();
-        let mounted = views.iter().flat_map(|(_, view)| view.mounted()).collect();
+        let mounted = views.iter().flat_map(|(_, view)| view.reachable.iter().cloned()).collect();
         views.retain(|(_, view)| view.place(path).is_ok());
         let differ =
             |a: &Self, b: &Self| a.shared_folder != b.shared_folder || a.place(path) != b.place(path);
@@ -97,6 +104,11 @@ impl PartView {
         let shared = wanted.ancestors().find_map(|point| all.get(point)).and_then(|(folder, _)| *folder);
         Self {
             shared_folder: shared.cloned(),
+            reachable: all
+                .iter()
+                .filter(|(_, (_, at))| at.is_some())
+                .map(|(point, _)| point.clone())
+                .collect(),
             mounts: all
                 .into_iter()
                 .map(|(point, (folder, at))| (point, at.filter(|_| folder == shared).map(PathBuf::from)))

@@ -150,6 +150,7 @@ impl Outgoing {
                     let terms = PlacingTerms {
                         expected: self.inbox.is_some().then_some(EntryVersion::Absent),
                         keeps_owner: ends.keeps_owners,
+                        inherits_mode: false,
                         is_mounted: view.is_mounted_file(&place) || view.is_mount_point(&path),
                     };
                     upload.add(entry, &place, terms)

@@ -7,7 +7,9 @@ use super::copy_out::read_file;
 use super::followed::{FolderBeginning, FollowedFolder};
 use super::upload::{Upload, UploadOutcome};
 use super::writers::WrittenFiles;
-use crate::attributes::RawPath;
+use crate::archive::FileArchive;
+use crate::attributes::{FileAttributes, RawPath};
+use crate::delivery::hash_of;
 use crate::entry_version::{EntryVersion, modified};
 use crate::live_orders::{ENTRIES_MAX, LiveAnswer, LiveOrder, PlacingTerms};
 use crate::sender::Destination;
@@ -20,6 +22,7 @@ use std::collections::HashSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
 use std::path::{Path, PathBuf};
+use thermidor_model::apply::CONTEXT_MAX_BYTES;
 use thermidor_model::spec::APP_RECORDS;
 
 #[derive(Serialize, Deserialize)]
@@ -28,6 +31,11 @@ struct SentEntry {
     version: EntryVersion,
     /// It was missing at the last `apply`. It is remembered, so that another copy of the folder does not send it again.
     is_gone: bool,
+    /// The mode that it had here when it was sent.
+    #[serde(default)]
+    mode: Option<u32>,
+    #[serde(skip)]
+    mode_now: u32,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -41,6 +49,7 @@ struct PlannedEdit {
     here: EntryVersion,
     in_app: EntryVersion,
     is_conflict: bool,
+    mode: u32,
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +77,8 @@ pub struct FolderEdits {
     scratch: PathBuf,
     /// The record changes even if nothing is sent.
     is_record_stale: bool,
+    /// For a settings file in conflict: the hash by which deliveries know this machine's version.
+    settings_hash: Option<String>,
 }
 
 fn record_place(folder: &FollowedFolder) -> PathBuf {
@@ -108,6 +119,7 @@ impl FolderEdits {
         let (record, place) = (tempfile::tempfile_in(scratch)?, record_place(&folder));
         let sent_until = match (folder.beginning, entry_at(line, &place)?) {
             (FolderBeginning::CopiedAt(time), _) => Some(time),
+            (FolderBeginning::Delivered, _) => None,
             (_, Some(entry)) => {
                 ensure!(read_file(line, &place, &entry, &record)?, "another `apply` is sending its files");
                 None
@@ -117,14 +129,29 @@ impl FolderEdits {
         };
         let (source, summary) = (folder.source.clone(), EditSummary { free_bytes, ..EditSummary::default() });
         let plan = tempfile::tempfile_in(scratch)?;
-        let mut edits =
-            Self { folder, summary, plan, scratch: scratch.into(), is_record_stale: sent_until.is_some() };
+        let mut edits = Self {
+            folder,
+            summary,
+            plan,
+            scratch: scratch.into(),
+            is_record_stale: sent_until.is_some(),
+            settings_hash: None,
+        };
         let open = source.open()?;
+        if edits.folder.beginning == FolderBeginning::Delivered {
+            edits.plan_settings_file(line, &open)?;
+            return Ok(edits);
+        }
         let (mut recorded, mut batch) = (lines::<SentEntry>(&record)?.peekable(), Vec::new());
         open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
-            let mut sent =
-                SentEntry { path: RawPath::of(&entry.at), version: EntryVersion::Absent, is_gone: false };
+            let mut sent = SentEntry {
+                path: RawPath::of(&entry.at),
+                version: EntryVersion::Absent,
+                is_gone: false,
+                mode: None,
+                mode_now: 0,
+            };
             while let Some(next) =
                 recorded.next_if(|it| !it.as_ref().is_ok_and(|it| it.path.as_path() > entry.at))
             {
@@ -142,14 +169,36 @@ impl FolderEdits {
             } else {
                 version_here(&open, entry)?
             };
+            sent.mode_now = FileAttributes::plain(&entry.about).mode;
             if is_copied {
-                sent.version = here.clone();
+                (sent.version, sent.mode) = (here.clone(), Some(sent.mode_now));
             }
             edits.add(line, &mut batch, sent, here)
         })?;
         recorded.try_for_each(|rest| edits.add(line, &mut batch, rest?, EntryVersion::Absent))?;
         edits.plan_batch(line, &mut batch)?;
         Ok(edits)
+    }
+
+    fn plan_settings_file(
+        &mut self,
+        line: &mut dyn Destination,
+        open: &OpenSource<'_>,
+    ) -> anyhow::Result<()> {
+        let at = Path::new(&self.folder.source.at);
+        let Some(entry) = open.entry(at)? else { return Ok(()) };
+        let here = version_here(open, &entry)?;
+        let archive = FileArchive::read(&self.folder.source, CONTEXT_MAX_BYTES, &mut Vec::new())?;
+        let Some(file) = archive.and_then(|mut archive| archive.0.remove(at)) else { return Ok(()) };
+        let (path, hash, mode_now) = (RawPath::of(at), hash_of(&file.body)?, file.attributes.mode);
+        let order = LiveOrder::Conflict { path: path.clone(), source: hash.clone() };
+        let LiveAnswer::Conflict(conflict) = order.ask(line, &[])? else { bail!(UnexpectedAnswer) };
+        let Some((in_app, mode)) = conflict else { return Ok(()) };
+        self.summary.conflicts.add(&self.folder.shown(at));
+        (self.summary.bytes, self.settings_hash) = (here.size(), Some(hash));
+        let sent = SentEntry { path, version: EntryVersion::Absent, is_gone: false, mode, mode_now };
+        let edit = Some(PlannedEdit { here, in_app, is_conflict: true, mode: mode_now });
+        write_line(&mut self.plan, &PlannedEntry { sent, edit })
     }
 
     fn add(
@@ -234,7 +283,7 @@ impl FolderEdits {
         summary.has_diverged |= is_conflict && (here.is_binary() || in_app.is_binary());
         summary.bytes += here.size();
         summary.growth_bytes += here.size().saturating_sub(in_app.size());
-        Ok(Some(PlannedEdit { here, in_app, is_conflict }))
+        Ok(Some(PlannedEdit { here, in_app, is_conflict, mode: sent.mode_now }))
     }
 
     /// Whether [`Self::send`] would change the app's files.
@@ -264,11 +313,18 @@ impl FolderEdits {
                 let PlannedEntry { sent, edit } = planned?;
                 let (Some(edit), at) = (edit.filter(is_due), sent.path.as_path()) else { continue };
                 let is_mounted = at == Path::new(&self.folder.source.at);
+                // Without a record, only an executable's mode counts as intended.
+                let inherits_mode = sent.mode.map_or(edit.mode & 0o111 == 0, |mode| mode == edit.mode);
                 match open.entry(at)?.filter(|it| !it.about.is_file() || edit.here.describes(&it.about)) {
                     Some(entry) => upload.add(
                         &entry,
                         at,
-                        PlacingTerms { expected: Some(edit.in_app), keeps_owner: false, is_mounted },
+                        PlacingTerms {
+                            expected: Some(edit.in_app),
+                            keeps_owner: false,
+                            inherits_mode,
+                            is_mounted,
+                        },
                     )?,
                     None => _ = outdated.insert(at.to_owned()),
                 }
@@ -296,11 +352,17 @@ impl FolderEdits {
         for planned in lines::<PlannedEntry>(&self.plan)? {
             let PlannedEntry { mut sent, edit } = planned?;
             if let Some(edit) = edit.filter(|edit| has_arrived(sent.path.as_path(), edit)) {
-                sent.version = edit.here;
+                if let Some(source) = self.settings_hash.clone() {
+                    LiveOrder::Resolve { path: sent.path.clone(), source }.ask(line, &[])?;
+                }
+                (sent.version, sent.mode) = (edit.here, Some(edit.mode));
             }
             if sent.version != EntryVersion::Absent {
                 write_line(&mut record, &sent)?;
             }
+        }
+        if self.settings_hash.is_some() {
+            return Ok(());
         }
         record.flush()?;
         let source =

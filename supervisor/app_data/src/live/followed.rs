@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use thermidor_model::app_data::is_within;
 use thermidor_model::spec::{AppSpec, Arrival, Origin};
 
-/// A mounted folder, or a large mounted file, that the app has as its data.
+/// A mounted folder, or a mounted file, that the app has as its data or can change.
 #[derive(Debug, Clone)]
 pub struct FollowedFolder {
     /// What people call it.
@@ -25,6 +25,8 @@ pub enum FolderBeginning {
     Copied,
     /// What is older than this.
     CopiedAt(FileTime),
+    /// It is a settings file, whose edits a start delivers. It is sent only to replace the app's own version.
+    Delivered,
 }
 
 impl FollowedFolder {

@@ -6,8 +6,8 @@ use crate::live_orders::{
     BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, LiveAnswer, LiveOrder, PlacedBody, Placement,
     StagedPiece, WantedPiece,
 };
-use crate::placing;
 use crate::volume_files::{make_folder, open_file, read_piece, sync_volume, write_sparsely};
+use crate::{delivery, placing};
 use anyhow::{Context as _, bail, ensure};
 use rustix::fs::{CWD, RawDir, RenameFlags, SeekFrom};
 use rustix::io::Errno;
@@ -43,6 +43,13 @@ pub fn answer(root: &OpenFolder, order: LiveOrder, bytes: &[u8]) -> anyhow::Resu
         LiveOrder::Versions(paths) => {
             let all = paths.iter().map(|path| EntryVersion::at(root, path.as_path()));
             LiveAnswer::Versions(all.collect::<io::Result<_>>()?)
+        }
+        LiveOrder::Conflict { path, source } => {
+            LiveAnswer::Conflict(delivery::conflict(root, path.as_path(), &source)?)
+        }
+        LiveOrder::Resolve { path, source } => {
+            delivery::resolve_conflict(root, path.as_path(), source)?;
+            LiveAnswer::Done
         }
         LiveOrder::Entry(path) => LiveAnswer::Entry(entry(root, path.as_path())?),
         LiveOrder::List { path, from } => list(&root.existing_folder(path.as_path())?, from)?,
@@ -225,7 +232,9 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
         model.filter(|_| !it.terms.keeps_owner).map_or(it.attributes.owner, |it| (it.uid(), it.gid()));
     // As with chown: whoever wrote the file must not get the rights of its new owner.
     let keeps_set_id = owner == it.attributes.owner || matches!(it.body, PlacedBody::Folder);
-    let mode = if keeps_set_id { it.attributes.mode } else { it.attributes.mode & !0o6000 };
+    let replaced = present.as_ref().filter(|about| it.terms.inherits_mode && about.is_file());
+    let mode = replaced.map_or(it.attributes.mode, |about| about.mode() & 0o7777);
+    let mode = if keeps_set_id { mode } else { mode & !0o6000 };
     let attributes = FileAttributes { owner, mode, ..it.attributes.clone() };
     if it.terms.is_mounted && present.is_some() {
         let held = folder.hold(name)?;

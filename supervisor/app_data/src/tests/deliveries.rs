@@ -3,9 +3,12 @@
 use super::fixture::{TwoEnds, put, text};
 use crate::archive::FileArchive;
 use crate::delivery::{Delivery, kept_files};
+use crate::live::edits::FolderEdits;
+use crate::live::followed::{FolderBeginning, FollowedFolder};
 use crate::source::DataSource;
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use thermidor_model::spec::Arrival;
 use thermidor_model::testing::app_with_contents;
 
@@ -123,4 +126,45 @@ fn a_secret_that_is_removed_leaves_the_volume() {
     without.deliver(&ends.root(), FileArchive::default()).unwrap();
     assert!(!ends.volume.join("secrets/db").exists());
     assert_eq!(text(&ends.volume, "folder/acme.json"), "1", "a former mount stays");
+}
+
+#[test]
+fn an_edit_keeps_the_apps_mode_unless_the_mode_was_changed_here() {
+    let ends = prepared();
+    start(&ends);
+    let (here, there) = (ends.here.join("acme.json"), ends.volume.join("folder/acme.json"));
+    fs::set_permissions(&there, fs::Permissions::from_mode(0o600)).unwrap();
+    let mode_after = |edit: &str| {
+        fs::write(&here, edit).unwrap();
+        start(&ends);
+        assert_eq!(fs::read_to_string(&there).unwrap(), edit);
+        there.metadata().unwrap().permissions().mode() & 0o777
+    };
+    assert_eq!(mode_after("22"), 0o600);
+    fs::set_permissions(&here, fs::Permissions::from_mode(0o755)).unwrap();
+    assert_eq!(mode_after("333"), 0o755);
+}
+
+#[test]
+fn a_single_file_that_both_have_changed_is_shown_and_can_be_overwritten() {
+    let (ends, at) = (prepared(), "folder/acme.json");
+    let conflicts = |overwrites: bool| {
+        let source =
+            DataSource { at: at.into(), origin: ends.here.join("acme.json"), left_out: Default::default() };
+        let file =
+            FollowedFolder { name: "./acme.json".into(), source, beginning: FolderBeginning::Delivered };
+        let edits = FolderEdits::find(&mut ends.line(&[]), file, &ends.here, &Default::default()).unwrap();
+        assert!(edits.send(&mut ends.line(&[]), overwrites).unwrap().is_empty());
+        edits.summary.conflicts.count
+    };
+    start(&ends);
+    put(&ends.here, "acme.json", "mine");
+    assert_eq!(conflicts(false), 0);
+    put(&ends.volume, at, "theirs");
+    assert_eq!(conflicts(false), 1);
+    assert_eq!(start(&ends).1, [at]);
+    assert_eq!((conflicts(true), text(&ends.volume, at).as_str()), (1, "mine"));
+    assert!(kept_files(&ends.root()).unwrap().is_empty());
+    put(&ends.volume, at, "later");
+    assert_eq!((conflicts(true), text(&ends.volume, at).as_str()), (0, "later"));
 }

@@ -5,6 +5,7 @@ use crate::live::edits::{EditSummary, FolderEdits};
 use crate::live::followed::{FolderBeginning, FollowedFolder};
 use crate::media::media_advice;
 use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use thermidor_model::spec::Origin;
@@ -142,4 +143,20 @@ fn a_shared_folder_away_from_home_yaml_gets_advice_too() {
     copy.surveys[0].bytes = 2 << 30;
     let advice = media_advice(&app, &ends.here.join("home"), &copy, Some(1 << 30)).unwrap().concat();
     assert!(advice.contains("`host: [") && advice.contains("remove this `folder:`"), "{advice}");
+}
+
+#[test]
+fn an_edit_keeps_the_apps_mode_unless_the_mode_was_changed_here() {
+    let (ends, here, there) = applied(&["a"]);
+    let (here, there) = (here.join("a"), there.join("a"));
+    fs::set_permissions(&there, fs::Permissions::from_mode(0o600)).unwrap();
+    let mode_after = |edit: &str| {
+        fs::write(&here, edit).unwrap();
+        apply(&ends, false);
+        assert_eq!(fs::read_to_string(&there).unwrap(), edit);
+        there.metadata().unwrap().permissions().mode() & 0o777
+    };
+    assert_eq!(mode_after("22"), 0o600);
+    fs::set_permissions(&here, fs::Permissions::from_mode(0o755)).unwrap();
+    assert_eq!(mode_after("333"), 0o755);
 }

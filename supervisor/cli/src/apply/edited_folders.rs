@@ -10,7 +10,7 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_app_data::live::edits::FolderEdits;
-use thermidor_app_data::live::followed::FollowedFolder;
+use thermidor_app_data::live::followed::{FolderBeginning, FollowedFolder};
 use thermidor_app_data::live::writers::WrittenFiles;
 use thermidor_app_data::media::{LARGE_BYTES, MediaFolder, host_advice};
 use thermidor_host::paths::Paths;
@@ -62,6 +62,12 @@ impl EditedFolders {
             for (folder, edits) in app.folders.iter().zip(of_folders) {
                 match edits {
                     Ok(edits) => all.push(EditedFolder { app: app.name.clone(), edits, overwrites }),
+                    Err(e) if folder.beginning == FolderBeginning::Delivered => {
+                        eprintln!(
+                            "warning: can't tell whether {} has changed {}; if so, it keeps its version: {e:#}",
+                            app.name, folder.name
+                        )
+                    }
                     Err(e) => {
                         eprintln!("warning: {}: edits in {} are not sent: {e:#}", app.name, folder.name)
                     }

@@ -280,7 +280,7 @@ impl Holds {
 
     /// A file for each paused service, with the path of its cgroup.
     fn markers(&self) -> PathBuf {
-        self.paths.run.join("paused")
+        self.paths.pause_markers()
     }
 
     /// Resumes services whose pause has outlasted both the last daemon and the shell that held it.
@@ -294,7 +294,7 @@ impl Holds {
                 std::fs::remove_file(marker.path())
             });
             if let Err(e) = resumed {
-                tracing::error!("can't resume a service that was paused for a backup: {e}");
+                tracing::error!("can't resume a service that was left paused: {e}");
             }
         }
     }

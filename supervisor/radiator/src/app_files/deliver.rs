@@ -82,13 +82,16 @@ pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem>
             Path::new(&content.source_text(at)).join(path.strip_prefix(at).ok()?).components().collect();
         let more = if kept.len() > 1 { format!(" (and {} more)", kept.len() - 1) } else { String::new() };
         let text = format!(
-            "{name} keeps its own version of {}{more}: both it and you have changed that. Its version is {}",
-            source.display(),
-            point.join(path).display()
+            "{name} keeps its own version of {}{more}: both it and you have changed that",
+            source.display()
         );
+        let replace = match content.arrival.is_file() && !content.read_only {
+            true => format!("run `thermidor apply home.yaml --overwrite {name}`"),
+            false => format!("copy it in with `thermidor cp` and run `thermidor restart {name}`"),
+        };
         let hint = format!(
-            "to go on with it, copy it over yours and run `thermidor apply home.yaml`; to use yours, copy it in with \
-             `thermidor cp` and run `thermidor restart {name}`"
+            "to go on with it, fetch it over yours with `thermidor cp {name}:PATH FILE` and run `thermidor apply \
+             home.yaml`; to use yours, {replace}"
         );
         Some(Problem::new(ProblemCode::FilesKept, text).about(name).advise(". ", hint).without_command())
     };

@@ -14,7 +14,8 @@ use thermidor_api::CommandError;
 use thermidor_api::command_stream::{CommandOrder, CommandPlace, STREAM_MESSAGE_MAX, StreamMessage};
 use thermidor_host::slowness;
 use thermidor_model::state::Phase;
-use thermidor_model::{Feature, NodeId, State};
+use thermidor_model::telemetry::Readiness;
+use thermidor_model::{Feature, NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
@@ -23,6 +24,8 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 /// How long a command waits for its start, and how often it asks.
 const START_MAX: Duration = Duration::from_secs(300);
 const START_EVERY: Duration = Duration::from_millis(200);
+/// Until then a radiator may still report a failure that the last `apply` has corrected.
+const STALE_MAX: Duration = Duration::from_secs(5);
 
 type ToCaller = SplitSink<Framed<UnixStream, LengthDelimitedCodec>, Bytes>;
 type FromCaller = SplitStream<Framed<UnixStream, LengthDelimitedCodec>>;
@@ -122,7 +125,12 @@ async fn open<'a>(
                 reason.unwrap_or_else(|| "the home has no leader".into())
             }
         };
-        if began.elapsed() >= START_MAX {
+        let cause = match began.elapsed() >= slowness::stretched(STALE_MAX) {
+            true => why_unprepared(leader, &state, service).await,
+            false => None,
+        };
+        if cause.is_some() || began.elapsed() >= START_MAX {
+            let why = cause.unwrap_or(why);
             bail!(
                 CommandError::new(format!("the command has not started: {why}"))
                     .with_hint(format!("see `thermidor explain {service}`"))
@@ -131,6 +139,18 @@ async fn open<'a>(
         tell(caller, &StreamMessage::Waits(why)).await?;
         sleep(START_EVERY).await;
     }
+}
+
+/// Why the app's containers can't be created, if that has failed on every radiator that has its data.
+async fn why_unprepared(leader: &Leader, state: &State, app: &ServiceName) -> Option<String> {
+    let (view, mut cause) = (leader.ask_view().await?, None);
+    let holders = state.members_with_data(app);
+    let reports = view.reports.iter().filter(|(node, _)| holders.is_empty() || holders.contains(*node));
+    for readiness in reports.filter_map(|(_, report)| report.images.get(app)) {
+        let Readiness::Failed(why) = readiness else { return None };
+        cause = Some(why.clone());
+    }
+    cause
 }
 
 struct RemoteSession<'a> {
