@@ -12,7 +12,7 @@ impl HomeSpec {
     pub fn context_hashes(&self) -> BTreeSet<(ServiceName, String)> {
         let mut all = BTreeSet::new();
         for (name, service) in &self.services {
-            let of_parts = service.app.iter().flat_map(|app| app.parts.values()).map(|part| &part.build);
+            let of_parts = service.app.iter().flat_map(|app| app.all_parts()).map(|part| &part.build);
             let builds = of_parts.chain([&service.build]).filter_map(|build| build.as_ref()?.hash.as_ref());
             let files = service.app.as_ref().and_then(|app| app.files_hash.as_ref());
             all.extend(builds.chain(files).map(|hash| (name.clone(), hash.clone())));

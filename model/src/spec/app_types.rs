@@ -21,8 +21,8 @@ pub struct AppSpec {
     pub folder: String,
     /// Those of its active profiles.
     pub parts: BTreeMap<PartName, PartSpec>,
-    /// The services of inactive profiles that `thermidor run` can use. They add nothing to the app's networks, contents,
-    /// builds or secrets, and depend on each other only to complete, without a circle.
+    /// The services of inactive profiles that `thermidor run` can use. They add nothing to the app's networks or
+    /// secrets, and depend on each other only to complete, without a circle.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub on_demand: BTreeMap<PartName, PartSpec>,
     /// Those that a part uses, `default` included.
@@ -354,6 +354,11 @@ impl AppSpec {
     /// Also one of an inactive profile.
     pub fn any_part(&self, name: &str) -> Option<&PartSpec> {
         self.parts.get(name).or(self.on_demand.get(name))
+    }
+
+    /// Also those of inactive profiles.
+    pub fn all_parts(&self) -> impl Iterator<Item = &PartSpec> {
+        self.parts.values().chain(self.on_demand.values())
     }
 
     /// The active part that runs the same image as this one.

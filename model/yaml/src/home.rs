@@ -36,6 +36,17 @@ pub fn parse_with_variables(
     env: &BTreeMap<String, String>,
     files: ReadFile<'_>,
 ) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
+    parse_for_home(content, file_name, env, files, None)
+}
+
+/// The same for a home that has the `declared` services. Without them, no port of another LAN address is published.
+pub fn parse_for_home(
+    content: &str,
+    file_name: &str,
+    env: &BTreeMap<String, String>,
+    files: ReadFile<'_>,
+    declared: Option<&BTreeMap<ServiceName, thermidor_model::spec::ServiceSpec>>,
+) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
     let mut findings = Findings::default();
     let spec = yaml_tree::parse(content, &mut findings).and_then(|mut root| {
         if is_compose_file(&root) {
@@ -46,7 +57,7 @@ pub fn parse_with_variables(
         }
         interpolate::interpolate(&mut root, env, &mut findings);
         findings.variables.end(thermidor_model::spec::used_variables::OF_HOME);
-        read(&root, &SpecInputs { env, files }, &mut findings)
+        read(&root, &SpecInputs { env, files, declared }, &mut findings)
     });
     let variables = std::mem::take(&mut findings.variables.all);
     match spec {
@@ -110,7 +121,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
             Some((name?, draft?))
         })
         .collect();
-    let home_facts = app::HomeFacts { inputs: outside, radiators: count, ip: address.map(|a| a.ip) };
+    let home_facts = app::HomeFacts { inputs: outside, radiators: count, address };
     let apps = section(&mut fields, "apps", findings);
     app::add_all(&apps, &home_facts, &mut services, &mut volumes, findings);
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify::read(k, n, findings));

@@ -56,7 +56,7 @@ mod yaml_tree;
 
 pub use addition::{Addition, Entry, adds_only, extended};
 pub use app::as_data::{VariableError, compose_as_json, with_variables};
-pub use app::differences::differences_from_compose;
+pub use app::differences::{differences_from_compose, relies_on_its_machine};
 pub use app::entry::SOCKET_CONSENT;
 pub use app::load::USUAL_NAMES as COMPOSE_FILE_NAMES;
 pub use app::project::HOME_FOLDER_VARIABLE;
@@ -68,7 +68,7 @@ pub use diff::{Change, Difference, Kind, difference};
 pub use emptied_variables::FormerDeclaration;
 pub use env_file::{EnvFileError, parse_env_file};
 pub use files::{FileError, ReadFile, no_files};
-pub use home::{parse, parse_with_variables};
+pub use home::{parse, parse_for_home, parse_with_variables};
 pub use mail::SIEVE_PORT;
 pub use mail::certificate::CERTIFICATE_KEYS;
 pub use mail::relays::relay_address;

@@ -191,13 +191,17 @@ pub struct Proposal {
 impl Proposal {
     /// Checks a text as the content of a file, which may not have it yet, and compares it with the home.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
-        let reader = HomeReader::new(file)?;
+        let mut reader = HomeReader::new(file)?;
+        let state: Result<State, CommandError> = client::ask(paths, request::State);
+        reader.declared = state
+            .as_ref()
+            .ok()
+            .map(|state| state.spec().map(|spec| spec.services.clone()).unwrap_or_default());
         let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
         let sources = reader.sources(&text, &parsed);
         let ParsedHome { mut spec, notices, variables } = parsed;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
         let mut contexts = pack_contexts(file, &mut spec)?;
-        let state: Result<State, CommandError> = client::ask(paths, request::State);
         let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
         let mut state =
             state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
@@ -433,8 +437,11 @@ pub fn pack_contexts(
     let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
     let mut packed = BTreeMap::new();
     let builds = spec.services.iter_mut().flat_map(|(name, service)| {
-        let of_parts =
-            service.app.iter_mut().flat_map(|app| app.parts.values_mut()).map(|part| &mut part.build);
+        let of_parts = service
+            .app
+            .iter_mut()
+            .flat_map(|app| app.parts.values_mut().chain(app.on_demand.values_mut()))
+            .map(|part| &mut part.build);
         of_parts.chain([&mut service.build]).flatten().map(move |build| (name, build))
     });
     for (name, build) in builds {

@@ -12,12 +12,17 @@ use thermidor_app_store::quoted;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{AppSpec, Arrival, HomeSpec, Origin, exact_size_text};
-use thermidor_yaml::{COMPOSE_FILE_NAMES, SOCKET_CONSENT, differences_from_compose, written_keys};
+use thermidor_yaml::{
+    COMPOSE_FILE_NAMES, SOCKET_CONSENT, differences_from_compose, relies_on_its_machine, written_keys,
+};
 
 const HOME_FILE: &str = "home.yaml";
 
 /// What errors call the home.yaml that is made up for a project.
 const ASSUMED_FILE: &str = "(home.yaml)";
+
+const PLACE_LINE: &str =
+    "# place: { only: RADIATOR }  # if it needs the programs or containers of one machine";
 
 #[derive(Debug, Args)]
 pub struct FileCheckArgs {
@@ -75,7 +80,8 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
 /// `compose` is the name of a file in the folder, or empty for the folder's usual files.
 fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), CommandError> {
     let (file, name) = (folder.join(ASSUMED_FILE), app_name(folder));
-    let compose = format!("compose: {}", quoted(&format!("./{compose}").replace('$', "$$")));
+    let from_here: PathBuf = Path::new(".").join(folder).join(compose).components().collect();
+    let compose = compose_line(&format!("./{compose}"));
     let read = |lines: &[String]| {
         let home = "home: any\nradiators: { any: { heats: room, power: 100 } }";
         apply::validate(&file, &format!("{home}\napps:\n  {name}:\n    {compose}\n{}", indented(lines)))
@@ -93,7 +99,8 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         }
     };
     needed.extend(notices.iter().filter_map(|notice| notice.remedy.clone()));
-    apply::pack_contexts(&file, &mut spec)?;
+    // `pull:` may be the way around a context that is too large.
+    let packed = apply::pack_contexts(&file, &mut spec).map(drop);
     let prefix = format!("{name}: ");
     let of_reader = notices.iter().map(|notice| match notice.message.trim_start_matches(&prefix) {
         message if notice.place.file == 0 => message.to_owned(),
@@ -104,11 +111,12 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         ensure_configs_exist(folder, app)?;
         differences.extend(differences_of(&spec, &name, app));
         needed.extend(host_line(app));
+        needed.extend(relies_on_its_machine(app).then(|| PLACE_LINE.to_owned()));
     }
     print_differences(&name, &differences);
-    if needed.len() > lines.len() {
-        print_line(&format!("For its entry in home.yaml, below `compose:`:\n{}", indented(&needed)));
-    }
+    needed.insert(0, compose_line(&from_here.to_string_lossy()));
+    print_line(&format!("For a home.yaml in the current folder:\napps:\n  {name}:\n{}", indented(&needed)));
+    packed?;
     if let Some(error) = refusal {
         return Err(error);
     }
@@ -120,6 +128,10 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         "It was checked alone. Check your home.yaml to see the networks and folders it shares with other apps."
     );
     Ok(())
+}
+
+fn compose_line(path: &str) -> String {
+    format!("compose: {}", quoted(&path.replace('$', "$$")))
 }
 
 fn indented(lines: &[String]) -> String {

@@ -143,7 +143,7 @@ impl ContainerSpecs {
         let app = spec.app.as_deref().context("it is not an app")?;
         let app = &state.spec().map_or_else(|| app.clone(), |home| home.on_shared_networks(app));
         let mut packed = BTreeMap::new();
-        for hash in app.parts.values().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
+        for hash in app.all_parts().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
             packed.insert(hash, self.build_contexts.for_build(state, hash)?);
         }
         let ground = ResolveInputs {

@@ -32,13 +32,14 @@ fn a_folder_a_compose_file_and_a_home_yaml_say_what_will_differ() {
         "this log driver",
         "`size:` changes that",
         "# host: [ ",
+        "apps:\n  films:\n    compose: ",
         "/mnt/films: outside the project",
         "./config: the app writes to a copy",
         "`web: { name: films.lan, part: player, port: 8096 }`",
     ] {
         assert!(said.contains(words), "{words}: {said}");
     }
-    assert_eq!(check(&["films/compose.yaml"], 0), said);
+    assert_eq!(check(&["films/compose.yaml"], 0).replace("./films/compose.yaml", "./films"), said);
     assert!(
         check(&["films", "--with", "host: /mnt/films"], 0)
             .contains("/mnt/films: the app runs only on radiators")
@@ -68,7 +69,8 @@ fn all_lines_that_a_project_needs_are_named_at_once() {
     let compose = "services: { a: { image: a, use_api_socket: true, ports: [ '192.168.0.9:80:80' ] } }";
     fs::write(dir.path().join("compose.yaml"), compose).unwrap();
     let done = thermidor(dir.path(), &["check"]).output().unwrap();
-    let lines = "    docker_socket: root-on-every-radiator\n    ports: { 80: 80 }\n";
+    let lines = "    docker_socket: root-on-every-radiator\n    ports: { 80: 80 }  # not needed";
+    assert!(String::from_utf8_lossy(&done.stdout).contains("# place: { only: "), "{done:?}");
     assert!(
         done.status.code() == Some(1) && String::from_utf8_lossy(&done.stdout).contains(lines),
         "{done:?}"

@@ -1,10 +1,12 @@
 //! What a part runs: `image:`, `build:`, or both.
 
+use super::entry::AppEntry;
 use super::environment::plain_pairs;
 use super::project::ComposeProject;
 use super::values::{child, close, no_effect, pass_over, placed_word, refuse, word};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
+use crate::yaml_tree::Key;
 use thermidor_model::spec::app_paths::{below, resolve};
 use thermidor_model::spec::{BuildSpec, PartSpec};
 
@@ -16,6 +18,7 @@ pub(super) fn read(
     name: &str,
     service: &mut Fields<'_>,
     project: &ComposeProject<'_>,
+    is_pulled: bool,
     spec: &mut PartSpec,
     findings: &mut Findings,
 ) -> Option<String> {
@@ -53,6 +56,10 @@ pub(super) fn read(
         written.contains("://") || written.starts_with("git@") || written.starts_with("github.com/");
     let is_inline = fields.place_of("dockerfile_inline").is_some();
     let can_be_built = !is_remote && (is_inline || project.has_file(&dockerfile));
+    if image.is_some() && is_pulled {
+        spec.image = pulled(image?, findings);
+        return None;
+    }
     if image.is_some() && (!can_be_built || is_built_by_policy == Some(false)) {
         findings.sum_up(place, IMAGE_INSTEAD, name);
         spec.image = pulled(image?, findings);
@@ -96,6 +103,26 @@ pub(super) fn read(
     }
     close(fields, "context dockerfile args target", findings);
     Some(image.map_or_else(|| format!("{}-{name}", project.name), |(image, _)| image))
+}
+
+/// Compose tries the registry before it builds. Only the user knows whether the image there is theirs.
+pub(super) fn propose_pull(entry: &AppEntry, built: &[(&Key, String)], findings: &mut Findings) {
+    let is_local = |image: &str| image.split(['/', ':']).any(|word| matches!(word, "local" | "localhost"));
+    let published = built.iter().filter(|(_, image)| image.contains('/') && !is_local(image));
+    let keys: Vec<&Key> = published.map(|(key, _)| *key).collect();
+    let Some(first) = keys.first().filter(|_| entry.pull.is_empty()) else { return };
+    let names = keys.iter().map(|key| key.text.as_str()).collect::<Vec<_>>().join(", ");
+    let line = format!("pull: [ {names} ]");
+    let message = format!(
+        "{}: built from source, whereas Compose first tries to pull the `image:`: {names}; if that is published, \
+         `{line}` uses it",
+        entry.name
+    );
+    findings.propose(
+        first.place,
+        message,
+        Some(format!("{line}  # only those whose image is in a registry")),
+    );
 }
 
 /// The name of an image, unless a variable that is not set has left a piece of it out.

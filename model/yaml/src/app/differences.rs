@@ -2,9 +2,10 @@
 //! cover the keys that it ignores or changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{
-    AppSpec, Condition, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart,
+    AppSpec, Condition, EnvValue, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +19,8 @@ enum Deviation {
     HostPath,
     Device,
     HostNetwork,
+    HostProgram,
+    FixedHost,
     EngineSocket,
     Updater,
     Logging,
@@ -56,10 +59,19 @@ impl Deviation {
             }
             Self::Device => "the app runs only on radiators that have this device",
             Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
+            Self::HostProgram => {
+                "may connect to a program on its own machine. If that is not part of the home, keep the app there with \
+                 `place: { only: RADIATOR }`"
+            }
+            Self::FixedHost => {
+                "`extra_hosts` has a private address. If that is your old server's, and what it served moves into the \
+                 home, make it the home's `address:` or replace it with that"
+            }
             Self::EngineSocket => {
                 "sees only the containers of its present radiator, and those that it creates do not move with it. Parts \
                  have Compose's project and service labels, and their `container_name` unless another container has it. \
-                 Otherwise they are named thermidor.HOME.APP.PART"
+                 Otherwise they are named thermidor.HOME.APP.PART. Docker shows no port bindings for them. \
+                 `place: { only: RADIATOR }` keeps the app with one engine"
             }
             Self::Updater => {
                 "Watchtower skips the home's containers. `thermidor update APP` does its job, and rolls back if the \
@@ -102,6 +114,29 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
         .collect()
 }
 
+/// Whether it seems to use a program of its machine, which would not move with it.
+pub fn relies_on_its_machine(app: &AppSpec) -> bool {
+    let has_socket = |part: &PartSpec| part.mounts.iter().any(|it| it.source == MountSource::EngineSocket);
+    app.parts.values().any(|part| calls_its_machine(part) || has_socket(part))
+}
+
+fn calls_its_machine(part: &PartSpec) -> bool {
+    let values = part.environment.values().filter_map(|value| match value {
+        EnvValue::Plain(text) => Some(text),
+        EnvValue::Secret(_) => None,
+    });
+    let names = match part.network {
+        PartNetwork::Host => ["localhost", "127.0.0.1", "[::1]"],
+        _ => ["host.docker.internal", "host-gateway", "172.17.0.1"],
+    };
+    let mut texts = values.chain(part.command.iter().flatten()).chain(&part.options.extra_hosts);
+    texts.any(|text| names.iter().any(|name| text.contains(*name)))
+}
+
+fn has_private_address(extra_host: &str) -> bool {
+    extra_host.split_once(':').is_some_and(|(_, ip)| ip.parse::<Ipv4Addr>().is_ok_and(|ip| ip.is_private()))
+}
+
 fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
     app.contents.iter().filter_map(|(at, content)| {
         let kind = match content.origin {
@@ -123,6 +158,8 @@ fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
         (Deviation::Updater, image.any(|word| word == "watchtower")),
         (Deviation::Logging, part.options.logging.is_some()),
         (Deviation::HostNetwork, part.network == PartNetwork::Host),
+        (Deviation::HostProgram, calls_its_machine(part)),
+        (Deviation::FixedHost, part.options.extra_hosts.iter().any(|line| has_private_address(line))),
         (Deviation::Job, part.restart == Restart::No),
         (Deviation::RestartPolicy, part.restart == Restart::OnFailure),
     ];

@@ -19,6 +19,10 @@ pub(super) struct AppEntry {
     /// `compose:`
     pub files: Vec<(String, Place)>,
     pub profiles: Vec<(String, Place)>,
+    /// Inactive services that may add builds and files to the app.
+    pub on_demand: Vec<(String, Place)>,
+    /// Services whose `image:` wins over their `build:`.
+    pub pull: Vec<(String, Place)>,
     /// Instead of `.env`.
     pub env_files: Vec<(String, Place)>,
     /// `environment:`
@@ -61,6 +65,8 @@ impl AppEntry {
             place: fields.place,
             files: files.map_or_else(Vec::new, |node| file_list(node, &fields.at("compose"), findings)),
             profiles: placed_words(fields, "profiles", findings),
+            on_demand: placed_words(fields, "on_demand", findings),
+            pull: placed_words(fields, "pull", findings),
             env_files: placed_words(fields, "env_file", findings),
             variables: variables(fields, findings),
             shared: host.iter().filter(|given| given.is_shared).map(|given| given.path.clone()).collect(),

@@ -10,6 +10,7 @@ mod contents;
 pub(crate) mod differences;
 pub(crate) mod entry;
 mod environment;
+mod lan;
 pub(crate) mod load;
 mod merge;
 mod mount_lines;
@@ -43,9 +44,8 @@ use networks::NetworkName;
 use parts::AppDraft;
 use shared_folders::{FOLDER_KEYS, SharedFolder};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use thermidor_model::backup::BackupMode;
-use thermidor_model::spec::{HeatClass, MountSpec, PortSpec, ServiceSpec, VolumeSpec};
+use thermidor_model::spec::{AddressSpec, HeatClass, MountSpec, PortSpec, ServiceSpec, VolumeSpec};
 use thermidor_model::{ServiceName, VolumeName};
 
 /// Default size of an app's volume, bytes. An image takes only what is written to it, but `apply` refuses a size above
@@ -55,6 +55,8 @@ const SIZE_DEFAULT_BYTES: u64 = 25 << 30;
 const KEYS: &[&str] = &[
     "compose",
     "profiles",
+    "on_demand",
+    "pull",
     "env_file",
     "environment",
     "host",
@@ -78,7 +80,7 @@ pub(super) struct HomeFacts<'a> {
     pub inputs: &'a SpecInputs<'a>,
     pub radiators: u32,
     /// The floating address.
-    pub ip: Option<IpAddr>,
+    pub address: Option<AddressSpec>,
 }
 
 /// What the entries of `apps:` know of one another.
@@ -183,7 +185,7 @@ fn read(
     let app = match folders.iter().find(|folder| folder.name.as_str() == key.text) {
         Some(folder) => AppDraft { spec: folder.as_app(), ..AppDraft::default() },
         None if is_folder => AppDraft::default(),
-        None => parts::read(&entry, home.inputs, home.ip, folders, findings).unwrap_or_default(),
+        None => parts::read(&entry, home.inputs, home.address, folders, findings).unwrap_or_default(),
     };
     findings.end_sums(&key.text);
     findings.variables.end(&key.text);

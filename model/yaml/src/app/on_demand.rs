@@ -1,5 +1,6 @@
 //! The services of inactive profiles, for `thermidor run`. They must not change the app or have it refused, so one that has
-//! an error, or needs something that the active parts lack, is left out with a notice.
+//! an error, or needs something that the active parts lack, is left out with a notice. Those that the app's `on_demand:`
+//! names may add their own builds and files.
 
 use super::contents;
 use super::entry::AppEntry;
@@ -11,7 +12,7 @@ use super::variables::refuse_secrets_of_service;
 use crate::diagnostics::Findings;
 use crate::yaml_tree::{Key, Node};
 use std::collections::BTreeMap;
-use thermidor_model::spec::app_paths::{below, clean};
+use thermidor_model::spec::app_paths::{below, clean, overlap};
 use thermidor_model::spec::{AppSpec, Condition, Content, EnvValue, MountSource, Origin, PartName, PartSpec};
 
 const LEFT_OUT: &str = "`thermidor run` can't use these services until their profile is active: %";
@@ -24,7 +25,11 @@ enum NotRunnable {
     Needs(String),
     #[error("it depends on another inactive service")]
     Dependency,
+    #[error("it has its own build or files")]
+    NotListed,
 }
+
+type OwnContents = BTreeMap<String, Content>;
 
 pub(super) struct ActiveApp<'a, 'p> {
     pub spec: &'a AppSpec,
@@ -35,21 +40,23 @@ pub(super) struct ActiveApp<'a, 'p> {
 }
 
 impl ActiveApp<'_, '_> {
-    /// `drafts` are those of the active parts.
+    /// `drafts` are those of the active parts. Also returns what the services add to the app's volume.
     pub fn read_inactive(
         &self,
         services: Vec<(Key, Node)>,
         mut drafts: BTreeMap<PartName, PartDraft>,
         findings: &mut Findings,
-    ) -> BTreeMap<PartName, PartSpec> {
+    ) -> (BTreeMap<PartName, PartSpec>, OwnContents) {
         let mut leave_out = |key: &Key, why: NotRunnable| {
             let profile = &self.names.of_other_profiles[&key.text];
             findings.sum_up(key.place, LEFT_OUT, format!("{} (`profiles: [ {profile} ]`; {why})", key.text));
         };
         let mut waiting: Vec<(Key, PartDraft)> = Vec::new();
+        let (mut added, mut unlisted) = (OwnContents::new(), Vec::<Key>::new());
         for (key, node) in services {
-            match self.read(&key, node, &drafts) {
+            match self.read(&key, node, &drafts, &mut added) {
                 Ok(draft) => waiting.push((key, draft)),
+                Err(NotRunnable::NotListed) => unlisted.push(key),
                 Err(why) => leave_out(&key, why),
             }
         }
@@ -61,7 +68,21 @@ impl ActiveApp<'_, '_> {
         }
         waiting.iter().for_each(|(key, _)| leave_out(key, NotRunnable::Dependency));
         drafts.retain(|name, _| !self.spec.parts.contains_key(name));
-        drafts.into_iter().map(|(name, draft)| (name, draft.spec)).collect()
+        self.propose_listing(&unlisted, findings);
+        (drafts.into_iter().map(|(name, draft)| (name, draft.spec)).collect(), added)
+    }
+
+    fn propose_listing(&self, unlisted: &[Key], findings: &mut Findings) {
+        let Some(first) = unlisted.first() else { return };
+        let listed = self.entry.on_demand.iter().map(|(name, _)| name.as_str());
+        let names: Vec<&str> = listed.chain(unlisted.iter().map(|key| key.text.as_str())).collect();
+        let line = format!("on_demand: [ {} ]", names.join(", "));
+        let message = format!(
+            "{}: `{line}` lets `thermidor run` use these inactive services, which have their own builds or files",
+            self.entry.name
+        );
+        let remedy = format!("{line}  # only those that you want to run");
+        findings.propose(first.place, message, self.entry.on_demand.is_empty().then_some(remedy));
     }
 
     fn has_dependencies(&self, part: &PartSpec, usable: &BTreeMap<PartName, PartDraft>) -> bool {
@@ -76,10 +97,12 @@ impl ActiveApp<'_, '_> {
         key: &Key,
         mut node: Node,
         active: &BTreeMap<PartName, PartDraft>,
+        added: &mut OwnContents,
     ) -> Result<PartDraft, NotRunnable> {
         let (mut findings, mut networks) = (Findings::default(), BTreeMap::new());
         refuse_secrets_of_service(&mut node, &mut findings);
-        let draft = part::read(key, &node, self.project, self.names, &mut networks, &mut findings);
+        let draft =
+            part::read(key, &node, self.entry, self.project, self.names, &mut networks, &mut findings);
         let mut alone = BTreeMap::from([(key.text.clone(), draft.ok_or(NotRunnable::Invalid)?)]);
         let contents = contents::place(&mut alone, self.entry, self.project, self.folders, &mut findings);
         // It need not mount all that `host:` names.
@@ -97,9 +120,7 @@ impl ActiveApp<'_, '_> {
             (part.image, part.build) = (None, builder.spec.build.clone());
             part.build_target.clone_from(&builder.spec.build_target);
         }
-        if part.build.is_some() && self.spec.part_with_image_of(part).is_none() {
-            return Err(NotRunnable::Needs("its `build:`".into()));
-        }
+        let has_own_build = part.build.is_some() && self.spec.part_with_image_of(part).is_none();
         for value in part.environment.values() {
             if let EnvValue::Secret(name) = value
                 && self.spec.secrets().all(|used| used != name)
@@ -107,8 +128,12 @@ impl ActiveApp<'_, '_> {
                 return Err(NotRunnable::Needs(format!("`secret:{}`", name.0)));
             }
         }
+        let mut own = OwnContents::new();
         for mount in &mut part.mounts {
             match &mut mount.source {
+                MountSource::Volume { at, .. } if self.is_apart(at, &contents[at.as_str()], added) => {
+                    own.insert(at.clone(), contents[at.as_str()].clone());
+                }
                 MountSource::Volume { at, .. } => *at = self.place_of(at, &contents[at.as_str()])?,
                 MountSource::Shared { folder, .. } if !self.spec.shared_folders().contains(&*folder) => {
                     return Err(NotRunnable::Needs(format!("the shared folder {folder}")));
@@ -116,7 +141,28 @@ impl ActiveApp<'_, '_> {
                 _ => {}
             }
         }
+        if (has_own_build || !own.is_empty())
+            && self.entry.on_demand.iter().all(|(name, _)| *name != key.text)
+        {
+            return Err(NotRunnable::NotListed);
+        }
+        for (at, mut content) in own {
+            content.read_only &= added.get(&at).is_none_or(|earlier| earlier.read_only);
+            added.insert(at, content);
+        }
         Ok(draft)
+    }
+
+    /// Whether it is a path that neither contains nor lies in one that the app has, so that adding it moves no data.
+    fn is_apart(&self, at: &str, content: &Content, added: &OwnContents) -> bool {
+        let Origin::Path(path) = &content.origin else { return false };
+        let path = self.project.whole(path);
+        let mut others =
+            self.spec.contents.iter().chain(added.iter().filter(|(place, _)| place.as_str() != at));
+        !others.any(|(place, other)| {
+            overlap(place, at)
+                || matches!(&other.origin, Origin::Path(other) if overlap(&self.project.whole(other), &path))
+        })
     }
 
     /// Where the app's volume has what the service alone would keep `at` this place.

@@ -1,6 +1,7 @@
 //! One service of a Compose file. Every key is read, has no effect for a reason that is said, or is refused.
 
 use super::command_line::command;
+use super::entry::AppEntry;
 use super::environment::{self, plain_pairs};
 use super::mounts::{self, MountDraft};
 use super::part_names::PartNames;
@@ -64,6 +65,7 @@ pub(super) struct PartDraft {
 pub(super) fn read(
     key: &Key,
     node: &Node,
+    entry: &AppEntry,
     project: &ComposeProject<'_>,
     names: &PartNames,
     networks: &mut BTreeMap<String, AppNetwork>,
@@ -83,7 +85,8 @@ pub(super) fn read(
         options: options::read(&mut fields, project, findings),
         ..PartSpec::default()
     };
-    let built_as = build::read(&key.text, &mut fields, project, &mut spec, findings);
+    let is_pulled = entry.pull.iter().any(|(name, _)| *name == key.text);
+    let built_as = build::read(&key.text, &mut fields, project, is_pulled, &mut spec, findings);
     deployment(&mut fields, &mut spec, findings);
     spec.network =
         networks::read(&key.text, &mut fields, project, names, &mut spec.options, networks, findings);

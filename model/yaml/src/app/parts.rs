@@ -1,23 +1,23 @@
 //! A whole project: its parts, and what ties them together.
 
 use super::entry::AppEntry;
+use super::lan::HomeLan;
 use super::networks::{NetworkName, name_of};
 use super::part::{self, PartDraft};
 use super::part_names::PartNames;
 use super::project::ComposeProject;
 use super::shared_folders::SharedFolder;
-use super::tree::{entries, entries_mut};
+use super::tree::{entries, entries_mut, get};
 use super::values::{child, close, refuse};
 use super::variables::{refuse_secrets, refuse_secrets_of_service};
-use super::{contents, load, on_demand, ports};
+use super::{build, contents, load, on_demand, ports};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::service::SpecInputs;
 use crate::yaml_tree::Node;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use thermidor_model::spec::app_paths::resolve;
-use thermidor_model::spec::{AppPort, AppSpec, PartName, PartNetwork};
+use thermidor_model::spec::{AddressSpec, AppPort, AppSpec, PartName, PartNetwork};
 
 #[derive(Default)]
 pub(super) struct AppDraft {
@@ -32,7 +32,7 @@ pub(super) struct AppDraft {
 pub(super) fn read(
     entry: &AppEntry,
     inputs: &SpecInputs<'_>,
-    home_ip: Option<IpAddr>,
+    address: Option<AddressSpec>,
     folders: &[SharedFolder],
     findings: &mut Findings,
 ) -> Option<AppDraft> {
@@ -49,17 +49,22 @@ pub(super) fn read(
 
     let mut networks = BTreeMap::new();
     let mut drafts: BTreeMap<PartName, PartDraft> = BTreeMap::new();
+    let mut built = Vec::new();
     for (key, node) in services {
-        let draft = part::read(key, node, &project, &names, &mut networks, findings);
+        let draft = part::read(key, node, entry, &project, &names, &mut networks, findings);
+        let image = draft.as_ref().and_then(|draft| draft.built_as.clone());
+        built.extend(image.filter(|_| get(node, "pull_policy").is_none()).map(|image| (key, image)));
         drafts.extend(draft.map(|draft| (key.text.clone(), draft)));
     }
+    build::propose_pull(entry, &built, findings);
     share_builds(&mut drafts);
     let contents = contents::place(&mut drafts, entry, &project, folders, findings);
     let order = start_order(&drafts, findings);
     for name in &order {
         contents::inherit_mounts(name, &mut drafts);
     }
-    let ports = ports::publish(&mut drafts, &networks, entry, home_ip, findings);
+    let lan = HomeLan { address, declared: inputs.declared };
+    let ports = ports::publish(&mut drafts, &networks, entry, lan, findings);
     let links: Vec<(PartName, String)> = drafts.values().flat_map(|draft| draft.links.clone()).collect();
     let mut spec = AppSpec {
         project: project.name.clone(),
@@ -78,10 +83,31 @@ pub(super) fn read(
     add_link_names(&mut spec, links);
     let inactive = names.admit_inactive();
     let active = on_demand::ActiveApp { spec: &spec, project: &project, entry, names: &names, folders };
-    spec.on_demand = active.read_inactive(inactive, drafts, findings);
+    let (on_demand, own_contents) = active.read_inactive(inactive, drafts, findings);
+    spec.on_demand = on_demand;
+    spec.contents.extend(own_contents);
+    lan.warn_of_subnets(&spec, entry.place, findings);
+    refuse_unknown_parts(&spec, &names, entry, findings);
     say_what_is_not_used(&project, entry, findings);
     let networks = spec.networks.keys().map(|key| name_of(key, &project)).collect();
     Some(AppDraft { stop_grace_s: stop_grace_s(&spec, &order), spec, ports, networks })
+}
+
+fn refuse_unknown_parts(spec: &AppSpec, names: &PartNames, entry: &AppEntry, findings: &mut Findings) {
+    for (name, place) in entry.pull.iter().chain(&entry.on_demand) {
+        if spec.any_part(name).is_none() && !names.of_other_profiles.contains_key(name) {
+            findings
+                .error(*place, format!("{} has no service `{name}`", entry.name))
+                .help("list services by their names in the Compose file");
+        }
+    }
+    for (name, place) in &entry.pull {
+        if spec.any_part(name).is_some_and(|part| part.build.is_some()) {
+            findings.error(*place, format!("`{name}` has no image to pull")).help(
+                "it needs an `image:`, and every service that builds this image must be under `pull:` too",
+            );
+        }
+    }
 }
 
 fn refuse_misplaced_secrets(root: &mut Node, findings: &mut Findings) {

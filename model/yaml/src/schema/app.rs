@@ -43,6 +43,10 @@ pub(super) struct App {
     compose: TextOr<Vec<String>>,
     /// The active profiles. Default: `COMPOSE_PROFILES` of the project's `.env`.
     profiles: Option<TextOr<Vec<String>>>,
+    /// Services of inactive profiles whose own builds and files are added to the app, for `thermidor run`.
+    on_demand: Option<TextOr<Vec<String>>>,
+    /// Services with both `image` and `build` whose image is pulled instead of built.
+    pull: Option<TextOr<Vec<String>>>,
     /// Files with the project's variables, instead of its `.env`; relative to this file.
     env_file: Option<TextOr<Vec<String>>>,
     /// Variables for the Compose files, which win over all others. `secret:NAME` uses a sealed secret.

@@ -4,6 +4,7 @@ use super::apps::{app, app_with, read, service};
 use std::collections::BTreeMap;
 use thermidor_model::app_start::{PartReport, PartState};
 use thermidor_model::spec::{Arrival, HomeSpec, MountSource, SealedValues};
+use thermidor_yaml::{differences_from_compose, no_files, parse_for_home};
 
 fn home(compose: &str) -> HomeSpec {
     read("apps: { wiki: ./wiki }", &[("wiki/compose.yaml", compose)]).unwrap().0
@@ -99,4 +100,57 @@ fn an_external_volume_stays_on_its_nas_unless_the_app_has_data_for_it() {
         &BTreeMap::from([("volumes/films".to_owned(), Arrival::Empty)]),
     );
     assert_eq!(with_data, written);
+}
+
+#[test]
+fn ports_of_a_lan_address_are_published_unless_the_app_has_kept_them_closed() {
+    let compose =
+        service("ports: [ '192.168.1.9:81:80', '127.0.0.1:82:82', '100.64.0.1:83:83', '172.17.0.1:84:84' ]");
+    let text = "home: a\naddress: 192.168.1.50/24\nradiators: { a: { heats: room, power: 9 } }\napps: { wiki: ./wiki }";
+    let files = |path: &str| if path == "wiki/compose.yaml" { Ok(compose.clone()) } else { no_files(path) };
+    let after = |old: Option<&HomeSpec>| {
+        let declared = old.map(|old| old.services.clone()).unwrap_or_default();
+        parse_for_home(text, "home.yaml", &BTreeMap::new(), &files, Some(&declared)).unwrap().0
+    };
+    let new = after(None);
+    assert_eq!(Vec::from_iter(new.services["wiki"].ports.iter().map(|port| port.published)), [81]);
+    assert_eq!(after(Some(&new)), new);
+    assert!(after(Some(&home(&compose))).services["wiki"].ports.is_empty());
+}
+
+#[test]
+fn the_proposed_line_pulls_an_image_that_can_be_built() {
+    let files = [
+        ("wiki/compose.yaml", "services: { a: { image: maker/wiki, build: . } }"),
+        ("wiki/Dockerfile", "FROM x"),
+    ];
+    let (built, said) = app_with("", &files);
+    assert!(built.parts["a"].build.is_some() && said.contains("`pull: [ a ]`"), "{said}");
+    let (pulled, _) = app_with("pull: [ a ]", &files);
+    assert!(pulled.parts["a"].build.is_none());
+    assert_eq!(pulled.parts["a"].image.as_deref(), Some("maker/wiki"));
+    assert!(read("apps: { wiki: { compose: ./wiki, pull: b } }", &files).is_err());
+}
+
+#[test]
+fn the_proposed_line_adds_the_build_and_files_of_an_inactive_part() {
+    let compose =
+        service("") + "  setup: { build: ./setup, profiles: [ setup ], volumes: [ './roles:/roles:ro' ] }\n";
+    let (without, said) = app(&compose);
+    assert!(without.on_demand.is_empty() && without.contents.is_empty());
+    assert!(said.contains("`on_demand: [ setup ]`"), "{said}");
+    let (with, _) = app_with("on_demand: [ setup ]", &[("wiki/compose.yaml", &compose)]);
+    assert!(with.on_demand["setup"].build.is_some() && with.contents["folder/roles"].read_only);
+    assert_eq!(with.parts, without.parts);
+}
+
+#[test]
+fn ties_to_the_old_server_are_named() {
+    let compose = service("extra_hosts: [ 'auth:192.168.1.9', 'db:host-gateway' ]")
+        + "networks: { default: { ipam: { config: [ { subnet: 192.168.0.0/16 } ] } } }";
+    let (wiki, said) = app(&compose);
+    assert!(said.contains("overlap the LAN"), "{said}");
+    assert!(!app(&compose.replace("/16", "/24")).1.contains("overlap"));
+    let all = differences_from_compose(&wiki).join("\n");
+    assert!(all.contains("`extra_hosts`") && all.contains("`place: "), "{all}");
 }

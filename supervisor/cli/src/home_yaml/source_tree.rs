@@ -68,7 +68,7 @@ impl<'a> SourceTree<'a> {
                 }
                 bytes
             };
-            let of_parts = service.app.iter().flat_map(|app| app.parts.values()).map(|part| &part.build);
+            let of_parts = service.app.iter().flat_map(|app| app.all_parts()).map(|part| &part.build);
             for build in of_parts.chain([&service.build]).flatten() {
                 let Some(tar) = build.hash.as_ref().and_then(|hash| packed(hash, "a build context")) else {
                     continue;
