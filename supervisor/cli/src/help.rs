@@ -64,7 +64,8 @@ fn summary(command: &Command) -> String {
 }
 
 fn with_examples(command: Command, path: &str) -> Command {
-    let is_meant = |line: &&str| format!("{line} ").starts_with(&format!("{path} "));
+    let is_meant =
+        |line: &&str| line.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
     let shown = if command.has_subcommands() { GROUP_EXAMPLES } else { usize::MAX };
     let examples: String =
         EXAMPLES.lines().filter(is_meant).take(shown).map(|line| format!("\n  {line}")).collect();
@@ -77,7 +78,9 @@ fn with_examples(command: Command, path: &str) -> Command {
 
 /// Reads the program's arguments. It ends the program for the help and for wrong usage, as clap does.
 pub fn read_arguments() -> Result<Cli, CommandError> {
-    let parsed = command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
+    // Each volume's process starts here too, so the help is put together only if it may be shown.
+    let matches = Cli::command().try_get_matches().or_else(|_| command().try_get_matches());
+    let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
     parsed.map_err(|error| {
         let first = std::env::args_os().skip(1).find(|word| command().find_subcommand(word).is_some());
         match error.get(ContextKind::InvalidSubcommand) {
