@@ -15,6 +15,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::mem::MaybeUninit;
+use std::num::NonZeroU64;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,9 @@ const STEP: &str = "step";
 
 /// An upload that has been idle for so long has lost its command.
 const ABANDONED: Duration = Duration::from_secs(900);
+
+/// So many files are requested from the disk at once. A large folder is not in the page cache.
+const READ_AHEAD_FILES: usize = 64;
 
 pub fn answer(root: &OpenFolder, order: LiveOrder, bytes: &[u8]) -> anyhow::Result<LiveAnswer> {
     Ok(match order {
@@ -56,7 +60,7 @@ pub fn answer(root: &OpenFolder, order: LiveOrder, bytes: &[u8]) -> anyhow::Resu
         LiveOrder::Read(pieces) => {
             let total = pieces.iter().fold(0, |sum, piece| piece.length.saturating_add(sum));
             ensure!(total <= BYTES_MAX, "{total} bytes are too many for one answer");
-            LiveAnswer::Pieces(pieces.iter().map(|piece| read(root, piece)).collect::<io::Result<_>>()?)
+            LiveAnswer::Pieces(read_all(root, &pieces)?)
         }
         LiveOrder::Stage { upload, step, pieces } => {
             let staging = staging(root, upload, step.saturating_sub(1))?;
@@ -147,7 +151,19 @@ fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveAnswer> {
     Ok(LiveAnswer::Listed { entries, next: None })
 }
 
-fn read(root: &OpenFolder, piece: &WantedPiece) -> io::Result<Option<SharedBytes>> {
+fn read_all(root: &OpenFolder, pieces: &[WantedPiece]) -> io::Result<Vec<Option<SharedBytes>>> {
+    let mut all = Vec::new();
+    for some in pieces.chunks(READ_AHEAD_FILES) {
+        let files: Vec<_> = some.iter().map(|piece| open_ahead(root, piece)).collect::<io::Result<_>>()?;
+        for (file, piece) in files.iter().zip(some) {
+            all.push(file.as_ref().map_or(Ok(None), |file| read(file, piece))?);
+        }
+    }
+    Ok(all)
+}
+
+/// Opens a piece's file unless it was replaced, and lets the kernel begin to read.
+fn open_ahead(root: &OpenFolder, piece: &WantedPiece) -> io::Result<Option<File>> {
     let held = match root.hold(piece.path.as_path()) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
         held => held?,
@@ -156,7 +172,12 @@ fn read(root: &OpenFolder, piece: &WantedPiece) -> io::Result<Option<SharedBytes
         return Ok(None);
     }
     let file = open_file(&held)?;
-    let bytes = read_piece(&file, piece.offset, piece.length)?;
+    rustix::fs::fadvise(&file, piece.offset, NonZeroU64::new(piece.length), rustix::fs::Advice::WillNeed)?;
+    Ok(Some(file))
+}
+
+fn read(file: &File, piece: &WantedPiece) -> io::Result<Option<SharedBytes>> {
+    let bytes = read_piece(file, piece.offset, piece.length)?;
     let is_whole = bytes.len() as u64 == piece.length && modified(&file.metadata()?) == piece.modified;
     Ok(is_whole.then(|| bytes.into()))
 }
