@@ -1,5 +1,5 @@
 # The home's mail server: Debian's Postfix and Dovecot under one small supervisor.
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 
 # Fixed numbers: the volume's files must belong to the same users on every radiator. Rspamd's package wants its user
 # to count as the system's.
@@ -15,11 +15,11 @@ RUN groupadd -g 5000 vmail && useradd -u 5000 -g 5000 -d /srv/mail -M -s /usr/sb
  && printf 'LAST_SYSTEM_%s=5999\n' UID GID >>/etc/adduser.conf
 
 # A half-built layer is thrown away, so dpkg need not wait for the disk. The base image is published less often
-# than its packages, such as the C library, are mended.
+# than its packages, such as the C library, are mended. dpkg would ask whether to keep the adduser.conf from above.
 RUN apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get upgrade -y -o Dpkg::Options::=--force-unsafe-io \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
-      postfix postfix-pcre libsasl2-modules ca-certificates openssl socat \
+      -o Dpkg::Options::=--force-confold postfix postfix-pcre libsasl2-modules ca-certificates openssl socat \
       dovecot-core dovecot-imapd dovecot-lmtpd dovecot-sieve dovecot-managesieved \
       rspamd redis-server radicale age \
  && rm -rf /var/lib/apt/lists/* /var/spool/postfix/* /etc/dovecot/private /etc/ssl/private/*

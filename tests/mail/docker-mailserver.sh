@@ -26,41 +26,50 @@ END
 postconf -F '*/*/chroot = n'
 
 cat >/etc/dovecot/dovecot.conf <<'END'
+dovecot_config_version = 2.4.1
+dovecot_storage_version = 2.4.1
 protocols = imap lmtp
 listen = *
 log_path = /dev/stderr
-ssl_cert = </etc/dovecot/tls.crt
-ssl_key = </etc/dovecot/tls.key
-mail_location = maildir:/srv/mail/boxes/%n
+ssl_server_cert_file = /etc/dovecot/tls.crt
+ssl_server_key_file = /etc/dovecot/tls.key
+auth_username_format = %{user | username}
+mail_driver = maildir
+mail_path = /srv/mail/boxes/%{user}
+mail_home = /srv/mail/boxes/%{user}/home
+mail_uid = 5000
+mail_gid = 5000
 mailbox_list_index = yes
 maildir_stat_dirs = yes
 mail_plugins = quota
-passdb {
-  driver = passwd-file
-  args = scheme=SHA512-CRYPT username_format=%n /etc/dovecot/passwd
+passdb passwd-file {
+  passwd_file_path = /etc/dovecot/passwd
 }
-userdb {
-  driver = passwd-file
-  args = username_format=%n /etc/dovecot/passwd
-  default_fields = uid=5000 gid=5000 home=/srv/mail/boxes/%n/home
+userdb passwd-file {
+  passwd_file_path = /etc/dovecot/passwd
 }
 protocol lmtp {
-  mail_plugins = $mail_plugins sieve
+  mail_plugins {
+    sieve = yes
+  }
+}
+# As in the image itself, so that a burst for one mailbox is not put off.
+lmtp_user_concurrency_limit = unlimited
+service lmtp {
+  restart_request_count = unlimited
 }
 service quota-status {
   executable = quota-status -p postfix
   client_limit = 1
-  inet_listener {
-    address = 127.0.0.1
+  inet_listener postfix {
+    listen = 127.0.0.1
     port = 65265
   }
 }
-plugin {
-  quota = count:User quota
-  quota_vsizes = yes
-  quota_rule = *:storage=1G
-  quota_status_success = DUNNO
+quota user {
+  quota_storage_size = 1G
 }
+quota_status_success = DUNNO
 END
 dovecot -F &
 exec postfix start-fg

@@ -13,6 +13,7 @@ use thermidor_lab::images::{BuildSource, Image};
 use thermidor_lab::{Lab, Options, home_images};
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::image_context::{Asset, image};
+use thermidor_services::recipe::mail::mail_image;
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
 use thermidor_tests::homes::new_image::upgrade_without_mirror;
 use thermidor_tests::homes::packaged::outdated;
@@ -215,6 +216,16 @@ fn processes_that_are_in_use_take_a_replaced_program_at_night() {
 fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> {
     let old = PathBuf::from(std::env::var_os(RELEASED).context("run `make test TIER=upgrade`")?);
     upgrade_without_mirror("released-image", &old, &[home_images(), vec![released_mail_image()?]].concat())
+}
+
+#[test]
+#[ignore = "needs a released commit: make test TIER=upgrade"]
+fn the_released_and_the_new_mail_image_take_turns_on_one_volume() -> Result<()> {
+    let released = released_mail_image()?;
+    let tags = [released.tag.clone(), mail_image().reference()];
+    let lab = thermidor_tests::lab("two-images", &["salon"], &[home_images(), vec![released]].concat())?;
+    let mut python = lab.radiator("salon")?.command("/usr/bin/python3")?;
+    stdout(python.args(["-c", include_str!("../mail/two_images.py")]).args(tags)).map(drop)
 }
 
 macro_rules! orders {

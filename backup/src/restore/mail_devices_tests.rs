@@ -377,8 +377,11 @@ fn keywords_that_have_no_letter_outlast_a_new_start() {
     stage.rewind(1, now_s());
     // As after a crash before the mark was written.
     assert!(renew_mailboxes(&stage.root(), BOXES.as_ref(), 2, now_s()).unwrap());
-    fs::write(stage.path("put-back"), include_str!("../../../services/mail/features/keywords/put-back"))
-        .unwrap();
+    // The image has Dovecot 2.4, and this machine 2.3.
+    let program = include_str!("../../../services/mail/features/keywords/put-back")
+        .replace(r#""mail_driver=maildir", f"mail_path="#, r#"f"mail_location=maildir:"#)
+        .replace(r#""--no-userdb-lookup", "#, "");
+    fs::write(stage.path("put-back"), program).unwrap();
     let former = "$(find $PWD/volume -name 'dovecot-former*')";
     let said = stage.shell(&format!("{} /usr/bin/python3 put-back {former}", stage.as_owner()));
     assert_eq!(folders.map(flags), before, "{said}");

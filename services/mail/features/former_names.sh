@@ -11,8 +11,8 @@ former_names_configure() {
     reloads Dovecot "$file.crt" "$file.key"
     cat >> "$fresh/dovecot.conf" <<END || return 1
 local_name $name {
-  ssl_cert = <$current/$file.crt
-  ssl_key = <$current/$file.key
+  ssl_server_cert_file = $current/$file.crt
+  ssl_server_key_file = $current/$file.key
 }
 END
   done < "$fresh/former-names"

@@ -45,9 +45,9 @@ people_passwords() {
   for file in "$fresh"/passwd-app-*; do
     [ -e "$file" ] || continue
     cat >> "$fresh/dovecot.conf" <<END || return 1
-passdb {
+passdb ${file##*/} {
   driver = passwd-file
-  args = scheme=SHA512-CRYPT username_format=%Ln $current/${file##*/}
+  passwd_file_path = $current/${file##*/}
 }
 END
   done
@@ -63,9 +63,9 @@ people_masters() {
   cat >> "$fresh/dovecot.conf" <<END
 auth_master_user_separator = *
 protocol imap {
-  passdb {
+  passdb masters {
     driver = passwd-file
-    args = scheme=SHA512-CRYPT $current/passwd-masters
+    passwd_file_path = $current/passwd-masters
     master = yes
     result_success = continue
   }
@@ -75,41 +75,51 @@ END
 
 # A quota is enforced when mail is offered and when a program stores some, never at delivery.
 people_quotas() {
-  local programs=/usr/share/thermidor/features/people
+  local programs=/usr/share/thermidor/features/people percent
   [ -s "$fresh/quotas" ] || return 0
-  # The trash has more room, for programs that delete by copying there.
   awk -F '[ :]' 'NR == FNR { bytes[$1] = $2; next }
-    $1 in bytes { $0 = $0 "userdb_quota_rule=*:bytes=" bytes[$1] " userdb_quota_rule2=Trash:storage=+10%%" } 1' \
+    $1 in bytes { $0 = $0 "userdb_quota_storage_size=" bytes[$1] } 1' \
     "$fresh/quotas" "$fresh/passwd" > "$fresh/limited" && mv "$fresh/limited" "$fresh/passwd" || return 1
   add_to thermidor_quota 'check_policy_service { unix:private/quota, timeout=20s, default_action=DUNNO }'
   echo "quota_time_limit = 1d" >> "$fresh/main.cf" || return 1
   echo "quota unix - n n - 0 spawn user=nobody argv=$programs/quota-policy" >> "$fresh/master.cf" || return 1
-  cat >> "$fresh/dovecot.conf" <<END
-plugin {
-  quota = count:Mailbox
-  quota_vsizes = yes
-  quota_grace = 0
-  quota_status_overquota = FULL
-  quota_warning = storage=100%% quota-warning 100 %n
-  quota_warning2 = storage=95%% quota-warning 95 %n
-  quota_warning3 = storage=80%% quota-warning 80 %n
-}
-protocol imap {
-  mail_plugins = \$mail_plugins quota imap_quota
-}
-protocol lmtp {
-  mail_plugins = \$mail_plugins quota
-  plugin {
-    quota = count:Mailbox:noenforcing
+  # Only the first warning that applies is sent.
+  for percent in 100 95 80; do
+    cat >> "$fresh/dovecot.conf" <<END || return 1
+quota Mailbox {
+  quota_warning at-$percent {
+    quota_storage_percentage = $percent
+    execute quota-warning {
+      args = $percent %{user | username}
+    }
   }
 }
-protocol doveadm {
-  mail_plugins = \$mail_plugins quota
+END
+  done
+  cat >> "$fresh/dovecot.conf" <<END
+mail_plugins {
+  quota = yes
+}
+quota_storage_grace = 0
+quota_status_overquota = FULL
+namespace inbox {
+  # More room, for programs that delete by copying there.
+  mailbox Trash {
+    quota_storage_percentage = 110
+  }
+}
+protocol imap {
+  mail_plugins {
+    imap_quota = yes
+  }
+}
+protocol lmtp {
+  quota_enforce = no
 }
 service quota-status {
-  executable = quota-status -o mail_plugins=quota -p postfix
-  inet_listener {
-    address = 127.0.0.1
+  executable = quota-status -p postfix
+  inet_listener postfix {
+    listen = 127.0.0.1
     port = 20340
   }
 }
@@ -131,7 +141,9 @@ people_submission() {
 people_managesieve() {
   [ -e "$fresh/managesieve" ] || return 0
   cat >> "$fresh/dovecot.conf" <<'END'
-protocols = $protocols sieve
+protocols {
+  sieve = yes
+}
 service managesieve-login {
   chroot =
   inet_listener sieve_proxy {

@@ -19,7 +19,8 @@ const QUEUE: &str = "/usr/share/thermidor/features/relay/queue";
 
 const PASSWORD_NOTICE: &str = "/usr/share/thermidor/features/people/password-notice";
 
-/// It brings its own settings: Dovecot's have no quotas until the container has taken the first one.
+/// It brings its own settings: Dovecot's have no quotas until the container has taken the first one. Dovecot 2.4
+/// ignores `plugin/`, which is for an older image.
 const USED_SPACE: [&str; 12] = [
     "doveadm",
     "-o",

@@ -140,7 +140,10 @@ class Calendars:
                 print(f"calendars: wrong login from {client}", file=sys.stderr)
             raise Refusal(HTTPStatus.UNAUTHORIZED)
         self.furnish(account)
-        environ.pop("HTTP_X_SCRIPT_NAME", None)
+        # If Radicale sees a proxy, it removes the prefix once more: /david/ would become id/.
+        environ = {name: value for name, value in environ.items() if not name.startswith("HTTP_X_")}
+        # MOVE compares its destination with this port, unless Host names one.
+        environ["SERVER_PORT"] = "443"
         environ.update(with_body(read_body(environ)))
         environ.update(REMOTE_USER=account, SCRIPT_NAME=PREFIX, PATH_INFO=environ["PATH_INFO"].removeprefix(PREFIX))
         return self.radicale(environ, start_response)
@@ -215,7 +218,7 @@ def main() -> None:
     folder, ingress = sys.argv[1:]
     os.umask(0o077)
     radicale.log.setup()
-    radicale.log.set_level("warning")
+    radicale.log.set_level("warning", backtrace_on_debug=False)
     server = Server(ingress)
     server.set_app(Calendars(Path(folder)))
     server.serve_forever(poll_interval=3600)

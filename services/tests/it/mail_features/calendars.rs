@@ -54,10 +54,13 @@ async fn an_account_has_its_own_calendar_which_outlasts_a_restart() {
     assert_eq!(ask(ip, MARIE, "PUT", event, &in_chunks).await, "201");
     assert!(ask(ip, "paul:open it", "GET", event, &[]).await.ends_with("403"));
     assert!(ask(ip, "marie:open it", "GET", event, &[]).await.ends_with("401"));
+    let (moved, to) = ("/marie/calendar/2.ics", "Destination: https://example.org/dav/marie/calendar/2.ics");
+    let by_proxy = ["-H", "Host: example.org", "-H", "X-Forwarded-Host: example.org", "-H", to];
+    assert_eq!(ask(ip, MARIE, "MOVE", event, &by_proxy).await, "201");
 
     stage.engine.stop(&name("mail"), PATIENCE).await.unwrap();
     let ip = start(&stage, 2).await;
-    assert!(wait_for(ip, "GET", event, "200").await.contains("SUMMARY:Théâtre"));
+    assert!(wait_for(ip, "GET", moved, "200").await.contains("SUMMARY:Théâtre"));
     config.files.clear();
     write_config(&config_folder(&stage), &config).unwrap();
     wait_for(ip, "GET", event, "000").await;

@@ -1,7 +1,8 @@
 //! Addresses, quotas, filters and passwords of the household.
 
 use crate::engine::mail_fixture::{
-    Sender, arrives, config_folder, header, household, inbox, inbox_at, log, messages_on_disk, paper, serve,
+    Sender, arrives, config_folder, header, household, inbox, inbox_at, log, messages_on_disk, paper,
+    responses, serve,
 };
 use crate::engine::{PATIENCE, TestEngine, name};
 use std::collections::BTreeSet;
@@ -69,6 +70,8 @@ async fn addresses_quotas_and_filters_work_together() {
     let ip = serve(&stage, &MailConfig { files: people().files().unwrap(), ..household(&paper) }).await;
     let mut marie = inbox(ip, &paper, "marie", "tablet").await.unwrap();
     let mut paul = inbox(ip, &paper, "paul*thermidor-import", "master").await.unwrap();
+    let special = responses(&mut marie, r#"LIST (SPECIAL-USE SUBSCRIBED) "" Archive"#).await.concat();
+    assert!(special.contains(r"\Archive"), "{special}");
     // The second is a router that hides outside clients behind its own address.
     for (client, is_admitted) in [([192, 0, 2, 2], true), ([192, 0, 2, 1], false)] {
         let (ingress, from) = (SocketAddr::new(ip, 10993), header(client));
