@@ -49,9 +49,9 @@ have_base() { # suite archive
   [ -e "$2" ] || make_base "$1" "$2"
   docker image inspect "debian:$1-slim" >/dev/null 2>&1 || docker import "$2" "debian:$1-slim"
 }
-have_base bookworm "$cache/base.tar"
+have_base trixie "$cache/base-trixie.tar"
 while [ "$#" -gt 0 ]; do
-  if grep -rqa '^FROM debian:trixie-slim' "$2"; then have_base trixie "$cache/base-trixie.tar"; fi
+  if grep -rqa '^FROM debian:bookworm-slim' "$2"; then have_base bookworm "$cache/base.tar"; fi
   if [ -d "$2" ]; then
     docker build --network=host --force-rm --tag "$1" "$2"
   else

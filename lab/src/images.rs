@@ -20,8 +20,8 @@ use thermidor_services::recipe::web::web_image;
 use thermidor_services::recipe::yacy;
 
 /// The tag of the base image, which Dockerfiles name in `FROM`.
-pub const BASE: &str = "debian:bookworm-slim";
-const BASE_FILE: &str = "base.tar";
+pub const BASE: &str = "debian:trixie-slim";
+const BASE_FILE: &str = "base-trixie.tar";
 /// A seed stays for so long, because labs with different images take turns.
 const SEED_KEPT: Duration = Duration::from_secs(24 * 3600);
 
@@ -150,6 +150,7 @@ fn copy_store(from: &Path, to: &Path, may_refer: bool) -> Result<(), LabError> {
 
 fn digest(images: &[Image]) -> String {
     let mut hash = blake3::Hasher::new();
+    hash.update(BASE.as_bytes());
     for image in images {
         let context = image.context.bytes();
         hash.update(image.tag.as_bytes()).update(&[0]);

@@ -20,7 +20,7 @@ impl Home {
         let files = "for name in sh bash cat cp factor grep head id seq sha256sum sleep tail timeout; do \
                      file=$(command -v $name); echo $file; ldd $file | grep -o \"/[^ ]*\"; done | sort -u";
         let script = format!(
-            "docker run --rm --network none debian:bookworm-slim sh -c 'tar -chP /bin/sh $({files})' | docker import - {SMALL_IMAGE}"
+            "docker run --rm --network none debian:trixie-slim sh -c 'tar -chP /bin/sh $({files})' | docker import - {SMALL_IMAGE}"
         );
         Ok(self.lab.radiator(self.current_radiator())?.run("sh", &["-c", &script]).map(drop)?)
     }

@@ -31,7 +31,7 @@ CMD ["nginx", "-g", "daemon off;"]"#,
         "serversideup/php:8.2-fpm",
         r#"USER www-data
 STOPSIGNAL SIGQUIT
-CMD ["php-fpm8.2", "--nodaemonize", "--force-stderr", "--fpm-config", "/etc/php-fpm.conf"]"#,
+CMD ["php-fpm8.4", "--nodaemonize", "--force-stderr", "--fpm-config", "/etc/php-fpm.conf"]"#,
     ),
     (
         "pihole/pihole:latest",

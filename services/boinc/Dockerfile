@@ -1,5 +1,5 @@
 # Volunteer computing: Debian's BOINC client, which runs only as long as Thermidor renews its lease.
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 
 RUN groupadd -g 5010 volunteer && useradd -u 5010 -g 5010 -d /srv/boinc -M -s /usr/sbin/nologin volunteer
 

@@ -1,5 +1,5 @@
 # The home's web server: Debian's Caddy under one small supervisor.
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 
 # The base image is published less often than its packages, such as the C library, are mended.
 RUN apt-get update \

@@ -1,6 +1,6 @@
 # A STAND-IN for YaCy, for tests where no registry can be reached. It is not YaCy: standin.py lists
 # what it imitates. It comes with the same files of settings and the same password.
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 RUN apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends python3-minimal libpython3-stdlib \
  && rm -rf /var/lib/apt/lists/*

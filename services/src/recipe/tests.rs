@@ -218,7 +218,7 @@ fn a_vault_runs_this_program_without_capabilities() {
         ..plain_service()
     };
     let plan = resolved(&spec).unwrap();
-    assert_eq!(plan.image.reference(), "debian:bookworm-slim");
+    assert_eq!(plan.image.reference(), "debian:trixie-slim");
     assert_eq!(plan.entrypoint.unwrap(), ["/usr/bin/thermidor"]);
     assert_eq!(plan.command.unwrap(), ["vault-process"]);
     let mounts: Vec<_> = plan

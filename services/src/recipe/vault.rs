@@ -9,7 +9,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::{PortSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 
 /// The default image. Only its C library is used.
-pub const IMAGE: &str = "debian:bookworm-slim";
+pub const IMAGE: &str = "debian:trixie-slim";
 /// Mountpoint of the friends' backups.
 pub const DATA: &str = "/srv/vault";
 /// Mountpoint of the daemon's file.

@@ -67,7 +67,7 @@ pub fn radiators_yaml() -> String {
 fn maison_yaml(every: &str) -> String {
     let (radiators, friends) = (radiators_yaml(), FRIENDS.map(|(name, _)| name).join(", "));
     format!(
-        "{radiators}services:\n  {NOTES}:\n    image: debian:bookworm-slim\n    command: [ sleep, infinity ]\n    \
+        "{radiators}services:\n  {NOTES}:\n    image: debian:trixie-slim\n    command: [ sleep, infinity ]\n    \
          volumes: [ \"{NOTES}:/data\" ]\n    stop_grace_period: 1s\n    \
          backup: {{ every: {every}, to: [{friends}], drill: never, retry: {RETRY} }}\nvolumes: {{ {NOTES}: {{ size: 128m }} }}\n"
     )

@@ -37,7 +37,7 @@ pub fn create_homes_with_lender(test: &str, backup: &str, terms: &str, lender: &
     let fill = "test -e /data/it || head -c 2000000 /dev/urandom > /data/it; sync; exec sleep infinity";
     let maison = format!(
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n  notes:\n    \
-         image: debian:bookworm-slim\n    command: [ sh, -c, \"{fill}\" ]\n    volumes: [ \"notes:/data\" ]\n    \
+         image: debian:trixie-slim\n    command: [ sh, -c, \"{fill}\" ]\n    volumes: [ \"notes:/data\" ]\n    \
          stop_grace_period: 1s\n    backup: {{ {backup}, to: [alpes] }}\nvolumes: {{ notes: {{ size: 64m }} }}\n"
     );
     let alpes = format!(

@@ -79,7 +79,7 @@ fn two_homes_become_friends_back_up_to_one_another_and_part() {
     );
     let maison = format!(
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n{}  notes:\n    \
-         image: debian:bookworm-slim\n    command: [ sh, -c, \"{fill}\" ]\n    volumes: [ \"notes:/data\" ]\n    \
+         image: debian:trixie-slim\n    command: [ sh, -c, \"{fill}\" ]\n    volumes: [ \"notes:/data\" ]\n    \
          stop_grace_period: 1s\n    backup: {{ every: 1h, to: [alpes] }}\n\
          volumes: {{ vault: {{ size: 128m }}, notes: {{ size: 64m }} }}\n",
         vault(&home, salon, "").unwrap()

@@ -24,7 +24,7 @@ apps:
 const ENV: &str = "DB_PASSWORD=hunter2-db\n";
 const WIKI: &str = r#"services:
   web:
-    image: debian:bookworm-slim
+    image: debian:trixie-slim
     command: [ sh, -c, "echo ${DB_PASSWORD} >/tmp/started; exec sleep infinity" ]
     stop_grace_period: 5s
     init: true
@@ -37,9 +37,9 @@ volumes: { data: }
 "#;
 /// The engine can't mount the first part's volume and repeats its options; the second part's test prints its password.
 const BROKEN: &str = r#"services:
-  nas: { image: debian:bookworm-slim, command: sleep infinity, volumes: [ "nas:/nas" ] }
+  nas: { image: debian:trixie-slim, command: sleep infinity, volumes: [ "nas:/nas" ] }
   db:
-    image: debian:bookworm-slim
+    image: debian:trixie-slim
     command: sleep infinity
     init: true
     healthcheck: { test: "echo no login with ${NASPW}; false", interval: 1s, retries: 1 }
@@ -116,7 +116,7 @@ fn the_witness_has_no_password(home: &Home) -> Result<()> {
     for (path, _) in files(&home.lab.radiator(WITNESS)?.dir().join("data/raft"))? {
         let text = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
         ensure!(!text.contains(PASSWORD), "{} has a password", path.display());
-        has_declaration |= text.contains("debian:bookworm-slim");
+        has_declaration |= text.contains("debian:trixie-slim");
     }
     ensure!(has_declaration, "the log was not found, or is not plain text");
     let printed = home.run_on(WITNESS, &["home-yaml"])?;

@@ -124,7 +124,7 @@ fn form(home: &mut Home) -> Result<()> {
     let maison = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\nservices:\n  mail:\n    \
                   recipe: mail\n    settings: { domain: maison.example, probe_every: 1h }\n    \
                   volumes: [ \"mail:/srv/mail\" ]\n    backup: { every: 6h, to: [alpes], drill: never }\n  notes:\n    \
-                  image: debian:bookworm-slim\n    command: [ sh, -c, \"echo it > /data/it; exec sleep infinity\" ]\n    \
+                  image: debian:trixie-slim\n    command: [ sh, -c, \"echo it > /data/it; exec sleep infinity\" ]\n    \
                   volumes: [ \"notes:/data\" ]\n    stop_grace_period: 1s\n    \
                   backup: { every: 6h, to: [alpes], drill: never }\n\
                   volumes: { mail: { size: 256m }, notes: { size: 64m } }\n";

@@ -172,7 +172,7 @@ impl Commons {
         let sites = "[ { name: page.lan, port: 8000 }, { name: page.example.org, port: 8000 } ]";
         let page = PAGE
             .replace("{ name: page.lan, port: 8000 }", sites)
-            .replace("thermidor/record:1", "debian:bookworm-slim");
+            .replace("thermidor/record:1", "debian:trixie-slim");
         let yaml = file(home, "home.yaml")?;
         let text = format!(
             "home: maison\naddress: {}/24\nradiators:\n{radiators}services:\n{page}  web:\n    recipe: web\n    \

@@ -78,7 +78,7 @@ fn a_job_gives_a_result_for_each_file_and_says_why_a_task_has_none() -> Result<(
         it.as_ref().is_ok_and(|it| it.path().join("zeros").metadata().is_ok_and(|it| it.len() == 25_000_000))
     });
     ensure!(whole.count() as u64 == line.done);
-    let refused = ["job", "run", "debian:bookworm-slim", "--", "true"];
+    let refused = ["job", "run", "debian:trixie-slim", "--", "true"];
     ensure!(home.expect_refusal_on("salon", &refused)?.contains("the volume of jobs is full"));
     ensure!(home.expect_refusal_on("salon", &["job", "rm", &large])?.contains("has results"));
     home.run_here(&["job", "rm", &large, "--yes"])?;

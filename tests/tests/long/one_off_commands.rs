@@ -17,13 +17,13 @@ const SEAT: &str = "salon";
 /// `web` crashes until it has a key.
 const COMPOSE: &str = r#"services:
   web:
-    image: debian:bookworm-slim
+    image: debian:trixie-slim
     command: sh -c 'test -s /data/key && exec sleep infinity'
     environment: { COLOUR: red }
     volumes: [ "data:/data" ]
     depends_on: { db: { condition: service_healthy } }
   db:
-    image: debian:bookworm-slim
+    image: debian:trixie-slim
     command: sleep infinity
     environment: { PASSWORD: only-for-the-database }
     healthcheck: { test: "true" }

@@ -58,7 +58,7 @@ impl RoutedHome {
         self.home.apply(&format!(
             "home: maison\naddress: {}/24\nrouter: {router}\nradiators:\n{radiators}services:\n  \
              vault: {{ recipe: vault, settings: {{ lend: 32m }}, volumes: [ \"vault:/srv/vault\" ] }}\n  \
-             other:\n    image: debian:bookworm-slim\n    command: [ sleep, infinity ]\n    stop_grace_period: 1s\n    \
+             other:\n    image: debian:trixie-slim\n    command: [ sleep, infinity ]\n    stop_grace_period: 1s\n    \
              ports: [ \"{OTHER}:80\" ]\n    web: {{ name: {site}, port: 80 }}\nvolumes: {{ vault: {{ size: 128m }} }}\n",
             self.home.lab.floating()
         ))

@@ -31,7 +31,7 @@ fn a_spread_backup_outlasts_absent_and_damaged_friends_a_new_kit_and_a_fire() {
 fn maison_yaml(backup: &str) -> String {
     format!(
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n  notes:\n    \
-         image: debian:bookworm-slim\n    command: [ sleep, infinity ]\n    volumes: [ \"notes:/data\" ]\n    \
+         image: debian:trixie-slim\n    command: [ sleep, infinity ]\n    volumes: [ \"notes:/data\" ]\n    \
          stop_grace_period: 1s\n{backup}volumes: {{ notes: {{ size: 64m }} }}\n"
     )
 }

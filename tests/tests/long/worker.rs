@@ -6,7 +6,7 @@ use thermidor_lab::home_images;
 use thermidor_tests::homes::apps::eventually;
 use thermidor_tests::homes::jobs::{hall, set_cold};
 
-const WORKER: &str = r#"{ name: folding, image: "debian:bookworm-slim", data: /fah, environment: { TOKEN: "secret:fah" },
+const WORKER: &str = r#"{ name: folding, image: "debian:trixie-slim", data: /fah, environment: { TOKEN: "secret:fah" },
     command: [ sh, -c, 'echo $$TOKEN $$(id -u) >/fah/seen; while :; do :; done', folding ] }"#;
 
 #[test]

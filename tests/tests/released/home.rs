@@ -53,7 +53,14 @@ pub fn lab(name: &str, machines: &[&str], binary: PathBuf) -> Result<Lab> {
     let name = format!("{name}-{}", std::process::id());
     let lab = Lab::new(&name, machines, Options { binary, ..options })?;
     lab.engines_ready()?;
+    machines.iter().try_for_each(|machine| tag_released_base(&lab, machine))?;
     Ok(lab)
+}
+
+/// The released homes name Debian 12's image, but need only a shell and a C library. So the lab's base stands in.
+pub fn tag_released_base(lab: &Lab, machine: &str) -> Result<()> {
+    lab.radiator(machine)?.run("docker", &["tag", thermidor_lab::images::BASE, "debian:bookworm-slim"])?;
+    Ok(())
 }
 
 /// Maison's `home.yaml`. Mail and the site wait for a radiator that has not joined.

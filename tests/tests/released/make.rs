@@ -2,7 +2,8 @@
 //! printed is copied.
 
 use super::home::{
-    CHALET, MAISON, RESTORED, SET_ASIDE, in_notes, json_outputs, lab, maison, notes_run, run_command, tar,
+    CHALET, MAISON, RESTORED, SET_ASIDE, in_notes, json_outputs, lab, maison, notes_run, run_command,
+    tag_released_base, tar,
 };
 use anyhow::{Context, Result, ensure};
 use std::fs;
@@ -62,6 +63,7 @@ fn make(binary: &Path, folder: &Path) -> Result<()> {
 
 fn found_alpes(home: &mut Home) -> Result<()> {
     home.lab.add(CHALET)?.engine_ready()?;
+    tag_released_base(&home.lab, CHALET)?;
     let address = home.lab.radiator(CHALET)?.address();
     let yaml = format!(
         "home: alpes\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \

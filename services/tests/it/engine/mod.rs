@@ -16,7 +16,7 @@ use thermidor_services::docker::{
 /// Time limit for everything, also on a loaded machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// The base image, built with `debootstrap` where no registry can be reached.
-pub const BASE: &str = "debian:bookworm-slim";
+pub const BASE: &str = "debian:trixie-slim";
 
 static NUMBER: AtomicU32 = AtomicU32::new(0);
 

@@ -11,7 +11,7 @@ use thermidor_lab::{Lab, Options, Radiator};
 const PORT: u16 = 2525;
 const IMAGE: &str = "thermidor/transfers:1";
 const DOCKERFILE: &str =
-    "FROM debian:bookworm-slim\nRUN perl -e 'print pack(\"H*\", \"@PROGRAM@\")' > /service.pl\n";
+    "FROM debian:trixie-slim\nRUN perl -e 'print pack(\"H*\", \"@PROGRAM@\")' > /service.pl\n";
 
 pub struct GatewayHomes {
     maison: Home,

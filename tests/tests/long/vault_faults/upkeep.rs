@@ -37,7 +37,7 @@ fn declare_wiki(homes: &FriendHomes, volumes: [(&str, &str); 2], mode: &str) -> 
     let declared = volumes.map(|(name, keys)| format!("{name}: {{ {keys} }}")).join(", ");
     let name = format!("wiki-{}", volumes[0].0);
     let wiki = format!(
-        "  {name}:\n    image: debian:bookworm-slim\n    command: [ sh, -c, \"{WRITER}\" ]\n    volumes: [ {mounts} ]\n    \
+        "  {name}:\n    image: debian:trixie-slim\n    command: [ sh, -c, \"{WRITER}\" ]\n    volumes: [ {mounts} ]\n    \
          backup: {{ every: 12h, to: [alpes], drill: never, retry: 5s, while: {mode} }}\nvolumes: {{ {declared}, "
     );
     std::fs::write(&file, std::fs::read_to_string(&file)?.replace("\nvolumes: { ", &format!("\n{wiki}")))?;
