@@ -251,6 +251,9 @@ rspamd_config:add_condition('GREYLIST_SAVE', function(task)
   return may_greylist(task) and task:get_metric_action() == 'greylist'
 end)
 
+-- It would count against every sender while the home's resolver fails.
+rspamd_config:add_condition('RDNS_CHECK', function() return false end)
+
 -- A domain that asks for it has its forged mail in Junk. Spam headers that a message brings count for nothing.
 for name, score in pairs({ DMARC_POLICY_REJECT = 8, DMARC_POLICY_QUARANTINE = 7, SPAM_FLAG = 0 }) do
   rspamd_config:set_metric_symbol({ name = name, score = score, priority = 10 })
