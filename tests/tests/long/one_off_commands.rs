@@ -28,12 +28,12 @@ const COMPOSE: &str = r#"services:
     environment: { PASSWORD: only-for-the-database }
     healthcheck: { test: "true" }
   setup:
-    image: debian:bookworm-slim
+    image: debian:trixie-slim
     profiles: [ tools ]
     command: sh -c 'echo done | tee /data/setup'
     volumes: [ "data:/data" ]
   cli:
-    image: debian:bookworm-slim
+    image: debian:trixie-slim
     profiles: [ tools ]
     command: sh -c 'getent hosts db >&2 && cat /data/setup -'
     volumes: [ "data:/data" ]
@@ -77,8 +77,8 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
 
 fn a_part_that_cant_be_created_ends_the_wait(home: &Home) -> Result<()> {
     let compose = "services:
-  web: { image: 'debian:bookworm-slim' }
-  bare: { image: 'debian:bookworm-slim', entrypoint: [ '' ] }
+  web: { image: 'debian:trixie-slim' }
+  bare: { image: 'debian:trixie-slim', entrypoint: [ '' ] }
 ";
     write_project_file(home, "broken/compose.yaml", compose)?;
     eventually("the new app", || {
