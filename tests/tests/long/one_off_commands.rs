@@ -11,7 +11,7 @@ use thermidor_tests::homes::apps::{
     write_project_file,
 };
 
-const APP: &str = "notes: { compose: ./apps/notes, size: 128m }";
+const APP: &str = "notes: { compose: ./apps/notes, size: 128m, on_demand: setup }";
 const SEAT: &str = "salon";
 
 /// `web` crashes until it has a key.
@@ -28,10 +28,9 @@ const COMPOSE: &str = r#"services:
     environment: { PASSWORD: only-for-the-database }
     healthcheck: { test: "true" }
   setup:
-    image: debian:trixie-slim
+    build: ./setup
     profiles: [ tools ]
-    command: sh -c 'echo done | tee /data/setup'
-    volumes: [ "data:/data" ]
+    volumes: [ "data:/data", "./result:/result:ro" ]
   cli:
     image: debian:trixie-slim
     profiles: [ tools ]
@@ -52,6 +51,12 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     );
     home.form_with(&["--slow=3"])?;
     write_project_file(&home, "notes/compose.yaml", COMPOSE)?;
+    write_project_file(
+        &home,
+        "notes/setup/Dockerfile",
+        "FROM debian:trixie-slim\nCMD tee /data/setup < /result\n",
+    )?;
+    write_project_file(&home, "notes/result", "done\n")?;
     declare_apps(&home, &[APP])?;
     eventually("the advice to use `run`", || {
         let said =
