@@ -150,7 +150,12 @@ pub(super) fn parse(text: &str, findings: &mut Findings) -> Option<Node> {
         findings.error(Place::START, size);
         return None;
     }
-    let budget = serde_saphyr::budget! { max_nodes: NODES_MAX, max_depth: 48, max_aliases: 1000 };
+    let budget = serde_saphyr::budget! {
+        max_nodes: NODES_MAX,
+        max_depth: 48,
+        max_aliases: 1000,
+        max_buffered_comment_events: TEXT_MAX_BYTES,
+    };
     let options = serde_saphyr::options! {
         budget: budget,
         duplicate_keys: DuplicateKeyPolicy::PassThrough,

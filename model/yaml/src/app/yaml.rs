@@ -53,7 +53,7 @@ pub(super) fn documents(
         findings.error(Place { file, ..Place::START }, size);
         return None;
     }
-    let options = granit_parser::options! { block_scalar_eof_without_line_feed: true };
+    let options = granit_parser::options! { block_scalar_eof_without_line_feed: true, emit_comments: false };
     let mut events = match Parser::new_from_str_with_options(text, options).collect::<Result<Vec<_>, _>>() {
         Ok(events) => events,
         Err(error) => {

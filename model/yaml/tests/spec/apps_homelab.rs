@@ -154,3 +154,12 @@ fn ties_to_the_old_server_are_named() {
     let all = differences_from_compose(&wiki).join("\n");
     assert!(all.contains("`extra_hosts`") && all.contains("`place: "), "{all}");
 }
+
+#[test]
+fn a_long_comment_may_follow_a_key() {
+    let comment = "  # a line\n".repeat(500);
+    let compose = format!("services:\n{comment}  a: {{ image: x }}\n");
+    let (spec, _) =
+        read(&format!("apps:\n{comment}  wiki: ./wiki"), &[("wiki/compose.yaml", &compose)]).unwrap();
+    assert_eq!(spec, home(&service("")));
+}
