@@ -17,6 +17,9 @@ use thermidor_model::spec::{EnvValue, MountSource, Origin};
 /// Types of `driver_opts:` that are the same on every radiator.
 const REMOTE_TYPES: &[&str] = &["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "tmpfs"];
 
+/// Those whose `device:` may be a folder in the share.
+const SUBPATH_TYPES: &[&str] = &["nfs", "nfs4", "cifs", "smb3"];
+
 pub(super) struct MountDraft {
     pub source: DraftSource,
     pub target: String,
@@ -156,12 +159,7 @@ fn named_volume(
         });
     }
     if REMOTE_TYPES.contains(&option("type")) {
-        if line.subpath.is_some() {
-            findings
-                .error(line.place, format!("`subpath` is refused for `{key}`, which the engine mounts"))
-                .help("declare another volume whose `device:` ends with that folder");
-        }
-        return Some(DraftSource::Settled(MountSource::Remote { name: key.to_string(), options }));
+        return remote_volume(line, options, findings).map(DraftSource::Settled);
     }
     if !options.is_empty() {
         findings.error(given.place, format!("`{path}.driver_opts` is neither a folder nor a share of a NAS")).help(
@@ -186,6 +184,36 @@ fn named_volume(
         seed,
         subpath: line.subpath.clone(),
     })
+}
+
+/// A `subpath` becomes a separate volume. It needs its own name, under which its options are sealed.
+fn remote_volume(
+    line: &MountLine,
+    mut options: BTreeMap<String, String>,
+    findings: &mut Findings,
+) -> Option<MountSource> {
+    let key = &line.source;
+    let Some(subpath) = &line.subpath else {
+        return Some(MountSource::Remote { name: key.clone(), options });
+    };
+    let has_folders = options.get("type").is_some_and(|kind| SUBPATH_TYPES.contains(&kind.as_str()));
+    let Some(device) = options.get_mut("device").filter(|_| has_folders) else {
+        findings
+            .error(
+                line.place,
+                format!(
+                    "`subpath` is refused for `{key}`, which is not an NFS or CIFS share with a `device:`"
+                ),
+            )
+            .help("declare a separate volume for that folder");
+        return None;
+    };
+    *device = format!("{}/{subpath}", device.trim_end_matches('/'));
+    let name = format!("{key}/{subpath}");
+    let sentence =
+        "each `subpath` is mounted directly, so it must be a folder that the server lets clients mount: %";
+    findings.sum_up(line.place, sentence, name.as_str());
+    Some(MountSource::Remote { name, options })
 }
 
 /// An item of a part's `configs:` or `secrets:`.

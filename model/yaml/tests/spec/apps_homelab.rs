@@ -163,3 +163,20 @@ fn a_long_comment_may_follow_a_key() {
         read(&format!("apps:\n{comment}  wiki: ./wiki"), &[("wiki/compose.yaml", &compose)]).unwrap();
     assert_eq!(spec, home(&service("")));
 }
+
+#[test]
+fn a_subpath_of_a_share_is_appended_to_its_device() {
+    let compose = |kind: &str, device: &str| {
+        service("volumes: [ { type: volume, source: nas, target: /a, volume: { subpath: ./b/c } } ]")
+            + &format!("volumes: {{ nas: {{ driver_opts: {{ type: {kind}, device: '{device}' }} }} }}")
+    };
+    for (kind, device, whole) in [("nfs", ":/", ":/b/c"), ("cifs", "//nas/data", "//nas/data/b/c")] {
+        let (wiki, _) = app(&compose(kind, device));
+        let MountSource::Remote { name, options } = &wiki.parts["a"].mounts[0].source else {
+            panic!("{wiki:?}")
+        };
+        assert_eq!((name.as_str(), options["device"].as_str()), ("nas/b/c", whole));
+    }
+    let refused = read("apps: { wiki: ./wiki }", &[("wiki/compose.yaml", &compose("tmpfs", "tmpfs"))]);
+    assert!(refused.unwrap_err().to_string().contains("`subpath` is refused"));
+}
