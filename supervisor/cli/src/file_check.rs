@@ -82,20 +82,24 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
     let (file, name) = (folder.join(ASSUMED_FILE), app_name(folder));
     let from_here: PathBuf = Path::new(".").join(folder).join(compose).components().collect();
     let compose = compose_line(&format!("./{compose}"));
-    let read = |lines: &[String]| {
+    let text_with = |lines: &[String]| {
         let home = "home: any\nradiators: { any: { heats: room, power: 100 } }";
-        apply::validate(&file, &format!("{home}\napps:\n  {name}:\n    {compose}\n{}", indented(lines)))
+        format!("{home}\napps:\n  {name}:\n    {compose}\n{}", indented(lines))
     };
     // The socket's refusal would hide all else that the project needs.
     let mut needed = lines.to_vec();
-    let ((mut spec, notices), refusal) = match read(lines) {
+    let ((mut spec, notices), refusal) = match apply::validate(&file, &text_with(lines)) {
         Ok(found) => (found, None),
         Err(error) => {
             let error = error
                 .with_hint("`--with 'KEY: VALUE'` checks the project with a line in its entry of home.yaml");
             needed.push(format!("docker_socket: {SOCKET_CONSENT}"));
-            let Ok(found) = read(&needed) else { return Err(error) };
-            (found, Some(error))
+            let text = text_with(&needed);
+            // `validate` would print the other errors again.
+            if apply::without_excerpts(&file, &text).is_err() {
+                return Err(error);
+            }
+            (apply::validate(&file, &text)?, Some(error))
         }
     };
     needed.extend(notices.iter().filter_map(|notice| notice.remedy.clone()));

@@ -76,3 +76,12 @@ fn all_lines_that_a_project_needs_are_named_at_once() {
         "{done:?}"
     );
 }
+
+#[test]
+fn an_error_is_printed_once() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("compose.yaml"), "services: { a: { image: a, profiles: [ b ] } }").unwrap();
+    let done = thermidor(dir.path(), &["check"]).output().unwrap();
+    let times = String::from_utf8_lossy(&done.stderr).matches("runs without a profile").count();
+    assert_eq!((done.status.code(), times), (Some(1), 1), "{done:?}");
+}
