@@ -1,6 +1,6 @@
 //! The services of inactive profiles, for `thermidor run`. They must not change the app or have it refused, so one that has
 //! an error, or needs something that the active parts lack, is left out with a notice. Those that the app's `on_demand:`
-//! names may add their own builds and files.
+//! names may add their own builds and files, and the default network.
 
 use super::contents;
 use super::entry::AppEntry;
@@ -25,7 +25,7 @@ enum NotRunnable {
     Needs(String),
     #[error("it depends on another inactive service")]
     Dependency,
-    #[error("it has its own build or files")]
+    #[error("it has its own build, files or network")]
     NotListed,
 }
 
@@ -78,7 +78,7 @@ impl ActiveApp<'_, '_> {
         let names: Vec<&str> = listed.chain(unlisted.iter().map(|key| key.text.as_str())).collect();
         let line = format!("on_demand: [ {} ]", names.join(", "));
         let message = format!(
-            "{}: `{line}` lets `thermidor run` use these inactive services, which have their own builds or files",
+            "{}: `{line}` lets `thermidor run` use these inactive services, which have their own builds, files or network",
             self.entry.name
         );
         let remedy = format!("{line}  # only those that you want to run");
@@ -109,6 +109,10 @@ impl ActiveApp<'_, '_> {
         findings.problems.retain(|problem| self.entry.host.iter().all(|(_, place)| *place != problem.place));
         let mut draft =
             alone.remove(&key.text).filter(|_| findings.problems.is_empty()).ok_or(NotRunnable::Invalid)?;
+        // A declared one may have a subnet, or tie the app to others.
+        let adds_network = self.project.declared("networks").iter().all(|(name, _)| *name != "default")
+            && networks.remove("default").is_some()
+            && !self.spec.networks.contains_key("default");
         if let Some(name) = networks.keys().find(|name| !self.spec.networks.contains_key(*name)) {
             return Err(NotRunnable::Needs(format!("the network {name}")));
         }
@@ -141,7 +145,7 @@ impl ActiveApp<'_, '_> {
                 _ => {}
             }
         }
-        if (has_own_build || !own.is_empty())
+        if (has_own_build || adds_network || !own.is_empty())
             && self.entry.on_demand.iter().all(|(name, _)| *name != key.text)
         {
             return Err(NotRunnable::NotListed);

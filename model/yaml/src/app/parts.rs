@@ -84,6 +84,12 @@ pub(super) fn read(
     let inactive = names.admit_inactive();
     let active = on_demand::ActiveApp { spec: &spec, project: &project, entry, names: &names, folders };
     let (on_demand, own_contents) = active.read_inactive(inactive, drafts, findings);
+    if on_demand
+        .values()
+        .any(|it| matches!(&it.network, PartNetwork::Joined(all) if all.contains_key("default")))
+    {
+        spec.networks.entry("default".to_owned()).or_default();
+    }
     spec.on_demand = on_demand;
     spec.contents.extend(own_contents);
     lan.warn_of_subnets(&spec, entry.place, findings);

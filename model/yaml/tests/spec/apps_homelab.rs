@@ -180,3 +180,15 @@ fn a_subpath_of_a_share_is_appended_to_its_device() {
     let refused = read("apps: { wiki: ./wiki }", &[("wiki/compose.yaml", &compose("tmpfs", "tmpfs"))]);
     assert!(refused.unwrap_err().to_string().contains("`subpath` is refused"));
 }
+
+#[test]
+fn the_proposed_line_adds_the_default_network_for_an_inactive_part() {
+    let compose =
+        service("networks: [ own ]") + "  fix: { image: x, profiles: [ fix ] }\nnetworks: { own: {} }";
+    let (without, said) = app(&compose);
+    assert!(without.on_demand.is_empty() && !without.networks.contains_key("default"));
+    assert!(said.contains("`on_demand: [ fix ]`"), "{said}");
+    let (with, _) = app_with("on_demand: [ fix ]", &[("wiki/compose.yaml", &compose)]);
+    assert!(with.on_demand.contains_key("fix") && with.networks.contains_key("default"));
+    assert_eq!(with.parts, without.parts);
+}
