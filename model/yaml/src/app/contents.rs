@@ -110,6 +110,37 @@ pub(super) fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDra
     }
 }
 
+/// Must be called before [`place`], which takes the mounts out of the drafts.
+pub(super) fn warn_of_written_env_files(
+    drafts: &BTreeMap<PartName, PartDraft>,
+    entry: &AppEntry,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) {
+    let (app, mut env_files) = (&entry.name, project.env_files_of_parts.take());
+    let is_on_host = |path: &MachinePath| {
+        let mut kept =
+            entry.host.iter().map(|(given, _)| project.whole(&resolve(&project.own.folder, given)));
+        kept.any(|outer| below(&outer, &path.whole).is_some())
+    };
+    for (part, draft) in drafts {
+        for mount in draft.mounts.iter().filter(|mount| !mount.read_only) {
+            let Some(path) = path_of(mount).filter(|path| env_files.remove(&path.whole)) else { continue };
+            let fetch = match is_on_host(path) {
+                true => "take the file from the app's radiator".to_owned(),
+                false => format!("run `thermidor cp {app}/{part}:{} {}`", mount.target, path.whole),
+            };
+            let message = format!(
+                "{app}: the app can write to {}, but `env_file:` reads only your copy, during `apply`, so keys and \
+                 passwords that the app generates there may change at every start. Put them in your file first; or, once \
+                 the app has written them, {fetch} and apply again. If the app only reads the file, mount it with `:ro`",
+                path.origin
+            );
+            findings.notice(mount.place, message);
+        }
+    }
+}
+
 fn path_of(mount: &MountDraft) -> Option<&MachinePath> {
     match &mount.source {
         DraftSource::Path { path, .. } => Some(path),

@@ -125,6 +125,7 @@ fn env_file(
         }
     };
     let file = project.path(&written, item.place);
+    project.env_files_of_parts.borrow_mut().insert(project.whole(&file));
     if !is_required && !project.has_file(&file) {
         findings.variables.note_missing_file(&file);
         return None;

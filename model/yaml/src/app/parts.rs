@@ -58,6 +58,7 @@ pub(super) fn read(
     }
     build::propose_pull(entry, &built, findings);
     share_builds(&mut drafts);
+    contents::warn_of_written_env_files(&drafts, entry, &project, findings);
     let contents = contents::place(&mut drafts, entry, &project, folders, findings);
     let order = start_order(&drafts, findings);
     for name in &order {

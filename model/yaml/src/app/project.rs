@@ -70,6 +70,8 @@ pub(super) struct ComposeProject<'a> {
     pub unnamed: RefCell<BTreeSet<String>>,
     /// [`MachinePath::unset`], by the position of the mount.
     pub unset_in_sources: BTreeMap<Place, Vec<String>>,
+    /// The files that the parts read so far have under `env_file:`, each as [`Self::whole`] gives it.
+    pub env_files_of_parts: RefCell<BTreeSet<String>>,
     /// The example of a `.env` that the project lacks.
     pub env_example: Option<String>,
 }
@@ -86,6 +88,7 @@ impl<'a> ComposeProject<'a> {
             given: given.clone(),
             unnamed: RefCell::new(given.keys().cloned().collect()),
             unset_in_sources: BTreeMap::new(),
+            env_files_of_parts: RefCell::default(),
             env_example: None,
         }
     }

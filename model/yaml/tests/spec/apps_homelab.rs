@@ -192,3 +192,16 @@ fn the_proposed_line_adds_the_default_network_for_an_inactive_part() {
     assert!(with.on_demand.contains_key("fix") && with.networks.contains_key("default"));
     assert_eq!(with.parts, without.parts);
 }
+
+#[test]
+fn an_env_file_that_a_part_can_write_gets_one_warning() {
+    let said = |keys: &str, mounts: &str| {
+        let compose = service(&format!("volumes: [ {mounts} ]")) + "  b: { image: x, env_file: .env }\n";
+        app_with(keys, &[("wiki/compose.yaml", &compose), ("wiki/.env", "")]).1
+    };
+    let written = said("", "'./.env:/app/.env', './.env:/other'");
+    assert_eq!(written.matches("can write to").count(), 1, "{written}");
+    assert!(written.contains("`thermidor cp wiki/a:/app/.env /srv/home/wiki/.env`"), "{written}");
+    assert!(said("host: [ ./.env ]", "'./.env:/app/.env'").contains("from the app's radiator"));
+    assert!(!said("", "'./.env:/app/.env:ro', './other:/other'").contains("can write to"));
+}
