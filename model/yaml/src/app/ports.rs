@@ -21,10 +21,12 @@ const OF_RADIATORS: &str = "not published, since the radiators renew their own a
                             `network_mode: host`";
 const OF_ONE_ADDRESS: &str = "not published, since they are for one address of a machine: %; the app's `web:` shows one \
                               under a name";
-const OF_LAN: &str = "published at the home's address instead of the LAN address in the file: %";
+const OF_LAN: &str = "published at the home's address and on every radiator, instead of the LAN address in the file: %; \
+                      the app's `ports: { PORT: none }` closes one";
 const OF_LAN_IF_NEW: &str =
     "bound to another LAN address: %; the app's first `apply` publishes them at the home's address";
-const UNLESS_IN_LAN: &str = "  # not needed for addresses in the subnet of the home's `address:`";
+const UNLESS_IN_LAN: &str =
+    "  # not needed in the subnet of the home's `address:`; opens a VPN's ports to the whole LAN";
 const WITHOUT_NUMBER: &str = "not published, since the file gives them no port outside: %; the app's `ports: { PORT: \
                               PORT }` publishes one";
 const OF_HOST: &str =
