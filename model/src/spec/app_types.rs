@@ -21,8 +21,8 @@ pub struct AppSpec {
     pub folder: String,
     /// Those of its active profiles.
     pub parts: BTreeMap<PartName, PartSpec>,
-    /// The services of inactive profiles that `thermidor run` can use. They add nothing to the app's networks or
-    /// secrets, and depend on each other only to complete, without a circle.
+    /// The services of inactive profiles that `thermidor run` can use. They add no secret to the app, and no network
+    /// but `default`, and depend on each other only to complete, without a circle.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub on_demand: BTreeMap<PartName, PartSpec>,
     /// Those that a part uses, `default` included.

@@ -36,17 +36,6 @@ pub fn parse_with_variables(
     env: &BTreeMap<String, String>,
     files: ReadFile<'_>,
 ) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
-    parse_for_home(content, file_name, env, files, None)
-}
-
-/// The same for a home that has the `declared` services. Without them, no port of another LAN address is published.
-pub fn parse_for_home(
-    content: &str,
-    file_name: &str,
-    env: &BTreeMap<String, String>,
-    files: ReadFile<'_>,
-    declared: Option<&BTreeMap<ServiceName, thermidor_model::spec::ServiceSpec>>,
-) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
     let mut findings = Findings::default();
     let spec = yaml_tree::parse(content, &mut findings).and_then(|mut root| {
         if is_compose_file(&root) {
@@ -57,7 +46,7 @@ pub fn parse_for_home(
         }
         interpolate::interpolate(&mut root, env, &mut findings);
         findings.variables.end(thermidor_model::spec::used_variables::OF_HOME);
-        read(&root, &SpecInputs { env, files, declared }, &mut findings)
+        read(&root, &SpecInputs { env, files }, &mut findings)
     });
     let variables = std::mem::take(&mut findings.variables.all);
     match spec {

@@ -68,7 +68,7 @@ pub use diff::{Change, Difference, Kind, difference};
 pub use emptied_variables::FormerDeclaration;
 pub use env_file::{EnvFileError, parse_env_file};
 pub use files::{FileError, ReadFile, no_files};
-pub use home::{parse, parse_for_home, parse_with_variables};
+pub use home::{parse, parse_with_variables};
 pub use mail::SIEVE_PORT;
 pub use mail::certificate::CERTIFICATE_KEYS;
 pub use mail::relays::relay_address;

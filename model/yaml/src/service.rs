@@ -16,8 +16,6 @@ pub(super) struct SpecInputs<'a> {
     pub env: &'a BTreeMap<String, String>,
     /// Reads a file that home.yaml names.
     pub files: ReadFile<'a>,
-    /// The services that the home has now, if it was asked.
-    pub declared: Option<&'a BTreeMap<thermidor_model::ServiceName, ServiceSpec>>,
 }
 
 /// A service as read, with positions for later checks.

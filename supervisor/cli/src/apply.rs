@@ -191,17 +191,13 @@ pub struct Proposal {
 impl Proposal {
     /// Checks a text as the content of a file, which may not have it yet, and compares it with the home.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
-        let mut reader = HomeReader::new(file)?;
-        let state: Result<State, CommandError> = client::ask(paths, request::State);
-        reader.declared = state
-            .as_ref()
-            .ok()
-            .map(|state| state.spec().map(|spec| spec.services.clone()).unwrap_or_default());
+        let reader = HomeReader::new(file)?;
         let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
         let sources = reader.sources(&text, &parsed);
         let ParsedHome { mut spec, notices, variables } = parsed;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
         let mut contexts = pack_contexts(file, &mut spec)?;
+        let state: Result<State, CommandError> = client::ask(paths, request::State);
         let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
         let mut state =
             state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;

@@ -69,7 +69,7 @@ fn all_lines_that_a_project_needs_are_named_at_once() {
     let compose = "services: { a: { image: a, use_api_socket: true, ports: [ '192.168.0.9:80:80' ] } }";
     fs::write(dir.path().join("compose.yaml"), compose).unwrap();
     let done = thermidor(dir.path(), &["check"]).output().unwrap();
-    let lines = "    docker_socket: root-on-every-radiator\n    ports: { 80: 80 }  # not needed";
+    let lines = "    docker_socket: root-on-every-radiator\n    ports: { 80: 80 }  # opens them";
     assert!(String::from_utf8_lossy(&done.stdout).contains("# place: { only: "), "{done:?}");
     assert!(
         done.status.code() == Some(1) && String::from_utf8_lossy(&done.stdout).contains(lines),

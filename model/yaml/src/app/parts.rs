@@ -1,7 +1,7 @@
 //! A whole project: its parts, and what ties them together.
 
 use super::entry::AppEntry;
-use super::lan::HomeLan;
+use super::lan::warn_of_subnets;
 use super::networks::{NetworkName, name_of};
 use super::part::{self, PartDraft};
 use super::part_names::PartNames;
@@ -64,8 +64,7 @@ pub(super) fn read(
     for name in &order {
         contents::inherit_mounts(name, &mut drafts);
     }
-    let lan = HomeLan { address, declared: inputs.declared };
-    let ports = ports::publish(&mut drafts, &networks, entry, lan, findings);
+    let ports = ports::publish(&mut drafts, &networks, entry, address.map(|it| it.ip), findings);
     let links: Vec<(PartName, String)> = drafts.values().flat_map(|draft| draft.links.clone()).collect();
     let mut spec = AppSpec {
         project: project.name.clone(),
@@ -93,7 +92,7 @@ pub(super) fn read(
     }
     spec.on_demand = on_demand;
     spec.contents.extend(own_contents);
-    lan.warn_of_subnets(&spec, entry.place, findings);
+    warn_of_subnets(&spec, address, entry.place, findings);
     refuse_unknown_parts(&spec, &names, entry, findings);
     say_what_is_not_used(&project, entry, findings);
     let networks = spec.networks.keys().map(|key| name_of(key, &project)).collect();

@@ -1,11 +1,11 @@
 //! Which ports of an app the home publishes: those that its files open to everybody, as home.yaml changes them.
 
 use super::entry::AppEntry;
-use super::lan::HomeLan;
 use super::part::PartDraft;
 use super::port_lines::FilePort;
 use crate::diagnostics::{Findings, Place};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use thermidor_model::spec::{AppNetwork, AppPort, PartName, PartNetwork};
 
 /// Most ports that one app publishes: every radiator has a socket for each.
@@ -21,12 +21,6 @@ const OF_RADIATORS: &str = "not published, since the radiators renew their own a
                             `network_mode: host`";
 const OF_ONE_ADDRESS: &str = "not published, since they are for one address of a machine: %; the app's `web:` shows one \
                               under a name";
-const OF_LAN: &str = "published at the home's address and on every radiator, instead of the LAN address in the file: %; \
-                      the app's `ports: { PORT: none }` closes one";
-const OF_LAN_IF_NEW: &str =
-    "bound to another LAN address: %; the app's first `apply` publishes them at the home's address";
-const UNLESS_IN_LAN: &str =
-    "  # not needed in the subnet of the home's `address:`; opens a VPN's ports to the whole LAN";
 const WITHOUT_NUMBER: &str = "not published, since the file gives them no port outside: %; the app's `ports: { PORT: \
                               PORT }` publishes one";
 const OF_HOST: &str =
@@ -51,10 +45,9 @@ pub(super) fn publish(
     drafts: &mut BTreeMap<PartName, PartDraft>,
     networks: &BTreeMap<String, AppNetwork>,
     entry: &AppEntry,
-    lan: HomeLan<'_>,
+    home_ip: Option<IpAddr>,
     findings: &mut Findings,
 ) -> Vec<(AppPort, Place)> {
-    let home_ip = lan.address.map(|address| address.ip);
     let reach = |port: &FilePort| match port.published {
         None => PortReach::NoNumber,
         Some(_) if port.ip.is_none() || port.ip == home_ip => PortReach::Everybody,
@@ -93,9 +86,6 @@ pub(super) fn publish(
             let change = changes
                 .iter()
                 .find(|(change, of)| *of == kind && change.names(port.ip, number(port), port.udp));
-            let is_of_lan = written.len() <= PORTS_MAX && lan.has_port(port, &written);
-            let as_written = AppPort { published: number(port), target: port.target, udp: port.udp };
-            let is_open = is_of_lan && lan.may_publish(&entry.name, name, as_written);
             let published = match (obstacle, change, kind) {
                 (Some(sentence), ..) => {
                     findings.sum_up(port.place, sentence, name.as_str());
@@ -105,11 +95,6 @@ pub(super) fn publish(
                     change.to.map(|first| (first + (number(port) - change.from.start()), change.place))
                 }
                 (None, None, PortReach::Everybody) => Some((number(port), port.place)),
-                (None, None, PortReach::OneAddress) if is_open || (is_of_lan && lan.declared.is_none()) => {
-                    let sentence = if is_open { OF_LAN } else { OF_LAN_IF_NEW };
-                    findings.sum_up(port.place, sentence, format!("{} of {name}", number(port)));
-                    is_open.then_some((number(port), port.place))
-                }
                 (None, None, _) => {
                     let sentence = if kind == PortReach::NoNumber { WITHOUT_NUMBER } else { OF_ONE_ADDRESS };
                     bound.extend((kind == PortReach::OneAddress).then_some(*port));
@@ -153,8 +138,11 @@ pub(super) fn publish(
         let line = publishing_line(&ports, &written, &mut taken);
         let message =
             format!("{}: `{line}` opens the ports of {whose} to the LAN, at the home's address", entry.name);
-        let line = if lan.address.is_none() { line + UNLESS_IN_LAN } else { line };
-        findings.propose(first.place, message, (is_needed && entry.ports.is_empty()).then_some(line));
+        findings.propose(
+            first.place,
+            message,
+            (is_needed && entry.ports.is_empty()).then_some(line + "  # opens them to the whole LAN"),
+        );
     }
     all
 }

@@ -4,7 +4,7 @@ use super::apps::{app, app_with, read, service};
 use std::collections::BTreeMap;
 use thermidor_model::app_start::{PartReport, PartState};
 use thermidor_model::spec::{Arrival, HomeSpec, MountSource, SealedValues};
-use thermidor_yaml::{differences_from_compose, no_files, parse_for_home};
+use thermidor_yaml::differences_from_compose;
 
 fn home(compose: &str) -> HomeSpec {
     read("apps: { wiki: ./wiki }", &[("wiki/compose.yaml", compose)]).unwrap().0
@@ -100,22 +100,6 @@ fn an_external_volume_stays_on_its_nas_unless_the_app_has_data_for_it() {
         &BTreeMap::from([("volumes/films".to_owned(), Arrival::Empty)]),
     );
     assert_eq!(with_data, written);
-}
-
-#[test]
-fn ports_of_a_lan_address_are_published_unless_the_app_has_kept_them_closed() {
-    let compose =
-        service("ports: [ '192.168.1.9:81:80', '127.0.0.1:82:82', '100.64.0.1:83:83', '172.17.0.1:84:84' ]");
-    let text = "home: a\naddress: 192.168.1.50/24\nradiators: { a: { heats: room, power: 9 } }\napps: { wiki: ./wiki }";
-    let files = |path: &str| if path == "wiki/compose.yaml" { Ok(compose.clone()) } else { no_files(path) };
-    let after = |old: Option<&HomeSpec>| {
-        let declared = old.map(|old| old.services.clone()).unwrap_or_default();
-        parse_for_home(text, "home.yaml", &BTreeMap::new(), &files, Some(&declared)).unwrap().0
-    };
-    let new = after(None);
-    assert_eq!(Vec::from_iter(new.services["wiki"].ports.iter().map(|port| port.published)), [81]);
-    assert_eq!(after(Some(&new)), new);
-    assert!(after(Some(&home(&compose))).services["wiki"].ports.is_empty());
 }
 
 #[test]

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_api::sources::{SOURCES_MAX_BYTES, SourceFiles};
-use thermidor_model::ServiceName;
-use thermidor_model::spec::{HomeSpec, RecipeSpec, SHELL_FILE, ServiceSpec, UsedVariables};
+use thermidor_model::spec::{HomeSpec, RecipeSpec, SHELL_FILE, UsedVariables};
 use thermidor_yaml::{EnvFileError, FileError, HOME_FOLDER_VARIABLE, Notice, ReadFile, SpecErrors, no_files};
 
 type ShellVariables = BTreeMap<String, String>;
@@ -36,8 +35,6 @@ pub struct HomeReader<'a> {
     shell: ShellVariables,
     /// By the path from the folder: the text, or why there is none.
     read: RefCell<BTreeMap<String, Result<String, FileError>>>,
-    /// The services that the home has now, if it was asked.
-    pub declared: Option<BTreeMap<ServiceName, ServiceSpec>>,
 }
 
 impl<'a> HomeReader<'a> {
@@ -65,7 +62,7 @@ impl<'a> HomeReader<'a> {
                 shell.insert(name, value);
             }
         }
-        Ok(Self { file, folder, whole, shell, read: RefCell::default(), declared: None })
+        Ok(Self { file, folder, whole, shell, read: RefCell::default() })
     }
 
     fn beside(&self, path: &str) -> Result<String, FileError> {
@@ -83,13 +80,8 @@ impl<'a> HomeReader<'a> {
         let of_file = files(".env").map(|dotenv| thermidor_yaml::parse_env_file(&dotenv, shell));
         let mut env = of_file.ok().transpose().map_err(UnreadableHome::EnvFile)?.unwrap_or_default();
         env.extend(shell.clone());
-        let parsed = thermidor_yaml::parse_for_home(
-            text,
-            &self.file.display().to_string(),
-            &env,
-            files,
-            self.declared.as_ref(),
-        );
+        let parsed =
+            thermidor_yaml::parse_with_variables(text, &self.file.display().to_string(), &env, files);
         let (spec, notices, variables) = parsed.map_err(UnreadableHome::Spec)?;
         Ok(ParsedHome { spec, notices, variables })
     }

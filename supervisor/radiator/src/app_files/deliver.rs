@@ -86,7 +86,7 @@ pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem>
             source.display()
         );
         let replace = match content.arrival.is_file() && !content.read_only {
-            true => format!("run `thermidor apply home.yaml --overwrite {name}`"),
+            true => "run `thermidor apply home.yaml` on a terminal, which asks".to_owned(),
             false => format!("copy it in with `thermidor cp` and run `thermidor restart {name}`"),
         };
         let hint = format!(
