@@ -4,7 +4,7 @@ services:
     user: root
     init: true
     stop_signal: SIGTERM
-    command: php8.2 -q -S 0.0.0.0:8000 /upload.php
+    command: php -q -S 0.0.0.0:8000 /upload.php
     ports: [ "8000:8000" ]
     volumes: [ "./upload.php:/upload.php:ro", "uploads:/uploads" ]
 
