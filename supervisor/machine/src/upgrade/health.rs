@@ -20,6 +20,9 @@ pub struct MemberHealth {
     replicas: BTreeSet<String>,
     /// Services that run, anywhere.
     services: BTreeSet<String>,
+    /// Services whose probe passes.
+    #[serde(default)]
+    answering: BTreeSet<String>,
     /// Services that could start on this member at once.
     #[serde(default)]
     ready: BTreeSet<String>,
@@ -37,6 +40,7 @@ impl MemberHealth {
             volume.replicas.iter().any(|r| r.radiator == member && r.in_sync && works(&r.state))
         });
         let ready = home.services.iter().filter(|service| service.ready.iter().any(|name| name == member));
+        let answers = |line: &&ServiceLine| line.probe.as_ref().is_some_and(|p| p.healthy == Some(true));
         Self {
             quorum: home.quorum,
             reports: home.radiators.iter().any(|r| r.name == member && r.state != RadiatorState::Silent),
@@ -48,6 +52,7 @@ impl MemberHealth {
                 .filter(|s| s.state == ServiceState::Runs)
                 .map(|s| s.name.clone())
                 .collect(),
+            answering: home.services.iter().filter(answers).map(|service| service.name.clone()).collect(),
             ready: ready.map(|service| service.name.clone()).collect(),
             unready: software.unready.keys().cloned().collect(),
         }
@@ -62,6 +67,7 @@ impl MemberHealth {
             processes: &self.processes | &other.processes,
             replicas: &self.replicas | &other.replicas,
             services: &self.services & &other.services,
+            answering: &self.answering & &other.answering,
             ready: &self.ready & &other.ready,
             unready: &self.unready | &other.unready,
         }
@@ -109,6 +115,11 @@ impl MemberHealth {
         if let Some((service, why)) = unready.find(|(service, _)| self.had_image(service)) {
             return Some(format!("{service} is not ready for this version: {why}"));
         }
+        // After a start, a service counts as running for minutes although every probe fails.
+        let is_awaited = |line: &&ServiceLine| line.awaits_answer && self.answering.contains(&line.name);
+        if let Some(service) = home.services.iter().find(is_awaited) {
+            return Some(format!("{} has not passed its probe", service.name));
+        }
         let now = Self::of(software, home, member);
         let is_declared = |name: &&String| home.services.iter().any(|service| service.name == **name);
         let service = self.ready.difference(&now.ready).find(is_declared)?;
@@ -126,7 +137,7 @@ impl MemberHealth {
         self.ready.contains(service) && !self.unready.contains(service)
     }
 
-    /// The same as [`Self::regression`], without the readiness for services.
+    /// The same as [`Self::regression`], without the readiness for services and their first probes.
     fn outage(&self, software: &Software, home: &HomeStatus, member: &str) -> Option<String> {
         let now = Self::of(software, home, member);
         if let Some(problem) = self.member_regression(&now) {
@@ -179,7 +190,7 @@ impl BestSoFar {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::telemetry::{Observed, Readiness};
+    use thermidor_model::telemetry::{Observed, ProbeReport, Readiness};
     use thermidor_model::testing::{mail, serving_home};
     use thermidor_planner::placement::{Now, plan};
 
@@ -231,6 +242,24 @@ mod tests {
         assert_eq!(behind.unwrap(), "its replica of box is not in sync");
         let without_process = after(|home| home.volumes[0].replicas[0].state = ReplicaCondition::NotHeard);
         assert_eq!(without_process.unwrap(), "its replica of box is not in sync");
+    }
+
+    #[test]
+    fn a_restarted_service_must_pass_its_probe_if_it_did_before() {
+        let (software, mut probed, mut restarted) = (Software::default(), healthy(), healthy());
+        probed.services[0].probe = Some(ProbeReport {
+            healthy: Some(true),
+            age_ms: 0,
+            trouble: String::new(),
+            legs: Vec::new(),
+            is_refusal: false,
+        });
+        restarted.services[0].awaits_answer = true;
+        let before = MemberHealth::of(&software, &probed, "salon");
+        let problem = before.regression(&software, &restarted, "salon");
+        assert_eq!(problem.unwrap(), "mail has not passed its probe");
+        assert_eq!(before.regression(&software, &probed, "salon"), None);
+        assert_eq!(after(|home| home.services[0].awaits_answer = true), None, "it had not passed before");
     }
 
     #[test]
