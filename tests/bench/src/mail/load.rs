@@ -19,6 +19,9 @@ const DELIVERY_MAX: Duration = Duration::from_secs(60);
 const LINE: &str = "The boiler is warm again, and so is the room in which this mail is kept.";
 /// About 8 kB.
 const LINES: usize = 110;
+/// Messages in the folder that is searched, and how many of the inbox are copied there at a time.
+const SEARCHED: usize = 20_000;
+const COPIED: usize = 250;
 
 pub struct MailRound {
     pub delivered_per_s: f64,
@@ -105,4 +108,27 @@ pub fn round(server: Ipv4Addr) -> Result<MailRound> {
 
     let deliveries_s = (0..SINGLE).map(|_| deliver_one(server, &mut imap)).collect::<Result<_>>()?;
     Ok(MailRound { delivered_per_s, fetched_per_s, deliveries_s })
+}
+
+/// Fills the folder for [`search`] with copies of what a round has delivered.
+pub fn fill_for_search(server: Ipv4Addr) -> Result<()> {
+    let mut imap = log_in(server)?;
+    imap.ask("CREATE Many").map_err(failed)?;
+    imap.select("INBOX").map_err(failed)?;
+    for _ in 0..SEARCHED / COPIED {
+        imap.ask(&format!("COPY 1:{COPIED} Many")).map_err(failed)?;
+    }
+    search(server, "boiler", SEARCHED).map(drop)
+}
+
+/// Returns the seconds that it takes to find the `wanted` number of messages with this word.
+pub fn search(server: Ipv4Addr, word: &str, wanted: usize) -> Result<f64> {
+    let mut imap = log_in(server)?;
+    imap.select("Many").map_err(failed)?;
+    let began = Instant::now();
+    let answer = imap.ask(&format!("SEARCH RETURN (COUNT) BODY {word}")).map_err(failed)?;
+    let took_s = began.elapsed().as_secs_f64();
+    let ending = format!(" COUNT {wanted}");
+    ensure!(answer.iter().any(|line| line.ends_with(&ending)), "not {wanted} with {word}: {answer:?}");
+    Ok(took_s)
 }

@@ -1,4 +1,4 @@
-//! `mail`: messages delivered and fetched a second, and the time until a message can be read. A home of three stands
+//! `mail`: messages delivered and fetched a second, and the time of a delivery and a search. A home of three stands
 //! beside the same container on a plain folder, and beside the same programs with docker-mailserver's settings.
 
 mod load;
@@ -27,6 +27,7 @@ pub const GROUP: Group = Group {
         "mail_delivered_dms",
         "mail_fetched_dms",
         "mail_delivery_p99",
+        "mail_search",
     ],
     chosen_by: None,
     run: measure,
@@ -70,7 +71,24 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
             measured[side].push(one);
         }
     }
-    figures(&measured)
+    let mut all = figures(&measured)?;
+    all.push(search_figure(&home, [address, plain])?);
+    Ok(all)
+}
+
+/// Of the home and the plain folder.
+fn search_figure(home: &Home, servers: [Ipv4Addr; 2]) -> Result<Figure> {
+    for server in servers {
+        home.lab.as_client(|| load::fill_for_search(server))??;
+    }
+    let mut took_s: [Vec<f64>; 2] = Default::default();
+    for round in rounds()? {
+        for side in in_turn(round, [0, 1]) {
+            let server = servers[side];
+            took_s[side].push(home.lab.as_client(|| load::search(server, "invoice", 0))??);
+        }
+    }
+    Ok(compared("mail_search", "s", &took_s[0], PLAIN, &took_s[1])?.with_goal(Bound::AtMost(0.1)))
 }
 
 /// Of the home, the plain folder and docker-mailserver's settings.
