@@ -6,4 +6,5 @@ mod filter;
 mod import;
 mod people;
 mod routes;
+mod search;
 mod submission;
