@@ -143,7 +143,7 @@ fn volumes_of_every_kind() {
     for (at, name) in [("volumes/d", "wiki_d"), ("volumes/My_db.1", "db"), ("volumes/old", "old")] {
         assert_eq!(app.contents[at].origin, Origin::DockerVolume(name.into()));
     }
-    assert!(said.contains("old; `thermidor import`"), "{said}");
+    assert!(said.contains(": old; ") && said.contains("`thermidor import`"), "{said}");
     let of_b = sources(&app, "b");
     assert_eq!(of_b[0], "folder/own");
     assert_eq!(of_b[1..], expected[1..]);

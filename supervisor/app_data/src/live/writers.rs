@@ -1,11 +1,11 @@
 //! The files that programs on this machine have open for writing.
 
+use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 const SCAN_KEPT: Duration = Duration::from_secs(1);
@@ -16,7 +16,7 @@ pub struct WrittenFiles(Mutex<Option<(HashSet<PathBuf>, Instant)>>);
 
 impl WrittenFiles {
     pub(super) fn contains(&self, real_path: &Path) -> io::Result<bool> {
-        let mut scan = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut scan = self.0.lock();
         if scan.as_ref().is_none_or(|(_, ended)| ended.elapsed() > SCAN_KEPT) {
             *scan = Some((open_for_writing(Path::new("/"))?, Instant::now()));
         }

@@ -1,6 +1,6 @@
 //! Works on several apps at a time, since most of the time goes into waiting for their volumes.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 /// Each has a connection to the daemon, and a batch of files in memory.
 const THREADS_MAX: usize = 8;
@@ -14,7 +14,7 @@ pub fn map<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec
     let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
     {
         let queue = Mutex::new(items.into_iter().zip(&mut results));
-        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let next = || queue.lock().next();
         std::thread::scope(|scope| {
             for _ in 0..count.min(THREADS_MAX) {
                 scope.spawn(|| {

@@ -124,9 +124,9 @@ async fn a_mail_folder_comes_back_with_its_subfolders_and_a_wrong_one_is_refused
     );
     let last = home.restore(wish).await;
     assert!(last.contains(&found.source.to_string()), "{last}");
-    assert_eq!(home.messages(), archived);
+    assert_eq!(home.messages(), [archived[0], archived[1], "marie/subscriptions"]);
     home.restore(home.part("marie/INBOX")).await;
-    assert_eq!(home.messages(), [archived[0], archived[1], "marie/new/1"]);
+    assert_eq!(home.messages(), [archived[0], archived[1], "marie/new/1", "marie/subscriptions"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
