@@ -1,14 +1,10 @@
-"""Fills two new folders, searches them, and prints each search whose result is wrong. Exits with 1 if there is one.
-
-search.py SERVER USER PASSWORD
+"""Fills two new folders and searches them, for search_index.py.
 
 A search must find exactly the messages that contain its text, in upper or lower case.
 """
 
 import imaplib
-import ssl
-import sys
-from collections.abc import Iterator
+from collections.abc import Callable
 
 import corpus
 
@@ -57,31 +53,25 @@ def languages() -> tuple[list[Stored], list[str]]:
     return messages, sorted(pieces)
 
 
-def mistakes(imap: imaplib.IMAP4, folder: str, messages: list[Stored], pieces: list[str]) -> Iterator[str]:
+def fill(imap: imaplib.IMAP4, folder: str, messages: list[bytes]) -> None:
     assert imap.create(folder)[0] == "OK"
     # One MULTIAPPEND, to spare a transaction for each message.
-    literals = [b"{%d+}\r\n%s" % (len(message), message) for message, _ in messages]
+    literals = [b"{%d+}\r\n%s" % (len(message), message) for message in messages]
     assert imap.xatom("APPEND", folder, b" ".join(literals))[0] == "OK"
     assert imap.select(folder)[0] == "OK"
-    for piece in pieces:
-        wanted = {number for number, (_, text) in enumerate(messages, 1) if piece.upper() in text.upper()}
-        assert wanted, piece
-        status, answer = imap.search("UTF-8", "BODY", b"{%d+}\r\n%s" % (len(piece.encode()), piece.encode()))
-        assert status == "OK", (piece, answer)
-        found = set(map(int, answer[0].split()))
-        if found != wanted:
-            yield f"{piece}: {len(wanted - found)} of {len(wanted)} missed, {len(found - wanted)} too many"
 
 
-def main(server: str, user: str, password: str) -> None:
-    imap = imaplib.IMAP4_SSL(server, ssl_context=ssl._create_unverified_context(), timeout=120)
-    imap.login(user, password)
-    messages = [stored(kind, text, "utf-8", "8bit") for kind, text, _ in CASES]
-    pieces = [piece for _, _, searched in CASES for piece in searched]
-    wrong = [*mistakes(imap, "Cases", messages, pieces), *mistakes(imap, "Languages", *languages())]
-    if wrong:
-        sys.exit("\n".join(wrong))
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])
+def check(imap: imaplib.IMAP4, make_index: Callable[[], None]) -> None:
+    # Twice, because a very small folder gets no index.
+    cases = [stored(kind, text, "utf-8", "8bit") for kind, text, _ in CASES] * 2
+    searched = [piece for _, _, pieces in CASES for piece in pieces]
+    for folder, messages, pieces in ("Cases", cases, searched), ("Languages", *languages()):
+        fill(imap, folder, [message for message, _ in messages])
+        make_index()
+        for piece in pieces:
+            wanted = {number for number, (_, text) in enumerate(messages, 1) if piece.upper() in text.upper()}
+            assert wanted, piece
+            status, answer = imap.search("UTF-8", "BODY", b"{%d+}\r\n%s" % (len(piece.encode()), piece.encode()))
+            assert status == "OK", (piece, answer)
+            found = set(map(int, answer[0].split()))
+            assert found == wanted, f"{piece}: {len(wanted - found)} missed, {len(found - wanted)} too many"

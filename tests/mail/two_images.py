@@ -167,8 +167,8 @@ def take_turn(turn: int, left: dict[str, object], has_features: bool) -> dict[st
     until("it waits in the queue", lambda: '"hold"' in shell("postsuper -h ALL deferred; postqueue -j"))
     left = mailboxes(imap) | (features() if has_features else {})
     log = run("sh", "-c", f"docker logs {CONTAINER} 2>&1")
-    # Each version compiles the Sieve scripts anew.
-    assert not re.search("Error: (?!sieve: binary)|hyperscan cache|Panic: |Corrupt|is damaged", log)
+    # Each version compiles the Sieve scripts anew. A search may come before the index listens.
+    assert not re.search("Error: (?!sieve: binary|fts-solr: .*Connection refused)|hyperscan cache|Panic: |Corrupt|is damaged", log)
     return left
 
 

@@ -1,5 +1,5 @@
-//! Files of a backup's source that are not missed in its snapshot: what a restore has put beside a volume's data, and
-//! what vanished while restic ran.
+//! Files of a backup's source that are not missed in its snapshot: what a restore has put beside a volume's data, the
+//! cache, and what vanished while restic ran.
 
 use crate::restore::RESTORE_ENTRIES;
 use std::ffi::OsString;
@@ -7,8 +7,11 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
-/// The arguments that leave out a restore's entries at the root of each volume, and nowhere else: a person may have a
-/// folder of the same name.
+/// What a service can make again, such as mail's search index.
+const CACHE: &str = ".thermidor-cache";
+
+/// The arguments that leave out the cache and a restore's entries at the root of each volume, and nowhere else: a
+/// person may have a folder of the same name.
 pub(super) fn exclusions(dir: &Path) -> io::Result<Vec<OsString>> {
     // restic compares patterns with the real, absolute path.
     let mut root = b"--exclude=".to_vec();
@@ -19,7 +22,7 @@ pub(super) fn exclusions(dir: &Path) -> io::Result<Vec<OsString>> {
         root.push(*byte);
     }
     let argument = |name: &&str| OsString::from_vec([&root[..], b"/volumes/*/", name.as_bytes()].concat());
-    Ok(RESTORE_ENTRIES.iter().map(argument).collect())
+    Ok(RESTORE_ENTRIES.iter().chain(&[CACHE]).map(argument).collect())
 }
 
 /// Whether a line of `backup --json` reports a file that was deleted after restic had listed its folder. Before version

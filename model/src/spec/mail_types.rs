@@ -24,6 +24,9 @@ pub struct MailFeatures {
     /// The own quotas of accounts in home.yaml.
     #[serde(skip_serializing_if = "is_default")]
     pub quotas: BTreeMap<String, u64>,
+    /// `search_index: false`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub no_search_index: bool,
     /// Whether people manage their filters by ManageSieve.
     #[serde(skip_serializing_if = "is_default")]
     pub sieve: bool,

@@ -15,6 +15,7 @@ pub use super::mail_config::{
 };
 pub use super::mail_former_names::former_name_files;
 pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_file};
+pub use super::mail_search::{NO_SEARCH_INDEX, pace_indexer, search_files};
 
 /// Mountpoint in the container of the volume with mailboxes and queue.
 pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
@@ -67,6 +68,13 @@ pub fn mail_image() -> ImageSource {
             asset!("features/holding/policy"),
             asset!("features/holding/seal"),
             asset!("features/holding/unseal"),
+            asset!("features/search.sh"),
+            asset!("features/search/indexer.py"),
+            asset!("features/search/lookup.py"),
+            asset!("features/search/mail_folder.py"),
+            asset!("features/search/message_text.py"),
+            asset!("features/search/segment.py"),
+            asset!("features/search/solr_server.py"),
             asset!("features/relay.sh"),
             asset!("features/relay/direct-status"),
             asset!("features/relay/queue"),

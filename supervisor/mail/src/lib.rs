@@ -18,6 +18,7 @@ pub(crate) mod pages;
 mod people;
 mod queue;
 mod relays;
+mod search_index;
 mod send_limit;
 mod troubles;
 mod turns;
@@ -31,9 +32,11 @@ pub use own_mailbox::change_own_mailbox;
 use thermidor_api::mail::MailRequest;
 use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::ServiceName;
+use thermidor_model::telemetry::Report;
+use tokio::sync::watch;
 
 /// Each task sleeps until the state has work for it.
-pub async fn run(parts: MailParts) {
+pub async fn run(parts: MailParts, reports: watch::Receiver<Option<Report>>) {
     tokio::select! {
         () = acme::run(&parts) => {}
         () = Box::pin(acme::account::run(&parts)) => {}
@@ -45,6 +48,7 @@ pub async fn run(parts: MailParts) {
         () = imports::run(&parts) => {}
         () = pages::run(&parts) => {}
         () = relays::run(&parts) => {}
+        () = search_index::run(&parts, reports) => {}
         () = send_limit::run(&parts) => {}
     }
 }

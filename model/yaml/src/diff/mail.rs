@@ -149,6 +149,14 @@ fn switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Differ
     for (key, was, now, without) in all {
         out.field(format!("{path}.{key}"), text(was), text(now), if now { "" } else { without });
     }
+    let index = |is_off: bool| if is_off { "false".to_string() } else { String::new() };
+    let consequence = if now.no_search_index { "a search reads every message" } else { "" };
+    out.field(
+        format!("{path}.search_index"),
+        index(was.no_search_index),
+        index(now.no_search_index),
+        consequence,
+    );
 }
 
 fn routes(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Difference) {

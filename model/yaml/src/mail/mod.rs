@@ -27,7 +27,7 @@ pub const SIEVE_PORT: u16 = 4190;
 /// Default size limit of a message, bytes.
 const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
 
-const KEYS: [&str; 21] = [
+const KEYS: [&str; 22] = [
     "domain",
     "domains",
     "hostname",
@@ -38,6 +38,7 @@ const KEYS: [&str; 21] = [
     "send_limit",
     "message_max",
     "certificate",
+    "search_index",
     "sieve",
     "dkim",
     "spam_filter",
@@ -66,6 +67,9 @@ pub(super) fn read(
         duration(n, &fields.at("probe_every"), 5_000..=86_400_000, findings).map(|ms| ms / 1000)
     });
     let mut features = switches(&mut fields, findings);
+    let search_index =
+        fields.take("search_index").and_then(|n| boolean(n, &fields.at("search_index"), findings));
+    features.no_search_index = search_index == Some(false);
     features.domains = other_domains(&mut fields, domain.as_deref(), findings);
     // Without the first domain, no address is reported as foreign.
     let domains: Vec<String> = match &domain {

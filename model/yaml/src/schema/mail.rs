@@ -32,6 +32,8 @@ pub(super) struct MailSettings {
     send_limit: Option<SendLimit>,
     /// Whether people manage their filters by ManageSieve, on port 4190. Default: false.
     sieve: Option<bool>,
+    /// Whether searches use an index on the volume. Default: true.
+    search_index: Option<bool>,
     /// Whether outgoing mail is signed. Default: false.
     dkim: Option<bool>,
     /// Whether incoming mail is checked for spam. Default: false.

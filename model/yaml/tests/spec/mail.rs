@@ -177,6 +177,18 @@ shows the records to write)
 }
 
 #[test]
+fn the_search_index_can_be_switched_off_once_all_members_know_it() {
+    let refusal = |settings: &str, feature_level| {
+        let state = State { home: "maison".parse().ok(), feature_level, ..State::default() };
+        thermidor_model::spec::unknown_newest_keys(&home(settings), &state)
+    };
+    let level = Feature::LivingApps.level();
+    assert!(refusal("search_index: false", level - 1).unwrap().contains("settings.search_index`"));
+    assert_eq!(refusal("search_index: true", level - 1), None);
+    assert_eq!(refusal("search_index: false", level), None);
+}
+
+#[test]
 fn a_home_with_an_older_member_refuses_only_the_new_settings() {
     let at = |feature_level| State { home: "maison".parse().ok(), feature_level, ..State::default() };
     let older =

@@ -1,21 +1,26 @@
-//! What a search finds. `tests/mail/search.py` is the client, and has the cases.
+//! What a search finds. `tests/mail/search_index.py` runs in the container, and has the cases.
 
-use crate::engine::TestEngine;
-use crate::engine::mail_fixture::{household, log, paper, serve};
+use crate::engine::mail_fixture::{config_folder, household, log, paper, serve};
+use crate::engine::{TestEngine, name};
+use std::time::Duration;
+use thermidor_services::recipe::mail::CONFIG;
+
+const SCRIPTS: [(&str, &str); 3] = [
+    ("corpus.py", include_str!("../../../../tests/mail/corpus.py")),
+    ("search.py", include_str!("../../../../tests/mail/search.py")),
+    ("search_index.py", include_str!("../../../../tests/mail/search_index.py")),
+];
 
 #[tokio::test]
 async fn a_search_finds_exactly_the_messages_that_contain_its_text() {
     let Some(stage) = TestEngine::set("a_search_finds_exactly").await else { return };
-    let ip = serve(&stage, &household(&paper())).await;
-    let folder = stage.folder("client");
-    std::fs::write(folder.join("corpus.py"), include_str!("../../../../tests/mail/corpus.py")).unwrap();
-    std::fs::write(folder.join("search.py"), include_str!("../../../../tests/mail/search.py")).unwrap();
-    let output = std::process::Command::new("/usr/bin/python3")
-        .arg(folder.join("search.py"))
-        .arg(ip.to_string())
-        .args(["marie", "sesame"])
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}\n{}", log(&stage).await);
+    serve(&stage, &household(&paper())).await;
+    for (file, text) in SCRIPTS {
+        std::fs::write(config_folder(&stage).join(file), text).unwrap();
+    }
+    let script = format!("{CONFIG}/search_index.py");
+    let command = ["python3", script.as_str(), "marie", "sesame"].map(String::from).to_vec();
+    if let Err(why) = stage.engine.run_tool(&name("mail"), command, Duration::from_secs(600)).await {
+        panic!("{why}\n{}", log(&stage).await);
+    }
 }

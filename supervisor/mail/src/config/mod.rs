@@ -88,6 +88,7 @@ impl MailConfigs {
             }
         };
         let mut files = self.people_files(state, name, settings)?;
+        files.extend(mail::search_files(settings));
         files.extend(self.filter_files(state, name, settings)?);
         files.extend(self.route_files(state, name, settings)?);
         files.extend(mail::calendar_files(settings));

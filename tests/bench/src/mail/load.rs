@@ -19,8 +19,7 @@ const DELIVERY_MAX: Duration = Duration::from_secs(60);
 const LINE: &str = "The boiler is warm again, and so is the room in which this mail is kept.";
 /// About 8 kB.
 const LINES: usize = 110;
-/// Messages in the folder that is searched, and how many of the inbox are copied there at a time.
-const SEARCHED: usize = 20_000;
+/// How many messages of the inbox are copied at a time into the folder that is searched.
 const COPIED: usize = 250;
 
 pub struct MailRound {
@@ -111,14 +110,14 @@ pub fn round(server: Ipv4Addr) -> Result<MailRound> {
 }
 
 /// Fills the folder for [`search`] with copies of what a round has delivered.
-pub fn fill_for_search(server: Ipv4Addr) -> Result<()> {
+pub fn fill_for_search(server: Ipv4Addr, messages: usize) -> Result<()> {
     let mut imap = log_in(server)?;
     imap.ask("CREATE Many").map_err(failed)?;
     imap.select("INBOX").map_err(failed)?;
-    for _ in 0..SEARCHED / COPIED {
-        imap.ask(&format!("COPY 1:{COPIED} Many")).map_err(failed)?;
+    for done in (0..messages).step_by(COPIED) {
+        imap.ask(&format!("COPY 1:{} Many", COPIED.min(messages - done))).map_err(failed)?;
     }
-    search(server, "boiler", SEARCHED).map(drop)
+    Ok(())
 }
 
 /// Returns the seconds that it takes to find the `wanted` number of messages with this word.

@@ -1,0 +1,193 @@
+"""Checks that searches are right whatever happens to the index. It runs as root in the mail container.
+
+search_index.py ACCOUNT PASSWORD
+
+The reference is `doveadm search`, which has no index and reads every message.
+"""
+
+import http.client
+import imaplib
+import os
+import re
+import shlex
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import corpus
+import search
+
+ACCOUNT, PASSWORD = sys.argv[1:]
+MAILDIR = Path(f"/srv/mail/boxes/{ACCOUNT}/Maildir")
+INDEX = Path(f"/srv/mail/.thermidor-cache/search/{ACCOUNT}")
+PROGRAMS = "/usr/share/thermidor/features/search"
+ADDRESS = ("127.0.0.1", 20350)
+ODD = [
+    b"Subject: a\n\t folded  heron\nFrom: \"Lee, Ann\" <ann@shop.example>\nList-Id: birds\n\nheron\n",
+    b"Subject: only a heron",
+    b"Content-Type: multipart/mixed; boundary=a\n\nheron\n--a\nContent-Type: image/png\n\nheron\n--a--\nheron\n",
+    b"Content-Type: multipart/mixed; boundary*0=a; boundary*1=b\n\n--ab\n--ab\n\nheron, never closed",
+    b"Content-Type: multipart/digest; boundary=a\n\n--a\n\nSubject: heron\n\negret\n--a--\n",
+    b"Content-Type: multipart/mixed; boundary=a\n\n--a\nContent-Type: multipart/mixed; boundary=ab\n\n"
+    b"--ab\n\negret\n--ab--\n--a\nContent-Type: message/rfc822\n\nContent-Transfer-Encoding: base64\n\naGVyb24=\n--a--\n",
+    b"Content-Type: multipart/mixed; boundary=--=_a(b)\n\n----=_a(b)\n\nheron\n----=_a(b)--\n",
+    b"Content-Transfer-Encoding: quoted-printable\n\nher= \non =zz\n",
+    b"Content-Type: text/plain; charset=unheard-of\n\n\xff heron \xc3\xa9\n",
+    b"Content-Type: text/plain; charset=windows-1252\n\n\x81 heron \xe9\n",
+    b"Subject: =?utf-8?q?her?=\n =?latin1?b?b24g6Q==?=\n\n" + b"a long text\n" * 100_000 + b"egret heron\n",
+]
+QUERIES = [
+    *(f"{key} {text}" for key in ("BODY", "TEXT", "SUBJECT") for text in ("heron", '"é"', '"a folded heron"')),
+    'BODY " heron"',
+    'BODY "egret heron"',
+    "NOT BODY heron",
+    "BODY heron NOT TEXT egret",
+    "OR BODY egret NOT SUBJECT e",
+    "UID 2:30 OR ( BODY heron BODY egret ) FROM shop.example",
+    'FROM "Lee, Ann"',
+    "TO example.org",
+    'CC ""',
+    "HEADER List-Id birds",
+    'HEADER List-Id ""',
+    "BODY heron HEADER List-Id birds",
+    "OR BODY egret HEADER List-Id birds",
+]
+
+
+def until(what: str, is_so: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 120
+    while not is_so():
+        assert time.monotonic() < deadline, f"never: {what}"
+        time.sleep(0.1)
+
+
+def is_listening() -> bool:
+    with socket.socket() as client:
+        return client.connect_ex(ADDRESS) == 0
+
+
+def log_in() -> imaplib.IMAP4:
+    imap = imaplib.IMAP4_SSL("127.0.0.1", ssl_context=ssl._create_unverified_context(), timeout=120)
+    imap.login(ACCOUNT, PASSWORD)
+    return imap
+
+
+def make_index() -> None:
+    subprocess.run(["python3", "-B", f"{PROGRAMS}/indexer.py"], user="vmail", group="vmail", check=True)
+
+
+def segments(folder: str) -> list[Path]:
+    guid = re.findall(r" G(\w+)", (MAILDIR / f".{folder}/dovecot-uidlist").read_text())[0]
+    return sorted((INDEX / guid).glob("[0-9]*"))
+
+
+def found(imap: imaplib.IMAP4, query: str) -> list[bytes]:
+    status, answer = imap.uid("SEARCH", "CHARSET UTF-8", query.replace("( ", "(").replace(" )", ")").encode())
+    assert status == "OK", (query, answer)
+    return answer[0].split()
+
+
+def compare(imap: imaplib.IMAP4, folder: str, queries: list[str]) -> None:
+    for query in queries:
+        # doveadm has its OR between the operands.
+        infix = re.sub(r"OR (\(.*\)|\S+ \S+) (.*)", r"( \1 OR \2 )", query)
+        ours = found(imap, query)
+        read = subprocess.check_output(["doveadm", "search", "-u", ACCOUNT, "mailbox", folder, *shlex.split(infix)])
+        assert ours == read.split()[1::2], (query, ours, read.split()[1::2])
+
+
+def odd_messages_and_queries(imap: imaplib.IMAP4) -> None:
+    usual = [corpus.message(1, number, "ann@example.com", "marie@example.org") for number in range(40)]
+    search.fill(imap, "Odd", ODD + usual)
+    before = [found(imap, query) for query in QUERIES]
+    make_index()
+    assert segments("Odd") and before == [found(imap, query) for query in QUERIES]
+    compare(imap, "Odd", QUERIES)
+
+
+def faults(imap: imaplib.IMAP4) -> None:
+    folder, queries = MAILDIR / ".Faults", ["BODY number1", 'BODY "is number2"']
+    search.fill(imap, "Faults", [b"Subject: s\r\n\r\nThis is number%02d.\r\n" % number for number in range(30)])
+    make_index()
+    wanted = [found(imap, query) for query in queries]
+    assert list(map(len, wanted)) == [10, 10]
+
+    # The answers do come from the index: they need no message.
+    subprocess.run(f"find {folder}/cur {folder}/new -type f -exec chmod 0 {{}} +", shell=True, check=True)
+    assert [found(imap, query) for query in queries] == wanted
+    subprocess.run(["chmod", "-R", "u+rw", folder], check=True)
+
+    [segment] = segments("Faults")
+    sound = segment.read_bytes()
+    for at in range(0, len(sound), 199):
+        for damaged in sound[:at], sound[:at] + bytes([sound[at] ^ 1]) + sound[at + 1 :]:
+            (INDEX.parent.parent / "damaged").write_bytes(damaged)
+            (INDEX.parent.parent / "damaged").rename(segment)
+            assert [found(imap, query) for query in queries] == wanted, at
+    make_index()
+
+    # New mail is found at once, and deleted mail leaves the index.
+    assert b"NUMBER15" in segment.read_bytes()
+    imap.append("Faults", None, None, b"Subject: s\r\n\r\nThis is number100.\r\n")
+    imap.store("16", "+FLAGS", r"\Deleted")
+    imap.expunge()
+    compare(imap, "Faults", queries)
+    make_index()
+    assert [b"NUMBER15" in one.read_bytes() for one in segments("Faults")] == [False]
+
+    # The same folder and the same UIDs, but for other messages.
+    imap.logout()
+    header, *lines = (folder / "dovecot-uidlist").read_text().splitlines()
+    renumbered = [f"{uid} {line.partition(' ')[2]}" for uid, line in enumerate(reversed(lines), 1)]
+    (folder / "dovecot-uidlist").write_text("\n".join([header, *renumbered, ""]))
+    for file in folder.glob("dovecot.index*"):
+        file.unlink()
+    imap = log_in()
+    imap.select("Faults")
+    compare(imap, "Faults", queries)
+    assert found(imap, queries[1]) != wanted[1]
+
+    # The server ends in the middle of a session.
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if f"{PROGRAMS}/solr_server.py" in (process / "cmdline").read_text():
+                os.kill(int(process.name), signal.SIGKILL)
+    compare(imap, "Faults", queries)
+    until("the server is started again", is_listening)
+
+    imap.unselect()
+    imap.delete("Faults")
+    make_index()
+    assert not segment.parent.exists()
+
+
+def gives_way_to_mail(imap: imaplib.IMAP4) -> None:
+    settings = Path("/run/thermidor/current/settings")
+    settings.write_text(f"message_max_bytes={shutil.disk_usage(MAILDIR).total}\n{settings.read_text()}")
+    make_index()
+    assert not INDEX.exists()
+    imap.select("Odd")
+    compare(imap, "Odd", ["BODY heron"])
+
+
+def main() -> None:
+    until("the server listens", is_listening)
+    stranger = http.client.HTTPConnection(*ADDRESS)
+    stranger.request("GET", "/select?q=body:heron")
+    assert stranger.getresponse().status == 403
+    imap = log_in()
+    search.check(imap, make_index)
+    odd_messages_and_queries(imap)
+    faults(imap)
+    gives_way_to_mail(log_in())
+
+
+if __name__ == "__main__":
+    main()
