@@ -131,11 +131,11 @@ def parts(message: mmap.mmap) -> Iterator[tuple[bytes, bytes]]:
     """Each part's unfolded header and its text. Python's parser would hold every attachment in memory several times."""
     boundaries: list[bytes] = []
     default_types: list[bytes] = []
-    at, default_type = 0, b"text/plain"
+    at, after_blank, default_type = 0, 0, b"text/plain"
     for number in range(1, PARTS_MAX + 1):
-        start = blank.end() if (blank := HEADER_END.search(message, at)) else len(message)
-        if early := next_boundary(message, at, start, boundaries):
-            start = early[0]
+        if after_blank <= at:
+            after_blank = blank.end() if (blank := HEADER_END.search(message, at)) else len(message)
+        start = early[0] if (early := next_boundary(message, at, after_blank, boundaries)) else after_blank
         header = FOLD.sub(b" ", b"\n" + message[at:start].replace(b"\r\n", b"\n"))
         content_type = found[1] if (found := CONTENT_TYPE.search(header)) else default_type
         kind = content_type.lower().replace(b" ", b"")

@@ -21,6 +21,8 @@ from message_text import ADDRESS_FIELDS, FIELDS, folded, libc
 ADDRESS = ("127.0.0.1", 20350)
 WANTED = f"{WORK}/wanted"
 TICK_S, FIRST_ROUND_S, ROUND_S = 10, 60, 600
+# Dovecot gives a query up after 10 s, and an idle connection after 5 s.
+REQUEST_MAX_S = 60
 LINE_MAX, HEADERS_MAX = 1 << 20, 30
 # Told as the last indexed UID, so that Dovecot never waits for its own indexer. It reports expunges up to this UID
 # plus 100, which is 0 in 32 bits: so it never waits for those either.
@@ -58,8 +60,6 @@ def ask_for_index() -> None:
 
 
 class Connection(socketserver.StreamRequestHandler):
-    # Dovecot hangs up after 5 s.
-    timeout = 60
     disable_nagle_algorithm = True
     was_definite = False
 
@@ -96,8 +96,10 @@ class Connection(socketserver.StreamRequestHandler):
     def handle(self) -> None:
         assert isinstance(self.server, Server)
         self.server.begin_child()
-        with suppress(ConnectionError, TimeoutError):
+        signal.alarm(REQUEST_MAX_S)
+        with suppress(ConnectionError):
             while request := re.fullmatch(rb"GET /select\?(\S+) HTTP/1.1\r\n", self.rfile.readline(LINE_MAX)):
+                signal.alarm(REQUEST_MAX_S)
                 if not self.is_dovecot():
                     return self.answer("403 Forbidden")
                 try:
