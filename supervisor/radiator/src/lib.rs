@@ -11,6 +11,7 @@ mod blocked_ports;
 pub mod build_contexts;
 pub mod client_address;
 pub mod command_support;
+pub mod container_names;
 pub mod container_specs;
 pub mod containers;
 pub mod disk_space;

@@ -28,7 +28,7 @@ use thermidor_radiator::volumes::failed_volume;
 use thermidor_radiator::volumes::scrub::check_volume;
 use thermidor_radiator::volumes::snapshots::snapshot;
 use thermidor_radiator::volumes::trim::trim;
-use thermidor_radiator::{home_keys, host_folders, no_quorum, web_config};
+use thermidor_radiator::{container_names, home_keys, host_folders, no_quorum, web_config};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use thermidor_yaml::unknown_to_a_member;
@@ -357,30 +357,13 @@ async fn explain(
         return Err(CommandError::no_quorum("no leader answers: a majority of the voters must be reachable"));
     };
     match view.reasons.get(&service) {
-        Some(reason) => {
-            let active = state.services.get(&service).and_then(|placed| placed.active);
-            let mut containers = std::collections::BTreeMap::new();
-            if let Some(app) = active.and(state.declared_app(&service)) {
-                for (part, spec) in &app.parts {
-                    let name = match spec.options.container_name.clone() {
-                        // Another container may have that name. An engine that is away must not hide the explanation.
-                        Some(name) if active == Some(node.id()) => {
-                            engine.present_name(&service, part).await.unwrap_or(name)
-                        }
-                        Some(name) => name,
-                        None => engine.part_container(&service, part),
-                    };
-                    containers.insert(part.clone(), name);
-                }
-            }
-            Ok(Explanation {
-                version: VERSION,
-                service: service.to_string(),
-                reason: reason.clone(),
-                containers,
-                obstacles: status::app_obstacles(state, &view, &service),
-            })
-        }
+        Some(reason) => Ok(Explanation {
+            version: VERSION,
+            service: service.to_string(),
+            reason: reason.clone(),
+            containers: container_names::on_active(node, engine, state, &service).await,
+            obstacles: status::app_obstacles(state, &view, &service),
+        }),
         None => {
             let known = view.reasons.keys().map(ServiceName::as_str);
             Err(CommandError::from(unknown_name("service", service.as_str(), known)))

@@ -37,8 +37,8 @@ use thermidor_machine::{filler_floors, systemd};
 use thermidor_model::state::Role;
 use thermidor_radiator::member_call::Handlers;
 use thermidor_radiator::{
-    app_files, containers, disk_space, host_folders, image_age, image_versions, networks, notifier,
-    reconciler, reporter, routes, volumes, web_config,
+    app_files, container_names, containers, disk_space, host_folders, image_age, image_versions, networks,
+    notifier, reconciler, reporter, routes, volumes, web_config,
 };
 use thermidor_raft::{Handler, Node, StartOptions};
 use tokio::task::JoinSet;
@@ -198,6 +198,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { snapshots::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { write_back::answer(&c.paths, ask).await })
         .with(|c, _, ask: LogRequest| async move { service_logs::local_lines(&c.engine, &ask).await })
+        .with(|c, _, ask| async move { container_names::answer(&c.engine, ask).await })
         .with(|c, _, ask| async move { c.command_sessions.answer(ask).await })
         .with(|c, _, ask| async move { scrub::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { failed_volume::answer(&c.paths, ask).await })
