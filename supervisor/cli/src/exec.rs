@@ -156,12 +156,11 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
         Engine::new(EngineConfig::new(identity.own.home.to_string(), &paths.data)).map_err(refused)?;
     let container = match part {
         Some(part) => {
-            let runtime = runtime()?;
-            if !runtime.block_on(engine.is_part_running(&service, &part)).map_err(refused)? {
+            let running = runtime()?.block_on(engine.running_part_id(&service, &part)).map_err(refused)?;
+            running.ok_or_else(|| {
                 let hint = format!("`thermidor run {service}/{part} COMMAND` uses a new container");
-                return Err(CommandError::new(format!("{service}/{part} is not running")).with_hint(hint));
-            }
-            runtime.block_on(engine.present_name(&service, &part)).map_err(refused)?
+                CommandError::new(format!("{service}/{part} is not running")).with_hint(hint)
+            })?
         }
         None => engine.container(&service),
     };

@@ -32,8 +32,17 @@ impl Engine {
         Ok(found.as_ref().and_then(name_of).unwrap_or_else(|| self.part_container(service, part)))
     }
 
-    pub async fn is_part_running(&self, service: &ServiceName, part: &str) -> Result<bool, EngineError> {
-        Ok(self.container_of_part(service, part).await?.is_some_and(|found| found.state.running))
+    /// The id of a part's container, if it is running.
+    pub async fn running_part_id(
+        &self,
+        service: &ServiceName,
+        part: &str,
+    ) -> Result<Option<String>, EngineError> {
+        Ok(self
+            .container_of_part(service, part)
+            .await?
+            .filter(|found| found.state.running)
+            .map(|found| found.id))
     }
 
     pub(super) async fn name_as_declared(

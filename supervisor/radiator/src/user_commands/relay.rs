@@ -12,6 +12,7 @@ use futures::{SinkExt, StreamExt};
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
 use thermidor_api::command_stream::{CommandOrder, CommandPlace, STREAM_MESSAGE_MAX, StreamMessage};
+use thermidor_api::leader_view::LeaderView;
 use thermidor_host::slowness;
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::Readiness;
@@ -24,6 +25,8 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 /// How long a command waits for its start, and how often it asks.
 const START_MAX: Duration = Duration::from_secs(300);
 const START_EVERY: Duration = Duration::from_millis(200);
+/// How often it fetches the leader's view meanwhile, which has the reports of all radiators.
+const VIEW_EVERY: Duration = Duration::from_secs(2);
 /// Until then a radiator may still report a failure that the last `apply` has corrected.
 const STALE_MAX: Duration = Duration::from_secs(5);
 
@@ -97,6 +100,7 @@ async fn open<'a>(
 ) -> anyhow::Result<RemoteSession<'a>> {
     let (began, service, mut states) = (Instant::now(), &order.service, node.state());
     let place = |state: &State| state.services.get(service).and_then(|it| Some((it.active?, it.epoch)));
+    let (mut view_due, mut reason) = (began, None);
     loop {
         let state = states.borrow_and_update();
         ensure!(
@@ -112,23 +116,21 @@ async fn open<'a>(
                     _ = has_left => bail!("{service} has left {} while the command was starting", state.name_of(active)),
                 };
                 let StreamMessage::Waits(why) = answer else { return Ok(session) };
-                why
+                Some(why)
             }
             None if order.place == CommandPlace::Exec => {
                 bail!("{service} is stopping or moving: try again once it runs")
             }
-            None => {
-                let reason = leader
-                    .ask_view()
-                    .await
-                    .and_then(|view| Some(view.reasons.get(service)?.sentence.clone()));
-                reason.unwrap_or_else(|| "the home has no leader".into())
-            }
+            None => None,
         };
-        let cause = match began.elapsed() >= slowness::stretched(STALE_MAX) {
-            true => why_unprepared(leader, &state, service).await,
-            false => None,
-        };
+        let (trusts_reports, mut cause) = (began.elapsed() >= slowness::stretched(STALE_MAX), None);
+        if (why.is_none() || trusts_reports) && Instant::now() >= view_due {
+            let view = leader.ask_view().await;
+            view_due = Instant::now() + VIEW_EVERY;
+            reason = view.as_ref().and_then(|view| Some(view.reasons.get(service)?.sentence.clone()));
+            cause = view.filter(|_| trusts_reports).and_then(|view| why_unprepared(&view, &state, service));
+        }
+        let why = why.or_else(|| reason.clone()).unwrap_or_else(|| "the home has no leader".into());
         if cause.is_some() || began.elapsed() >= START_MAX {
             let why = cause.unwrap_or(why);
             bail!(
@@ -142,8 +144,8 @@ async fn open<'a>(
 }
 
 /// Why the app's containers can't be created, if that has failed on every radiator that has its data.
-async fn why_unprepared(leader: &Leader, state: &State, app: &ServiceName) -> Option<String> {
-    let (view, mut cause) = (leader.ask_view().await?, None);
+fn why_unprepared(view: &LeaderView, state: &State, app: &ServiceName) -> Option<String> {
+    let mut cause = None;
     let holders = state.members_with_data(app);
     let reports = view.reports.iter().filter(|(node, _)| holders.is_empty() || holders.contains(*node));
     for readiness in reports.filter_map(|(_, report)| report.images.get(app)) {
