@@ -5,7 +5,7 @@ use super::attached::{AttachedCommand, CommandId, DETACH_KEYS, UserCommand};
 use super::folders::{file_sources, make_mountable, subpath};
 use super::label::{FoundPart, LABEL_ONE_OFF};
 use super::plan::{AppPlan, PartPlan};
-use super::wiring::{PartWiring, wire};
+use super::wiring::{PartWiring, wire_in_order};
 use crate::docker::lifecycle::{demand_mounted, not_prepared, planned_mounts};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
@@ -13,9 +13,6 @@ use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use thermidor_host::threads::blocking;
 use thermidor_model::spec::{Attachment, PartNetwork};
-
-/// Sorts after the name of every part, so that theirs keep their addresses.
-const LAST_PART: &str = "~";
 
 impl Engine {
     /// Starts a command with the image, mounts, variables and networks of a prepared part. The lease is checked last.
@@ -103,12 +100,17 @@ impl Engine {
         parts: &[FoundPart],
     ) -> Result<PartWiring, EngineError> {
         let (networks, facts) = (self.ensure_app_networks(plan).await?, self.facts().await?);
-        let mut wirings = wire(&with_inactive(plan, name), &networks, facts.is_podman)?;
+        // A part of an inactive profile comes last, so that the others keep their addresses.
+        let inactive =
+            plan.on_demand.get_key_value(name).map(|(name, part)| (name, without_names_and_addresses(part)));
+        let mut ordered = Vec::from_iter(&plan.parts);
+        ordered.extend(inactive.as_ref().map(|(name, part)| (*name, part)));
+        let mut wirings = wire_in_order(plan, &ordered, &networks, facts.is_podman)?;
         let fixed = wirings.values().flat_map(|it| &it.endpoints).filter_map(|it| it.attachment.ipv4_address);
         let joined = parts.iter().flat_map(|part| part.inspected.network_settings.networks.iter().flatten());
         let used = joined.filter_map(|(_, network)| network.ip_address.as_ref()?.parse().ok());
         let taken: Vec<Ipv4Addr> = fixed.chain(used).collect();
-        let mut wiring = wirings.remove(name).or_else(|| wirings.remove(LAST_PART)).unwrap_or_default();
+        let mut wiring = wirings.remove(name).unwrap_or_default();
         for endpoint in &mut wiring.endpoints {
             let network = networks.values().filter(|network| network.id == endpoint.network_id);
             let subnets = network.flat_map(|network| network.subnets());
@@ -133,16 +135,12 @@ impl Engine {
     }
 }
 
-/// Adds the part as [`LAST_PART`], if it is of an inactive profile.
-fn with_inactive(plan: &AppPlan, name: &str) -> AppPlan {
-    let mut plan = plan.clone();
-    if let Some(mut part) = plan.on_demand.remove(name) {
-        if let PartNetwork::Joined(joined) = &mut part.spec.network {
-            joined.values_mut().for_each(|attachment| *attachment = Attachment::default());
-        }
-        plan.parts.insert(LAST_PART.to_owned(), part);
+fn without_names_and_addresses(part: &PartPlan) -> PartPlan {
+    let mut part = part.clone();
+    if let PartNetwork::Joined(joined) = &mut part.spec.network {
+        joined.values_mut().for_each(|attachment| *attachment = Attachment::default());
     }
-    plan
+    part
 }
 
 fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {

@@ -51,12 +51,22 @@ pub(super) fn wire(
     networks: &BTreeMap<String, ListedNetwork>,
     in_hosts_file: bool,
 ) -> Result<BTreeMap<PartName, PartWiring>, EngineError> {
+    wire_in_order(plan, &Vec::from_iter(&plan.parts), networks, in_hosts_file)
+}
+
+/// The same for these parts. They get free addresses in this order.
+pub(super) fn wire_in_order(
+    plan: &AppPlan,
+    parts: &[(&PartName, &PartPlan)],
+    networks: &BTreeMap<String, ListedNetwork>,
+    in_hosts_file: bool,
+) -> Result<BTreeMap<PartName, PartWiring>, EngineError> {
     let mut ordered: Vec<_> = networks.iter().collect();
     ordered.sort_by_key(|(key, _)| {
         plan.networks.get(*key).map(|declared| (declared.internal, &declared.shared))
     });
     let mut all = BTreeMap::new();
-    for (name, part) in &plan.parts {
+    for &(name, part) in parts {
         let first = ordered.iter().find(|(key, _)| part.networks().any(|joined| joined == *key));
         let gateway = first.and_then(|(_, network)| network.subnets().next()).map(|(_, gateway)| gateway);
         all.insert(
@@ -65,9 +75,9 @@ pub(super) fn wire(
         );
     }
     for (key, network) in ordered {
-        let members = members(plan, key, network, in_hosts_file)?;
+        let members = members(plan, parts, key, network, in_hosts_file)?;
         let mut hosts = Vec::new();
-        for attachment in members.values().filter(|_| in_hosts_file) {
+        for (_, attachment) in members.iter().filter(|_| in_hosts_file) {
             let Some(address) = attachment.ipv4_address else { continue };
             hosts.extend(attachment.names.iter().map(|name| format!("{name}:{address}")));
         }
@@ -94,19 +104,20 @@ fn extra_hosts(part: &PartPlan, gateway: Option<Ipv4Addr>) -> Vec<String> {
 /// The parts on a network. If one has a fixed address all get one, or a part that starts earlier could take it.
 fn members(
     plan: &AppPlan,
+    parts: &[(&PartName, &PartPlan)],
     key: &str,
     network: &ListedNetwork,
     needs_addresses: bool,
-) -> Result<BTreeMap<PartName, Attachment>, EngineError> {
-    let mut members = BTreeMap::new();
-    for (name, part) in &plan.parts {
+) -> Result<Vec<(PartName, Attachment)>, EngineError> {
+    let mut members = Vec::new();
+    for &(name, part) in parts {
         if let PartNetwork::Joined(joined) = &part.spec.network
             && let Some(attachment) = joined.get(key)
         {
-            members.insert(name.clone(), attachment.clone());
+            members.push((name.clone(), attachment.clone()));
         }
     }
-    let mut taken: Vec<Ipv4Addr> = members.values().filter_map(|member| member.ipv4_address).collect();
+    let mut taken: Vec<Ipv4Addr> = members.iter().filter_map(|(_, member)| member.ipv4_address).collect();
     // Only the engine knows which addresses other apps have.
     if plan.shared_name(key).is_some() || (taken.is_empty() && !needs_addresses) {
         return Ok(members);
@@ -116,7 +127,7 @@ fn members(
     let ranges = declared.filter_map(|subnet| Subnet::parse(subnet.ip_range.as_ref()?));
     let ranges = ranges.chain(network.subnets().map(|(subnet, _)| subnet));
     let mut free = ranges.flat_map(Subnet::hosts);
-    for member in members.values_mut().filter(|member| member.ipv4_address.is_none()) {
+    for (_, member) in members.iter_mut().filter(|(_, member)| member.ipv4_address.is_none()) {
         let full =
             || EngineError::Unfit(format!("the subnet of its network {key} is too small for its parts"));
         let address = free.find(|address| !taken.contains(address)).ok_or_else(full)?;
