@@ -53,6 +53,7 @@ pub use mail_types::{
     is_account_name, mail_domain,
 };
 pub use masks::ValueMask;
+pub use nas_volumes::NAS_TYPES;
 pub use notify::{NotifySpec, NotifyUrl, Reminder, SmtpSpec};
 pub use older_members::{unknown_apps, unknown_mail_features, unknown_newest_keys};
 pub use page::{PAGE_PORT, PageSpec};

@@ -4,6 +4,9 @@ use crate::app_data::is_within;
 use crate::spec::{AppSpec, Arrival, MountSource, Origin};
 use std::collections::BTreeMap;
 
+/// The types in `driver_opts:` that mount a share of a NAS. Their `device:` may also be a folder in the share.
+pub const NAS_TYPES: &[&str] = &["nfs", "nfs4", "cifs", "smb3"];
+
 impl AppSpec {
     /// Mounts such volumes as if the file had their `driver_opts:`, unless the app already keeps data for them. `shares` has
     /// the options by the volume's name. `former` supplies them on a machine that lacks the volume. Returns the new ones.

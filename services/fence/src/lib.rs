@@ -8,12 +8,14 @@
 mod app_group;
 pub mod lease_page;
 mod pause;
+mod pause_marker;
 pub mod peer_tls;
 mod target;
 pub mod volume_locks;
 
 pub use app_group::{remove_app_group, reset_app_group};
 pub use pause::{PausedCgroup, resume};
+pub use pause_marker::PauseMarker;
 pub use target::FenceTarget;
 
 use rustix::process::{Pid, Signal, kill_process};

@@ -86,6 +86,11 @@ impl PausedCgroup {
     }
 }
 
+/// A cgroup that is gone is not paused.
+pub(crate) fn is_paused(cgroup: &Path) -> bool {
+    Freezer::of(cgroup).is_frozen().unwrap_or(false)
+}
+
 /// Lets the processes of a cgroup go on. A cgroup that is gone, or has no freezer, is no error.
 pub fn resume(cgroup: &Path) -> io::Result<()> {
     let freezer = Freezer::of(cgroup);

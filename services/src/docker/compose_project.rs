@@ -10,6 +10,7 @@ use bollard::query_parameters::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_model::spec::NAS_TYPES;
 
 pub(super) const LABEL_PROJECT: &str = "com.docker.compose.project";
 const LABEL_FOLDER: &str = "com.docker.compose.project.working_dir";
@@ -127,7 +128,7 @@ impl Engine {
                     let volume = found?;
                     project.volumes.insert(name.clone(), folder_of(&volume));
                     let kind = volume.options.get("type").map_or("", String::as_str);
-                    if volume.driver == "local" && matches!(kind, "nfs" | "nfs4" | "cifs" | "smb3") {
+                    if volume.driver == "local" && NAS_TYPES.contains(&kind) {
                         project.shares.insert(name, volume.options.into_iter().collect());
                     }
                 }

@@ -12,13 +12,10 @@ use crate::fields::{Fields, items, text};
 use crate::yaml_tree::Node;
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::{is_compose_name, resolve};
-use thermidor_model::spec::{EnvValue, MountSource, Origin};
+use thermidor_model::spec::{EnvValue, MountSource, NAS_TYPES, Origin};
 
 /// Types of `driver_opts:` that are the same on every radiator.
 const REMOTE_TYPES: &[&str] = &["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "tmpfs"];
-
-/// Those whose `device:` may be a folder in the share.
-const SUBPATH_TYPES: &[&str] = &["nfs", "nfs4", "cifs", "smb3"];
 
 pub(super) struct MountDraft {
     pub source: DraftSource,
@@ -196,7 +193,7 @@ fn remote_volume(
     let Some(subpath) = &line.subpath else {
         return Some(MountSource::Remote { name: key.clone(), options });
     };
-    let has_folders = options.get("type").is_some_and(|kind| SUBPATH_TYPES.contains(&kind.as_str()));
+    let has_folders = options.get("type").is_some_and(|kind| NAS_TYPES.contains(&kind.as_str()));
     let Some(device) = options.get_mut("device").filter(|_| has_folders) else {
         findings
             .error(

@@ -10,7 +10,7 @@ use crate::docker::{BindMount, Engine, EngineError, LABEL_HOME, LABEL_MOUNTS, cg
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use thermidor_fence::PausedCgroup;
+use thermidor_fence::{PauseMarker, PausedCgroup};
 use thermidor_host::cgroup::{children, is_app};
 use thermidor_host::threads::blocking;
 use tokio::sync::OwnedMutexGuard;
@@ -47,26 +47,6 @@ fn own_group(pid: u32, id: &str) -> io::Result<PathBuf> {
 
 fn has_ended(pid: u32) -> bool {
     !Path::new("/proc").join(pid.to_string()).exists()
-}
-
-/// Tells the next daemon of a pause, in case both this one and the pause's shell are killed.
-struct PauseMarker(PathBuf);
-
-impl PauseMarker {
-    fn write(folder: &Path, group: &Path) -> io::Result<Self> {
-        let file = folder.join(format!("mount.{}", thermidor_host::clock::boottime_ns()));
-        std::fs::create_dir_all(folder)?;
-        std::fs::write(&file, group.as_os_str().as_encoded_bytes())?;
-        Ok(Self(file))
-    }
-}
-
-impl Drop for PauseMarker {
-    fn drop(&mut self) {
-        if let Err(e) = std::fs::remove_file(&self.0) {
-            tracing::debug!("can't remove {}: {e}", self.0.display());
-        }
-    }
 }
 
 impl Engine {
@@ -150,15 +130,6 @@ mod tests {
     fn mounts(volume: &str, at: &str, read_only: bool) -> Vec<BindMount> {
         let (host, subpath) = (volume.into(), Some(at.to_owned()));
         vec![BindMount { host, subpath, path: "/data".into(), read_only, mountpoint: None, seed: false }]
-    }
-
-    #[test]
-    fn a_marker_names_the_group_for_as_long_as_the_pause_lasts() {
-        let run = tempfile::tempdir().unwrap();
-        let marker = PauseMarker::write(run.path(), Path::new("/group")).unwrap();
-        assert_eq!(std::fs::read_to_string(&marker.0).unwrap(), "/group");
-        drop(marker);
-        assert_eq!(run.path().read_dir().unwrap().count(), 0);
     }
 
     #[test]

@@ -6,12 +6,9 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_fence::PausedCgroup;
-use thermidor_host::durable_file::{make_dir, remove_if_there, write_volatile};
+use thermidor_fence::{PauseMarker, PausedCgroup};
 use thermidor_host::paths::Paths;
 use thermidor_model::backup::BackupMode;
 use thermidor_model::state::{Phase, State};
@@ -193,20 +190,16 @@ impl Holds {
         service: &ServiceName,
         mode: BackupMode,
         limit: Duration,
-        pause: &mut Option<PausedCgroup>,
+        pause: &mut Option<(PausedCgroup, PauseMarker)>,
     ) -> anyhow::Result<()> {
         // Most of it is written while the service still runs.
         self.write_out(service).await?;
         match self.first_process(service) {
             Some(pid) if mode == BackupMode::Paused => {
                 let cgroup = cgroup_of(pid)?;
-                make_dir(&self.markers())?;
-                write_volatile(
-                    &self.markers().join(service.as_str()),
-                    cgroup.folder().as_os_str().as_bytes(),
-                )?;
+                let marker = PauseMarker::write(&self.paths.pause_markers(), cgroup.folder())?;
                 self.shared.lock().paused_for_backup.insert(service.clone());
-                *pause = Some(PausedCgroup::begin(cgroup.folder(), limit + WRITE_OUT_MAX).await?);
+                *pause = Some((PausedCgroup::begin(cgroup.folder(), limit + WRITE_OUT_MAX).await?, marker));
             }
             // One that does not run must not start meanwhile.
             _ => self.stop(service).await?,
@@ -232,16 +225,14 @@ impl Holds {
     }
 
     /// Returns whether the service was held until now.
-    async fn let_go(&self, service: &ServiceName, pause: Option<PausedCgroup>) -> bool {
+    async fn let_go(&self, service: &ServiceName, pause: Option<(PausedCgroup, PauseMarker)>) -> bool {
         let lasted = match pause {
-            Some(pause) => pause.end().await,
+            Some((pause, _marker)) => pause.end().await,
             None => Ok(!self.runs(service)),
         };
         self.shared.lock().stopped_for_backup.remove(service);
         self.shared.lock().paused_for_backup.remove(service);
         self.shared.wake.notify_one();
-        let lasted =
-            lasted.and_then(|lasted| remove_if_there(&self.markers().join(service.as_str())).map(|_| lasted));
         lasted.unwrap_or_else(|e| {
             tracing::error!(%service, "can't end the pause for its backup: {e}");
             false
@@ -278,24 +269,8 @@ impl Holds {
         Ok(())
     }
 
-    /// A file for each paused service, with the path of its cgroup.
-    fn markers(&self) -> PathBuf {
-        self.paths.pause_markers()
-    }
-
     /// Resumes services whose pause has outlasted both the last daemon and the shell that held it.
     pub(super) fn resume_leftovers(&self) {
-        let Ok(markers) = std::fs::read_dir(self.markers()) else { return };
-        for marker in markers {
-            let resumed = marker.and_then(|marker| {
-                thermidor_fence::resume(
-                    std::ffi::OsStr::from_bytes(&std::fs::read(marker.path())?).as_ref(),
-                )?;
-                std::fs::remove_file(marker.path())
-            });
-            if let Err(e) = resumed {
-                tracing::error!("can't resume a service that was left paused: {e}");
-            }
-        }
+        PauseMarker::resume_all(&self.paths.pause_markers());
     }
 }
