@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::PartName;
 
-/// Most entries in one order or answer.
+/// Most entries in one order or answer. Only the batches of a long upload grow beyond it.
 pub const ENTRIES_MAX: usize = 512;
 
 /// Most bytes of files in one order or answer.

@@ -23,8 +23,11 @@ const BATCH_BYTES: usize = 2 << 20;
 /// What an entry counts beside its path, so that a batch has at most 2048 of them.
 const ENTRY_BYTES: usize = 1024;
 
-/// Most names of a folder in one entry.
-const NAMES_MAX: usize = if cfg!(test) { 3 } else { 4096 };
+/// The same for its attributes. Each batch of those costs a sync, which rewrites most blocks of a large folder.
+const SEAL_BYTES: usize = 256;
+
+/// About how many bytes of a folder's names are in one entry. The radiator reads the whole folder for each such entry.
+const NAMES_BYTES: usize = if cfg!(test) { 24 } else { 1 << 20 };
 
 /// How much is written before it is made durable, bytes.
 const UNSEALED_MAX: usize = 128 << 20;
@@ -155,8 +158,13 @@ impl CopyPass<'_> {
     ) -> anyhow::Result<()> {
         let (mut after, mut rest) = (None, names);
         loop {
-            let (now, later) = rest.split_at(rest.len().min(NAMES_MAX));
-            self.offer_bytes += now.iter().map(|name| name.len() + 8).sum::<usize>();
+            let (mut count, mut bytes) = (0, 0);
+            while count < rest.len() && bytes < NAMES_BYTES {
+                bytes += rest[count].len() + 8;
+                count += 1;
+            }
+            let (now, later) = rest.split_at(count);
+            self.offer_bytes += bytes;
             let (names, is_last) = (now.iter().map(RawPath::of).collect(), later.is_empty());
             self.offer(open, entry, OfferedKind::Folder { after, names, is_last })?;
             if is_last {
@@ -305,7 +313,7 @@ impl CopyPass<'_> {
     ) -> anyhow::Result<()> {
         let attributes = FileAttributes::of(held).with_context(|| open.unreadable(entry))?;
         let extended: usize = attributes.extended.iter().map(|(name, value)| name.len() + value.len()).sum();
-        self.seal_bytes += weight(&entry.at) + extended;
+        self.seal_bytes += SEAL_BYTES + entry.at.as_os_str().len() + extended;
         self.seals.push(SealedEntry { path: RawPath::of(&entry.at), attributes, accessed });
         if self.seal_bytes >= BATCH_BYTES { self.send_seals() } else { Ok(()) }
     }

@@ -6,12 +6,12 @@ use super::protocol::{
     CopyAnswer, CopyOrder, FilePiece, FileStamp, MESSAGE_MAX, OfferedEntry, OfferedKind, PIECE_MAX,
     PresentCopy,
 };
-use super::volume_files::{make_folder, parent_of, read_piece, records, sync_volume};
+use super::volume_files::{create_new_file, make_folder, parent_of, read_piece, records, sync_volume};
 use anyhow::{Context as _, ensure};
 use rustix::fs::{FallocateFlags, FileType, Mode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
@@ -92,7 +92,7 @@ fn create(staging: &OpenFolder, entry: &OfferedEntry) -> io::Result<Option<Prese
     let (folder, name) = parent_of(staging, entry.path.as_path())?;
     let (path, present) = (folder.entry(name), folder.about(name)?);
     match &entry.kind {
-        OfferedKind::File(stamp) => return create_file(&folder, name, stamp).map(Some),
+        OfferedKind::File(stamp) => return create_file(&folder, name, present, stamp).map(Some),
         OfferedKind::Folder { after, names, is_last } => {
             if present.is_some_and(|about| !about.is_dir()) {
                 remove(&path)?;
@@ -133,8 +133,14 @@ fn create(staging: &OpenFolder, entry: &OfferedEntry) -> io::Result<Option<Prese
     Ok(None)
 }
 
-fn create_file(folder: &OpenFolder, name: &OsStr, stamp: &FileStamp) -> io::Result<PresentCopy> {
-    match folder.about(name)?.filter(fs::Metadata::is_file) {
+fn create_file(
+    folder: &OpenFolder,
+    name: &OsStr,
+    present: Option<fs::Metadata>,
+    stamp: &FileStamp,
+) -> io::Result<PresentCopy> {
+    let is_taken = present.is_some();
+    match present.filter(fs::Metadata::is_file) {
         Some(about) if FileStamp::of_copy(&about) == *stamp => Ok(PresentCopy::Same),
         // Another name of it may belong to another file by now.
         Some(about) if about.nlink() == 1 && about.len().min(stamp.size) > PIECE_MAX => {
@@ -142,8 +148,10 @@ fn create_file(folder: &OpenFolder, name: &OsStr, stamp: &FileStamp) -> io::Resu
             Ok(PresentCopy::Other)
         }
         _ => {
-            remove(&folder.entry(name))?;
-            File::create_new(folder.entry(name))?.set_len(stamp.size)?;
+            if is_taken {
+                remove(&folder.entry(name))?;
+            }
+            create_new_file(folder, name)?.set_len(stamp.size)?;
             Ok(PresentCopy::Blank)
         }
     }

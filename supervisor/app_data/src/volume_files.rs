@@ -1,7 +1,7 @@
 //! File operations in an app's volume that follow no link, and Thermidor's records there.
 
 use anyhow::Context as _;
-use rustix::fs::OFlags;
+use rustix::fs::{Mode, OFlags};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::ffi::OsStr;
@@ -61,6 +61,12 @@ pub fn open_file(held: &HeldEntry) -> io::Result<File> {
         Err(e) if e.kind() == ErrorKind::PermissionDenied => File::open(held.path()),
         opened => opened,
     }
+}
+
+/// Creates a file for writing. Fails if anything has that name, even a dangling link.
+pub fn create_new_file(folder: &OpenFolder, name: &OsStr) -> io::Result<File> {
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    Ok(File::from(rustix::fs::openat(folder.as_file(), name, flags, Mode::from_raw_mode(0o666))?))
 }
 
 /// Makes a file end with these bytes. If all are zero they become a hole.

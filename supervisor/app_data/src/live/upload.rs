@@ -2,6 +2,7 @@
 
 use super::asking::UnexpectedAnswer;
 use crate::attributes::{FileAttributes, RawPath};
+use crate::entry_version::EntryVersion;
 use crate::live_orders::{
     BYTES_MAX, ENTRIES_MAX, LiveAnswer, LiveOrder, PlacedBody, Placement, PlacingTerms, StagedPiece,
 };
@@ -13,6 +14,13 @@ use anyhow::{Context as _, bail};
 use std::hash::{BuildHasher, RandomState};
 use std::mem::take;
 use std::path::Path;
+
+/// Names are spread over a folder's blocks by their hashes, so each sync rewrites most of a large folder. To keep that cost
+/// linear, a batch grows by one entry for this many that were sent before. Starting large would overfill small volumes.
+const SENT_PER_BATCH_ENTRY: usize = 8;
+
+/// What an entry counts beside its paths, so that a batch has at most 4096 of them and fits into a request.
+const ENTRY_BYTES: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UploadOutcome {
@@ -38,6 +46,20 @@ pub struct Upload<'a> {
     pieces: Vec<StagedPiece>,
     bytes: Vec<u8>,
     complete: Vec<(SourceEntry, Placement)>,
+    complete_weight: usize,
+    sent_entries: usize,
+}
+
+fn weight(placement: &Placement) -> usize {
+    let length = |path: &RawPath| path.as_path().as_os_str().len();
+    let mut weight = ENTRY_BYTES + length(&placement.path);
+    if let PlacedBody::Link(target) = &placement.body {
+        weight += length(target);
+    }
+    if let Some(EntryVersion::Link(target)) = &placement.terms.expected {
+        weight += length(target);
+    }
+    weight
 }
 
 impl<'a> Upload<'a> {
@@ -50,8 +72,20 @@ impl<'a> Upload<'a> {
     ) -> anyhow::Result<()> {
         let id = RandomState::new().hash_one(std::process::id());
         let (pieces, bytes, complete) = Default::default();
-        let mut upload =
-            Self { line, source, listener, id, step: 0, files: 0, sent_bytes: 0, pieces, bytes, complete };
+        let mut upload = Self {
+            line,
+            source,
+            listener,
+            id,
+            step: 0,
+            files: 0,
+            sent_bytes: 0,
+            pieces,
+            bytes,
+            complete,
+            complete_weight: 0,
+            sent_entries: 0,
+        };
         let sent = fill(&mut upload).and_then(|()| upload.flush());
         if upload.step > 0 {
             let _discarded_later_as_abandoned =
@@ -71,8 +105,12 @@ impl<'a> Upload<'a> {
         };
         let Some(body) = body else { return (self.listener)(entry, UploadOutcome::Changing) };
         let attributes = FileAttributes::plain(&entry.about);
-        self.complete.push((entry.clone(), Placement { path: RawPath::of(to), body, attributes, terms }));
-        if self.complete.len() >= ENTRIES_MAX { self.flush() } else { Ok(()) }
+        let placement = Placement { path: RawPath::of(to), body, attributes, terms };
+        self.complete_weight += weight(&placement);
+        self.complete.push((entry.clone(), placement));
+        let is_full = self.complete.len() >= ENTRIES_MAX.max(self.sent_entries / SENT_PER_BATCH_ENTRY)
+            || self.complete_weight as u64 >= BYTES_MAX;
+        if is_full { self.flush() } else { Ok(()) }
     }
 
     /// `None`: it has changed meanwhile.
@@ -109,6 +147,8 @@ impl<'a> Upload<'a> {
         if self.complete.is_empty() {
             return Ok(());
         }
+        self.sent_entries += self.complete.len();
+        self.complete_weight = 0;
         let (sources, entries): (Vec<_>, Vec<_>) = take(&mut self.complete).into_iter().unzip();
         let placed = match (LiveOrder::Place { upload, step, entries }).ask(self.line, &[])? {
             LiveAnswer::Placed(placed) if placed.len() == sources.len() => placed,

@@ -6,10 +6,10 @@ use crate::live_orders::{
     BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, LiveAnswer, LiveOrder, PlacedBody, Placement,
     StagedPiece, WantedPiece,
 };
-use crate::volume_files::{make_folder, open_file, read_piece, sync_volume, write_sparsely};
+use crate::volume_files::{create_new_file, make_folder, open_file, read_piece, sync_volume, write_sparsely};
 use crate::{delivery, placing};
 use anyhow::{Context as _, bail, ensure};
-use rustix::fs::{CWD, RawDir, RenameFlags, SeekFrom};
+use rustix::fs::{RawDir, RenameFlags, SeekFrom};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -192,7 +192,7 @@ fn staging(root: &OpenFolder, upload: u64, step: u64) -> anyhow::Result<OpenFold
 }
 
 fn open_or_create(staging: &OpenFolder, name: &str) -> io::Result<File> {
-    match File::create_new(staging.entry(name)) {
+    match create_new_file(staging, OsStr::new(name)) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists => staging.file(name, true),
         created => created,
     }
@@ -223,7 +223,6 @@ fn folder_like_parent(root: &OpenFolder, path: &Path) -> anyhow::Result<OpenFold
 fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Result<bool> {
     let path = it.path.as_path();
     let staged = match &it.body {
-        PlacedBody::Staged(number) if staging.about(number.to_string())?.is_none() => return Ok(true),
         PlacedBody::Staged(number) => number.to_string(),
         PlacedBody::Folder if root.folder(path)?.is_some() => return Ok(true),
         body => {
@@ -235,6 +234,12 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
             }
             "next".to_owned()
         }
+    };
+    let new = match staging.hold(&staged) {
+        Err(e) if e.kind() == ErrorKind::NotFound && matches!(it.body, PlacedBody::Staged(_)) => {
+            return Ok(true);
+        }
+        held => held?,
     };
     if let Some(expected) = &it.terms.expected
         && !EntryVersion::at(root, path)?.is_same(expected)
@@ -268,10 +273,10 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
         remove(&staging.entry(staged))?;
         return Ok(true);
     }
-    attributes.give_to(&staging.hold(&staged)?, attributes.modified)?;
+    attributes.give_to(&new, attributes.modified)?;
     let is_new = it.terms.expected == Some(EntryVersion::Absent);
     let flags = if is_new { RenameFlags::NOREPLACE } else { RenameFlags::empty() };
-    match rustix::fs::renameat_with(CWD, staging.entry(staged), CWD, folder.entry(name), flags) {
+    match rustix::fs::renameat_with(staging.as_file(), staged.as_str(), folder.as_file(), name, flags) {
         Ok(()) => Ok(true),
         Err(Errno::EXIST) => Ok(false),
         Err(e) => Err(io::Error::from(e).into()),

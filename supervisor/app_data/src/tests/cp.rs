@@ -69,6 +69,21 @@ fn the_destination_is_chosen_as_docker_does() {
 }
 
 #[test]
+fn the_batches_of_a_long_copy_grow() {
+    let ends = TwoEnds::new();
+    (0..5200).for_each(|n| put(&ends.here, &format!("in/{n}"), ""));
+    let (mut line, (sender, batches)) = (ends.line(&[]), std::sync::mpsc::channel::<usize>());
+    line.before = Box::new(move |order| {
+        if let CopyOrder::Live(LiveOrder::Place { entries, .. }) = order {
+            sender.send(entries.len()).unwrap();
+        }
+    });
+    send(&mut line, &ends.here.join("in"), "/mnt/0", None).unwrap();
+    assert_eq!(Vec::from_iter(batches.try_iter())[8..], [512, 576, 17]);
+    assert_eq!(ends.volume.join(DATA).join("in").read_dir().unwrap().count(), 5200);
+}
+
+#[test]
 fn a_tree_comes_back_whole_across_batches_and_mounts() {
     let ends = TwoEnds::new();
     let mut files: Vec<_> = (0..1100).map(|n| (format!("many/{n}"), n.to_string())).collect();
