@@ -115,6 +115,13 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
         .into_iter()
         .find(|name| *name != first && *name != home.current_radiator())
         .context("a third")?;
+    radiator_of(home, "player")?.run("docker", &["rename", "cinema", "picture-house"])?;
+    eventually("the container's real name on another radiator", || {
+        let said = home.run_on(second, &["explain", "player"])?;
+        ensure!(said.contains("picture-house"), "{said}");
+        Ok(())
+    })?;
+    radiator_of(home, "player")?.run("docker", &["rename", "picture-house", "cinema"])?;
     let refusal = home.expect_refusal_on(home.current_radiator(), &["cp", "player:/tmp", "/run"])?;
     ensure!(refusal.contains("/films"), "{refusal}");
     store(home, "slow")?;
