@@ -90,6 +90,13 @@ impl State {
         {
             return stale(format!("{service} has another version by now: run the command again"));
         }
+        // An upgrade renames a recipe's image, and the version of the former name would keep the new one out.
+        if self.has(Feature::LivingApps)
+            && let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| !c.new.starts_with("sha256:"))
+            && let Some(placed) = self.services.get_mut(service)
+        {
+            placed.image_version = placed.image_version.take().filter(|agreed| agreed.image == change.image);
+        }
         self.restores_begun += 1;
         let update = Update {
             number: self.restores_begun,

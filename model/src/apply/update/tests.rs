@@ -215,6 +215,20 @@ fn going_back_from_the_first_rebuild_names_the_build_before() {
 }
 
 #[test]
+fn a_rebuild_takes_effect_although_the_image_before_an_upgrade_had_a_version() {
+    let mut state = State { feature_level: Feature::LivingApps.level(), ..agreed(WHOLE_SERVICE) };
+    let change = VersionChange { image: "thermidor/mail:b".into(), old: None, new: "7".into() };
+    let wish =
+        UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
+    done(&mut state, order(UpdateOrder::Begin { wish }));
+    for result in [StageResult::Done, taken()] {
+        let command = report(&state, result);
+        done(&mut state, command);
+    }
+    assert_eq!(state.image_version(&mail(), "thermidor/mail:b"), Some("7"));
+}
+
+#[test]
 fn another_image_waits_until_the_update_is_decided() {
     for results in [&[][..], &[StageResult::Done, taken()][..]] {
         let mut state = after_stages(WHOLE_SERVICE, results);
