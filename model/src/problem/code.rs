@@ -38,6 +38,8 @@ crate::open_enum! {
         NoStandby = "no-standby",
         ImagesDiffer = "images-differ",
         ImageAwaited = "image-awaited",
+        /// A recipe has its image from before an upgrade again.
+        ImageFailed = "image-failed",
         ImageOld = "image-old",
         VolumeDegraded = "volume-degraded",
         VolumeBehind = "volume-behind",

@@ -4,6 +4,7 @@ use super::listed_network::ListedNetwork;
 use super::{
     BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
     LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_NETWORK, LABEL_PLAN, LABEL_SERVICE,
+    PREVIOUS_IMAGE,
 };
 use bollard::models::{
     ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, Mount, MountBindOptions,
@@ -82,7 +83,11 @@ impl Engine {
             };
             match created {
                 Ok(()) => {
-                    if let Some(older) = found.filter(|found| found.plan_hash == hash) {
+                    // While a new image is on trial, the service may need either one again.
+                    if let Some(older) = found.filter(|found| found.plan_hash == hash)
+                        && older.image_version != PREVIOUS_IMAGE
+                        && plan.image.version() != Some(PREVIOUS_IMAGE)
+                    {
                         self.remove_replaced_image(older);
                     }
                     return Ok(Readiness::Ready);

@@ -4,7 +4,7 @@
 use super::image_build::BuildOrder;
 use super::image_supply::{Fetching, ImageSupply, WantedImage};
 use super::image_version::tag_for_digest;
-use super::{Engine, EngineError, ImageSource};
+use super::{Engine, EngineError, ImageSource, PREVIOUS_IMAGE};
 use bollard::models::{BuildInfo, CreateImageInfo, ImageInspect};
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures::{Stream, StreamExt};
@@ -90,6 +90,9 @@ impl Engine {
             return Ok(());
         }
         let name = image.reference();
+        if image.version() == Some(PREVIOUS_IMAGE) {
+            return Err(EngineError::Image { image: name, why: "it was removed from this radiator".into() });
+        }
         let _only_caller = self.lock_of_image(&name).lock_owned().await;
         let _turn = self.turn_of_image(&name).await;
         if self.has_image(image).await? {

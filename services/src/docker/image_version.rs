@@ -2,7 +2,7 @@
 //! registry keeps each one under a digest. An image that the radiators build has a mark instead.
 
 use super::container_spec::{with_digest, without_tag};
-use super::{ContainerSpec, ContainerStatus, Engine, EngineError, ImageSource};
+use super::{ContainerSpec, ContainerStatus, Engine, EngineError, ImageSource, PREVIOUS_IMAGE};
 use bollard::query_parameters::{ListContainersOptionsBuilder, RemoveImageOptions};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ impl Engine {
             return false;
         }
         match (&plan.image, plan.image.version()) {
-            (_, None) => true,
+            (_, None) => found.image_version != PREVIOUS_IMAGE,
             (_, Some(version)) if found.image_version == version => true,
             // It was created before a version was agreed on, and may have that one.
             (ImageSource::Pull { .. }, Some(digest)) => self.has_digest(&found.image, digest).await,
@@ -328,6 +328,9 @@ mod tests {
         let found = ContainerStatus { plan_hash: built("7").hash(), image_version: "7".into(), ..found };
         assert!(engine.is_current(&found, &built("7")).await);
         assert!(!engine.is_current(&found, &built("8")).await);
+        let back = ContainerStatus { image_version: PREVIOUS_IMAGE.into(), ..found.clone() };
+        assert!(engine.is_current(&back, &built(PREVIOUS_IMAGE)).await);
+        assert!(!engine.is_current(&back, &ContainerSpec { image: mail_image(), ..plan() }).await);
         let first = built(thermidor_model::update::FIRST_BUILD);
         assert!(!engine.is_current(&found, &first).await, "the home has gone back");
         assert!(engine.is_current(&ContainerStatus { image_version: String::new(), ..found }, &first).await);

@@ -64,6 +64,8 @@ pub(super) struct ContainerMount {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Config {
+    /// The name of the image that it was created from.
+    pub image: String,
     pub labels: Option<HashMap<String, String>>,
     /// A name or a number, depending on the engine; missing means SIGTERM.
     pub stop_signal: serde_json::Value,

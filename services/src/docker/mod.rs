@@ -31,6 +31,7 @@ mod mask;
 mod network;
 mod own_volume;
 mod populate_volume;
+mod previous_image;
 mod registries;
 pub mod sandbox;
 mod stand_in;
@@ -84,6 +85,9 @@ const LABEL_IMAGE_VERSION: &str = "thermidor.image-version";
 const LABEL_NETWORK: &str = "thermidor.network";
 /// Label: the mounts as JSON, read again at a start.
 const LABEL_MOUNTS: &str = "thermidor.mounts";
+
+/// The version of a recipe's image that stands for the image from before an upgrade. It is never built.
+pub const PREVIOUS_IMAGE: &str = "previous";
 
 /// What the names of restore tests' containers begin with; that of no service's container does.
 const TRIAL_PREFIX: &str = "thermidor-trial";

@@ -2,6 +2,7 @@
 
 use crate::build_contexts::BuildContexts;
 use crate::home_keys;
+use crate::image_trial::{ImageTrial, ImageTrials};
 use crate::sealed_declaration::SealedDeclaration;
 use crate::web_config::{WrittenRoots, roots_for_parts};
 use anyhow::Context as _;
@@ -15,7 +16,7 @@ use thermidor_model::state::State;
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_network::{LanPrefix, lan_prefixes};
 use thermidor_raft::Node;
-use thermidor_services::docker::{AppPlan, ContainerSpec};
+use thermidor_services::docker::{AppPlan, ContainerSpec, PREVIOUS_IMAGE};
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
 
 /// The configuration of each declared service's container, or why there is none.
@@ -42,6 +43,7 @@ pub struct ContainerSpecs {
     pub sealed: SealedDeclaration,
     plans: Arc<Mutex<Option<PlansOfState>>>,
     roots: Arc<Mutex<WrittenRoots>>,
+    trials: Arc<ImageTrials>,
     write_files: Arc<WriteFiles>,
 }
 
@@ -53,6 +55,7 @@ impl ContainerSpecs {
         write_files: Arc<WriteFiles>,
     ) -> Self {
         let sealed = SealedDeclaration::new(node.clone());
+        let trials = Arc::new(ImageTrials::new(paths.clone()));
         Self {
             node,
             paths,
@@ -60,6 +63,7 @@ impl ContainerSpecs {
             sealed,
             plans: Arc::default(),
             roots: Arc::default(),
+            trials,
             write_files,
         }
     }
@@ -228,7 +232,20 @@ impl ContainerSpecs {
         }
         let version = state.image_version(name, &plan.image.name()).map(str::to_owned);
         plan.image = plan.image.at_version(version);
+        if self.image_trial(name).is_some_and(|trial| trial.why_rejected(&plan.image).is_some()) {
+            plan.image = plan.image.at_version(Some(PREVIOUS_IMAGE.to_owned()));
+        }
         Ok(plan)
+    }
+
+    pub(crate) fn image_trial(&self, service: &ServiceName) -> Option<ImageTrial> {
+        self.trials.get(service)
+    }
+
+    /// It blocks.
+    pub(crate) fn set_image_trial(&self, service: &ServiceName, trial: Option<ImageTrial>) {
+        self.trials.set(service, trial);
+        *self.plans.lock() = None;
     }
 
     pub(crate) fn secret(&self, state: &State, name: &SecretName) -> Option<String> {

@@ -1,5 +1,6 @@
 //! This radiator's containers: whether each service is ready to start, and what runs.
 
+mod fallback;
 mod replacement;
 
 use super::container_specs::{AppPlans, ContainerPlans, ContainerSpecs};
@@ -89,9 +90,14 @@ impl<'a> Planned<'a> {
         }
     }
 
-    async fn prepare(self, engine: &Engine, shared: &SharedObserved) -> Readiness {
+    async fn prepare(self, containers: &Containers) -> Readiness {
+        let Containers { engine, shared, .. } = containers;
         match self {
-            Self::Service(plan) => engine.prepare_locked(plan, || shared.no_start(&plan.service)).await,
+            Self::Service(plan) => match containers.remember_previous_image(plan).await {
+                Ok(()) => engine.prepare_locked(plan, || shared.no_start(&plan.service)).await,
+                Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
+                Err(e) => Readiness::Failed(e.to_string()),
+            },
             Self::App(plan) => {
                 let lock_volumes = async {
                     let mut held = vec![shared.no_start(&plan.service).await];
@@ -174,7 +180,7 @@ impl Containers {
                     let meanwhile = self.shared.lock().readiness_during_try(service, &image);
                     self.note_readiness(service, meanwhile);
                 }
-                let ready = plan.prepare(&self.engine, &self.shared).await;
+                let ready = plan.prepare(self).await;
                 self.shared.lock().note_try(service, &image, &ready);
                 ready
             }
@@ -464,6 +470,7 @@ fn is_app(state: &State, found: &ContainerStatus) -> bool {
 pub async fn run(containers: Containers) {
     adopt(&containers).await;
     tokio::spawn(follow_events(containers.clone()));
+    tokio::spawn(fallback::run(containers.clone()));
     let mut state = containers.node.state();
     loop {
         state.borrow_and_update();

@@ -23,6 +23,7 @@ mod http_notifications;
 mod hung_ingress;
 pub mod image_age;
 pub mod image_handover;
+mod image_trial;
 pub mod image_versions;
 mod kept_sources;
 pub mod leader;

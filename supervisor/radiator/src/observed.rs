@@ -358,6 +358,11 @@ impl Observed {
         }
     }
 
+    /// The same when it gets another image.
+    pub fn forget_ends(&mut self, service: &ServiceName) {
+        self.ends.remove(service);
+    }
+
     /// The input of `reconcile`.
     pub fn actual(&self, leases: BTreeMap<ServiceName, u64>, now: Instant) -> Actual {
         let container = |s: &ObservedContainer| Container {

@@ -1,6 +1,7 @@
-//! A home gets a program whose mail image differs, and can't build that: a lab reaches no archive of Debian.
+//! A home gets a program whose mail image differs, and can't build that: a lab reaches no archive of Debian. Then the
+//! image arrives, and is broken.
 
-use super::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
+use super::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, USER, set_password};
 use super::packaged::outdated;
 use crate::image_registry::stdout;
 use anyhow::{Context, Result, bail, ensure};
@@ -8,12 +9,15 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use thermidor_api::upgrade::RestartOutdated;
+use thermidor_api::updates::Begin;
+use thermidor_api::upgrade::{Inspect, RestartOutdated};
 use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::images::Image;
 use thermidor_lab::{Lab, Options};
+use thermidor_model::update::{UpdateWish, VersionChange, WHOLE_SERVICE};
+use thermidor_model::{ProblemCode, ServiceName};
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::mail::mail_image;
 
@@ -73,10 +77,14 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image]) -> Resul
     let clients = MailClients::start(&home.lab)?;
     mail_is_not_stopped(&home)?;
     let standby = the_old_container_stands_in(&home)?;
-    one_radiator_gets_the_image_and_hands_it_on(&home, &standby, &image)?;
+    let active = wait_until_both_are_ready(&home)?;
+    let previous = inspect(&home, &active, "{{.Image}}")?;
+    one_radiator_gets_a_broken_image_and_hands_it_on(&home, &standby, &image)?;
+    mail_returns_to_its_previous_image(&home, &active, &previous)?;
     let report = clients.stop(&home.lab)?;
     ensure!(report.messages > 0, "{report:?}");
-    Ok(())
+    the_next_daemon_keeps_the_previous_image(&home, &active)?;
+    an_update_brings_a_sound_image(&home, &standby, &image)
 }
 
 /// Returns the radiator that runs mail.
@@ -126,20 +134,93 @@ fn the_old_container_stands_in(home: &Home) -> Result<String> {
     Ok(active)
 }
 
-fn one_radiator_gets_the_image_and_hands_it_on(home: &Home, first: &str, image: &str) -> Result<()> {
-    // As if its build had succeeded.
-    home.lab.radiator(first)?.run("docker", &["tag", &mail_image().reference(), image])?;
-    let has_it = |name: &&str| {
-        let inspect = ["inspect", "-f", "{{.Config.Image}}", CONTAINER];
-        home.lab.radiator(name).and_then(|r| r.run("docker", &inspect)).is_ok_and(|own| own.trim() == image)
-    };
-    let changed = until(Duration::from_secs(600), "both containers to have the new image", || {
+fn inspect(home: &Home, radiator: &str, field: &str) -> Result<String> {
+    Ok(home.lab.radiator(radiator)?.run("docker", &["inspect", "-f", field, CONTAINER])?.trim().to_owned())
+}
+
+fn wait_until(home: &Home, what: &str, is_so: impl Fn() -> bool) -> Result<()> {
+    let waited = until(Duration::from_secs(600), what, || {
         std::thread::sleep(Duration::from_secs(1));
-        Ok(PLACES.iter().all(has_it).then_some(()))
+        Ok(is_so().then_some(()))
     });
-    changed.with_context(|| format!("{:?}", home.status()))?;
-    wait_until_both_are_ready(home)?;
+    waited.with_context(|| format!("{:?}\n{:?}", home.status(), home.run_here(&["events"])))
+}
+
+fn wait_until_both_have(home: &Home, image: &str) -> Result<()> {
+    wait_until(home, &format!("both containers to have {image}"), || {
+        PLACES.iter().all(|name| inspect(home, name, "{{.Config.Image}}").is_ok_and(|own| own == image))
+    })
+}
+
+/// Waits until mail passes its probe, with or without a warning that its new image has failed.
+fn wait_until_healthy(home: &Home, is_warned: bool) -> Result<()> {
+    let paths = home.lab.radiator(home.current_radiator())?.paths()?;
+    wait_until(home, &format!("mail to pass its probe (with a warning: {is_warned})"), || {
+        let Ok(status) = client::ask(&paths, request::Status) else { return false };
+        let mut problems = status.radiators.iter().flat_map(|radiator| &radiator.problems);
+        let mut probes = status.services.iter().filter_map(|mail| mail.probe.as_ref());
+        problems.any(|problem| problem.code == ProblemCode::ImageFailed) == is_warned
+            && probes.any(|probe| probe.healthy == Some(true))
+    })
+}
+
+/// As if its build had succeeded. That image accepts and delivers mail, but nobody can read it.
+fn one_radiator_gets_a_broken_image_and_hands_it_on(home: &Home, first: &str, image: &str) -> Result<()> {
+    let first = home.lab.radiator(first)?;
+    first.run("docker", &["create", "--name", "broken", &mail_image().reference()])?;
+    first.run("docker", &["cp", "-L", "/bin/false", "broken:/usr/lib/dovecot/imap"])?;
+    first.run("docker", &["commit", "broken", image])?;
+    first.run("docker", &["rm", "broken"])?;
+    wait_until_both_have(home, image)?;
     home.wait(120, "the warning to end", |s| keeps_previous_image(s).is_none())?;
+    Ok(())
+}
+
+fn mail_returns_to_its_previous_image(home: &Home, active: &str, previous: &str) -> Result<()> {
+    let radiator = home.lab.radiator(active)?;
+    wait_until(home, "the broken image to deliver a client's message", || {
+        let logs = radiator.run("sh", &["-c", &format!("docker logs {CONTAINER} 2>&1")]);
+        let is_delivery = |line: &str| line.contains(USER) && line.contains("status=sent");
+        logs.is_ok_and(|logs| logs.lines().any(is_delivery))
+    })?;
+    ensure!(inspect(home, active, "{{.Image}}")? != previous, "the broken image has accepted no mail");
+    wait_until_healthy(home, true)?;
+    ensure!(inspect(home, active, "{{.Image}}")? == previous, "{:?}", home.status());
+    wait_until(home, "an event that says how to try again", || {
+        home.run_here(&["events"]).is_ok_and(|events| events.contains("`thermidor update mail` builds"))
+    })
+}
+
+fn the_next_daemon_keeps_the_previous_image(home: &Home, active: &str) -> Result<()> {
+    let (radiator, container) = (home.lab.radiator(active)?, inspect(home, active, "{{.Id}}")?);
+    radiator.unit("run", |unit| unit.down())??;
+    radiator.unit("run", |unit| unit.up())?;
+    // The leader may still have the last daemon's report.
+    let paths = radiator.paths()?;
+    wait_until(home, "the next daemon to know of the failure", || {
+        let software = client::ask(&paths, request::Upgrade { radiator: None, step: Inspect });
+        software.is_ok_and(|software| software.failed().any(|(_, why)| why.contains("previous image")))
+    })?;
+    wait_until_both_are_ready(home)?;
+    wait_until_healthy(home, true)?;
+    ensure!(inspect(home, active, "{{.Id}}")? == container, "its container was replaced");
+    Ok(())
+}
+
+/// What `thermidor update mail` asks for, with a version that needs no build.
+fn an_update_brings_a_sound_image(home: &Home, first: &str, image: &str) -> Result<()> {
+    let (first, rebuilt) = (home.lab.radiator(first)?, format!("{image}-7"));
+    first.run("docker", &["tag", &mail_image().reference(), &rebuilt])?;
+    let change = VersionChange { image: image.to_owned(), old: None, new: "7".into() };
+    let wish = UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 300 };
+    let (paths, service) = (first.paths()?, ServiceName::new("mail")?);
+    client::ask(&paths, request::Update(Begin { service: service.clone(), wish }))?;
+    wait_until(home, "the update to be over", || {
+        client::ask(&paths, request::State).is_ok_and(|state| state.open_update(&service).is_none())
+    })?;
+    wait_until_both_have(home, &rebuilt)?;
+    wait_until_both_are_ready(home)?;
+    wait_until_healthy(home, false)?;
     let done = home.lab.radiator(home.current_radiator())?.thermidor(&["upgrade", "-y"], 900)?;
     ensure!(done.status.success() && outdated(&home.lab).is_empty(), "{done:?} {:?}", outdated(&home.lab));
     Ok(())

@@ -1,4 +1,4 @@
-//! Nothing is stopped for an image that is not there, and a built image is handed on.
+//! Nothing is stopped for an image that is not there, a broken one is taken back, and a built image is handed on.
 
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use thermidor_tests::homes::new_image::upgrade_without_mirror;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 
 #[test]
-fn mail_goes_on_with_its_old_image_until_one_radiator_has_the_new_one() -> Result<()> {
+fn mail_goes_on_with_its_old_image_while_the_new_one_is_missing_or_broken() -> Result<()> {
     upgrade_without_mirror("new-image", &thermidor_tests::program("thermidor")?, &home_images())
 }
 

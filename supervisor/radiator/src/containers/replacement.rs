@@ -25,6 +25,11 @@ impl Containers {
         if let Some(lack) = plan.lack(&self.engine).await {
             return Readiness::Failed(lack);
         }
+        if let Planned::Service(plan) = plan
+            && let Some(problem) = self.image_problem(plan)
+        {
+            return Readiness::Failed(problem.to_string());
+        }
         let found = self.shared.lock().containers.get(service).map(|seen| seen.found.clone());
         if let Some(found) = found
             && plan.is_current(&self.engine, &found).await

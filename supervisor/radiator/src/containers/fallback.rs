@@ -1,0 +1,201 @@
+//! Watches mail and the web server while their new image is on trial, and returns to the previous one if it fails.
+
+use super::Containers;
+use crate::command_support::propose_command;
+use crate::image_trial::{ImageTrial, TrialFinding};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_host::threads::blocking;
+use thermidor_host::ticks::tick;
+use thermidor_model::spec::RecipeSpec;
+use thermidor_model::state::Weight;
+use thermidor_model::telemetry::CRASHES_MAX;
+use thermidor_model::{Command, Problem, ProblemCode, ServiceName, State};
+use thermidor_services::docker::{ContainerSpec, EngineError, ImageSource, PREVIOUS_IMAGE};
+use tracing::warn;
+
+/// How often a service on trial is looked at while it is active here, and how often otherwise.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+const IDLE_EVERY: Duration = Duration::from_secs(60);
+
+/// How long a healthy container must have run.
+const WORKS_AFTER: Duration = Duration::from_secs(60);
+
+/// Fewer than it takes to move the service: the next radiator has the same image.
+const ENDS_MAX: u32 = CRASHES_MAX - 2;
+
+/// The id of each service's container, and since when it is watched.
+type WatchedContainers = BTreeMap<ServiceName, (String, Instant)>;
+
+/// Runs for as long as the daemon lives.
+pub(super) async fn run(containers: Containers) {
+    let mut changes = containers.shared.containers_changed.subscribe();
+    let mut watched = WatchedContainers::new();
+    loop {
+        changes.borrow_and_update();
+        let (plans, state) = (containers.specs.plans(), containers.node.state().borrow());
+        let (mut problems, mut every) = (Vec::new(), IDLE_EVERY);
+        for (service, plan) in plans.iter() {
+            let Ok(plan) = plan else { continue };
+            let Some(trial) = containers.trial_of(plan) else { continue };
+            if state.services.get(service).is_some_and(|placed| placed.active == Some(containers.node.id())) {
+                every = LOOK_EVERY;
+                if let Err(e) = containers.judge_image(&state, plan, trial, &mut watched).await {
+                    warn!(%service, "can't return to its previous image yet: {e}");
+                }
+            }
+            problems.extend(containers.image_problem(plan));
+        }
+        containers.shared.lock().set_problems(ProblemCode::ImageFailed, problems);
+        tokio::select! {
+            _ = tick(every) => {}
+            changed = changes.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// The image in the version that the home has agreed on.
+fn wanted_image(state: &State, plan: &ContainerSpec) -> ImageSource {
+    let version = state.image_version(&plan.service, &plan.image.name()).map(str::to_owned);
+    plan.image.clone().at_version(version)
+}
+
+impl Containers {
+    /// Notes the image of a container that an upgrade is about to replace.
+    pub(super) async fn remember_previous_image(&self, plan: &ContainerSpec) -> Result<(), EngineError> {
+        let (service, state) = (&plan.service, self.node.state().borrow());
+        let recipe = state.spec().and_then(|spec| spec.services.get(service)?.recipe.as_ref());
+        if !matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Web(_))) {
+            return Ok(());
+        }
+        if let Some(trial) = self.trial_of(plan) {
+            if plan.image.version() == Some(PREVIOUS_IMAGE) {
+                self.offer_previous_image(plan, &trial).await?;
+            }
+            return Ok(());
+        }
+        let Some(mut previous_id) = self.engine.superseded_image(plan).await? else { return Ok(()) };
+        // The image of the last upgrade has never worked here.
+        if let Some(open) = self.specs.image_trial(service)
+            && self.engine.has_image_with_id(&open.previous_id).await?
+        {
+            previous_id = open.previous_id;
+        }
+        self.store_trial(service, Some(ImageTrial::new(plan.image.name(), previous_id))).await;
+        Ok(())
+    }
+
+    /// Says so if the previous image runs in place of the new one.
+    pub(super) fn image_problem(&self, plan: &ContainerSpec) -> Option<Problem> {
+        let (service, state) = (&plan.service, self.node.state().borrow());
+        let trial = self.trial_of(plan)?;
+        let why = trial.why_rejected(&wanted_image(&state, plan))?;
+        let text = format!("{service} is back on its previous image, because the new one failed ({why})");
+        let hint = format!("`thermidor update {service}` builds the new one again and tries it");
+        Some(Problem::new(ProblemCode::ImageFailed, text).about(service).advise(": ", hint))
+    }
+
+    fn trial_of(&self, plan: &ContainerSpec) -> Option<ImageTrial> {
+        self.specs.image_trial(&plan.service).filter(|trial| trial.image == plan.image.name())
+    }
+
+    async fn store_trial(&self, service: &ServiceName, trial: Option<ImageTrial>) {
+        let (specs, service) = (self.specs.clone(), service.clone());
+        blocking(move || specs.set_image_trial(&service, trial)).await;
+    }
+
+    /// Returns whether a container can be created from the previous image. If not, the trial is over.
+    async fn offer_previous_image(
+        &self,
+        plan: &ContainerSpec,
+        trial: &ImageTrial,
+    ) -> Result<bool, EngineError> {
+        let service = &plan.service;
+        let is_here = self.engine.tag_as_previous(&trial.previous_id, &plan.image).await?;
+        if !is_here {
+            self.store_trial(service, None).await;
+            self.tell_of_image(
+                service,
+                &format!("{service} can't return to its previous image, which was removed"),
+            );
+        }
+        Ok(is_here)
+    }
+
+    async fn judge_image(
+        &self,
+        state: &State,
+        plan: &ContainerSpec,
+        trial: ImageTrial,
+        watched: &mut WatchedContainers,
+    ) -> Result<(), EngineError> {
+        let (service, wanted) = (&plan.service, wanted_image(state, plan));
+        // An update judges its own image.
+        if state.is_between_versions(service) {
+            return Ok(());
+        }
+        let was_back = trial.why_rejected(&wanted).is_some();
+        let version = if was_back { PREVIOUS_IMAGE } else { wanted.version().unwrap_or_default() };
+        let Some((finding, since)) = self.trial_finding(plan, version, watched) else { return Ok(()) };
+        let next = trial.clone().after(&wanted, finding, since.elapsed());
+        if next.as_ref() == Some(&trial) {
+            return Ok(());
+        }
+        let is_back = next.as_ref().is_some_and(|next| next.why_rejected(&wanted).is_some());
+        if is_back && !self.offer_previous_image(plan, &trial).await? {
+            return Ok(());
+        }
+        self.store_trial(service, next).await;
+        if is_back != was_back {
+            self.shared.lock().forget_ends(service);
+            let text = match self.image_problem(plan) {
+                Some(problem) => problem.to_string(),
+                None => format!("{service} fails with its previous image too, so it takes the new one again"),
+            };
+            self.tell_of_image(service, &text);
+            self.refresh().await;
+        }
+        Ok(())
+    }
+
+    /// What the planned container has shown with this version of its image, and since when it is watched.
+    fn trial_finding(
+        &self,
+        plan: &ContainerSpec,
+        version: &str,
+        watched: &mut WatchedContainers,
+    ) -> Option<(TrialFinding, Instant)> {
+        let (service, hash, now) = (&plan.service, plan.hash(), Instant::now());
+        let mut observed = self.shared.lock();
+        let found = &observed.containers.get(service)?.found;
+        if observed.engine_trouble.is_some() || found.plan_hash != hash || found.image_version != version {
+            return None;
+        }
+        let since = watched.get(service).filter(|(id, _)| *id == found.id).map(|(_, since)| *since);
+        let Some(since) = since else {
+            watched.insert(service.clone(), (found.id.clone(), now));
+            // They may be those of another image.
+            observed.forget_ends(service);
+            return None;
+        };
+        let instance = observed.instance(service, now)?;
+        if instance.healthy == Some(false) || instance.ended_count >= ENDS_MAX {
+            return Some((TrialFinding::Fails(instance.detail), since));
+        }
+        let works = instance.healthy == Some(true) && observed.has_run_for(service, WORKS_AFTER);
+        works.then_some((TrialFinding::Works, since))
+    }
+
+    /// Only a note: the leader mails a problem that lasts.
+    fn tell_of_image(&self, service: &ServiceName, text: &str) {
+        warn!(%service, "{text}");
+        let node = self.node.clone();
+        let text = format!("{}: {text}", node.state().borrow().name_of(node.id()));
+        let tell = Command::Tell { weight: Weight::Note, key: format!("image/{service}"), text };
+        tokio::spawn(async move {
+            if let Err(why) = propose_command(&node, tell).await {
+                warn!("can't record a change of image: {}", why.text);
+            }
+        });
+    }
+}
