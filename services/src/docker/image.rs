@@ -57,6 +57,21 @@ impl Engine {
         Ok(self.find_image(&name).await?.map_or(name, |(local, _)| local))
     }
 
+    /// Turns a local `NAME@DIGEST` into `NAME:TAG@DIGEST`, for programs that watch the tags of containers. Docker ignores
+    /// the tag; not every version of Podman accepts both.
+    pub(super) async fn name_with_tag(
+        &self,
+        image: &ImageSource,
+        local: String,
+    ) -> Result<String, EngineError> {
+        let tagged = ImageSource::pull(image.name()).reference();
+        let Some((_, digest)) = local.split_once('@').filter(|_| !tagged.contains('@')) else {
+            return Ok(local);
+        };
+        let both = format!("{tagged}@{digest}");
+        Ok(if self.is_podman().await? { local } else { both })
+    }
+
     /// An image by a name or its id, with the name that it has here: one that was handed on has a tag for its digest.
     pub(super) async fn find_image(&self, name: &str) -> Result<Option<(String, ImageInspect)>, EngineError> {
         let client = self.client().await?;

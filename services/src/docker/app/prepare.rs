@@ -150,6 +150,7 @@ impl Engine {
         let image = self.local_name(&part.container.image).await?;
         let inspected: Value =
             self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
+        let image = self.name_with_tag(&part.container.image, image).await?;
         let image = LocalImage { name: image, config: inspected["Config"].clone() };
         let mut binds = part.container.mounts.clone();
         let mut lent = Vec::new();
