@@ -6,6 +6,7 @@
 pub mod app_data;
 pub mod app_hold;
 pub mod app_start;
+pub mod app_updates;
 pub mod apply;
 pub mod auto_update;
 pub mod backup;

@@ -110,6 +110,7 @@ mod tests {
         for (key, app) in [
             ("host", AppSpec { shared_paths: [USB.to_owned()].into(), ..app() }),
             ("sync_writes", AppSpec { sync_writes: true, ..app() }),
+            ("auto_update", AppSpec { auto_update: true, ..app() }),
         ] {
             let command = declare(&state, home_with_app("photos", app));
             let refused = format!("{:?}", state.apply(&Proposal { at_ms: 0, command }));

@@ -43,6 +43,9 @@ pub struct AppSpec {
     /// Whether each write to its volume returns only once the in-sync replicas have it, as if it were fsynced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sync_writes: bool,
+    /// Whether it is updated at night to the newest images of its tags.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub auto_update: bool,
 }
 
 /// A file or folder in an app's volume.

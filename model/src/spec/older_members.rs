@@ -104,6 +104,10 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
     let of_safeguards = first(|s| s.app.as_ref().is_some_and(|app| app.sync_writes))
         .map(|name| format!("apps.{name}.sync_writes"))
         .or_else(|| {
+            first(|s| s.app.as_ref().is_some_and(|app| app.auto_update))
+                .map(|name| format!("apps.{name}.auto_update"))
+        })
+        .or_else(|| {
             first(|s| s.app.as_ref().is_some_and(|app| app.is_folder))
                 .map(|name| format!("apps.{name}.folder"))
         })

@@ -21,8 +21,9 @@ const HOME_FILE: &str = "home.yaml";
 /// What errors call the home.yaml that is made up for a project.
 const ASSUMED_FILE: &str = "(home.yaml)";
 
-const PLACE_LINE: &str =
-    "# place: { only: RADIATOR }  # if it needs the programs or containers of one machine";
+const PLACE_LINE: &str = "# place: { only: RADIATOR }  # if it needs the programs of one machine";
+
+const AUTO_UPDATE_LINE: &str = "auto_update: true  # replaces Watchtower";
 
 #[derive(Debug, Args)]
 pub struct FileCheckArgs {
@@ -93,13 +94,19 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         Err(error) => {
             let error = error
                 .with_hint("`--with 'KEY: VALUE'` checks the project with a line in its entry of home.yaml");
-            needed.push(format!("docker_socket: {SOCKET_CONSENT}"));
-            let text = text_with(&needed);
+            let socket = format!(
+                "docker_socket: {SOCKET_CONSENT}  # or {{ root_on: RADIATOR }}, to manage or watch one machine's containers"
+            );
             // `validate` would print the other errors again.
-            if apply::without_excerpts(&file, &text).is_err() {
+            let is_enough = |line: &String| {
+                apply::without_excerpts(&file, &text_with(&[lines, std::slice::from_ref(line)].concat()))
+                    .is_ok()
+            };
+            let Some(line) = [AUTO_UPDATE_LINE.to_owned(), socket].into_iter().find(is_enough) else {
                 return Err(error);
-            }
-            (apply::validate(&file, &text)?, Some(error))
+            };
+            needed.push(line);
+            (apply::validate(&file, &text_with(&needed))?, Some(error))
         }
     };
     needed.extend(notices.iter().filter_map(|notice| notice.remedy.clone()));

@@ -47,7 +47,7 @@ const READ_MAX: Duration = Duration::from_secs(20);
 const CALL_MAX: Duration = Duration::from_secs(25);
 
 /// How often the state and the clock are read.
-const CHECK_EVERY: Duration = Duration::from_secs(5);
+pub(super) const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// How often a radiator finds out whether it should build, for which it asks the engine, ms.
 const LOOK_EVERY_MS: u64 = 600_000;
@@ -56,7 +56,7 @@ const LOOK_EVERY_MS: u64 = 600_000;
 const TURN_MS: u64 = 3_600_000;
 
 /// When a service may restart, by the active radiator's clock.
-const QUIET_HOURS: Range<i8> = 3..5;
+pub(super) const QUIET_HOURS: Range<i8> = 3..5;
 
 /// How long the new image may take to become healthy, s.
 const TIMEOUT_S: u64 = 300;

@@ -144,6 +144,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
     tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));
+    tasks.spawn(updates::nightly::run(updates.clone()));
     tasks.spawn(updates::run(updates));
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::gateway::run(node.clone(), paths.clone(), shared.clone()));

@@ -69,12 +69,27 @@ fn all_lines_that_a_project_needs_are_named_at_once() {
     let compose = "services: { a: { image: a, use_api_socket: true, ports: [ '192.168.0.9:80:80' ] } }";
     fs::write(dir.path().join("compose.yaml"), compose).unwrap();
     let done = thermidor(dir.path(), &["check"]).output().unwrap();
-    let lines = "    docker_socket: root-on-every-radiator\n    ports: { 80: 80 }  # opens them";
-    assert!(String::from_utf8_lossy(&done.stdout).contains("# place: { only: "), "{done:?}");
+    let lines = "one machine's containers\n    ports: { 80: 80 }  # opens them";
+    assert!(
+        String::from_utf8_lossy(&done.stdout)
+            .contains("docker_socket: root-on-every-radiator  # or { root_on: "),
+        "{done:?}"
+    );
     assert!(
         done.status.code() == Some(1) && String::from_utf8_lossy(&done.stdout).contains(lines),
         "{done:?}"
     );
+}
+
+#[test]
+fn auto_update_is_proposed_in_place_of_watchtower() {
+    let dir = tempfile::tempdir().unwrap();
+    let compose = "services: { a: { image: a }, b: { image: containrrr/watchtower, use_api_socket: true } }";
+    fs::write(dir.path().join("compose.yaml"), compose).unwrap();
+    let done = thermidor(dir.path(), &["check"]).output().unwrap();
+    let said = String::from_utf8_lossy(&done.stdout);
+    assert!(said.contains("    auto_update: true") && said.contains("b is left out"), "{done:?}");
+    assert!(!said.contains("docker_socket"), "{said}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
-use thermidor_lab::home_images;
+use thermidor_lab::{Lab, Options, home_images};
 use thermidor_tests::image_registry::{ADDRESS, IMAGE, ImageRegistry};
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "cave"];
@@ -88,7 +88,10 @@ fn wait_for_edition_2(home: &Home) -> [&'static str; 2] {
 
 #[test]
 fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
-    let mut home = Home::new(thermidor_tests::lab("update", &RADIATORS, &home_images()).unwrap(), "salon");
+    let options = Options { own_clocks: true, ..thermidor_tests::options(&home_images()).unwrap() };
+    let lab = Lab::new(&format!("update-{}", std::process::id()), &RADIATORS, options).unwrap();
+    lab.engines_ready().unwrap();
+    let mut home = Home::new(lab, "salon");
     let registry = ImageRegistry::default();
     for radiator in home.lab.radiators() {
         registry.serve(radiator).unwrap();
@@ -102,13 +105,15 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
         docker(&home, name, &["pull", IMAGE]);
     }
     registry.withdraw();
-    let folder = home.lab.radiator("salon").unwrap().dir().join("notes");
-    std::fs::create_dir(&folder).unwrap();
     let compose = format!(
         "services:\n  web:\n    image: {IMAGE}\n    command: [ /bin/sh, -c, '{START}' ]\n    restart: \"no\"\n    \
          stop_grace_period: 1s\n    volumes: [ \"data:/data\" ]\nvolumes:\n  data:\n"
     );
-    std::fs::write(folder.join("compose.yaml"), compose).unwrap();
+    for radiator in home.lab.radiators() {
+        let folder = radiator.dir().join("notes");
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join("compose.yaml"), &compose).unwrap();
+    }
     let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
     let app = "  notes: { compose: ./notes/compose.yaml, size: 64m, replicas: 3 }\n";
     let yaml = format!("home: maison\nradiators:\n{radiators}apps:\n{app}");
@@ -128,6 +133,10 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     home.run_here(&UPDATE).unwrap();
     wait_for_edition_2(&home);
     check_order_of_update(&home, began);
+    let images = RADIATORS.map(|name| {
+        docker(&home, name, &["inspect", "-f", "{{.Config.Image}}", &container(&home, name, "2")])
+    });
+    assert!(images.iter().any(|image| image.starts_with(&format!("{IMAGE}:latest@sha256:"))), "{images:?}");
 
     // From here on only the login of home.yaml gets images.
     check_pause_after_limit(&home, &registry);
@@ -164,5 +173,16 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     let told = String::from_utf8(update.wait_with_output().unwrap().stderr).unwrap();
     assert!(told.contains("notes went back"), "{told}");
     home.wait(60, "notes to run elsewhere", |s| s.runs_on("notes").is_some_and(|on| on != active)).unwrap();
-    wait_for_edition_2(&home);
+    let [survivor, _] = wait_for_edition_2(&home);
+
+    // With `auto_update`, the next edition arrives at night without a command.
+    registry.publish("3").unwrap();
+    let yaml = yaml.replace("replicas: 3", "replicas: 3, auto_update: true");
+    home.apply(&format!("{yaml}registries:\n{login}")).unwrap();
+    let night = jiff::Zoned::now().tomorrow().unwrap().with().hour(3).minute(10).build().unwrap();
+    let ahead_s = night.timestamp().as_second() - Timestamp::now().as_second();
+    for name in RADIATORS.into_iter().filter(|name| *name != active) {
+        home.lab.radiator(name).unwrap().set_clock(ahead_s).unwrap();
+    }
+    container(&home, survivor, "3");
 }

@@ -1,6 +1,7 @@
 //! Where each mount of an app lies: on the radiator, or at which place in the app's volume.
 
-use super::entry::{AppEntry, SOCKET_CONSENT};
+use super::docker_tools::socket_help;
+use super::entry::AppEntry;
 use super::mounts::{DraftSource, MountDraft};
 use super::part::PartDraft;
 use super::project::{ComposeProject, MachinePath};
@@ -66,10 +67,10 @@ pub(super) fn place(
         match &source {
             MountSource::Volume { at, .. } if !read_only => written.push(at.clone()),
             MountSource::EngineSocket if !entry.may_use_socket => {
-                findings.error(place, format!("`services.{name}` asks for Docker's socket")).help(format!(
-                    "that makes it root on every radiator on which it runs; to allow it write `docker_socket: \
-                     {SOCKET_CONSENT}` at the app in home.yaml"
-                ));
+                let image = drafts.get(&name).and_then(|draft| draft.spec.image.as_deref());
+                findings
+                    .error(place, format!("`services.{name}` asks for Docker's socket"))
+                    .help(socket_help(image));
             }
             MountSource::Host { path, .. } if !entry.may_use_socket && has_engine_socket(path) => {
                 let sentence = "Docker's socket lies in %, so the app is root on every radiator on which it runs, also \

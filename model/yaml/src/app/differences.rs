@@ -1,6 +1,7 @@
 //! How an app behaves differently than under Docker Compose because it is replicated and moves. The reader's notices
 //! cover the keys that it ignores or changes.
 
+use super::docker_tools::is_image_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use thermidor_model::spec::app_paths::below;
@@ -23,6 +24,8 @@ enum Deviation {
     FixedHost,
     EngineSocket,
     Updater,
+    ImageWatcher,
+    NextcloudAio,
     Logging,
     Ipv6,
     OnDemand,
@@ -68,14 +71,23 @@ impl Deviation {
                  home, make it the home's `address:` or replace it with that"
             }
             Self::EngineSocket => {
-                "sees only the containers of its present radiator, and those that it creates do not move with it. Parts \
-                 have Compose's project and service labels, and their `container_name` unless another container has it. \
-                 Otherwise they are named thermidor.HOME.APP.PART. Docker shows no port bindings for them. \
-                 `place: { only: RADIATOR }` keeps the app with one engine"
+                "sees only the containers of its present radiator, and those that it creates are not moved, replicated or \
+                 backed up. `docker_socket: { root_on: RADIATOR }` keeps it with one engine, and gives the parts of all \
+                 apps Compose's names in place of thermidor.HOME.APP.PART. Parts have Compose's project and service \
+                 labels and their `container_name`, but no port bindings, and look stopped while they run on another \
+                 radiator. Start, stop and update them only with `thermidor`"
             }
             Self::Updater => {
-                "Watchtower skips the home's containers. `thermidor update APP` does its job, and rolls back if the \
-                 update fails; run it from a timer"
+                "Watchtower skips the home's containers. `auto_update: true` at an app does its job every night, and \
+                 rolls back if the update fails"
+            }
+            Self::ImageWatcher => {
+                "finds a part's image as NAME:TAG@DIGEST, or without its tag if it came from another radiator, so it may \
+                 miss updates. `thermidor update --check` covers all apps"
+            }
+            Self::NextcloudAio => {
+                "Nextcloud AIO does not start without its own Docker volume, and keeps your files in containers that the \
+                 home can't replicate. Use a Compose file that lists Nextcloud's services itself"
             }
             Self::Logging => {
                 "each radiator needs Docker with this log driver. Where the driver fails, the part runs with a local log"
@@ -116,8 +128,7 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
 
 /// Whether it seems to use a program of its machine, which would not move with it.
 pub fn relies_on_its_machine(app: &AppSpec) -> bool {
-    let has_socket = |part: &PartSpec| part.mounts.iter().any(|it| it.source == MountSource::EngineSocket);
-    app.parts.values().any(|part| calls_its_machine(part) || has_socket(part))
+    app.parts.values().any(calls_its_machine)
 }
 
 fn calls_its_machine(part: &PartSpec) -> bool {
@@ -153,9 +164,14 @@ fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
 }
 
 fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
-    let mut image = part.image.as_deref().unwrap_or_default().split(['/', ':', '@']);
+    let image = part.image.as_deref();
     let flags = [
-        (Deviation::Updater, image.any(|word| word == "watchtower")),
+        (Deviation::Updater, is_image_of(image, "watchtower")),
+        (Deviation::ImageWatcher, ["diun", "wud", "whats-up-docker"].iter().any(|it| is_image_of(image, it))),
+        (
+            Deviation::NextcloudAio,
+            part.options.container_name.as_deref() == Some("nextcloud-aio-mastercontainer"),
+        ),
         (Deviation::Logging, part.options.logging.is_some()),
         (Deviation::HostNetwork, part.network == PartNetwork::Host),
         (Deviation::HostProgram, calls_its_machine(part)),

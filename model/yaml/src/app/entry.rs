@@ -3,11 +3,12 @@
 use super::values::{child, is_udp, placed_words, port_range};
 use super::variables::{Variables, secret_marker};
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{Fields, boolean, items, non_empty_text, text};
+use crate::fields::{Fields, boolean, items, name, non_empty_text, text};
 use crate::secret_reference::secret_name;
 use crate::yaml_tree::{Key, Node, Value};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use thermidor_model::RadiatorName;
 use thermidor_model::spec::VolumeSpec;
 
 /// The value of `docker_socket:`.
@@ -32,7 +33,11 @@ pub(super) struct AppEntry {
     pub shared: Vec<String>,
     /// Where `sync_writes: true` is.
     pub sync_writes: Option<Place>,
+    /// Where `auto_update: true` is.
+    pub auto_update: Option<Place>,
     pub may_use_socket: bool,
+    /// `docker_socket.root_on`
+    pub engine_of: Option<(RadiatorName, Place)>,
     pub ports: Vec<PortChange>,
 }
 
@@ -60,6 +65,7 @@ impl PortChange {
 impl AppEntry {
     pub fn take(name: &str, files: Option<&Node>, fields: &mut Fields<'_>, findings: &mut Findings) -> Self {
         let host = host_paths(fields, findings);
+        let socket = fields.take("docker_socket");
         Self {
             name: name.to_string(),
             place: fields.place,
@@ -72,18 +78,20 @@ impl AppEntry {
             shared: host.iter().filter(|given| given.is_shared).map(|given| given.path.clone()).collect(),
             host: host.into_iter().map(|given| (given.path, given.place)).collect(),
             sync_writes: place_if_true(fields, "sync_writes", findings),
-            may_use_socket: may_use_socket(fields, findings),
+            auto_update: place_if_true(fields, "auto_update", findings),
+            may_use_socket: socket.is_some(),
+            engine_of: socket.and_then(|node| socket_radiator(node, &fields.at("docker_socket"), findings)),
             ports: port_changes(fields, findings),
         }
     }
 
-    /// `sync_writes` is an option of a mount, and a folder has no file system of its own.
-    pub fn refuse_sync_writes_to_a_folder(&self, volume: Option<&VolumeSpec>, findings: &mut Findings) {
-        if let Some(place) =
-            self.sync_writes.filter(|_| volume.is_some_and(|volume| volume.driver.is_folder()))
-        {
+    /// `sync_writes` is an option of a mount, and `auto_update` needs snapshots. A folder has neither.
+    pub fn refuse_what_a_folder_lacks(&self, volume: Option<&VolumeSpec>, findings: &mut Findings) {
+        let is_folder = volume.is_some_and(|volume| volume.driver.is_folder());
+        for (key, place) in [("sync_writes", self.sync_writes), ("auto_update", self.auto_update)] {
+            let Some(place) = place.filter(|_| is_folder) else { continue };
             findings
-                .error(place, format!("`apps.{}` has both `sync_writes` and `replication: none`", self.name))
+                .error(place, format!("`apps.{}` has both `{key}` and `replication: none`", self.name))
                 .help("keep one of them; for a volume on a single radiator write `replicas: 1`");
         }
     }
@@ -145,15 +153,22 @@ fn variables(fields: &mut Fields<'_>, findings: &mut Findings) -> Variables {
     variables
 }
 
-fn may_use_socket(fields: &mut Fields<'_>, findings: &mut Findings) -> bool {
-    let Some(node) = fields.take("docker_socket") else { return false };
-    let path = fields.at("docker_socket");
-    if text(node, &path, findings).is_some_and(|given| given != SOCKET_CONSENT) {
+/// Checks the value of `docker_socket:`, and returns the radiator if it names one.
+fn socket_radiator(node: &Node, path: &str, findings: &mut Findings) -> Option<(RadiatorName, Place)> {
+    if matches!(node.value, Value::Map(_)) {
+        let mut fields = Fields::of(node, node.place, path, findings)?;
+        let radiator = fields.need("root_on", "salon", findings);
+        fields.finish(&["root_on"], findings);
+        let radiator = radiator?;
+        let given = text(radiator, &format!("{path}.root_on"), findings)?;
+        return Some((name::<RadiatorName>(given, radiator.place, findings)?, radiator.place));
+    }
+    if text(node, path, findings)? != SOCKET_CONSENT {
         findings
-            .error(node.place, format!("`{path}` must be `{SOCKET_CONSENT}`"))
+            .error(node.place, format!("`{path}` must be `{SOCKET_CONSENT}` or `{{ root_on: RADIATOR }}`"))
             .help("whoever commands Docker is root on the machine; leave the key out to refuse that");
     }
-    true
+    None
 }
 
 fn port_changes(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<PortChange> {

@@ -8,6 +8,7 @@ mod checks;
 mod command_line;
 mod contents;
 pub(crate) mod differences;
+mod docker_tools;
 pub(crate) mod entry;
 mod environment;
 mod lan;
@@ -61,6 +62,7 @@ const KEYS: &[&str] = &[
     "environment",
     "host",
     "docker_socket",
+    "auto_update",
     "ports",
     "web",
     "size",
@@ -101,6 +103,13 @@ pub(super) fn add_all<'n>(
         Sharing { folders: shared_folders::read(entries, home.inputs, findings), networks: Vec::new() };
     for (key, node) in entries {
         add(key, node, home, &mut sharing, services, volumes, findings);
+    }
+    // Other homes keep the names that their owners' scripts may use.
+    if entries
+        .iter()
+        .any(|(_, node)| tree::get(node, "docker_socket").and_then(|it| tree::get(it, "root_on")).is_some())
+    {
+        docker_tools::name_as_compose(services);
     }
     shared_networks::join(&sharing.networks, services, findings);
     shared_folders::warn(services, home.inputs, findings);
@@ -160,9 +169,12 @@ fn read(
         }
     }
     let volume = volumes::take_volume(key, &mut fields, SIZE_DEFAULT_BYTES, home.radiators, findings);
-    entry.refuse_sync_writes_to_a_folder(volume.as_ref(), findings);
+    entry.refuse_what_a_folder_lacks(volume.as_ref(), findings);
     let heat = fields.take("heat").and_then(|n| heat_class(n, &path, findings));
-    let (place, radiators) = fields.take("place").map(|n| read_place(n, &path, findings)).unwrap_or_default();
+    let (mut place, mut radiators) =
+        fields.take("place").map(|n| read_place(n, &path, findings)).unwrap_or_default();
+    docker_tools::tie_to_engine(&entry, &mut place, findings);
+    radiators.extend(entry.engine_of.clone());
     let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
     if is_folder
         && backup.as_ref().and_then(|backup| backup.mode).is_some_and(|mode| mode != BackupMode::Running)

@@ -1,5 +1,6 @@
 //! Which services of a project run, and what the names mean by which they refer to one another.
 
+use super::docker_tools::is_image_of;
 use super::entry::AppEntry;
 use super::project::ComposeProject;
 use super::tree::{as_text, entries, get, get_mut, retain};
@@ -14,7 +15,7 @@ use thermidor_model::spec::{PartName, nearest};
 #[derive(Default)]
 pub(super) struct PartNames {
     active: BTreeSet<PartName>,
-    /// With `scale: 0`.
+    /// With `scale: 0`, or replaced by `auto_update`.
     pub without_instance: BTreeSet<PartName>,
     /// Those that are in no active profile, each with one of its own.
     pub of_other_profiles: BTreeMap<PartName, String>,
@@ -44,6 +45,8 @@ impl PartNames {
             return None;
         }
         let mut names = Self::default();
+        // With the socket it still updates the containers that are not the home's.
+        let replaces_watchtower = entry.auto_update.is_some() && !entry.may_use_socket && services.len() > 1;
         let mut known = BTreeSet::new();
         for (key, service) in services {
             let name = key.text.clone();
@@ -58,6 +61,12 @@ impl PartNames {
                 names.of_other_profiles.insert(name, first.to_string());
                 names.inactive.push((key.clone(), service.clone()));
             } else if instances(service).and_then(whole_number) == Some(0) {
+                names.without_instance.insert(name);
+            } else if replaces_watchtower
+                && is_image_of(get(service, "image").and_then(as_text), "watchtower")
+            {
+                let sentence = "% is left out, with its schedule and other settings: `auto_update` updates this app instead";
+                findings.sum_up(key.place, sentence, name.as_str());
                 names.without_instance.insert(name);
             } else {
                 let usual = format!("{}-{name}-1", project.name);

@@ -78,6 +78,7 @@ pub(super) fn read(
             .map(|path| project.whole(&resolve(&project.own.folder, path)))
             .collect(),
         sync_writes: entry.sync_writes.is_some(),
+        auto_update: entry.auto_update.is_some(),
         ..AppSpec::default()
     };
     add_link_names(&mut spec, links);

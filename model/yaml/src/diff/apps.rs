@@ -110,6 +110,7 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
     let shared = |app: &AppSpec| app.shared_paths.iter().cloned().collect::<Vec<_>>().join(", ");
     out.field(what("host.shared"), shared(was), shared(now), "");
     out.field(what("sync_writes"), was.sync_writes.to_string(), now.sync_writes.to_string(), APP_RESTARTS);
+    out.field(what("auto_update"), was.auto_update.to_string(), now.auto_update.to_string(), "");
     by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
     by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);
     let both = now.contents.iter().filter_map(|(at, content)| Some((at, was.contents.get(at)?, content)));

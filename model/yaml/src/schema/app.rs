@@ -55,7 +55,9 @@ pub(super) struct App {
     /// their files.
     host: Option<TextOr<Vec<TextOr<HostPath>>>>,
     /// Allows Docker's socket, which makes the app root on every radiator on which it runs.
-    docker_socket: Option<SocketConsent>,
+    docker_socket: Option<SocketAccess>,
+    /// Updates it every night to the newest images of its tags, and rolls back if that fails. Default: false.
+    auto_update: Option<bool>,
     /// Publishes a port of the Compose file at another one, or not at all: `{ 80: 8081, 443: none }`.
     ports: Option<BTreeMap<String, TextOrNumber>>,
     /// The names under which the home's web server shows it.
@@ -92,6 +94,21 @@ struct HostPath {
     /// Every radiator has the same files there, as with a NAS, so the app may move for heat although it writes to them.
     /// Default: false.
     shared: Option<bool>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+enum SocketAccess {
+    Everywhere(SocketConsent),
+    OneEngine(OneEngine),
+}
+
+/// For an app that manages or watches the containers of one machine.
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct OneEngine {
+    /// The only radiator on which the app runs. The parts of all apps then get Compose's container names.
+    root_on: String,
 }
 
 #[derive(JsonSchema)]

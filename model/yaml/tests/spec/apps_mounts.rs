@@ -1,6 +1,6 @@
 //! Apps: where what they mount lies.
 
-use super::apps::{app, app_with, service};
+use super::apps::{app, app_with, read, service};
 use thermidor_model::spec::{AppSpec, Arrival, EnvValue, MountSource, Origin, SecretName};
 
 /// The source of each mount of a part, in short.
@@ -177,4 +177,27 @@ fn a_folder_that_has_the_engines_socket_is_named_unless_the_app_may_use_that() {
     let said = mounting("", &paths).1;
     assert!(said.contains("Docker's socket lies in /, /var/run, so"), "{said}");
     assert!(!mounting("docker_socket: root-on-every-radiator", &paths).1.contains("socket lies"));
+}
+
+#[test]
+fn the_socket_of_one_radiator_ties_the_app_to_it_and_brings_composes_names() {
+    let tool = service("use_api_socket: true, container_name: wiki-db-1");
+    let wiki = "services: { web: { image: x }, db: { image: x } }";
+    let files = [("tool/compose.yaml", tool.as_str()), ("wiki/compose.yaml", wiki)];
+    let home = |value: &str| {
+        read(
+            &format!("apps: {{ wiki: ./wiki, tool: {{ compose: ./tool, docker_socket: {value} }} }}"),
+            &files,
+        )
+    };
+    for (value, is_tied) in [("{ root_on: salon }", true), ("root-on-every-radiator", false)] {
+        let (spec, notices) = home(value).unwrap_or_else(|errors| panic!("{}", errors.render(false)));
+        assert_eq!(spec.services["tool"].place.only.len(), usize::from(is_tied));
+        assert_eq!(notices.iter().any(|it| it.message.contains("does not fail over")), is_tied);
+        let parts = &spec.services["wiki"].app.as_ref().unwrap().parts;
+        assert_eq!(parts["web"].options.container_name.as_deref(), is_tied.then_some("wiki-web-1"));
+        assert_eq!(parts["db"].options.container_name, None, "the tool has that name");
+    }
+    let errors = home("{ root_on: salon }, place: { never: salon }").unwrap_err();
+    assert!(errors.render(false).contains("contradicts"));
 }

@@ -117,6 +117,11 @@ fn the_schema_has_the_keys_that_are_read() {
         ("/$defs/App", format!("home: a\napps: {{ w: {{ {z} }} }}\n"), "apps.w"),
         ("/$defs/SharedFolder", format!("home: a\napps: {{ w: {{ folder: f, {z} }} }}\n"), "apps.w"),
         ("/$defs/HostPath", format!("home: a\napps: {{ w: {{ host: [{{ {z} }}] }} }}\n"), "apps.w.host"),
+        (
+            "/$defs/OneEngine",
+            format!("home: a\napps: {{ w: {{ docker_socket: {{ {z} }} }} }}\n"),
+            "apps.w.docker_socket",
+        ),
         ("/$defs/Volume", format!("home: a\nvolumes: {{ v: {{ {z} }} }}\n"), "volumes.v"),
         ("/$defs/HomeBackup", format!("home: a\nbackup: {{ {z} }}\n"), "backup"),
         ("/$defs/Registry", format!("home: a\nregistries: {{ a.io: {{ {z} }} }}\n"), "registries.a.io"),

@@ -48,7 +48,7 @@ impl Updates {
     }
 
     /// Proposes an order, and returns the service's update as it is afterwards.
-    async fn order(
+    pub(super) async fn order(
         &self,
         service: &ServiceName,
         order: UpdateOrder,
@@ -80,7 +80,7 @@ impl Updates {
         Ok(join_all(offers).await)
     }
 
-    async fn offer(&self, state: &State, service: &ServiceName, is_named: bool) -> UpdateOffer {
+    pub(super) async fn offer(&self, state: &State, service: &ServiceName, is_named: bool) -> UpdateOffer {
         let (mut changes, mut notes, mut errors) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         let images = images_of(&self.containers, service).unwrap_or_else(|why| {
             errors.push(why.to_string());

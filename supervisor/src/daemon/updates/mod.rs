@@ -4,6 +4,7 @@
 mod commands;
 mod daemon_parts;
 mod images;
+pub(super) mod nightly;
 mod prepared;
 mod snapshots;
 mod time_limits;
