@@ -2,7 +2,10 @@
 
 use crate::Feature;
 use crate::name::ServiceName;
-use crate::spec::{ComfortSpec, HomeSpec, MailFeatures, MailSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
+use crate::spec::{
+    AppSpec, ComfortSpec, HomeSpec, MailFeatures, MailSpec, MountSource, Origin, PartNetwork, RadiatorSpec,
+    RecipeSpec, ServiceSpec,
+};
 use crate::state::State;
 
 pub fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
@@ -84,7 +87,7 @@ impl HomeSpec {
     pub fn drop_newer_compose_keys(&mut self) -> bool {
         let mut had_any = false;
         for app in self.services.values_mut().filter_map(|service| service.app.as_deref_mut()) {
-            had_any |= !std::mem::take(&mut app.on_demand).is_empty();
+            had_any |= drop_inactive_parts(app);
             for part in app.parts.values_mut() {
                 had_any |= part.options.container_name.take().is_some();
                 had_any |= part.options.logging.take().is_some();
@@ -92,6 +95,26 @@ impl HomeSpec {
         }
         had_any
     }
+}
+
+/// Also drops the files and the network that only they use. Returns whether there were any.
+fn drop_inactive_parts(app: &mut AppSpec) -> bool {
+    if std::mem::take(&mut app.on_demand).is_empty() {
+        return false;
+    }
+    let parts = &app.parts;
+    app.contents.retain(|place, content| {
+        let mut mounts = parts.values().flat_map(|part| &part.mounts);
+        !matches!(content.origin, Origin::Path(_))
+            || mounts.any(|mount| matches!(&mount.source, MountSource::Volume { at, .. } if at == place))
+    });
+    if !parts
+        .values()
+        .any(|it| matches!(&it.network, PartNetwork::Joined(all) if all.contains_key("default")))
+    {
+        app.networks.remove("default");
+    }
+    true
 }
 
 /// Why apps and web sites can't be used yet, during an upgrade.

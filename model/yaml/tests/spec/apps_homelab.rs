@@ -189,3 +189,14 @@ fn an_env_file_that_a_part_can_write_gets_one_warning() {
     assert!(said("host: [ ./.env ]", "'./.env:/app/.env'").contains("from the app's radiator"));
     assert!(!said("", "'./.env:/app/.env:ro', './other:/other'").contains("can write to"));
 }
+
+#[test]
+fn the_files_and_network_of_an_inactive_part_wait_for_the_upgrade() {
+    let active = service("network_mode: none, volumes: [ './data:/data' ]");
+    let compose = format!("{active}  b: {{ image: x, profiles: [ b ], volumes: [ './own:/own' ] }}");
+    let (mut spec, _) =
+        read("apps: { wiki: { compose: ./wiki, on_demand: b } }", &[("wiki/compose.yaml", &compose)])
+            .unwrap();
+    assert!(spec.drop_newer_compose_keys());
+    assert_eq!(spec, home(&active));
+}
