@@ -25,6 +25,9 @@ pub struct AppSpec {
     /// but `default`, and depend on each other only to complete, without a circle.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub on_demand: BTreeMap<PartName, PartSpec>,
+    /// TCP ports that answer on 127.0.0.1 of every radiator. Nothing else in the home has their numbers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub loopback_ports: Vec<(PartName, AppPort)>,
     /// Those that a part uses, `default` included.
     pub networks: BTreeMap<String, AppNetwork>,
     /// Where the contents of its volume come from, by the path in the volume: one for each [`MountSource::Volume`].

@@ -88,6 +88,7 @@ impl HomeSpec {
         let mut had_any = false;
         for app in self.services.values_mut().filter_map(|service| service.app.as_deref_mut()) {
             had_any |= drop_inactive_parts(app);
+            had_any |= !std::mem::take(&mut app.loopback_ports).is_empty();
             for part in app.parts.values_mut() {
                 had_any |= part.options.container_name.take().is_some();
                 had_any |= part.options.logging.take().is_some();

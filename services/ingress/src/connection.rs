@@ -269,8 +269,10 @@ async fn reach(
     published: u16,
     attempt: u32,
 ) -> Result<Reached, ConnectError> {
-    let (route, port) =
-        routes.by_port(published).ok_or(ConnectError::Nowhere("no service publishes this port"))?;
+    let (route, port) = routes
+        .by_port(published)
+        .filter(|(route, _)| route.admits(published, from.ip()))
+        .ok_or(ConnectError::Nowhere("no service publishes this port"))?;
     let holds = |name: &ServiceName, epoch| shared.leases.hold(name, epoch);
     let mut under = SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true };
     let upstream: Box<dyn ByteStream> = match routes.destination(shared.link.node, published, attempt, holds)

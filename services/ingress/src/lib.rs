@@ -401,6 +401,8 @@ fn wanted_ports(options: &IngressOptions, shared: &Shared) -> BTreeSet<ListenPor
     let mut wanted = BTreeSet::from([ListenPort::Tunnel(options.tunnel)]);
     wanted.extend(tcp.flat_map(at).map(ListenPort::Published));
     wanted.extend(udp.flat_map(at).map(ListenPort::Udp));
+    let loopback = routes.parts().flat_map(|(_, part)| part.loopback.keys());
+    wanted.extend(loopback.map(|port| ListenPort::Published(SocketAddr::from((Ipv4Addr::LOCALHOST, *port)))));
     match routes.web_server.map(source_towards) {
         Some(Ok(gateway)) => {
             let inner = routes.parts().flat_map(|(_, part)| part.inner.keys());

@@ -19,6 +19,9 @@ pub struct PartRoute {
     pub udp: BTreeMap<u16, u16>,
     /// The same for the TCP ports that only the home's web server may use.
     pub inner: BTreeMap<u16, u16>,
+    /// The same for the TCP ports that are open on 127.0.0.1 only.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub loopback: BTreeMap<u16, u16>,
 }
 
 /// Where a port of a running container is reached.
@@ -30,6 +33,11 @@ pub struct PartAddress {
 }
 
 impl PartRoute {
+    /// The port in the container for an inner or a loopback port.
+    pub(super) fn private_target(&self, port: u16) -> Option<u16> {
+        self.inner.get(&port).or(self.loopback.get(&port)).copied()
+    }
+
     pub(super) fn address(&self, target: u16) -> Option<PartAddress> {
         let ipv6 = self.backend_v6.map(|at| SocketAddr::V6(SocketAddrV6::new(at.ip, target, 0, at.scope)));
         Some(PartAddress { plain: SocketAddr::new(self.backend?, target), ipv6 })

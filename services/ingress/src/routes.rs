@@ -204,17 +204,23 @@ impl Routes {
 }
 
 impl Route {
-    /// A published or an inner TCP port.
+    /// A loopback port refuses other clients, also those of a radiator whose outdated table still publishes it.
+    pub(super) fn admits(&self, port: u16, client: IpAddr) -> bool {
+        client.is_loopback() || !self.parts.iter().any(|part| part.loopback.contains_key(&port))
+    }
+
+    /// A published, inner or loopback TCP port.
     pub fn port(&self, published: u16) -> Option<PortRoute> {
         self.ports.iter().find(|port| port.published == published).copied().or_else(|| {
-            let target = *self.parts.iter().find_map(|part| part.inner.get(&published))?;
+            let target = self.parts.iter().find_map(|part| part.private_target(published))?;
             let proxy_protocol = self.ports.iter().any(|port| port.target == target && port.proxy_protocol);
             Some(PortRoute { published, target, proxy_protocol })
         })
     }
 
     fn backend_at(&self, published: u16) -> Option<IpAddr> {
-        let has_it = |part: &&PartRoute| part.tcp.contains(&published) || part.inner.contains_key(&published);
+        let has_it =
+            |part: &&PartRoute| part.tcp.contains(&published) || part.private_target(published).is_some();
         self.parts.iter().find(has_it).map_or(self.backend, |part| part.backend)
     }
 

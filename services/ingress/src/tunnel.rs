@@ -194,7 +194,9 @@ async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, S
     let routes = shared.routes();
     let (route, port) = routes
         .by_port(opening.published)
-        .filter(|(route, _)| route.name == opening.service)
+        .filter(|(route, _)| {
+            route.name == opening.service && route.admits(opening.published, opening.client.ip())
+        })
         .ok_or(ConnectError::Nowhere("no service publishes this port"))?;
     if route.epoch < opening.epoch {
         return Err(ConnectError::Nowhere("this radiator only knows an older epoch"));

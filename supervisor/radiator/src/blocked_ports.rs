@@ -89,6 +89,16 @@ fn publisher(state: &State, kind: PortKind, port: u16) -> Option<&ServiceName> {
 
 /// The trouble of a port that is not for clients.
 fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<String> {
+    let has_it = |name: &&ServiceName| {
+        state
+            .declared_app(name)
+            .is_some_and(|app| app.loopback_ports.iter().any(|(_, it)| it.published == port))
+    };
+    if let Some(app) = state.services.keys().find(has_it).filter(|_| kind == PortKind::Tcp) {
+        return Some(format!(
+            "port {port} of {app} is not open on 127.0.0.1: {why}; the app's `ports: {{ {port}: none }}` leaves it out"
+        ));
+    }
     let purpose = match kind {
         PortKind::Udp => return None,
         _ if port == TUNNEL_PORT => "other radiators forward connections".to_owned(),

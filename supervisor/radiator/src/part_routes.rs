@@ -168,5 +168,11 @@ fn declared_parts(spec: &ServiceSpec) -> BTreeMap<Option<&PartName>, DeclaredPar
         }
         with_clients.extend((port.kind != PortKind::Inner).then_some(port.target));
     }
+    if let Some(app) = &spec.app {
+        for (name, port) in &app.loopback_ports {
+            let (part, _) = parts.entry(Some(app.network_owner(name))).or_default();
+            part.loopback.insert(port.published, port.target);
+        }
+    }
     parts
 }

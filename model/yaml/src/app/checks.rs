@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;
 use thermidor_model::apply::VOLUME_PORT_FIRST;
 use thermidor_model::spec::units::size_text;
+use thermidor_model::spec::web_types::INNER_PORT_FIRST;
+use thermidor_model::spec::{HomeSpec, PAGE_PORT};
 
 /// The ports of the home's own traffic and of its tunnels.
 const OWN_PORTS: [u16; 2] = [7470, 7471];
@@ -55,5 +57,36 @@ pub(crate) fn check(services: &BTreeMap<ServiceName, Draft>, volumes: usize, fin
                 format!("the apps' settings have {all}, at most {most} are possible; {name} has the most"),
             )
             .help("mount long texts as files instead of `content:` or variables");
+    }
+}
+
+/// The ingress tells services apart by port number alone. A clash is no error, because most apps work without such a port.
+/// If two apps want it neither gets it, so that a client never reaches the wrong database.
+pub(crate) fn drop_taken_loopback_ports(
+    spec: &mut HomeSpec,
+    drafts: &BTreeMap<ServiceName, Draft>,
+    findings: &mut Findings,
+) {
+    let mut taken = BTreeSet::from(OWN_PORTS);
+    taken.insert(spec.page.as_ref().map_or(PAGE_PORT, |page| page.port));
+    taken.extend((VOLUME_PORT_FIRST..INNER_PORT_FIRST).take(spec.volumes.len()));
+    taken.extend(spec.services.values().flat_map(|service| &service.ports).map(|port| port.published));
+    let mut wanted = BTreeSet::new();
+    for app in spec.services.values().filter_map(|service| service.app.as_deref()) {
+        let numbers = BTreeSet::from_iter(&app.loopback_ports).into_iter().map(|(_, port)| port.published);
+        taken.extend(numbers.filter(|number| !wanted.insert(*number)));
+    }
+    for (name, draft) in drafts {
+        let Some(app) = spec.services.get_mut(name).and_then(|it| it.app.as_deref_mut()) else { continue };
+        app.loopback_ports.retain(|(_, port)| {
+            let is_free = port.published < INNER_PORT_FIRST && !taken.contains(&port.published);
+            if !is_free {
+                let sentence = "not opened on 127.0.0.1, since the home uses these numbers elsewhere: %; choose others \
+                                in the Compose file";
+                findings.sum_up(draft.place, sentence, port.published.to_string());
+            }
+            is_free
+        });
+        findings.end_sums(name.as_str());
     }
 }

@@ -19,6 +19,7 @@ enum Deviation {
     HostPath,
     Device,
     HostNetwork,
+    Loopback,
     HostProgram,
     FixedHost,
     EngineSocket,
@@ -59,6 +60,9 @@ impl Deviation {
             }
             Self::Device => "the app runs only on radiators that have this device",
             Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
+            Self::Loopback => {
+                "its ports on 127.0.0.1 answer at that address on every radiator, and not on the LAN"
+            }
             Self::HostProgram => {
                 "may connect to a program on its own machine. If that is not part of the home, keep the app there with \
                  `place: { only: RADIATOR }`"
@@ -105,6 +109,7 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
     for (kind, subject) in contents
         .chain(networks)
         .chain(inactive)
+        .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
         .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
         all.entry(kind).or_default().insert(subject);

@@ -32,7 +32,7 @@ mod values;
 mod variables;
 mod yaml;
 
-pub(super) use checks::check;
+pub(super) use checks::{check, drop_taken_loopback_ports};
 
 use super::diagnostics::Findings;
 use super::fields::{Fields, boolean, name, unknown};

@@ -64,12 +64,15 @@ pub(super) fn read(
     for name in &order {
         contents::inherit_mounts(name, &mut drafts);
     }
-    let ports = ports::publish(&mut drafts, &networks, entry, address.map(|it| it.ip), findings);
+    let mut loopback_ports = Vec::new();
+    let ports =
+        ports::publish(&mut drafts, &networks, entry, address.map(|it| it.ip), &mut loopback_ports, findings);
     let links: Vec<(PartName, String)> = drafts.values().flat_map(|draft| draft.links.clone()).collect();
     let mut spec = AppSpec {
         project: project.name.clone(),
         folder: project.own.folder.clone(),
         parts: drafts.iter().map(|(name, draft)| (name.clone(), draft.spec.clone())).collect(),
+        loopback_ports,
         networks,
         contents,
         shared_paths: entry

@@ -5,7 +5,7 @@ use super::part::PartDraft;
 use super::port_lines::FilePort;
 use crate::diagnostics::{Findings, Place};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use thermidor_model::spec::{AppNetwork, AppPort, PartName, PartNetwork};
 
 /// Most ports that one app publishes: every radiator has a socket for each.
@@ -40,12 +40,13 @@ fn number(port: &FilePort) -> u16 {
     port.published.unwrap_or(port.target)
 }
 
-/// Sets `ports` and `inner_ports` of all parts, and returns the published ones.
+/// Sets `ports` and `inner_ports` of all parts, adds those of 127.0.0.1 to `loopback`, and returns the published ones.
 pub(super) fn publish(
     drafts: &mut BTreeMap<PartName, PartDraft>,
     networks: &BTreeMap<String, AppNetwork>,
     entry: &AppEntry,
     home_ip: Option<IpAddr>,
+    loopback: &mut Vec<(PartName, AppPort)>,
     findings: &mut Findings,
 ) -> Vec<(AppPort, Place)> {
     let reach = |port: &FilePort| match port.published {
@@ -95,6 +96,18 @@ pub(super) fn publish(
                     change.to.map(|first| (first + (number(port) - change.from.start()), change.place))
                 }
                 (None, None, PortReach::Everybody) => Some((number(port), port.place)),
+                (None, None, PortReach::OneAddress)
+                    if port.ip == Some(IpAddr::V4(Ipv4Addr::LOCALHOST))
+                        && !port.udp
+                        && loopback.len() < PORTS_MAX =>
+                {
+                    loopback.push((
+                        name.clone(),
+                        AppPort { published: number(port), target: port.target, udp: false },
+                    ));
+                    bound.push(*port);
+                    None
+                }
                 (None, None, _) => {
                     let sentence = if kind == PortReach::NoNumber { WITHOUT_NUMBER } else { OF_ONE_ADDRESS };
                     bound.extend((kind == PortReach::OneAddress).then_some(*port));

@@ -110,6 +110,12 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
     let shared = |app: &AppSpec| app.shared_paths.iter().cloned().collect::<Vec<_>>().join(", ");
     out.field(what("host.shared"), shared(was), shared(now), "");
     out.field(what("sync_writes"), was.sync_writes.to_string(), now.sync_writes.to_string(), APP_RESTARTS);
+    let loopback = |app: &AppSpec| {
+        let each =
+            app.loopback_ports.iter().map(|(part, it)| format!("{} to {part}:{}", it.published, it.target));
+        each.collect::<Vec<_>>().join(", ")
+    };
+    out.field(what("ports on 127.0.0.1"), loopback(was), loopback(now), "");
     by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
     by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);
     let both = now.contents.iter().filter_map(|(at, content)| Some((at, was.contents.get(at)?, content)));

@@ -97,7 +97,7 @@ fn only_ports_that_are_open_to_everybody_are_published() {
     let open = [tcp(8000, 9000), tcp(8001, 9001), tcp(8002, 9002), tcp(81, 81), tcp(85, 85), tcp(87, 86)];
     assert_eq!(a.ports, open);
     assert_eq!(a.inner_ports, [88, 80, 82, 83, 84]);
-    assert!(said.contains("outside: 80 of a;") && said.contains("82 of a, 83 of a, 84 of a;"), "{said}");
+    assert!(said.contains("outside: 80 of a;") && said.contains(": 83 of a, 84 of a;"), "{said}");
 
     let compose = service("ports: [ '80:80', '443:443', '443:443/udp', '127.0.0.1:82:82' ]");
     let (app, said) = app_with("ports: { 80: 8081, 443: none, 82: 82 }", &[("wiki/compose.yaml", &compose)]);

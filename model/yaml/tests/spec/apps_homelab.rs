@@ -200,3 +200,20 @@ fn the_files_and_network_of_an_inactive_part_wait_for_the_upgrade() {
     assert!(spec.drop_newer_compose_keys());
     assert_eq!(spec, home(&active));
 }
+
+#[test]
+fn a_loopback_port_is_opened_unless_its_number_is_taken() {
+    let wiki = service("ports: [ '127.0.0.1:81-84:91-94', '127.0.0.1:7470:1', '127.0.0.1:85:1/udp' ]");
+    let blog = service("ports: [ '82:80', '127.0.0.1:83:80' ]");
+    let lines = "apps: { wiki: { compose: ./wiki, ports: { 84: none } }, blog: ./blog }";
+    let (mut spec, notices) =
+        read(lines, &[("wiki/compose.yaml", &wiki), ("blog/compose.yaml", &blog)]).unwrap();
+    let opened = |spec: &HomeSpec| {
+        let apps = spec.services.values().filter_map(|service| service.app.as_deref());
+        Vec::from_iter(apps.flat_map(|app| &app.loopback_ports).map(|(_, it)| (it.published, it.target)))
+    };
+    assert_eq!(opened(&spec), [(81, 91)]);
+    assert!(spec.services["wiki"].ports.is_empty());
+    assert!(notices.iter().any(|notice| notice.message.contains("82, 83, 7470")), "{notices:?}");
+    assert!(spec.drop_newer_compose_keys() && opened(&spec).is_empty());
+}

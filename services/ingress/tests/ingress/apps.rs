@@ -288,6 +288,24 @@ fn only_the_web_server_gets_through_an_inner_port() {
 }
 
 #[test]
+fn a_loopback_port_answers_on_a_radiator_and_not_on_the_lan() {
+    on_a_radiator("loopback-port", async |_, neighbour| {
+        let (site, _) = echo("site").await;
+        let mut home = Home::new(site, false);
+        let loopback = [(8080, site.port())].into();
+        home.table.services[0].parts =
+            vec![PartRoute { backend: Some(site.ip()), loopback, ..PartRoute::default() }];
+        // The members share one loopback here, so the standby takes the port first.
+        let local = at("127.0.0.1:8080");
+        home.table.save(home.radiators[1].dir.path()).unwrap();
+        until("the loopback port", || home.radiators[1].status().listening.contains(&local)).await;
+        home.publish_routes();
+        reads(&mut TcpStream::connect(local).await.unwrap(), "site").await;
+        assert!(neighbour.connect(at("10.99.0.2:8080")).await.is_err());
+    });
+}
+
+#[test]
 fn parts_reach_one_another_on_their_own_network_only() {
     on_a_radiator("networks-of-apps", async |part, neighbour| {
         part.serve(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 80))).await;

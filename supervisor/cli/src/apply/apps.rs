@@ -70,8 +70,8 @@ impl AppFolders {
         }
         if state.is_some_and(|state| !state.has(Feature::LivingApps)) && spec.drop_newer_compose_keys() {
             eprintln!(
-                "warning: containers' names, log drivers and inactive profiles are ignored until all radiators are \
-                 upgraded: apply this again then"
+                "warning: containers' names, log drivers, loopback ports and inactive profiles are ignored until all \
+                 radiators are upgraded: apply this again then"
             );
         }
         for (name, service) in &mut spec.services {
