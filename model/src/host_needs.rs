@@ -7,6 +7,9 @@ use std::collections::BTreeSet;
 /// Devices that are plugged into one radiator. Another one may have a different device of that name.
 const PLUGGED: [&str; 3] = ["/dev/tty", "/dev/serial", "/dev/bus/usb"];
 
+/// Images of in-memory databases.
+const MEMORY_STORES: [&str; 5] = ["dragonfly", "keydb", "memcached", "redis", "valkey"];
+
 /// The beginning of [`lack_words`].
 const LACKS: &str = "this radiator has no ";
 
@@ -58,6 +61,25 @@ pub fn tie(app: &AppSpec) -> Option<String> {
         .map(|path| format!("uses {path}"))
         .or_else(|| is_privileged.then(|| "is privileged".into()))
         .or_else(|| app.written_host_folder().map(written))
+        .or_else(|| memory_store(app).map(|part| format!("may keep its data in the memory of {part}")))
+}
+
+/// Whether it has parts, and none of them mounts anything to write to.
+pub fn mounts_no_storage(app: &AppSpec) -> bool {
+    let mut mounts = app.parts.values().flat_map(|part| &part.mounts);
+    !app.parts.is_empty()
+        && mounts.all(|it| {
+            it.read_only || matches!(it.source, MountSource::HostIfThere(_) | MountSource::EngineSocket)
+        })
+}
+
+/// The in-memory database of an app that has no other storage. Beside other storage it is usually just a cache.
+pub fn memory_store(app: &AppSpec) -> Option<&str> {
+    let found = app.parts.iter().find(|(_, part)| {
+        let mut words = part.image.as_deref().unwrap_or_default().split(['/', ':', '@']);
+        words.any(|word| MEMORY_STORES.contains(&word))
+    });
+    found.filter(|_| mounts_no_storage(app)).map(|(name, _)| name.as_str())
 }
 
 /// Whether an app could reach more than its own volume and networks, so that a second copy must not run beside it.

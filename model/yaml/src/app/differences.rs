@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use thermidor_model::host_needs::{memory_store, mounts_no_storage};
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{
     AppSpec, Condition, EnvValue, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart,
@@ -14,6 +15,8 @@ enum Deviation {
     WrittenFolder,
     ReadFolder,
     NamedVolume,
+    MemoryStore,
+    NoStorage,
     SharedFolder,
     SharedNetwork,
     HostPath,
@@ -50,6 +53,14 @@ impl Deviation {
             Self::NamedVolume => {
                 "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has on its \
                  own disk"
+            }
+            Self::MemoryStore => {
+                "may have the app's only data in memory, so the app does not move for heat. A failover loses that data, \
+                 as a reboot would"
+            }
+            Self::NoStorage => {
+                "nothing writable is mounted, so a move keeps only what is in an image's `VOLUME`. If the app has data \
+                 elsewhere, mount that folder, or prevent moves with `place: { only: RADIATOR }`"
             }
             Self::SharedFolder => {
                 "copied into a volume of its own, which the app's backup leaves out. The apps that mount it move together"
@@ -109,6 +120,7 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
     for (kind, subject) in contents
         .chain(networks)
         .chain(inactive)
+        .chain(of_storage(app))
         .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
         .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
@@ -140,6 +152,16 @@ fn calls_its_machine(part: &PartSpec) -> bool {
 
 fn has_private_address(extra_host: &str) -> bool {
     extra_host.split_once(':').is_some_and(|(_, ip)| ip.parse::<Ipv4Addr>().is_ok_and(|ip| ip.is_private()))
+}
+
+fn of_storage(app: &AppSpec) -> Vec<(Deviation, String)> {
+    match memory_store(app) {
+        Some(part) => vec![(Deviation::MemoryStore, part.to_owned())],
+        None if mounts_no_storage(app) => {
+            app.parts.keys().map(|part| (Deviation::NoStorage, part.clone())).collect()
+        }
+        None => Vec::new(),
+    }
 }
 
 fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {

@@ -3,6 +3,7 @@
 use super::apps::{app, app_with, read, service};
 use std::collections::BTreeMap;
 use thermidor_model::app_start::{PartReport, PartState};
+use thermidor_model::host_needs::tie;
 use thermidor_model::spec::{Arrival, HomeSpec, MountSource, SealedValues};
 use thermidor_yaml::differences_from_compose;
 
@@ -136,7 +137,7 @@ fn ties_to_the_old_server_are_named() {
     assert!(said.contains("overlap the LAN"), "{said}");
     assert!(!app(&compose.replace("/16", "/24")).1.contains("overlap"));
     let all = differences_from_compose(&wiki).join("\n");
-    assert!(all.contains("`extra_hosts`") && all.contains("`place: "), "{all}");
+    assert!(all.contains("`extra_hosts`") && all.contains("there with `place: "), "{all}");
 }
 
 #[test]
@@ -216,4 +217,14 @@ fn a_loopback_port_is_opened_unless_its_number_is_taken() {
     assert!(spec.services["wiki"].ports.is_empty());
     assert!(notices.iter().any(|notice| notice.message.contains("82, 83, 7470")), "{notices:?}");
     assert!(spec.drop_newer_compose_keys() && opened(&spec).is_empty());
+}
+
+#[test]
+fn heat_does_not_move_an_app_whose_only_storage_is_memory() {
+    let with_store = |keys: &str| app(&(service(keys) + "  db: { image: 'valkey/valkey:7' }")).0;
+    assert!(tie(&with_store("")).unwrap().contains("memory of db"));
+    assert_eq!(tie(&with_store("volumes: [ './data:/data' ]")), None);
+    let (bare, _) = app(&service(""));
+    assert_eq!(tie(&bare), None);
+    assert!(differences_from_compose(&bare).join("\n").contains("prevent moves with `place: "));
 }
