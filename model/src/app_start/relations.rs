@@ -1,7 +1,7 @@
 //! What the Compose file shows of how an app's parts relate to one another.
 
 use super::report::{PartReport, PartState};
-use crate::spec::{AppSpec, Condition, PartName};
+use crate::spec::{AppSpec, Condition, PartName, Restart};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl AppSpec {
@@ -41,6 +41,13 @@ impl AppSpec {
             self.parts.contains_key(*other) && !is_met
         });
         unmet.map(|(other, _)| other)
+    }
+
+    /// Whether the Compose file shows that a part is meant to end.
+    pub fn is_job(&self, name: &str) -> bool {
+        let mut dependencies = self.parts.values().filter_map(|part| part.depends_on.get(name));
+        self.parts.get(name).is_some_and(|part| part.restart == Restart::No)
+            || dependencies.any(|dependency| dependency.condition == Condition::Completed)
     }
 
     /// Whether a part runs a command of its own in another part's image, whose `EXPOSE` then says nothing about it.

@@ -1,6 +1,6 @@
 //! What has happened to an app's parts since the app started. The engine knows only each container's last start.
 
-use crate::spec::{AppSpec, Condition, PartName, Restart};
+use crate::spec::{AppSpec, PartName, Restart};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -197,6 +197,19 @@ impl AppRun {
         }
     }
 
+    /// A job counts as completed without a start, because it has completed in an earlier run.
+    pub fn note_skipped(&mut self, part: &str) {
+        self.starts += 1;
+        let record = self.parts.entry(part.to_owned()).or_default();
+        (record.stage, record.start_number, record.has_completed) = (PartStage::Succeeded, self.starts, true);
+        record.last_end = "has completed earlier".into();
+    }
+
+    /// Whether a part has exited with code 0, and not because the app is being stopped.
+    pub fn has_succeeded(&self, part: &str) -> bool {
+        !self.is_stopping && self.record(part).stage == PartStage::Succeeded
+    }
+
     /// Names the present start of a part that runs.
     pub fn running_since(&self, part: &str) -> Option<&str> {
         let record = self.record(part);
@@ -251,7 +264,7 @@ impl AppRun {
                     record.test_failure.clear();
                 }
             } else if record.is_being_stopped
-                || (have_all_ended && !(seen.exit_code == Some(0) && is_job(app, name)))
+                || (have_all_ended && !(seen.exit_code == Some(0) && app.is_job(name)))
             {
                 record.interrupt();
             } else {
@@ -263,11 +276,4 @@ impl AppRun {
     pub(super) fn record(&self, part: &str) -> &PartRecord {
         self.parts.get(part).unwrap_or(&UNSTARTED)
     }
-}
-
-/// Whether the Compose file shows that a part is meant to end.
-fn is_job(app: &AppSpec, name: &str) -> bool {
-    let mut dependencies = app.parts.values().filter_map(|part| part.depends_on.get(name));
-    app.parts.get(name).is_some_and(|part| part.restart == Restart::No)
-        || dependencies.any(|dependency| dependency.condition == Condition::Completed)
 }

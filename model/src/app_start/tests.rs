@@ -423,3 +423,27 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_skipped_job_lets_the_others_start() {
+    let mut tried = TriedApp::usual(Restart::No);
+    tried.obey();
+    tried.answer("db", HealthAnswer::Passed);
+    tried.run.note_skipped("migrate");
+    assert_eq!(tried.obey(), ["web"]);
+    assert_eq!(tried.decide().healthy(), Some(true));
+}
+
+#[test]
+fn a_job_that_is_stopped_with_its_app_has_not_succeeded() {
+    for is_stopped in [false, true] {
+        let mut tried = TriedApp::of([("job", part(Restart::No, &[]))]);
+        tried.obey();
+        if is_stopped {
+            tried.run.note_stop();
+        }
+        tried.end("job", 0);
+        tried.decide();
+        assert_eq!(tried.run.has_succeeded("job"), !is_stopped);
+    }
+}

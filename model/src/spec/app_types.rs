@@ -25,6 +25,9 @@ pub struct AppSpec {
     /// but `default`, and depend on each other only to complete, without a circle.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub on_demand: BTreeMap<PartName, PartSpec>,
+    /// Jobs that are skipped if the volume records that they have completed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub once: BTreeSet<PartName>,
     /// TCP ports that answer on 127.0.0.1 of every radiator. Nothing else in the home has their numbers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub loopback_ports: Vec<(PartName, AppPort)>,

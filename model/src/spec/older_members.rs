@@ -158,7 +158,9 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     let site = new.sites().find(|(_, site)| !site.path.is_empty());
     let network = new.services.values().find_map(|service| service.app.as_ref()?.shared_networks().next());
     let network = network.map(|name| format!("the shared network {name}"));
-    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network)
+    let once = new.services.iter().find(|(_, it)| it.app.as_ref().is_some_and(|app| !app.once.is_empty()));
+    let once = once.map(|(name, _)| format!("`apps.{name}.once`"));
+    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(once)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {

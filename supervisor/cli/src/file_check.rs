@@ -115,6 +115,7 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         ensure_configs_exist(folder, app)?;
         differences.extend(differences_of(&spec, &name, app));
         needed.extend(host_line(app));
+        needed.extend(once_line(app));
         needed.extend(relies_on_its_machine(app).then(|| PLACE_LINE.to_owned()));
     }
     print_differences(&name, &differences);
@@ -164,6 +165,14 @@ fn host_line(app: &AppSpec) -> Option<String> {
     let list = paths.collect::<Vec<_>>().join(", ");
     (!list.is_empty())
         .then(|| format!("# host: [ {list} ]  # only those that other programs use; not replicated"))
+}
+
+/// It is commented out, because a migration has to run again after an update.
+fn once_line(app: &AppSpec) -> Option<String> {
+    let jobs: Vec<&str> = app.parts.keys().map(String::as_str).filter(|name| app.is_job(name)).collect();
+    (app.once.is_empty() && !jobs.is_empty()).then(|| {
+        format!("# once: [ {} ]  # only jobs that must not be repeated; no migrations", jobs.join(", "))
+    })
 }
 
 /// The folder's name, if an app may have it.

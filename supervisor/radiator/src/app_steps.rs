@@ -45,12 +45,16 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
         None => bail!("it is not declared in home.yaml"),
     };
     let due = decision(containers, service, epoch).filter(|(decided, _)| !decided.start.is_empty());
-    let Some((decided, is_first)) = due else { return Ok(()) };
+    let Some((mut decided, is_first)) = due else { return Ok(()) };
     if is_first {
         containers.shared.lock().stopping.remove(service);
     }
     if running_parts(containers, service).is_empty() {
         app_files::deliver(containers, service).await?;
+    }
+    app_files::skip_completed_jobs(containers, plan, epoch, &mut decided.start).await?;
+    if decided.start.is_empty() {
+        return Ok(());
     }
     shared_folders::before_start(containers, service).await?;
     networks::before_start(containers).await;
@@ -62,6 +66,7 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     containers.shared.lock().note_start_returned(service);
     containers.refresh().await;
     containers.follow_apps();
+    app_files::watch_jobs(containers, service, &decided.start);
     let mut failures = Vec::new();
     for (part, started) in decided.start.iter().zip(started) {
         match started {

@@ -11,7 +11,7 @@ use thermidor_tests::homes::apps::{
     write_project_file,
 };
 
-const APP: &str = "notes: { compose: ./apps/notes, size: 128m, on_demand: setup }";
+const APP: &str = "notes: { compose: ./apps/notes, size: 128m, on_demand: setup, once: seed }";
 const SEAT: &str = "salon";
 
 /// `web` crashes until it has a key.
@@ -27,6 +27,10 @@ const COMPOSE: &str = r#"services:
     command: sleep infinity
     environment: { PASSWORD: only-for-the-database }
     healthcheck: { test: "true" }
+  seed:
+    image: debian:trixie-slim
+    command: sh -c 'echo red >> /data/seeded'
+    volumes: [ "data:/data" ]
   setup:
     build: ./setup
     profiles: [ tools ]
@@ -77,6 +81,9 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     a_variable_restarts_only_its_part(&home)?;
     a_stopped_app_starts_only_dependencies(&home)?;
     no_command_is_left_behind(&home)?;
+    let seeded =
+        eventually("the job's file", || shell(&home, "$T run --no-deps notes/web cat /data/seeded"))?;
+    assert_eq!(seeded, "red", "no move, change or restart repeats a job under `once:`");
     a_part_that_cant_be_created_ends_the_wait(&home)
 }
 

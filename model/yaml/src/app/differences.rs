@@ -99,9 +99,13 @@ impl Deviation {
             Self::OnDemand => {
                 "in an inactive profile: use `thermidor run APP/PART`, or set the app's `profiles:`"
             }
-            Self::Job => "runs again after each move and failover",
+            Self::Job => {
+                "runs again after each move and failover. If that would overwrite your changes, as an import of sample \
+                 data does, list it under the app's `once:`"
+            }
             Self::RestartPolicy => {
-                "restarts after a failure. If it has completed, it runs again after each move and failover"
+                "restarts after a failure. If it has completed, it runs again after each move and failover, unless the \
+                 app's `once:` lists it"
             }
         }
     }
@@ -124,7 +128,9 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
         .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
         .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
-        all.entry(kind).or_default().insert(subject);
+        if !(kind == Deviation::Job && app.once.contains(&subject)) {
+            all.entry(kind).or_default().insert(subject);
+        }
     }
     all.into_iter()
         .map(|(kind, subjects)| format!("{}: {}", Vec::from_iter(subjects).join(", "), kind.text()))

@@ -21,6 +21,8 @@ pub(super) struct AppEntry {
     pub profiles: Vec<(String, Place)>,
     /// Inactive services that may add builds and files to the app.
     pub on_demand: Vec<(String, Place)>,
+    /// Jobs that are not repeated.
+    pub once: Vec<(String, Place)>,
     /// Services whose `image:` wins over their `build:`.
     pub pull: Vec<(String, Place)>,
     /// Instead of `.env`.
@@ -66,6 +68,7 @@ impl AppEntry {
             files: files.map_or_else(Vec::new, |node| file_list(node, &fields.at("compose"), findings)),
             profiles: placed_words(fields, "profiles", findings),
             on_demand: placed_words(fields, "on_demand", findings),
+            once: placed_words(fields, "once", findings),
             pull: placed_words(fields, "pull", findings),
             env_files: placed_words(fields, "env_file", findings),
             variables: variables(fields, findings),

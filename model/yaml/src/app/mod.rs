@@ -56,6 +56,7 @@ const KEYS: &[&str] = &[
     "compose",
     "profiles",
     "on_demand",
+    "once",
     "pull",
     "env_file",
     "environment",

@@ -17,7 +17,7 @@ use crate::service::SpecInputs;
 use crate::yaml_tree::Node;
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::resolve;
-use thermidor_model::spec::{AddressSpec, AppPort, AppSpec, PartName, PartNetwork};
+use thermidor_model::spec::{AddressSpec, AppPort, AppSpec, PartName, PartNetwork, Restart};
 
 #[derive(Default)]
 pub(super) struct AppDraft {
@@ -80,6 +80,7 @@ pub(super) fn read(
             .iter()
             .map(|path| project.whole(&resolve(&project.own.folder, path)))
             .collect(),
+        once: entry.once.iter().map(|(name, _)| name.clone()).collect(),
         sync_writes: entry.sync_writes.is_some(),
         ..AppSpec::default()
     };
@@ -108,6 +109,13 @@ fn refuse_unknown_parts(spec: &AppSpec, names: &PartNames, entry: &AppEntry, fin
             findings
                 .error(*place, format!("{} has no service `{name}`", entry.name))
                 .help("list services by their names in the Compose file");
+        }
+    }
+    for (name, place) in &entry.once {
+        if spec.parts.get(name).is_none_or(|part| part.restart == Restart::Always) {
+            findings
+                .error(*place, format!("{} has no job `{name}`", entry.name))
+                .help("`once:` takes active services whose `restart:` is not `always` or `unless-stopped`");
         }
     }
     for (name, place) in &entry.pull {

@@ -116,6 +116,8 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
         each.collect::<Vec<_>>().join(", ")
     };
     out.field(what("ports on 127.0.0.1"), loopback(was), loopback(now), "");
+    let once = |app: &AppSpec| app.once.iter().cloned().collect::<Vec<_>>().join(", ");
+    out.field(what("once"), once(was), once(now), "");
     by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
     by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);
     let both = now.contents.iter().filter_map(|(at, content)| Some((at, was.contents.get(at)?, content)));

@@ -45,6 +45,8 @@ pub(super) struct App {
     profiles: Option<TextOr<Vec<String>>>,
     /// Services of inactive profiles whose own builds and files are added to the app, for `thermidor run`.
     on_demand: Option<TextOr<Vec<String>>>,
+    /// Jobs that set up the app's data. Once they have completed, later starts of the app skip them.
+    once: Option<TextOr<Vec<String>>>,
     /// Services with both `image` and `build` whose image is pulled instead of built.
     pull: Option<TextOr<Vec<String>>>,
     /// Files with the project's variables, instead of its `.env`; relative to this file.

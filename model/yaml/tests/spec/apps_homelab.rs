@@ -228,3 +228,15 @@ fn heat_does_not_move_an_app_whose_only_storage_is_memory() {
     assert_eq!(tie(&bare), None);
     assert!(differences_from_compose(&bare).join("\n").contains("prevent moves with `place: "));
 }
+
+#[test]
+fn once_takes_only_jobs() {
+    let compose = service("restart: always") + "  seed: { image: x, restart: 'no' }";
+    let files = [("wiki/compose.yaml", compose.as_str())];
+    assert!(differences_from_compose(&app(&compose).0).join("\n").contains("`once:`"));
+    assert!(app_with("once: seed", &files).0.once.contains("seed"));
+    for name in ["a", "unknown"] {
+        let refused = read(&format!("apps: {{ wiki: {{ compose: ./wiki, once: {name} }} }}"), &files);
+        assert!(refused.unwrap_err().to_string().contains("has no job"));
+    }
+}

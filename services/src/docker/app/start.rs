@@ -55,6 +55,12 @@ impl Engine {
         self.find_app(&plan.service).await?.ok_or_else(|| not_prepared(&shown))
     }
 
+    /// Brings the container of a part up to date as a start would, without starting it.
+    pub async fn renew_part(&self, plan: &AppPlan, part: &str) -> Result<(), EngineError> {
+        let _alone = self.apps.lock(self.container(&plan.service)).await;
+        self.with_part_replaced(plan, part).await.map(drop)
+    }
+
     /// Whether a folder that was empty when this client last started the part has something now, as after a database's
     /// first start. One that stays empty says nothing.
     pub async fn has_filled_a_folder(&self, service: &ServiceName, part: &str) -> bool {

@@ -3,9 +3,11 @@
 mod deliver;
 mod in_use;
 mod mounted_volume;
+mod once_jobs;
 mod receive;
 mod relay;
 
 pub use deliver::{apps_here, deliver, kept_warnings};
+pub use once_jobs::{skip_completed_jobs, watch_jobs};
 pub use receive::{EncodedCopyRequest, answer, tell_restored};
 pub use relay::relay;
