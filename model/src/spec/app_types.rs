@@ -25,6 +25,12 @@ pub struct AppSpec {
     /// but `default`, and depend on each other only to complete, without a circle.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub on_demand: BTreeMap<PartName, PartSpec>,
+    /// Jobs that are skipped if the volume records that they have completed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub once: BTreeSet<PartName>,
+    /// TCP ports that answer on 127.0.0.1 of every radiator. Nothing else in the home has their numbers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub loopback_ports: Vec<(PartName, AppPort)>,
     /// Those that a part uses, `default` included.
     pub networks: BTreeMap<String, AppNetwork>,
     /// Where the contents of its volume come from, by the path in the volume: one for each [`MountSource::Volume`].

@@ -2,7 +2,10 @@
 
 use crate::Feature;
 use crate::name::ServiceName;
-use crate::spec::{ComfortSpec, HomeSpec, MailFeatures, MailSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
+use crate::spec::{
+    AppSpec, ComfortSpec, HomeSpec, MailFeatures, MailSpec, MountSource, Origin, PartNetwork, RadiatorSpec,
+    RecipeSpec, ServiceSpec,
+};
 use crate::state::State;
 
 pub fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
@@ -84,7 +87,8 @@ impl HomeSpec {
     pub fn drop_newer_compose_keys(&mut self) -> bool {
         let mut had_any = false;
         for app in self.services.values_mut().filter_map(|service| service.app.as_deref_mut()) {
-            had_any |= !std::mem::take(&mut app.on_demand).is_empty();
+            had_any |= drop_inactive_parts(app);
+            had_any |= !std::mem::take(&mut app.loopback_ports).is_empty();
             for part in app.parts.values_mut() {
                 had_any |= part.options.container_name.take().is_some();
                 had_any |= part.options.logging.take().is_some();
@@ -92,6 +96,26 @@ impl HomeSpec {
         }
         had_any
     }
+}
+
+/// Also drops the files and the network that only they use. Returns whether there were any.
+fn drop_inactive_parts(app: &mut AppSpec) -> bool {
+    if std::mem::take(&mut app.on_demand).is_empty() {
+        return false;
+    }
+    let parts = &app.parts;
+    app.contents.retain(|place, content| {
+        let mut mounts = parts.values().flat_map(|part| &part.mounts);
+        !matches!(content.origin, Origin::Path(_))
+            || mounts.any(|mount| matches!(&mount.source, MountSource::Volume { at, .. } if at == place))
+    });
+    if !parts
+        .values()
+        .any(|it| matches!(&it.network, PartNetwork::Joined(all) if all.contains_key("default")))
+    {
+        app.networks.remove("default");
+    }
+    true
 }
 
 /// Why apps and web sites can't be used yet, during an upgrade.
@@ -138,7 +162,9 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     let site = new.sites().find(|(_, site)| !site.path.is_empty());
     let network = new.services.values().find_map(|service| service.app.as_ref()?.shared_networks().next());
     let network = network.map(|name| format!("the shared network {name}"));
-    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network)
+    let once = new.services.iter().find(|(_, it)| it.app.as_ref().is_some_and(|app| !app.once.is_empty()));
+    let once = once.map(|(name, _)| format!("`apps.{name}.once`"));
+    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(once)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {

@@ -4,6 +4,7 @@
 use super::docker_tools::is_image_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use thermidor_model::host_needs::{memory_store, mounts_no_storage};
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{
     AppSpec, Condition, EnvValue, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart,
@@ -15,11 +16,14 @@ enum Deviation {
     WrittenFolder,
     ReadFolder,
     NamedVolume,
+    MemoryStore,
+    NoStorage,
     SharedFolder,
     SharedNetwork,
     HostPath,
     Device,
     HostNetwork,
+    Loopback,
     HostProgram,
     FixedHost,
     EngineSocket,
@@ -53,6 +57,14 @@ impl Deviation {
                 "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has on its \
                  own disk"
             }
+            Self::MemoryStore => {
+                "may have the app's only data in memory, so the app does not move for heat. A failover loses that data, \
+                 as a reboot would"
+            }
+            Self::NoStorage => {
+                "nothing writable is mounted, so a move keeps only what is in an image's `VOLUME`. If the app has data \
+                 elsewhere, mount that folder, or prevent moves with `place: { only: RADIATOR }`"
+            }
             Self::SharedFolder => {
                 "copied into a volume of its own, which the app's backup leaves out. The apps that mount it move together"
             }
@@ -62,6 +74,9 @@ impl Deviation {
             }
             Self::Device => "the app runs only on radiators that have this device",
             Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
+            Self::Loopback => {
+                "its ports on 127.0.0.1 answer at that address on every radiator, and not on the LAN"
+            }
             Self::HostProgram => {
                 "may connect to a program on its own machine. If that is not part of the home, keep the app there with \
                  `place: { only: RADIATOR }`"
@@ -96,9 +111,13 @@ impl Deviation {
             Self::OnDemand => {
                 "in an inactive profile: use `thermidor run APP/PART`, or set the app's `profiles:`"
             }
-            Self::Job => "runs again after each move and failover",
+            Self::Job => {
+                "runs again after each move and failover. If that would overwrite your changes, as an import of sample \
+                 data does, list it under the app's `once:`"
+            }
             Self::RestartPolicy => {
-                "restarts after a failure. If it has completed, it runs again after each move and failover"
+                "restarts after a failure. If it has completed, it runs again after each move and failover, unless the \
+                 app's `once:` lists it"
             }
         }
     }
@@ -117,9 +136,13 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
     for (kind, subject) in contents
         .chain(networks)
         .chain(inactive)
+        .chain(of_storage(app))
+        .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
         .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
-        all.entry(kind).or_default().insert(subject);
+        if !(kind == Deviation::Job && app.once.contains(&subject)) {
+            all.entry(kind).or_default().insert(subject);
+        }
     }
     all.into_iter()
         .map(|(kind, subjects)| format!("{}: {}", Vec::from_iter(subjects).join(", "), kind.text()))
@@ -146,6 +169,16 @@ fn calls_its_machine(part: &PartSpec) -> bool {
 
 fn has_private_address(extra_host: &str) -> bool {
     extra_host.split_once(':').is_some_and(|(_, ip)| ip.parse::<Ipv4Addr>().is_ok_and(|ip| ip.is_private()))
+}
+
+fn of_storage(app: &AppSpec) -> Vec<(Deviation, String)> {
+    match memory_store(app) {
+        Some(part) => vec![(Deviation::MemoryStore, part.to_owned())],
+        None if mounts_no_storage(app) => {
+            app.parts.keys().map(|part| (Deviation::NoStorage, part.clone())).collect()
+        }
+        None => Vec::new(),
+    }
 }
 
 fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {

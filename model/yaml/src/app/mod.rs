@@ -33,7 +33,7 @@ mod values;
 mod variables;
 mod yaml;
 
-pub(super) use checks::check;
+pub(super) use checks::{check, drop_taken_loopback_ports};
 
 use super::diagnostics::Findings;
 use super::fields::{Fields, boolean, name, unknown};
@@ -57,6 +57,7 @@ const KEYS: &[&str] = &[
     "compose",
     "profiles",
     "on_demand",
+    "once",
     "pull",
     "env_file",
     "environment",

@@ -3,6 +3,7 @@
 use super::apps::{app, app_with, read, service};
 use std::collections::BTreeMap;
 use thermidor_model::app_start::{PartReport, PartState};
+use thermidor_model::host_needs::tie;
 use thermidor_model::spec::{Arrival, HomeSpec, MountSource, SealedValues};
 use thermidor_yaml::differences_from_compose;
 
@@ -136,7 +137,7 @@ fn ties_to_the_old_server_are_named() {
     assert!(said.contains("overlap the LAN"), "{said}");
     assert!(!app(&compose.replace("/16", "/24")).1.contains("overlap"));
     let all = differences_from_compose(&wiki).join("\n");
-    assert!(all.contains("`extra_hosts`") && all.contains("`place: "), "{all}");
+    assert!(all.contains("`extra_hosts`") && all.contains("there with `place: "), "{all}");
 }
 
 #[test]
@@ -188,4 +189,54 @@ fn an_env_file_that_a_part_can_write_gets_one_warning() {
     assert!(written.contains("`thermidor cp wiki/a:/app/.env /srv/home/wiki/.env`"), "{written}");
     assert!(said("host: [ ./.env ]", "'./.env:/app/.env'").contains("from the app's radiator"));
     assert!(!said("", "'./.env:/app/.env:ro', './other:/other'").contains("can write to"));
+}
+
+#[test]
+fn the_files_and_network_of_an_inactive_part_wait_for_the_upgrade() {
+    let active = service("network_mode: none, volumes: [ './data:/data' ]");
+    let compose = format!("{active}  b: {{ image: x, profiles: [ b ], volumes: [ './own:/own' ] }}");
+    let (mut spec, _) =
+        read("apps: { wiki: { compose: ./wiki, on_demand: b } }", &[("wiki/compose.yaml", &compose)])
+            .unwrap();
+    assert!(spec.drop_newer_compose_keys());
+    assert_eq!(spec, home(&active));
+}
+
+#[test]
+fn a_loopback_port_is_opened_unless_its_number_is_taken() {
+    let wiki = service("ports: [ '127.0.0.1:81-84:91-94', '127.0.0.1:7470:1', '127.0.0.1:85:1/udp' ]");
+    let blog = service("ports: [ '82:80', '127.0.0.1:83:80' ]");
+    let lines = "apps: { wiki: { compose: ./wiki, ports: { 84: none } }, blog: ./blog }";
+    let (mut spec, notices) =
+        read(lines, &[("wiki/compose.yaml", &wiki), ("blog/compose.yaml", &blog)]).unwrap();
+    let opened = |spec: &HomeSpec| {
+        let apps = spec.services.values().filter_map(|service| service.app.as_deref());
+        Vec::from_iter(apps.flat_map(|app| &app.loopback_ports).map(|(_, it)| (it.published, it.target)))
+    };
+    assert_eq!(opened(&spec), [(81, 91)]);
+    assert!(spec.services["wiki"].ports.is_empty());
+    assert!(notices.iter().any(|notice| notice.message.contains("82, 83, 7470")), "{notices:?}");
+    assert!(spec.drop_newer_compose_keys() && opened(&spec).is_empty());
+}
+
+#[test]
+fn heat_does_not_move_an_app_whose_only_storage_is_memory() {
+    let with_store = |keys: &str| app(&(service(keys) + "  db: { image: 'valkey/valkey:7' }")).0;
+    assert!(tie(&with_store("")).unwrap().contains("memory of db"));
+    assert_eq!(tie(&with_store("volumes: [ './data:/data' ]")), None);
+    let (bare, _) = app(&service(""));
+    assert_eq!(tie(&bare), None);
+    assert!(differences_from_compose(&bare).join("\n").contains("prevent moves with `place: "));
+}
+
+#[test]
+fn once_takes_only_jobs() {
+    let compose = service("restart: always") + "  seed: { image: x, restart: 'no' }";
+    let files = [("wiki/compose.yaml", compose.as_str())];
+    assert!(differences_from_compose(&app(&compose).0).join("\n").contains("`once:`"));
+    assert!(app_with("once: seed", &files).0.once.contains("seed"));
+    for name in ["a", "unknown"] {
+        let refused = read(&format!("apps: {{ wiki: {{ compose: ./wiki, once: {name} }} }}"), &files);
+        assert!(refused.unwrap_err().to_string().contains("has no job"));
+    }
 }
