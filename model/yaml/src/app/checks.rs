@@ -7,7 +7,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::apply::VOLUME_PORT_FIRST;
 use thermidor_model::spec::units::size_text;
 use thermidor_model::spec::web_types::INNER_PORT_FIRST;
-use thermidor_model::spec::{HomeSpec, PAGE_PORT};
+use thermidor_model::spec::{HomeSpec, PAGE_PORT, PartName, PartNetwork, ServiceSpec};
 
 /// The ports of the home's own traffic and of its tunnels.
 const OWN_PORTS: [u16; 2] = [7470, 7471];
@@ -60,6 +60,18 @@ pub(crate) fn check(services: &BTreeMap<ServiceName, Draft>, volumes: usize, fin
     }
 }
 
+/// The known ports of parts on the host's network. A loopback port with such a number would keep the part from listening,
+/// and would get the visitors of its site, which the ingress sends to 127.0.0.1.
+fn host_network_ports(service: &ServiceSpec) -> Vec<u16> {
+    let Some(app) = service.app.as_deref() else { return Vec::new() };
+    let is_on_host = |name: &PartName| {
+        app.parts.get(app.network_owner(name)).is_some_and(|owner| owner.network == PartNetwork::Host)
+    };
+    let parts = app.parts.iter().filter(|(name, _)| is_on_host(name));
+    let sites = service.web.iter().filter(|site| site.part.as_ref().is_some_and(is_on_host));
+    parts.flat_map(|(_, part)| part.inner_ports.iter().copied()).chain(sites.map(|site| site.port)).collect()
+}
+
 /// The ingress tells services apart by port number alone. A clash is no error, because most apps work without such a port.
 /// If two apps want it neither gets it, so that a client never reaches the wrong database.
 pub(crate) fn drop_taken_loopback_ports(
@@ -71,6 +83,7 @@ pub(crate) fn drop_taken_loopback_ports(
     taken.insert(spec.page.as_ref().map_or(PAGE_PORT, |page| page.port));
     taken.extend((VOLUME_PORT_FIRST..INNER_PORT_FIRST).take(spec.volumes.len()));
     taken.extend(spec.services.values().flat_map(|service| &service.ports).map(|port| port.published));
+    taken.extend(spec.services.values().flat_map(host_network_ports));
     let mut wanted = BTreeSet::new();
     for app in spec.services.values().filter_map(|service| service.app.as_deref()) {
         let numbers = BTreeSet::from_iter(&app.loopback_ports).into_iter().map(|(_, port)| port.published);

@@ -220,6 +220,16 @@ fn a_loopback_port_is_opened_unless_its_number_is_taken() {
 }
 
 #[test]
+fn a_loopback_port_gives_way_to_a_part_on_the_hosts_network() {
+    let wiki = service("ports: [ '127.0.0.1:81-83:81-83' ]");
+    let blog = service("network_mode: host, ports: [ '82:82' ]");
+    let lines = "apps: { wiki: ./wiki, blog: { compose: ./blog, web: { name: blog.lan, port: 83 } } }";
+    let (spec, _) = read(lines, &[("wiki/compose.yaml", &wiki), ("blog/compose.yaml", &blog)]).unwrap();
+    let opened = &spec.services["wiki"].app.as_ref().unwrap().loopback_ports;
+    assert_eq!(Vec::from_iter(opened.iter().map(|(_, port)| port.published)), [81]);
+}
+
+#[test]
 fn heat_does_not_move_an_app_whose_only_storage_is_memory() {
     let with_store = |keys: &str| app(&(service(keys) + "  db: { image: 'valkey/valkey:7' }")).0;
     assert!(tie(&with_store("")).unwrap().contains("memory of db"));
