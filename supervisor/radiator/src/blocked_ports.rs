@@ -7,7 +7,7 @@ use std::time::Instant;
 use thermidor_host::paths::TUNNEL_PORT;
 use thermidor_ingress::IngressStatus;
 use thermidor_model::app_data::needs_import;
-use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject};
+use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject, Severity};
 use thermidor_model::telemetry::{BlockedPort, Report};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe::publications::{PortKind, publications};
@@ -34,10 +34,8 @@ impl BlockedPorts {
             for (port, why) in ports {
                 let Some(service) = publisher(state, kind, port) else {
                     let here = ProblemSubject::Radiator { name: state.name_of(report.node) };
-                    let text = unpublished(state, kind, port, why);
-                    report.add_problems(
-                        text.map(|text| Problem::new(ProblemCode::PortBlocked, text).about(here)),
-                    );
+                    report
+                        .add_problems(unpublished(state, kind, port, why).map(|problem| problem.about(here)));
                     continue;
                 };
                 let count = named.entry(service).or_default();
@@ -88,23 +86,30 @@ fn publisher(state: &State, kind: PortKind, port: u16) -> Option<&ServiceName> {
 }
 
 /// The trouble of a port that is not for clients.
-fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<String> {
+fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<Problem> {
     let has_it = |name: &&ServiceName| {
         state
             .declared_app(name)
             .is_some_and(|app| app.loopback_ports.iter().any(|(_, it)| it.published == port))
     };
     if let Some(app) = state.services.keys().find(has_it).filter(|_| kind == PortKind::Tcp) {
-        return Some(format!(
+        let text = format!(
             "port {port} of {app} is not open on 127.0.0.1: {why}; the app's `ports: {{ {port}: none }}` leaves it out"
-        ));
+        );
+        // Most apps work without it, and earlier versions did not open it.
+        return Some(Problem {
+            severity: Severity::Notice,
+            meaning: Some("Only programs on this radiator are affected.".into()),
+            ..Problem::new(ProblemCode::PortBlocked, text)
+        });
     }
     let purpose = match kind {
         PortKind::Udp => return None,
         _ if port == TUNNEL_PORT => "other radiators forward connections".to_owned(),
         _ => format!("the web server reaches {}", publisher(state, PortKind::Inner, port)?),
     };
-    Some(format!("port {port}, over which {purpose}, is not open: {why}"))
+    let text = format!("port {port}, over which {purpose}, is not open: {why}");
+    Some(Problem::new(ProblemCode::PortBlocked, text))
 }
 
 fn add_trouble(report: &mut Report, service: &ServiceName, words: String) {
@@ -119,8 +124,10 @@ mod tests {
     use super::*;
     use std::time::Duration;
     use thermidor_ingress::STATUS_FILE;
-    use thermidor_model::spec::PortSpec;
-    use thermidor_model::testing::{declare, done, home_spec, joined, mail};
+    use thermidor_model::spec::{AppPort, PortSpec};
+    use thermidor_model::testing::{
+        app_with_contents, declare, done, home_spec, home_with_app, joined, mail,
+    };
 
     const PORT: u16 = 2525;
 
@@ -159,6 +166,19 @@ mod tests {
             [format!("port {PORT} of mail is not open: exim4 (process 812) uses it")]
         );
         assert_eq!(report.instances[&mail()].healthy, Some(false));
+    }
+
+    #[test]
+    fn a_taken_loopback_port_needs_nobody() {
+        let mut app = app_with_contents(&[]);
+        app.loopback_ports.push(("web".into(), AppPort { published: 5432, target: 5432, udp: false }));
+        let mut state = joined(1);
+        let declared = declare(&state, home_with_app("wiki", app));
+        done(&mut state, declared);
+        assert_eq!(publisher(&state, PortKind::Tcp, 5432), None, "it must not move the app");
+        let problem = |port| unpublished(&state, PortKind::Tcp, port, "postgres uses it").unwrap();
+        assert!(!problem(5432).needs_a_person());
+        assert!(problem(TUNNEL_PORT).needs_a_person());
     }
 
     #[test]
