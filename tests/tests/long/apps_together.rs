@@ -19,6 +19,7 @@ use thermidor_tests::programs::pinned_program;
 
 const PORT: u16 = 8090;
 const TRAEFIK_PORT: u16 = 8091;
+const LOOPBACK_PORT: u16 = 8092;
 const NAMES: [&str; 5] = ["media", "proxy", "traefik", "player", "fetcher"];
 const ENTRIES: [&str; 4] = [
     "media: { folder: ./apps/media, size: 128m, backup: { every: 12h, to: [alpes], drill: never, retry: 5s } }",
@@ -31,7 +32,7 @@ const PROXY: &str = "services:
   caddy:
     image: IMAGE
     entrypoint: [ caddy, run, --config, /Caddyfile, --adapter, caddyfile ]
-    ports: [ '8090:80' ]
+    ports: [ '8090:80', '127.0.0.1:8092:80' ]
     volumes: [ './Caddyfile:/Caddyfile:ro' ]
 networks: { default: { name: proxy } }
 ";
@@ -99,6 +100,7 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
     declare_with_traefik(home, &ENTRIES)?;
     let first = gathered(home)?;
     plays(home, "old")?;
+    a_loopback_port_answers_only_on_the_radiators(home)?;
     store(home, "first")?;
     wait_for_page(home, TRAEFIK_PORT, "/first", "first")?;
     assert_eq!(
@@ -208,6 +210,19 @@ fn post(home: &Home, film: &str) -> Result<()> {
 fn store(home: &Home, film: &str) -> Result<()> {
     post(home, film)?;
     plays(home, film)
+}
+
+fn a_loopback_port_answers_only_on_the_radiators(home: &Home) -> Result<()> {
+    let local = SocketAddr::from(([127, 0, 0, 1], LOOPBACK_PORT));
+    for name in RADIATORS {
+        let radiator = home.lab.radiator(name)?;
+        let page =
+            eventually("the loopback port", || radiator.on_network(|| request_page(local, "/old", None))?)?;
+        assert_eq!(page, "old", "on {name}");
+        let on_lan = SocketAddr::from((radiator.address(), LOOPBACK_PORT));
+        ensure!(home.lab.as_client(|| TcpStream::connect(on_lan))?.is_err(), "{on_lan} is open");
+    }
+    Ok(())
 }
 
 fn a_power_cut_loses_no_stored_film(home: &Home) -> Result<()> {
