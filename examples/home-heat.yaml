@@ -83,6 +83,7 @@ services:
     recipe: mail
     settings:
       domain: example.org
+      dots_in_folders: true
       accounts:
         marie: { password: secret:mail/marie }
     volumes: [ mail ]

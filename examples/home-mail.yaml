@@ -36,6 +36,7 @@ services:
     recipe: mail                  # Postfix and Dovecot: SMTP 25, 465 and 587, IMAP 993
     settings:
       domain: example.org         # its MX record names mail.example.org
+      dots_in_folders: true       # allows names such as Dr. Weber
       accounts:
         marie: { password: secret:mail/marie, aliases: [contact, postmaster], quota: 20g }
         paul: { password: secret:mail/paul }

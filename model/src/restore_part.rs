@@ -3,6 +3,7 @@
 
 use crate::name::ServiceName;
 use crate::spec::MountSpec;
+use crate::spec::older_members::mail_of;
 use crate::state::State;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
@@ -58,6 +59,10 @@ impl State {
         Ok(match folders {
             [] => format!("{boxes}/{account}"),
             [only] if only.eq_ignore_ascii_case(INBOX) => format!("{boxes}/{account}/{MAILDIR}/{MESSAGES}"),
+            _ if self.has_dots_in_folders(service) => {
+                let levels = Vec::from_iter(folders.iter().copied().map(escape_level));
+                format!("{boxes}/{account}/{MAILDIR}/.{}", encode(&levels.join(".")))
+            }
             _ => format!("{boxes}/{account}/{MAILDIR}/.{}", encode(&folders.join("."))),
         })
     }
@@ -69,7 +74,7 @@ impl State {
         match boxes.as_deref().and_then(|boxes| all.strip_prefix(names(boxes).as_slice())) {
             Some([account]) => return (*account).to_owned(),
             Some([account, MAILDIR, name]) => {
-                if let Some(folder) = mail_folder(name) {
+                if let Some(folder) = self.mail_folder(service, name) {
                     return format!("{account}/{folder}");
                 }
             }
@@ -83,14 +88,36 @@ impl State {
         });
         in_container.unwrap_or_else(|| path.to_owned())
     }
+
+    /// The mail folder for which an entry of an account's Maildir stands, as a mail program shows it.
+    pub fn mail_folder(&self, service: &ServiceName, name: &str) -> Option<String> {
+        if name == MESSAGES {
+            return Some(INBOX.into());
+        }
+        let name = name.strip_prefix('.')?;
+        let path = decode(name).unwrap_or_else(|| name.into()).replace('.', "/");
+        Some(if self.has_dots_in_folders(service) { unescape_folder(&path) } else { path })
+    }
+
+    fn has_dots_in_folders(&self, service: &ServiceName) -> bool {
+        self.spec().is_some_and(|spec| {
+            mail_of(spec).any(|(name, mail)| name == service && mail.features.dots_in_folders)
+        })
+    }
 }
 
-/// The mail folder for which an entry of an account's Maildir stands, as a mail program shows it.
-pub fn mail_folder(name: &str) -> Option<String> {
-    match name {
-        MESSAGES => Some(INBOX.into()),
-        _ => name.strip_prefix('.').map(|name| decode(name).unwrap_or_else(|| name.into()).replace('.', "/")),
+/// One level of a mail folder's name, as Dovecot stores it with `dots_in_folders`.
+pub fn escape_level(level: &str) -> String {
+    let mut stored = level.replace('^', "^5e").replace('.', "^2e");
+    if stored.starts_with('~') {
+        stored.replace_range(..1, "^7e");
     }
+    stored
+}
+
+/// Undoes [`escape_level`].
+pub fn unescape_folder(stored: &str) -> String {
+    stored.replace("^2e", ".").replace("^7e", "~").replace("^5e", "^")
 }
 
 fn names(path: &str) -> Vec<&str> {
@@ -146,6 +173,7 @@ fn decode(mut name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::spec::RecipeSpec;
     use crate::testing::{box_volume, mail, mail_on, serving_home};
 
     #[test]
@@ -167,6 +195,23 @@ mod tests {
         }
         for wrong in ["", "marie/../luc", "@example.org", "..@example.org"] {
             assert!(state.path_of_part(&mail(), wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_dot_in_a_folders_name_is_escaped_as_dovecot_does() {
+        let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
+        let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("it is not mail") };
+        settings.features.dots_in_folders = true;
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), service);
+        for (typed, stored) in [
+            ("marie/Dr. Weber", ".Dr^2e Weber"),
+            ("marie/Büro/amazon.de", ".B&APw-ro.amazon^2ede"),
+            ("marie/2^2e/~old~", ".2^5e2e.^7eold~"),
+        ] {
+            let path = format!("box/boxes/marie/Maildir/{stored}");
+            assert_eq!(state.part_at(&mail(), &path), typed);
+            assert_eq!(state.path_of_part(&mail(), typed), Ok(path));
         }
     }
 

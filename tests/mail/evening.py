@@ -288,7 +288,7 @@ OLD = [
     ("old unread", "", "INBOX", "INBOX"),
     ("old answered", "\\Answered", "INBOX", "INBOX"),
     ("old sent", "\\Seen", '"INBOX.Sent Items"', "Sent"),
-    ("old summer", "\\Flagged", "INBOX.Photos.&AMk-t&AOk-", "Photos.&AMk-t&AOk-"),
+    ("old summer", "\\Flagged", "INBOX.Photos.&AMk-t&AOk-", "Photos/&AMk-t&AOk-"),
 ]
 
 

@@ -24,6 +24,9 @@ pub struct MailFeatures {
     /// The own quotas of accounts in home.yaml.
     #[serde(skip_serializing_if = "is_default")]
     pub quotas: BTreeMap<String, u64>,
+    /// Whether folder names may contain dots. Mail programs then see `/` between their levels.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dots_in_folders: bool,
     /// Whether people manage their filters by ManageSieve.
     #[serde(skip_serializing_if = "is_default")]
     pub sieve: bool,

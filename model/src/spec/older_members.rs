@@ -40,6 +40,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         catch_all,
         quota_bytes,
         quotas,
+        dots_in_folders: _,
         sieve,
         dkim,
         spam_filter,
@@ -134,7 +135,9 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     let site = new.sites().find(|(_, site)| !site.path.is_empty());
     let network = new.services.values().find_map(|service| service.app.as_ref()?.shared_networks().next());
     let network = network.map(|name| format!("the shared network {name}"));
-    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network)
+    let dots = mail_of(new).find(|(_, mail)| mail.features.dots_in_folders);
+    let dots = dots.map(|(name, _)| format!("`services.{name}.settings.dots_in_folders`"));
+    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(dots)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {

@@ -1,8 +1,9 @@
-//! What a folder from elsewhere is called here.
+//! What a folder from elsewhere is called here. Names have `/` between their levels.
 
 use crate::imap::ListedFolder;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use thermidor_model::restore_part::escape_level;
 
 pub const INBOX: &str = "INBOX";
 pub const ARCHIVE: &str = "Archive";
@@ -48,7 +49,7 @@ pub fn is_gmail_parent(name: &str) -> bool {
 pub fn from_path<S: AsRef<str>>(path: &[S]) -> String {
     let parts = path.iter().map(|part| part.as_ref().trim());
     let parts = parts.filter(|part| !part.is_empty() && !is_gmail_parent(part));
-    let fit = |c: char| if c.is_control() || "./*%".contains(c) { '_' } else { c };
+    let fit = |c: char| if c.is_control() || "/*%".contains(c) { '_' } else { c };
     let mut parts: Vec<String> = parts.map(|part| part.chars().map(fit).collect()).collect();
     let Some(first) = parts.first_mut() else { return INBOX.into() };
     if let Some(ours) = special(first) {
@@ -56,11 +57,20 @@ pub fn from_path<S: AsRef<str>>(path: &[S]) -> String {
     } else if first.starts_with('~') {
         first.replace_range(..1, "_");
     }
-    let mut name = parts.join(".");
-    while encode(&name).len() > NAME_MAX || name.ends_with('.') {
+    let mut name = parts.join("/");
+    while stored_length(&name) > NAME_MAX || name.ends_with('/') {
         name.pop();
     }
     encode(&name)
+}
+
+fn stored_length(name: &str) -> usize {
+    encode(&Vec::from_iter(name.split('/').map(escape_level)).join(".")).len()
+}
+
+/// The name at a server without `dots_in_folders`, which has dots between the levels.
+pub fn dotted(name: &str) -> String {
+    name.replace('.', "_").replace('/', ".")
 }
 
 /// Whether a folder only shows messages that are in others too.
@@ -124,13 +134,13 @@ mod tests {
     fn folders_of_other_servers_get_names_that_ours_takes() {
         for (name, separator, attribute, prefix, here) in [
             ("INBOX", '.', "", "INBOX.", "INBOX"),
-            ("INBOX.Work.2020", '.', "", "INBOX.", "Work.2020"),
-            ("Inbox/example.org", '/', "", "", "INBOX.example_org"),
-            ("a/b.c", '.', "", "", "a_b.c"),
-            ("&AMk-l&AOk-ments envoy&AOk-s/2019", '/', "", "", "Sent.2019"),
+            ("INBOX.Work.2020", '.', "", "INBOX.", "Work/2020"),
+            ("Inbox/example.org", '/', "", "", "INBOX/example.org"),
+            ("a/b.c", '.', "", "", "a_b/c"),
+            ("&AMk-l&AOk-ments envoy&AOk-s/2019", '/', "", "", "Sent/2019"),
             ("[Gmail]/Wys&AUI-ane", '/', "\\sent", "", "Sent"),
             ("[Gmail]/Wszystkie", '/', "\\all", "", "Archive"),
-            ("~peter/&U,BTFw-/R&-D", '/', "", "", "_peter.&U,BTFw-.R&-D"),
+            ("~peter/&U,BTFw-/R&-D", '/', "", "", "_peter/&U,BTFw-/R&-D"),
             ("Été & co", '/', "", "", "&AMk-t&AOk- &- co"),
         ] {
             let folder = ListedFolder {
@@ -141,5 +151,7 @@ mod tests {
             assert_eq!(from_listed(&folder, prefix), here);
         }
         assert!(from_path(&["é".repeat(300)]).len() <= NAME_MAX);
+        assert_eq!(from_path(&["a.".repeat(100)]), "a.".repeat(60));
+        assert_eq!(dotted("INBOX/example.org"), "INBOX.example_org");
     }
 }

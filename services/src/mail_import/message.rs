@@ -28,7 +28,7 @@ const KEYWORD_MAX: usize = 50;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OldMessage {
-    /// The folder here, as IMAP spells it.
+    /// The folder here, in modified UTF-7 and with `/` between its levels.
     pub folder: String,
     pub flags: Vec<String>,
     pub received: Option<Timestamp>,

@@ -5,7 +5,7 @@
 
 use super::error::ImportError;
 use super::fetch::unless_refused;
-use super::folder_name::INBOX;
+use super::folder_name::{INBOX, dotted};
 use super::ledger::{ImportLedger, LedgerMark};
 use super::message::{OldMessage, fingerprint};
 use crate::imap::{FolderExtent, ImapAnswer, ImapSession, client_config, quoted};
@@ -46,11 +46,14 @@ impl MailboxAccess {
 pub struct OwnMailbox {
     session: ImapSession,
     pub(super) ledger: ImportLedger,
+    /// Whether the server has `/` between the levels of a name.
+    allows_dots: bool,
 }
 
-/// That a message has been in the account, and that it has been in this folder.
+/// That a message has been in the account, and that it has been in this folder. Marks have the dotted name, so
+/// that they hold when `dots_in_folders` changes.
 fn marks(print: &[u8], folder: &str) -> [LedgerMark; 2] {
-    [LedgerMark::new("message", print, ""), LedgerMark::new("place", print, folder)]
+    [LedgerMark::new("message", print, ""), LedgerMark::new("place", print, &dotted(folder))]
 }
 
 /// That this round has come across a message.
@@ -60,11 +63,14 @@ fn round_mark(print: &[u8], round: Option<&str>) -> Option<LedgerMark> {
 
 impl OwnMailbox {
     pub async fn open(access: &MailboxAccess) -> Result<Self, ImportError> {
-        let session = access.session(&access.user, &access.password).await?;
+        let mut session = access.session(&access.user, &access.password).await?;
         let probe = access.session(PROBE_ACCOUNT, &access.probe_password).await?;
-        let mut own = Self { session, ledger: ImportLedger::read(probe, &access.account).await? };
+        let ledger = ImportLedger::read(probe, &access.account).await?;
+        let listed = session.folders().await?;
+        let allows_dots = listed.iter().any(|folder| folder.separator == Some('/'));
+        let mut own = Self { session, ledger, allows_dots };
         let mut folders = Vec::new();
-        for folder in own.session.folders().await? {
+        for folder in listed {
             let status = own.session.status(&folder.name).await?;
             folders.push((folder.name, status));
         }
@@ -78,6 +84,11 @@ impl OwnMailbox {
         Ok(own)
     }
 
+    fn name_at_server(&self, folder: &str) -> String {
+        if self.allows_dots { folder.to_owned() } else { dotted(folder) }
+    }
+
+    /// `folder` is the name at the server.
     async fn mark_folder(&mut self, folder: &str, status: FolderExtent) -> Result<(), ImportError> {
         let done = self.ledger.marked_until(folder, status.uid_validity);
         if done == 0 && folder == INBOX {
@@ -87,13 +98,14 @@ impl OwnMailbox {
         if done >= status.last_uid {
             return Ok(());
         }
+        let path = if self.allows_dots { folder.to_owned() } else { folder.replace('.', "/") };
         self.session.examine(folder).await?;
         let mut unread = self.session.unread(done, status.last_uid).await?;
         loop {
             let group = self.session.next_group(&mut unread).await?;
             let Some(last) = group.last() else { break };
             let bodies = self.session.bodies(&Vec::from_iter(&group)).await?;
-            for mark in bodies.values().flat_map(|bytes| marks(&fingerprint(bytes), folder)) {
+            for mark in bodies.values().flat_map(|bytes| marks(&fingerprint(bytes), &path)) {
                 self.ledger.add(mark);
             }
             self.ledger.set_marked_until(folder, status.uid_validity, last.uid);
@@ -106,9 +118,10 @@ impl OwnMailbox {
 
     /// Makes a folder, unless an import has made it before.
     pub(super) async fn make_folder_once(&mut self, folder: &str) -> Result<(), ImportError> {
-        let mark = LedgerMark::new("folder", &[], folder);
+        let mark = LedgerMark::new("folder", &[], &dotted(folder));
         if !self.ledger.has(mark) {
-            self.make_folder(folder).await?;
+            let name = self.name_at_server(folder);
+            self.make_folder(&name).await?;
             self.ledger.add(mark);
         }
         Ok(())
@@ -234,6 +247,8 @@ impl OwnMailbox {
 
     /// Stores all or none, in a folder that is made if need be.
     async fn append(&mut self, folder: &str, messages: &[&OldMessage]) -> Result<(), ImportError> {
+        let name = self.name_at_server(folder);
+        let folder = name.as_str();
         let parts: Vec<(String, &[u8])> =
             messages.iter().map(|message| (message.arguments(), message.bytes.as_slice())).collect();
         let mut stored = self.session.append(folder, &parts).await;

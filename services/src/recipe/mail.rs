@@ -13,6 +13,7 @@ pub use super::mail_config::{
     Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, is_password_of,
     write_config,
 };
+pub use super::mail_folders::dots_in_folders_file;
 pub use super::mail_former_names::former_name_files;
 pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_file};
 
@@ -61,6 +62,8 @@ pub fn mail_image() -> ImageSource {
             asset!("features/calendars/dovecot_login.py"),
             asset!("features/calendars/serve.py"),
             asset!("features/keywords/put-back"),
+            asset!("features/folders.sh"),
+            asset!("features/folders/adapt"),
             asset!("features/holding.sh"),
             asset!("features/holding/client.sh"),
             asset!("features/holding/hand-over"),

@@ -12,6 +12,7 @@ pub mod mail;
 mod mail_calendars;
 mod mail_config;
 pub mod mail_filter;
+mod mail_folders;
 mod mail_former_names;
 pub mod mail_pages;
 mod mail_people;

@@ -20,6 +20,7 @@ pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Diff
     send_limit(what("send_limit"), was.features.send_limit, now.features.send_limit, out);
     let (from, to) = (exact_size_text(was.message_max_bytes), exact_size_text(now.message_max_bytes));
     out.field(what("message_max"), from, to, "");
+    dots_in_folders(what("dots_in_folders"), was.features.dots_in_folders, now.features.dots_in_folders, out);
     let certificate = |mail: &MailSpec| match &mail.certificate {
         Some(given) => value_text::certificate(given),
         None if mail.features.acme => "acme".into(),
@@ -120,6 +121,18 @@ fn send_limit(what: String, was: Option<u32>, now: Option<u32>, out: &mut Differ
     let consequence =
         if now == Some(0) { "whoever steals a password can send any amount of spam" } else { "" };
     out.field(what, text(was), text(now), consequence);
+}
+
+fn dots_in_folders(what: String, was: bool, now: bool, out: &mut Difference) {
+    let text = |is_on: bool| if is_on { "true".to_owned() } else { String::new() };
+    let names = if now {
+        "the subfolder `A.B` becomes `A/B`"
+    } else {
+        "`A/B` becomes `A.B`, and a dot in a name `^2e`"
+    };
+    let consequence =
+        format!("{names}, also in Sieve rules; restart mail programs, which may download subfolders again");
+    out.field(what, text(was), text(now), &consequence);
 }
 
 fn shared_addresses(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {

@@ -27,7 +27,7 @@ pub const SIEVE_PORT: u16 = 4190;
 /// Default size limit of a message, bytes.
 const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
 
-const KEYS: [&str; 21] = [
+const KEYS: [&str; 22] = [
     "domain",
     "domains",
     "hostname",
@@ -37,6 +37,7 @@ const KEYS: [&str; 21] = [
     "quota",
     "send_limit",
     "message_max",
+    "dots_in_folders",
     "certificate",
     "sieve",
     "dkim",
@@ -102,6 +103,7 @@ fn switches(fields: &mut Fields<'_>, findings: &mut Findings) -> MailFeatures {
     let mut is_on =
         |key: &str| fields.take(key).and_then(|n| boolean(n, &fields.at(key), findings)) == Some(true);
     MailFeatures {
+        dots_in_folders: is_on("dots_in_folders"),
         sieve: is_on("sieve"),
         dkim: is_on("dkim"),
         spam_filter: is_on("spam_filter"),

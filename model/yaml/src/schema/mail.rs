@@ -30,6 +30,8 @@ pub(super) struct MailSettings {
     quota: Option<String>,
     /// To how many recipients in other domains each account may write in an hour, or `none`. Default: 200.
     send_limit: Option<SendLimit>,
+    /// Whether folder names may contain dots. Mail programs then see `/` between their levels. Default: false.
+    dots_in_folders: Option<bool>,
     /// Whether people manage their filters by ManageSieve, on port 4190. Default: false.
     sieve: Option<bool>,
     /// Whether outgoing mail is signed. Default: false.

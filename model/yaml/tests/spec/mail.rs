@@ -190,6 +190,19 @@ fn a_home_with_an_older_member_refuses_only_the_new_settings() {
 }
 
 #[test]
+fn dots_in_folders_wait_for_all_members_and_say_what_changes() {
+    let (off, on) = (home("dots_in_folders: false"), home("dots_in_folders: true"));
+    let refusal = |feature_level| {
+        let state = State { home: "maison".parse().ok(), feature_level, ..State::default() };
+        thermidor_model::spec::unknown_newest_keys(&on, &state)
+    };
+    assert!(refusal(Feature::LivingApps.level() - 1).unwrap().contains("settings.dots_in_folders`"));
+    assert_eq!(refusal(Feature::LivingApps.level()), None);
+    assert!(difference(Some(&off), &on, &State::default()).to_string().contains("`A.B` becomes `A/B`"));
+    assert!(difference(Some(&on), &off, &State::default()).to_string().contains("`^2e`"));
+}
+
+#[test]
 fn aliases_may_name_accounts_that_were_made_by_command_but_no_others() {
     let anne = MailAccount { password_hash: "$6$".into(), aliases: ["office".to_string()].into() };
     let state =

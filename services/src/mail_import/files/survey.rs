@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use thermidor_model::restore_part::unescape_folder;
 
 const DEPTH_MAX: usize = 40;
 const START_BYTES: u64 = 4096;
@@ -204,7 +205,7 @@ impl MailFiles {
             }
             let below = match name.strip_prefix('.') {
                 Some(dotted) => {
-                    dotted.split('.').map(folder_name::decode).fold(path.clone(), FolderNames::with)
+                    dotted.split('.').map(|level| unescape_folder(&folder_name::decode(level))).fold(path.clone(), FolderNames::with)
                 }
                 None if name == "Maildir" => path.clone(),
                 None => path.with_file(&inner, &name),

@@ -67,7 +67,7 @@ fn a_line_without_the_usual_date_begins_a_message_only_before_a_header() {
 fn no_word_of_a_person_hides_or_deletes_a_message() {
     let mbox = "From a@b Mon Mar  1 10:00:00 2021\nStatus: RO\nX-Status: Delivered\n\n";
     let dir = tree(&[("courier.sbd/2021", mbox)]);
-    assert_eq!(placed(dir.path()), ["courier.2021 (\\Seen) \"01-Mar-2021 10:00:00 +0000\""]);
+    assert_eq!(placed(dir.path()), ["courier/2021 (\\Seen) \"01-Mar-2021 10:00:00 +0000\""]);
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn thunderbirds_folders_keep_their_flags_and_leave_out_what_was_deleted() {
         [
             "/notes.txt: it is neither an mbox nor a message",
             "INBOX (\\Seen \\Answered $label1) \"01-Mar-2021 09:00:00 +0000\"",
-            "Work.example_org (\\Flagged $label1) \"01-Mar-2021 09:00:00 +0000\"",
+            "Work/example.org (\\Flagged $label1) \"01-Mar-2021 09:00:00 +0000\"",
             "deleted",
         ]
     );
@@ -119,7 +119,7 @@ fn a_message_of_takeout_goes_to_one_folder() {
     let dir = tree(&[("Takeout/Mail/All mail Including Spam and Trash.mbox", &mbox.concat())]);
     let wanted = [
         "INBOX (Work)",
-        "Bills, old.2020 (\\Flagged \\Seen Bills,_old/2020)",
+        "Bills, old/2020 (\\Flagged \\Seen Bills,_old/2020)",
         "INBOX ()",
         "&AMk-t&AOk- (\\Seen &AMk-t&AOk-)",
         "Archive (\\Seen)",
@@ -158,7 +158,7 @@ fn an_imap_account_of_thunderbird_is_read_with_its_indexes() {
             "/INBOX: Thunderbird's index doesn't list 2 of its messages. They are left out",
             "/Junk: Thunderbird has not downloaded 1 of its messages",
             "Wer? Was: Wo (\\Seen)",
-            "Wer? Was: Wo.Entw&APw-rfe ()",
+            "Wer? Was: Wo/Entw&APw-rfe ()",
         ];
         assert_begin(&placed(dir.path()), &wanted);
     }
@@ -247,7 +247,7 @@ fn a_maildir_has_its_flags_and_dates_in_the_names() {
         [
             "INBOX (\\Answered \\Seen $Work) \"01-Mar-2021 10:00:00 +0000\"",
             "INBOX () \"01-Mar-2021 10:00:01 +0000\"",
-            "Sent.&AMk-t&AOk- (\\Flagged) \"01-Mar-2021 10:00:03 +0000\"",
+            "Sent/&AMk-t&AOk- (\\Flagged) \"01-Mar-2021 10:00:03 +0000\"",
         ]
     );
 }

@@ -3,6 +3,7 @@
 mod calendars;
 mod delivery;
 mod filter;
+mod folders;
 mod import;
 mod people;
 mod routes;

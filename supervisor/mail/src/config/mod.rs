@@ -89,6 +89,7 @@ impl MailConfigs {
         };
         let mut files = self.people_files(state, name, settings)?;
         files.extend(self.filter_files(state, name, settings)?);
+        files.extend(mail::dots_in_folders_file(settings));
         files.extend(self.route_files(state, name, settings)?);
         files.extend(mail::calendar_files(settings));
         files.extend(mail::former_name_files(self.former_certificates(state, name, settings)?)?);

@@ -2,7 +2,7 @@
 
 use super::{ALL_VOLUMES, SnapshotOffer};
 use thermidor_backup::vault::BlobName;
-use thermidor_model::restore_part::{MAILDIR, mail_folder};
+use thermidor_model::restore_part::MAILDIR;
 use thermidor_model::spec::PROBE_ACCOUNT;
 use thermidor_model::{ServiceName, State};
 
@@ -54,7 +54,7 @@ fn what_there_is(state: &State, service: &ServiceName, folder: &str, mut names: 
             "Its mailboxes are".into()
         }
         Some(["", account, MAILDIR]) => {
-            names = names.iter().filter_map(|name| mail_folder(name)).collect();
+            names = names.iter().filter_map(|name| state.mail_folder(service, name)).collect();
             names.sort();
             format!("The folders of {account} are")
         }
