@@ -6,7 +6,7 @@ use super::mork::MorkStore;
 use crate::mail_import::folder_name::{self, ARCHIVE, INBOX};
 use crate::mail_import::message::{OldMessage, header};
 use std::collections::HashMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 const INDEX_MAX: u64 = 256 << 20;
@@ -33,13 +33,14 @@ const USES: [(u64, &str); 6] = [
     (0xc000, ARCHIVE),
 ];
 
+#[derive(Debug, Clone)]
 struct IndexedMessage {
     /// `None`: it is marked as deleted.
     flags: Option<Vec<String>>,
     is_found: bool,
 }
 
-#[derive(Default)]
+#[derive(Debug, Clone, Default)]
 pub struct FolderIndex {
     bits: u64,
     online_name: String,
@@ -54,9 +55,26 @@ pub struct FolderIndex {
     unlisted_copied: u64,
 }
 
+/// The indexes of an export, by the paths of their mboxes. Each is parsed once.
+#[derive(Debug, Default)]
+pub struct FolderIndexes(HashMap<PathBuf, io::Result<FolderIndex>>);
+
+impl FolderIndexes {
+    pub fn load(&mut self, mbox: &Path) -> Option<&io::Result<FolderIndex>> {
+        if self.get(mbox).is_none() {
+            self.0.insert(mbox.to_owned(), FolderIndex::beside(mbox).transpose()?);
+        }
+        self.get(mbox)
+    }
+
+    pub fn get(&self, mbox: &Path) -> Option<&io::Result<FolderIndex>> {
+        self.0.get(mbox)
+    }
+}
+
 impl FolderIndex {
     /// The index beside an mbox, which itself need not exist. `None`: there is none, or an empty one.
-    pub fn beside(mbox: &Path) -> io::Result<Option<Self>> {
+    fn beside(mbox: &Path) -> io::Result<Option<Self>> {
         let mut path = mbox.as_os_str().to_owned();
         path.push(".msf");
         if !Path::new(&path).is_file() {
@@ -83,6 +101,9 @@ impl FolderIndex {
             deleted_bytes: if number("numMsgs") == rows.len() as u64 { number("expungedBytes") } else { 0 },
             ..Self::default()
         };
+        if !index.is_of_imap() {
+            return Ok(Some(index));
+        }
         for (at, row) in rows.into_iter().enumerate() {
             let offset = row.text("storeToken").parse::<u64>().ok().or_else(|| row.number("msgOffset"));
             index.by_offset.extend(offset.map(|offset| (offset, at)));

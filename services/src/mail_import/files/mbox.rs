@@ -1,12 +1,16 @@
-//! Splits an mbox into its messages, with LF or CRLF, quoted as mboxrd or mboxo.
+//! Splits an mbox into its messages, with LF or CRLF, quoted as mboxrd or mboxo, or with a Content-Length (mboxcl2).
 
 use crate::imap::MESSAGE_MAX;
-use crate::mail_import::message::{OldMessage, fingerprint, header_date, quoted_from, without_line_end};
+use crate::mail_import::message::{
+    OldMessage, fingerprint, header, header_date, quoted_from, without_line_end,
+};
 use jiff::Timestamp;
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead, Read, Seek, SeekFrom};
 
 /// A longer line is read in pieces.
 const PIECE_MAX: u64 = 64 << 10;
+/// So much is read to see whether a Content-Length ends before a separator.
+const AHEAD_MAX: u64 = 1024;
 
 pub struct MboxMessage {
     /// The number of its `From ` line.
@@ -15,6 +19,15 @@ pub struct MboxMessage {
     pub offset: u64,
     /// Without folder and flags. One that is too large is cut off after the limit.
     pub message: OldMessage,
+    /// Whether only its Content-Length has kept it from being split.
+    pub spans_separator: bool,
+}
+
+/// Where a message's header ends.
+struct BodyStart {
+    header_bytes: usize,
+    lines: u64,
+    offset: u64,
 }
 
 /// A `From ` line, and where it is in the file.
@@ -30,7 +43,7 @@ impl MboxSeparator {
         let written = self.text.starts_with(b"From - ").then(|| header_date(&bytes)).flatten();
         let received = written.or_else(|| separator_date(&self.text));
         let message = OldMessage { received, bytes, former_print, ..OldMessage::default() };
-        MboxMessage { line: self.line, offset: self.offset, message }
+        MboxMessage { line: self.line, offset: self.offset, message, spans_separator: false }
     }
 
     /// Whether a line may begin a later message although it has neither a date nor an empty line before it.
@@ -91,7 +104,26 @@ fn is_separator(line: &[u8], is_before_header: bool) -> bool {
     (is_before_header && is_undated) || separator_date(line).is_some()
 }
 
-impl<R: BufRead> MboxReader<R> {
+/// Gmail and Thunderbird write none, so in their files it is the sender's.
+fn content_length(head: &[u8]) -> Option<u64> {
+    let is_foreign = ["X-GM-THRID", "X-Gmail-Labels", "X-Mozilla-Status"]
+        .into_iter()
+        .any(|name| header(head, name).is_some());
+    let length: u64 = header(head, "Content-Length")?.parse().ok()?;
+    (!is_foreign && length <= MESSAGE_MAX as u64).then_some(length)
+}
+
+/// Whether a separator or the end of the file follows the first byte.
+fn ends_body(ahead: &[u8]) -> bool {
+    let Some(after) = ahead.get(1..) else { return false };
+    let rest = after.trim_ascii_start();
+    match rest.split_inclusive(|byte| *byte == b'\n').next() {
+        Some(line) => ahead[..ahead.len() - rest.len()].ends_with(b"\n") && is_separator(line, true),
+        None => (ahead.len() as u64) < AHEAD_MAX,
+    }
+}
+
+impl<R: BufRead + Seek> MboxReader<R> {
     pub fn new(from: R) -> Self {
         Self { from, lines: 0, offset: 0, next: None, ready: Vec::new() }
     }
@@ -108,6 +140,28 @@ impl<R: BufRead> MboxReader<R> {
     /// For the line that was read last.
     fn separator(&self, text: &[u8]) -> MboxSeparator {
         MboxSeparator { text: text.to_vec(), line: self.lines, offset: self.offset - text.len() as u64 }
+    }
+
+    fn bytes_at(&mut self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.from.seek(SeekFrom::Start(offset))?;
+        (&mut self.from).take(length).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Reads the whole body, if its Content-Length includes the line that was read last and ends where a message can.
+    /// Such a file quotes nothing.
+    fn counted_body(&mut self, head: &[u8], start: &BodyStart) -> io::Result<Option<Vec<u8>>> {
+        let end = content_length(head).map(|length| start.offset + length);
+        let Some(end) = end.filter(|end| *end >= self.offset) else { return Ok(None) };
+        if !ends_body(&self.bytes_at(end - 1, AHEAD_MAX)?) {
+            self.from.seek(SeekFrom::Start(self.offset))?;
+            return Ok(None);
+        }
+        let body = self.bytes_at(start.offset, end - start.offset)?;
+        self.lines = start.lines + body.iter().filter(|byte| **byte == b'\n').count() as u64;
+        self.offset = end;
+        Ok(Some(body))
     }
 
     /// Messages with only an undated line between them are read together and then cut apart. Earlier releases stored
@@ -127,9 +181,21 @@ impl<R: BufRead> MboxReader<R> {
         let (mut bytes, mut begins_line, mut empty_line) = (Vec::<u8>::new(), true, 0);
         let mut cuts: Vec<(usize, MboxSeparator)> = Vec::new();
         let mut possible_cut: Option<(usize, MboxSeparator)> = None;
+        let (mut body_start, mut is_length_tried, mut spans_separator) = (None::<BodyStart>, false, false);
         while self.piece(&mut piece)? {
             cuts.extend(possible_cut.take().filter(|_| piece.contains(&b':') && begins_field(&piece)));
             if begins_line && piece.starts_with(b"From ") {
+                if let Some(start) = &body_start
+                    && cuts.is_empty()
+                    && is_separator(&piece, true)
+                    && !std::mem::replace(&mut is_length_tried, true)
+                    && let Some(body) = self.counted_body(&bytes[..start.header_bytes], start)?
+                {
+                    (begins_line, empty_line, spans_separator) = (body.ends_with(b"\n"), 0, true);
+                    bytes.truncate(start.header_bytes);
+                    bytes.extend(body);
+                    continue;
+                }
                 let may_cut = separator.may_be_followed_by(&piece);
                 let is_full = bytes.len() > MESSAGE_MAX;
                 let may_end = empty_line > 0 || (may_cut && is_full);
@@ -146,6 +212,10 @@ impl<R: BufRead> MboxReader<R> {
                 let marks = usize::from(begins_line && quoted_from(&piece).is_some());
                 bytes.extend_from_slice(&piece[marks..]);
             }
+            if empty_line > 0 && body_start.is_none() {
+                body_start =
+                    Some(BodyStart { header_bytes: bytes.len(), lines: self.lines, offset: self.offset });
+            }
             begins_line = piece.ends_with(b"\n");
         }
         bytes.truncate(bytes.len() - empty_line);
@@ -155,11 +225,11 @@ impl<R: BufRead> MboxReader<R> {
             bytes.truncate(at);
             self.ready.push(cut.message(text, None));
         }
-        Ok(Some(separator.message(bytes, former_print)))
+        Ok(Some(MboxMessage { spans_separator, ..separator.message(bytes, former_print) }))
     }
 }
 
-impl<R: BufRead> Iterator for MboxReader<R> {
+impl<R: BufRead + Seek> Iterator for MboxReader<R> {
     type Item = io::Result<MboxMessage>;
 
     /// Ends after an error.

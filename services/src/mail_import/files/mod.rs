@@ -9,16 +9,16 @@ mod survey;
 mod takeout;
 
 pub use survey::{MailFiles, SurveyError, survey};
+pub use takeout::{LabelError, LabelRule};
 
 use super::error::ImportError;
 use super::fetch::{GROUP_BYTES_MAX, GROUP_MAX};
 use super::message::{OldMessage, TOO_LARGE, header_date, left_behind};
 use super::own_mailbox::OwnMailbox;
 use crate::imap::MESSAGE_MAX;
-use folder_index::FolderIndex;
 use jiff::Timestamp;
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
 use survey::{MailFile, MailFileKind};
 use thermidor_model::mail::imports::ImportCounts;
@@ -172,11 +172,16 @@ fn entries<'a>(files: &'a MailFiles, file: &'a MailFile) -> Box<dyn Iterator<Ite
 }
 
 /// The messages of an mbox, and then how Thunderbird's index differs from them.
-fn mbox_entries(files: &MailFiles, file: &MailFile, text: impl Read) -> impl Iterator<Item = FileEntry> {
+fn mbox_entries(
+    files: &MailFiles,
+    file: &MailFile,
+    text: impl Read + Seek,
+) -> impl Iterator<Item = FileEntry> {
     let about = move |what: String| format!("{}: {what}", file.path.display());
-    let (mut index, mut remarks) = match FolderIndex::beside(&file.path) {
-        Ok(index) => (index.filter(FolderIndex::is_of_imap), Vec::new()),
-        Err(e) => {
+    let (mut index, mut remarks) = match files.indexes.get(&file.path) {
+        Some(Ok(index)) if index.is_of_imap() => (Some(index.clone()), Vec::new()),
+        Some(Ok(_)) | None => (None, Vec::new()),
+        Some(Err(e)) => {
             let what = format!(
                 "can't read its .msf file, so flags, deletions and missing mail may go unnoticed: {e}"
             );
@@ -187,6 +192,11 @@ fn mbox_entries(files: &MailFiles, file: &MailFile, text: impl Read) -> impl Ite
     std::iter::from_fn(move || match reader.next() {
         Some(Ok(found)) => {
             let place = format!("{}, line {}", file.path.display(), found.line);
+            if found.spans_separator {
+                let what =
+                    "going by its Content-Length, the `From ` lines in this message are part of its text";
+                remarks.push(FileEntry::Note(format!("{place}: {what}")));
+            }
             let message = in_folder(file, found.message);
             let message = match (index.as_mut(), takeout::labels_of(&message.bytes)) {
                 (Some(index), _) => index.with_status(found.offset, message),

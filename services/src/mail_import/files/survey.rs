@@ -1,9 +1,9 @@
 //! Finds the mail in a file or below a folder, by what the files begin with, and the folder here for each.
 
-use super::folder_index::FolderIndex;
+use super::folder_index::FolderIndexes;
 use super::maildir::is_maildir;
 use super::mbox::{MboxReader, without_preamble};
-use super::takeout::{TakeoutLabels, UNKNOWN_LANGUAGE, labels_of};
+use super::takeout::{LabelError, LabelRule, TakeoutLabels, labels_of};
 use crate::mail_import::folder_name;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -14,6 +14,8 @@ use thermidor_model::restore_part::unescape_folder;
 
 const DEPTH_MAX: usize = 40;
 const START_BYTES: u64 = 4096;
+/// So many messages of an mbox tell whether it is a Takeout, in which not all have labels.
+const FIRST_MESSAGES: usize = 5;
 const NO_MAIL: &str = "it is neither an mbox nor a message";
 
 /// Indexes and settings that mail programs and servers keep beside the mail.
@@ -68,14 +70,14 @@ impl FolderNames {
     }
 
     /// With the folder that an mbox or a directory stands for.
-    fn with_file(&self, file: &Path, name: &str) -> Self {
+    fn with_file(&self, file: &Path, name: &str, indexes: &mut FolderIndexes) -> Self {
         let plain = plain_name(name);
         let is_at_top = self.real.iter().all(|above| folder_name::is_gmail_parent(above));
         let mut names = self.clone();
-        names.real.push(match FolderIndex::beside(&file.with_file_name(name.trim_end_matches(".sbd"))) {
-            Ok(Some(index)) => index.name(&plain, is_at_top),
+        names.real.push(match indexes.load(&file.with_file_name(name.trim_end_matches(".sbd"))) {
+            Some(Ok(index)) => index.name(&plain, is_at_top),
             // A damaged index is reported when its mbox is read.
-            Ok(None) | Err(_) => folder_name::decode(&plain),
+            None | Some(Err(_)) => folder_name::decode(&plain),
         });
         names.former.push(plain);
         names
@@ -91,7 +93,9 @@ pub struct MailFiles {
     pub(super) is_gmail: bool,
     /// What can't be kept, other than messages.
     notes: Vec<String>,
+    pub(super) indexes: FolderIndexes,
     is_takeout: bool,
+    label_rules: Vec<LabelRule>,
     labels: OnceLock<TakeoutLabels>,
     /// Links may lead to a folder again.
     visited: BTreeSet<PathBuf>,
@@ -138,14 +142,29 @@ impl MailFiles {
     pub(super) fn labels(&self) -> &TakeoutLabels {
         self.labels.get_or_init(|| {
             let messages = self.mboxes().flat_map(|file| MboxReader::new(BufReader::new(file))).flatten();
-            TakeoutLabels::count(messages.filter_map(|found| labels_of(&found.message.bytes)).flatten())
+            let labels = messages.filter_map(|found| labels_of(&found.message.bytes)).flatten();
+            TakeoutLabels::count(labels, self.label_rules.clone())
         })
     }
 
+    /// Says what labels of a Takeout mean. Fails if no message has one of them.
+    pub fn with_label_rules(self, label_rules: Vec<LabelRule>) -> Result<Self, LabelError> {
+        let files = Self { label_rules, labels: OnceLock::new(), ..self };
+        if !files.label_rules.is_empty() {
+            files.labels().check_rules()?;
+        }
+        Ok(files)
+    }
+
+    /// Whether it is a Takeout in an unknown language, and nobody has said what its labels mean.
+    pub fn needs_label_rules(&self) -> bool {
+        self.is_takeout && self.label_rules.is_empty() && !self.labels().knows_language()
+    }
+
     /// What a person should know before the import begins.
-    pub fn notes(&self) -> Vec<&str> {
-        let language = (self.is_takeout && !self.labels().knows_language()).then_some(UNKNOWN_LANGUAGE);
-        self.notes.iter().map(String::as_str).chain(language).collect()
+    pub fn notes(&self) -> Vec<String> {
+        let labels = if self.is_takeout { self.labels().about_own() } else { None };
+        self.notes.iter().cloned().chain(labels).collect()
     }
 
     fn mboxes(&self) -> impl Iterator<Item = File> {
@@ -157,7 +176,7 @@ impl MailFiles {
     fn set_takeout_settings_aside(&mut self) {
         let is_takeout = self
             .mboxes()
-            .flat_map(|file| MboxReader::new(BufReader::new(file.take(START_BYTES))))
+            .flat_map(|file| MboxReader::new(BufReader::new(file)).take(FIRST_MESSAGES))
             .any(|read| read.is_ok_and(|found| labels_of(&found.message.bytes).is_some()));
         self.is_takeout = is_takeout;
         let is_setting = |file: &mut MailFile| {
@@ -183,7 +202,7 @@ impl MailFiles {
         self.is_gmail |= path.real.iter().any(|name| folder_name::is_gmail_parent(name));
         if is_maildir {
             self.empty_folders.push(folder_name::from_path(&path.real));
-            if matches!(FolderIndex::beside(directory), Ok(Some(_))) {
+            if matches!(self.indexes.load(directory), Some(Ok(_))) {
                 let place = directory.display();
                 self.notes.push(format!("{place}: Thunderbird's flags are read only for mbox files"));
             }
@@ -204,11 +223,12 @@ impl MailFiles {
                 continue;
             }
             let below = match name.strip_prefix('.') {
-                Some(dotted) => {
-                    dotted.split('.').map(|level| unescape_folder(&folder_name::decode(level))).fold(path.clone(), FolderNames::with)
-                }
+                Some(dotted) => dotted
+                    .split('.')
+                    .map(|level| unescape_folder(&folder_name::decode(level)))
+                    .fold(path.clone(), FolderNames::with),
                 None if name == "Maildir" => path.clone(),
-                None => path.with_file(&inner, &name),
+                None => path.with_file(&inner, &name, &mut self.indexes),
             };
             if let Err(e) = self.folder(&inner, &below, loose) {
                 self.add(&inner, &below, MailFileKind::Other(e.to_string()));
@@ -224,9 +244,12 @@ impl MailFiles {
         let is_index = INDEX_ENDS.iter().any(|end| name.ends_with(end))
             || INDEX_STARTS.iter().any(|start| name.starts_with(start));
         // Apple Mail exports a folder as NAME.mbox/mbox.
-        let named = if name == "mbox" { path.clone() } else { path.with_file(file, name) };
+        let named = if name == "mbox" { path.clone() } else { path.with_file(file, name, &mut self.indexes) };
         match kind(file, name).unwrap_or_else(|e| Some(MailFileKind::Other(e.to_string()))) {
-            Some(MailFileKind::Mbox) => self.add(file, &named, MailFileKind::Mbox),
+            Some(MailFileKind::Mbox) => {
+                self.indexes.load(file);
+                self.add(file, &named, MailFileKind::Mbox);
+            }
             _ if is_index && !is_eml(name) => {}
             None => self.empty_folders.push(folder_name::from_path(&named.real)),
             Some(kind) if path.real.is_empty() => self.add(file, &path.clone().with(loose.to_owned()), kind),
@@ -239,13 +262,14 @@ impl MailFiles {
         if fs::metadata(mbox).is_ok_and(|about| about.is_dir() || about.len() > 0) {
             return;
         }
-        let named = path.with_file(mbox, name);
-        match FolderIndex::beside(mbox).map(|index| index.filter(FolderIndex::is_of_imap)) {
-            Ok(None) => {}
-            Ok(Some(index)) if !index.has_messages() => {
+        let named = path.with_file(mbox, name, &mut self.indexes);
+        match self.indexes.load(mbox) {
+            None => {}
+            Some(Ok(index)) if !index.is_of_imap() => {}
+            Some(Ok(index)) if !index.has_messages() => {
                 self.empty_folders.push(folder_name::from_path(&named.real))
             }
-            Ok(Some(_)) | Err(_) => self.add(mbox, &named, MailFileKind::NotDownloaded),
+            Some(_) => self.add(mbox, &named, MailFileKind::NotDownloaded),
         }
     }
 

@@ -1,10 +1,13 @@
 //! Folders and flags from the labels of a Google Takeout, which names Gmail's own labels in the account's language.
 
+use crate::imap::answer::printable;
 use crate::mail_import::folder_name::{self, ARCHIVE, INBOX};
 use crate::mail_import::message::{OldMessage, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::str::FromStr;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LabelMeaning {
@@ -45,9 +48,44 @@ const LANGUAGES: [&str; 8] = [
      ważne|kategoria*",
 ];
 
-pub const UNKNOWN_LANGUAGE: &str = "the language of this Takeout is unknown, so Gmail's labels for the inbox, \
-    unread mail and stars may become ordinary folders and keywords. To avoid that, set the Google account to English \
-    and export again, or import from imap.gmail.com";
+/// So many labels are named in a note.
+const LISTED_MAX: usize = 30;
+
+/// `LABEL=MEANING`: what a person says about one of Gmail's labels.
+#[derive(Debug, Clone)]
+pub struct LabelRule {
+    label: String,
+    meaning: LabelMeaning,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum LabelError {
+    #[error(
+        "write LABEL=MEANING, where MEANING is inbox, sent, drafts, trash, spam, unread, starred or ignore"
+    )]
+    Form,
+    #[error("no message has the Gmail label `{0}`")]
+    Unused(String),
+}
+
+impl FromStr for LabelRule {
+    type Err = LabelError;
+
+    fn from_str(text: &str) -> Result<Self, LabelError> {
+        let (label, word) = text.rsplit_once('=').ok_or(LabelError::Form)?;
+        let meaning = match word.trim() {
+            "ignore" => LabelMeaning::Nothing,
+            english => MEANINGS[column(LANGUAGES[0], english).ok_or(LabelError::Form)?],
+        };
+        Ok(Self { label: label.trim().to_owned(), meaning })
+    }
+}
+
+impl LabelRule {
+    fn covers(&self, label: &str) -> bool {
+        fits(&self.label.to_lowercase(), &label.to_lowercase())
+    }
+}
 
 /// The labels of a whole export.
 #[derive(Debug)]
@@ -56,20 +94,24 @@ pub struct TakeoutLabels {
     counts: HashMap<String, u64>,
     /// A word of another language is a person's own label.
     languages: Vec<&'static str>,
+    rules: Vec<LabelRule>,
 }
 
 pub fn labels_of(message: &[u8]) -> Option<Vec<String>> {
     header(message, "X-Gmail-Labels").map(|labels| split(&decoded(&labels)))
 }
 
+fn fits(name: &str, label: &str) -> bool {
+    name.strip_suffix('*').map_or(label == name, |start| label.starts_with(start))
+}
+
 fn column(language: &str, label: &str) -> Option<usize> {
     let label = label.to_lowercase();
-    let fits = |name: &str| name.strip_suffix('*').map_or(label == name, |start| label.starts_with(start));
-    language.split(';').position(|names| names.split('|').any(fits))
+    language.split(';').position(|names| names.split('|').any(|name| fits(name, &label)))
 }
 
 impl TakeoutLabels {
-    pub fn count(labels: impl Iterator<Item = String>) -> Self {
+    pub fn count(labels: impl Iterator<Item = String>, rules: Vec<LabelRule>) -> Self {
         let mut counts: HashMap<String, u64> = HashMap::new();
         for label in labels {
             *counts.entry(label).or_default() += 1;
@@ -78,15 +120,39 @@ impl TakeoutLabels {
         languages.retain(|language| {
             counts.keys().filter_map(|label| column(language, label)).any(|at| at < TELLING_COLUMNS)
         });
-        Self { counts, languages }
+        Self { counts, languages, rules }
     }
 
     pub fn knows_language(&self) -> bool {
         !self.languages.is_empty()
     }
 
+    pub fn check_rules(&self) -> Result<(), LabelError> {
+        match self.rules.iter().find(|rule| !self.counts.keys().any(|label| rule.covers(label))) {
+            Some(rule) => Err(LabelError::Unused(rule.label.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Names the labels that are taken for a person's own. The most frequent come first, as Gmail's are among those.
+    pub fn about_own(&self) -> Option<String> {
+        let mut own =
+            Vec::from_iter(self.counts.iter().map(|(label, count)| (Reverse(*count), label.as_str())));
+        own.retain(|(_, label)| self.meaning(label).is_none());
+        own.sort_unstable();
+        let listed =
+            own.iter().take(LISTED_MAX).map(|(count, label)| format!("`{}` ({})", printable(label), count.0));
+        let more = (own.len() > LISTED_MAX).then(|| format!("and {} more", own.len() - LISTED_MAX));
+        let list = Vec::from_iter(listed.chain(more)).join(", ");
+        (!own.is_empty())
+            .then(|| format!("these labels are treated as your own, and become folders and keywords: {list}"))
+    }
+
     /// `None`: it is a person's own label.
     fn meaning(&self, label: &str) -> Option<LabelMeaning> {
+        if let Some(rule) = self.rules.iter().find(|rule| rule.covers(label)) {
+            return Some(rule.meaning);
+        }
         let languages: &[&str] = if self.knows_language() { &self.languages } else { &LANGUAGES };
         // Some labels are English in every export.
         let at = languages.iter().copied().chain([LANGUAGES[0]]).find_map(|language| column(language, label));

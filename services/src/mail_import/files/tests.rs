@@ -219,7 +219,12 @@ fn a_takeout_is_read_in_its_own_language() {
         ["Sent (\\Seen)", "Imp&APQ-ts (\\Seen Imp&APQ-ts)", "INBOX (\\Flagged)", "Concept (\\Seen Concept)"];
     assert_begin(&placed(dir.path()), &wanted);
     let files = survey(dir.path()).unwrap();
-    assert!(matches!(files.notes()[..], [note] if note.contains("Filtres.json")), "{files:?}");
+    let notes = files.notes();
+    assert!(
+        notes[0].contains("Filtres.json") && notes[1].ends_with(": `Concept` (1), `Impôts` (1)"),
+        "{notes:?}"
+    );
+    assert!(!files.needs_label_rules());
 }
 
 #[test]
@@ -229,7 +234,60 @@ fn an_unknown_language_swallows_no_folder() {
         &placed(dir.path()),
         &["Verot (\\Seen Arkistoitu Verot)", "Koulu (\\Seen Koulu Arkistoitu)"],
     );
-    assert!(survey(dir.path()).unwrap().notes().contains(&takeout::UNKNOWN_LANGUAGE));
+    let files = survey(dir.path()).unwrap();
+    assert!(files.needs_label_rules());
+    assert!(files.notes()[1].ends_with(": `Arkistoitu` (2), `Koulu` (1), `Verot` (1)"));
+}
+
+#[test]
+fn a_person_can_say_what_the_labels_of_a_takeout_mean() {
+    let dir = takeout_with(&["Postilaatikko,Lukematon,Luokka: Foorumit", "Lähetetyt,Tähti,Verot"]);
+    let with = |rules: &str| {
+        let rules = Vec::from_iter(rules.split(' ').map(|rule| rule.parse::<LabelRule>().unwrap()));
+        survey(dir.path()).unwrap().with_label_rules(rules)
+    };
+    let files =
+        with("postilaatikko=inbox Lukematon=unread Luokka*=ignore Lähetetyt=sent Tähti=starred").unwrap();
+    let found = Vec::from_iter(entries(&files, &files.files[0]).map(|entry| match entry {
+        FileEntry::Message(_, message) => format!("{} {}", message.folder, message.arguments()),
+        other => panic!("{other:?}"),
+    }));
+    assert_begin(&found, &["INBOX ()", "Sent (\\Flagged \\Seen Verot)"]);
+    assert!(!files.needs_label_rules());
+    assert!(matches!(with("Posti=inbox"), Err(LabelError::Unused(_))));
+    for wrong in ["Verot", "Verot=", "Verot=taxes"] {
+        assert!(wrong.parse::<LabelRule>().is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_content_length_counts_only_if_it_ends_where_a_message_can() {
+    let from = "From a@b Mon Mar  1 10:00:00 2021\n";
+    let body = format!(">From me\n\n{from}Subject: enclosed\n\nthe end\n");
+    let message = |length: usize| format!("Content-Length: {length}\n\n{body}");
+    let whole = message(body.len());
+    let found = read(tree(&[("Inbox", format!("{from}{whole}\n{from}{whole}").as_str())]).path());
+    let [
+        FileEntry::Message(_, first),
+        FileEntry::Message(place, last),
+        FileEntry::Note(_),
+        FileEntry::Note(_),
+    ] = &found[..]
+    else {
+        panic!("{found:?}")
+    };
+    assert_eq!(first.bytes, whole.as_bytes());
+    assert_eq!(last.bytes, whole.as_bytes());
+    assert!(place.ends_with("line 11"), "{place}");
+    for wrong in [
+        message(0),
+        message(body.len() - 4),
+        message(body.len() + 9),
+        message(9000),
+        format!("X-GM-THRID: 1\n{whole}"),
+    ] {
+        assert_eq!(texts(&format!("{from}{wrong}\n{from}Subject: last\n")).len(), 3, "{wrong}");
+    }
 }
 
 #[test]

@@ -2,9 +2,11 @@
 
 use crate::arguments::runtime;
 use crate::output::print_line;
+use crate::question::answer;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::File;
+use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::format::bytes;
@@ -13,7 +15,9 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::imports::ImportCounts;
-use thermidor_services::mail_import::files::{FileReport, MailFiles, copy_files, count_messages, survey};
+use thermidor_services::mail_import::files::{
+    FileReport, LabelRule, MailFiles, copy_files, count_messages, survey,
+};
 use thermidor_services::mail_import::{ImportError, MailboxAccess, OwnMailbox};
 
 const SHOW_EVERY: Duration = Duration::from_secs(5);
@@ -27,6 +31,7 @@ pub fn import(
     account: String,
     from: &Path,
     again: bool,
+    labels: Vec<LabelRule>,
 ) -> Result<(), CommandError> {
     let files = survey(from).map_err(|e| CommandError::new(e.to_string()))?;
     let _lock = lock(from)?;
@@ -40,8 +45,14 @@ pub fn import(
         request::Mail { service: service.clone(), ask: Address { account: account.clone() } },
     )?;
     eprintln!("Counting the messages in {}", from.display());
+    let files = files
+        .with_label_rules(labels)
+        .map_err(|e| CommandError::new(format!("--label: {e}; nothing was copied")))?;
     for note in files.notes() {
         eprintln!("note: {note}");
+    }
+    if files.needs_label_rules() {
+        confirm_unknown_language()?;
     }
     let total = count_messages(&files);
     let runtime = runtime()?;
@@ -77,6 +88,24 @@ pub fn import(
             .with_hint("the same command tries what is named above again, and doubles nothing"));
     }
     Ok(())
+}
+
+/// A later import doesn't sort messages again, so a person gets the chance to stop.
+fn confirm_unknown_language() -> Result<(), CommandError> {
+    eprintln!(
+        "warning: the language of this Takeout is unknown, so its inbox may become an ordinary folder, and unread \
+         marks and stars may become keywords. Say what Gmail's labels mean with `--label 'LABEL=inbox'`, and likewise \
+         with sent, drafts, trash, spam, unread, starred and ignore"
+    );
+    let unasked = (!std::io::stdin().is_terminal()).then_some("yes");
+    let goes_on = answer("mail import", "Import it without that? [y/N]", "--label", unasked, |given| {
+        Ok(matches!(given.to_lowercase().as_str(), "y" | "yes"))
+    })?;
+    if goes_on {
+        Ok(())
+    } else {
+        Err(CommandError::new("nothing was copied").with_hint("run it again with `--label`"))
+    }
 }
 
 /// Two commands that read the same mail at once would both store it.

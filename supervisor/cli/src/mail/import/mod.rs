@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
+use thermidor_services::mail_import::files::LabelRule;
 
 const IMAP_PORT: u16 = 993;
 /// A name that ends so is that of a missing file, not of a server.
@@ -36,6 +37,9 @@ pub struct MailImportArgs {
     /// Also bring what was imported before and has been deleted here.
     #[arg(long, conflicts_with_all = ["status", "stop"])]
     again: bool,
+    /// What a label in a Google Takeout means: inbox, sent, drafts, trash, spam, unread, starred or ignore.
+    #[arg(long, value_name = "LABEL=MEANING", conflicts_with_all = ["status", "stop"])]
+    label: Vec<LabelRule>,
     /// Show how far the account's imports from servers are.
     #[arg(long)]
     status: bool,
@@ -48,7 +52,7 @@ pub struct MailImportArgs {
 }
 
 pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Result<(), CommandError> {
-    let MailImportArgs { account, from, user, root, no_wait, again, status, stop, format } = args;
+    let MailImportArgs { account, from, user, root, no_wait, again, label, status, stop, format } = args;
     let account = account_named(paths, &service, account)?;
     let imports = from_server::ServerImports { paths, service, account };
     let from = match (from, status, stop) {
@@ -63,7 +67,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
             let hint = format!("leave them out; a server of that name is `--from imaps://{from}`");
             return Err(CommandError { exit: 2, ..CommandError::new(text).with_hint(hint) });
         }
-        return from_files::import(paths, imports.service, imports.account, Path::new(&from), again);
+        return from_files::import(paths, imports.service, imports.account, Path::new(&from), again, label);
     }
     let (host, port) = server(&from).ok_or_else(|| {
         CommandError::new(format!(
@@ -73,6 +77,13 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
             "give one such as `--from imap.example.net` or `--from ./Inbox.mbox`; a login goes in `--user`",
         )
     })?;
+    if !label.is_empty() {
+        let text = format!("`--label` is for a Google Takeout, and {from} is not on this machine");
+        return Err(CommandError {
+            exit: 2,
+            ..CommandError::new(text).with_hint("leave it out for a server")
+        });
+    }
     let id = imports.start(host, port, user, root.as_deref(), again)?;
     if no_wait { Ok(()) } else { imports.wait(id) }
 }
