@@ -43,6 +43,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         catch_all,
         quota_bytes,
         quotas,
+        dots_in_folders: _,
         sieve,
         dkim,
         spam_filter,
@@ -164,7 +165,9 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     let network = network.map(|name| format!("the shared network {name}"));
     let once = new.services.iter().find(|(_, it)| it.app.as_ref().is_some_and(|app| !app.once.is_empty()));
     let once = once.map(|(name, _)| format!("`apps.{name}.once`"));
-    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(once)
+    let dots = mail_of(new).find(|(_, mail)| mail.features.dots_in_folders);
+    let dots = dots.map(|(name, _)| format!("`services.{name}.settings.dots_in_folders`"));
+    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(once).or(dots)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {
