@@ -27,6 +27,9 @@ pub struct MailFeatures {
     /// `search_index: false`.
     #[serde(skip_serializing_if = "is_default")]
     pub no_search_index: bool,
+    /// Whether folder names may contain dots. Mail programs then see `/` between their levels.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dots_in_folders: bool,
     /// Whether people manage their filters by ManageSieve.
     #[serde(skip_serializing_if = "is_default")]
     pub sieve: bool,

@@ -2,7 +2,10 @@
 
 use crate::Feature;
 use crate::name::ServiceName;
-use crate::spec::{ComfortSpec, HomeSpec, MailFeatures, MailSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
+use crate::spec::{
+    AppSpec, ComfortSpec, HomeSpec, MailFeatures, MailSpec, MountSource, Origin, PartNetwork, RadiatorSpec,
+    RecipeSpec, ServiceSpec,
+};
 use crate::state::State;
 
 pub fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
@@ -41,6 +44,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         quota_bytes,
         quotas,
         no_search_index: _,
+        dots_in_folders: _,
         sieve,
         dkim,
         spam_filter,
@@ -85,7 +89,8 @@ impl HomeSpec {
     pub fn drop_newer_compose_keys(&mut self) -> bool {
         let mut had_any = false;
         for app in self.services.values_mut().filter_map(|service| service.app.as_deref_mut()) {
-            had_any |= !std::mem::take(&mut app.on_demand).is_empty();
+            had_any |= drop_inactive_parts(app);
+            had_any |= !std::mem::take(&mut app.loopback_ports).is_empty();
             for part in app.parts.values_mut() {
                 had_any |= part.options.container_name.take().is_some();
                 had_any |= part.options.logging.take().is_some();
@@ -93,6 +98,26 @@ impl HomeSpec {
         }
         had_any
     }
+}
+
+/// Also drops the files and the network that only they use. Returns whether there were any.
+fn drop_inactive_parts(app: &mut AppSpec) -> bool {
+    if std::mem::take(&mut app.on_demand).is_empty() {
+        return false;
+    }
+    let parts = &app.parts;
+    app.contents.retain(|place, content| {
+        let mut mounts = parts.values().flat_map(|part| &part.mounts);
+        !matches!(content.origin, Origin::Path(_))
+            || mounts.any(|mount| matches!(&mount.source, MountSource::Volume { at, .. } if at == place))
+    });
+    if !parts
+        .values()
+        .any(|it| matches!(&it.network, PartNetwork::Joined(all) if all.contains_key("default")))
+    {
+        app.networks.remove("default");
+    }
+    true
 }
 
 /// Why apps and web sites can't be used yet, during an upgrade.
@@ -104,6 +129,10 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
         |has: fn(&ServiceSpec) -> bool| new.services.iter().find(|(_, s)| has(s)).map(|(name, _)| name);
     let of_safeguards = first(|s| s.app.as_ref().is_some_and(|app| app.sync_writes))
         .map(|name| format!("apps.{name}.sync_writes"))
+        .or_else(|| {
+            first(|s| s.app.as_ref().is_some_and(|app| app.auto_update))
+                .map(|name| format!("apps.{name}.auto_update"))
+        })
         .or_else(|| {
             first(|s| s.app.as_ref().is_some_and(|app| app.is_folder))
                 .map(|name| format!("apps.{name}.folder"))
@@ -137,7 +166,12 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     let network = network.map(|name| format!("the shared network {name}"));
     let unindexed = mail_of(new).find(|(_, mail)| mail.features.no_search_index);
     let unindexed = unindexed.map(|(name, _)| format!("`services.{name}.settings.search_index`"));
-    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(unindexed)
+    let once = new.services.iter().find(|(_, it)| it.app.as_ref().is_some_and(|app| !app.once.is_empty()));
+    let once = once.map(|(name, _)| format!("`apps.{name}.once`"));
+    let dots = mail_of(new).find(|(_, mail)| mail.features.dots_in_folders);
+    let dots = dots.map(|(name, _)| format!("`services.{name}.settings.dots_in_folders`"));
+    if let Some(what) =
+        site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(once).or(dots).or(unindexed)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {

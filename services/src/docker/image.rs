@@ -4,7 +4,7 @@
 use super::image_build::BuildOrder;
 use super::image_supply::{Fetching, ImageSupply, WantedImage};
 use super::image_version::tag_for_digest;
-use super::{Engine, EngineError, ImageSource};
+use super::{Engine, EngineError, ImageSource, PREVIOUS_IMAGE};
 use bollard::models::{BuildInfo, CreateImageInfo, ImageInspect};
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures::{Stream, StreamExt};
@@ -57,6 +57,21 @@ impl Engine {
         Ok(self.find_image(&name).await?.map_or(name, |(local, _)| local))
     }
 
+    /// Turns a local `NAME@DIGEST` into `NAME:TAG@DIGEST`, for programs that watch the tags of containers. Docker ignores
+    /// the tag; not every version of Podman accepts both.
+    pub(super) async fn name_with_tag(
+        &self,
+        image: &ImageSource,
+        local: String,
+    ) -> Result<String, EngineError> {
+        let tagged = ImageSource::pull(image.name()).reference();
+        let Some((_, digest)) = local.split_once('@').filter(|_| !tagged.contains('@')) else {
+            return Ok(local);
+        };
+        let both = format!("{tagged}@{digest}");
+        Ok(if self.is_podman().await? { local } else { both })
+    }
+
     /// An image by a name or its id, with the name that it has here: one that was handed on has a tag for its digest.
     pub(super) async fn find_image(&self, name: &str) -> Result<Option<(String, ImageInspect)>, EngineError> {
         let client = self.client().await?;
@@ -90,6 +105,9 @@ impl Engine {
             return Ok(());
         }
         let name = image.reference();
+        if image.version() == Some(PREVIOUS_IMAGE) {
+            return Err(EngineError::Image { image: name, why: "it was removed from this radiator".into() });
+        }
         let _only_caller = self.lock_of_image(&name).lock_owned().await;
         let _turn = self.turn_of_image(&name).await;
         if self.has_image(image).await? {

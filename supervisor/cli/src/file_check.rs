@@ -21,8 +21,9 @@ const HOME_FILE: &str = "home.yaml";
 /// What errors call the home.yaml that is made up for a project.
 const ASSUMED_FILE: &str = "(home.yaml)";
 
-const PLACE_LINE: &str =
-    "# place: { only: RADIATOR }  # if it needs the programs or containers of one machine";
+const PLACE_LINE: &str = "# place: { only: RADIATOR }  # if it needs the programs of one machine";
+
+const AUTO_UPDATE_LINE: &str = "auto_update: true  # replaces Watchtower";
 
 #[derive(Debug, Args)]
 pub struct FileCheckArgs {
@@ -93,13 +94,19 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         Err(error) => {
             let error = error
                 .with_hint("`--with 'KEY: VALUE'` checks the project with a line in its entry of home.yaml");
-            needed.push(format!("docker_socket: {SOCKET_CONSENT}"));
-            let text = text_with(&needed);
+            let socket = format!(
+                "docker_socket: {SOCKET_CONSENT}  # or {{ root_on: RADIATOR }}, to manage or watch one machine's containers"
+            );
             // `validate` would print the other errors again.
-            if apply::without_excerpts(&file, &text).is_err() {
+            let is_enough = |line: &String| {
+                apply::without_excerpts(&file, &text_with(&[lines, std::slice::from_ref(line)].concat()))
+                    .is_ok()
+            };
+            let Some(line) = [AUTO_UPDATE_LINE.to_owned(), socket].into_iter().find(is_enough) else {
                 return Err(error);
-            }
-            (apply::validate(&file, &text)?, Some(error))
+            };
+            needed.push(line);
+            (apply::validate(&file, &text_with(&needed))?, Some(error))
         }
     };
     needed.extend(notices.iter().filter_map(|notice| notice.remedy.clone()));
@@ -115,6 +122,7 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         ensure_configs_exist(folder, app)?;
         differences.extend(differences_of(&spec, &name, app));
         needed.extend(host_line(app));
+        needed.extend(once_line(app));
         needed.extend(relies_on_its_machine(app).then(|| PLACE_LINE.to_owned()));
     }
     print_differences(&name, &differences);
@@ -164,6 +172,14 @@ fn host_line(app: &AppSpec) -> Option<String> {
     let list = paths.collect::<Vec<_>>().join(", ");
     (!list.is_empty())
         .then(|| format!("# host: [ {list} ]  # only those that other programs use; not replicated"))
+}
+
+/// It is commented out, because a migration has to run again after an update.
+fn once_line(app: &AppSpec) -> Option<String> {
+    let jobs: Vec<&str> = app.parts.keys().map(String::as_str).filter(|name| app.is_job(name)).collect();
+    (app.once.is_empty() && !jobs.is_empty()).then(|| {
+        format!("# once: [ {} ]  # only jobs that must not be repeated; no migrations", jobs.join(", "))
+    })
 }
 
 /// The folder's name, if an app may have it.

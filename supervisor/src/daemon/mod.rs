@@ -37,8 +37,8 @@ use thermidor_machine::{filler_floors, systemd};
 use thermidor_model::state::Role;
 use thermidor_radiator::member_call::Handlers;
 use thermidor_radiator::{
-    app_files, containers, disk_space, host_folders, image_age, image_versions, networks, notifier,
-    reconciler, reporter, routes, volumes, web_config,
+    app_files, container_names, containers, disk_space, host_folders, image_age, image_versions, networks,
+    notifier, reconciler, reporter, routes, volumes, web_config,
 };
 use thermidor_raft::{Handler, Node, StartOptions};
 use tokio::task::JoinSet;
@@ -144,6 +144,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
     tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));
+    tasks.spawn(updates::nightly::run(updates.clone()));
     tasks.spawn(updates::run(updates));
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::gateway::run(node.clone(), paths.clone(), shared.clone()));
@@ -198,6 +199,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { snapshots::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { write_back::answer(&c.paths, ask).await })
         .with(|c, _, ask: LogRequest| async move { service_logs::local_lines(&c.engine, &ask).await })
+        .with(|c, _, ask| async move { container_names::answer(&c.engine, ask).await })
         .with(|c, _, ask| async move { c.command_sessions.answer(ask).await })
         .with(|c, _, ask| async move { scrub::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { failed_volume::answer(&c.paths, ask).await })

@@ -1,8 +1,10 @@
 //! How an app behaves differently than under Docker Compose because it is replicated and moves. The reader's notices
 //! cover the keys that it ignores or changes.
 
+use super::docker_tools::is_image_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use thermidor_model::host_needs::{memory_store, mounts_no_storage};
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{
     AppSpec, Condition, EnvValue, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart,
@@ -14,15 +16,20 @@ enum Deviation {
     WrittenFolder,
     ReadFolder,
     NamedVolume,
+    MemoryStore,
+    NoStorage,
     SharedFolder,
     SharedNetwork,
     HostPath,
     Device,
     HostNetwork,
+    Loopback,
     HostProgram,
     FixedHost,
     EngineSocket,
     Updater,
+    ImageWatcher,
+    NextcloudAio,
     Logging,
     Ipv6,
     OnDemand,
@@ -50,6 +57,14 @@ impl Deviation {
                 "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has on its \
                  own disk"
             }
+            Self::MemoryStore => {
+                "may have the app's only data in memory, so the app does not move for heat. A failover loses that data, \
+                 as a reboot would"
+            }
+            Self::NoStorage => {
+                "nothing writable is mounted, so a move keeps only what is in an image's `VOLUME`. If the app has data \
+                 elsewhere, mount that folder, or prevent moves with `place: { only: RADIATOR }`"
+            }
             Self::SharedFolder => {
                 "copied into a volume of its own, which the app's backup leaves out. The apps that mount it move together"
             }
@@ -59,6 +74,9 @@ impl Deviation {
             }
             Self::Device => "the app runs only on radiators that have this device",
             Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
+            Self::Loopback => {
+                "its ports on 127.0.0.1 answer at that address on every radiator, and not on the LAN"
+            }
             Self::HostProgram => {
                 "may connect to a program on its own machine. If that is not part of the home, keep the app there with \
                  `place: { only: RADIATOR }`"
@@ -68,14 +86,23 @@ impl Deviation {
                  home, make it the home's `address:` or replace it with that"
             }
             Self::EngineSocket => {
-                "sees only the containers of its present radiator, and those that it creates do not move with it. Parts \
-                 have Compose's project and service labels, and their `container_name` unless another container has it. \
-                 Otherwise they are named thermidor.HOME.APP.PART. Docker shows no port bindings for them. \
-                 `place: { only: RADIATOR }` keeps the app with one engine"
+                "sees only the containers of its present radiator, and those that it creates are not moved, replicated or \
+                 backed up. `docker_socket: { root_on: RADIATOR }` keeps it with one engine, and gives the parts of all \
+                 apps Compose's names in place of thermidor.HOME.APP.PART. Parts have Compose's project and service \
+                 labels and their `container_name`, but no port bindings, and look stopped while they run on another \
+                 radiator. Start, stop and update them only with `thermidor`"
             }
             Self::Updater => {
-                "Watchtower skips the home's containers. `thermidor update APP` does its job, and rolls back if the \
-                 update fails; run it from a timer"
+                "Watchtower skips the home's containers. `auto_update: true` at an app does its job every night, and \
+                 rolls back if the update fails"
+            }
+            Self::ImageWatcher => {
+                "finds a part's image as NAME:TAG@DIGEST, or without its tag if it came from another radiator, so it may \
+                 miss updates. `thermidor update --check` covers all apps"
+            }
+            Self::NextcloudAio => {
+                "Nextcloud AIO does not start without its own Docker volume, and keeps your files in containers that the \
+                 home can't replicate. Use a Compose file that lists Nextcloud's services itself"
             }
             Self::Logging => {
                 "each radiator needs Docker with this log driver. Where the driver fails, the part runs with a local log"
@@ -84,9 +111,13 @@ impl Deviation {
             Self::OnDemand => {
                 "in an inactive profile: use `thermidor run APP/PART`, or set the app's `profiles:`"
             }
-            Self::Job => "runs again after each move and failover",
+            Self::Job => {
+                "runs again after each move and failover. If that would overwrite your changes, as an import of sample \
+                 data does, list it under the app's `once:`"
+            }
             Self::RestartPolicy => {
-                "restarts after a failure. If it has completed, it runs again after each move and failover"
+                "restarts after a failure. If it has completed, it runs again after each move and failover, unless the \
+                 app's `once:` lists it"
             }
         }
     }
@@ -105,9 +136,13 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
     for (kind, subject) in contents
         .chain(networks)
         .chain(inactive)
+        .chain(of_storage(app))
+        .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
         .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
-        all.entry(kind).or_default().insert(subject);
+        if !(kind == Deviation::Job && app.once.contains(&subject)) {
+            all.entry(kind).or_default().insert(subject);
+        }
     }
     all.into_iter()
         .map(|(kind, subjects)| format!("{}: {}", Vec::from_iter(subjects).join(", "), kind.text()))
@@ -116,8 +151,7 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
 
 /// Whether it seems to use a program of its machine, which would not move with it.
 pub fn relies_on_its_machine(app: &AppSpec) -> bool {
-    let has_socket = |part: &PartSpec| part.mounts.iter().any(|it| it.source == MountSource::EngineSocket);
-    app.parts.values().any(|part| calls_its_machine(part) || has_socket(part))
+    app.parts.values().any(calls_its_machine)
 }
 
 fn calls_its_machine(part: &PartSpec) -> bool {
@@ -137,6 +171,16 @@ fn has_private_address(extra_host: &str) -> bool {
     extra_host.split_once(':').is_some_and(|(_, ip)| ip.parse::<Ipv4Addr>().is_ok_and(|ip| ip.is_private()))
 }
 
+fn of_storage(app: &AppSpec) -> Vec<(Deviation, String)> {
+    match memory_store(app) {
+        Some(part) => vec![(Deviation::MemoryStore, part.to_owned())],
+        None if mounts_no_storage(app) => {
+            app.parts.keys().map(|part| (Deviation::NoStorage, part.clone())).collect()
+        }
+        None => Vec::new(),
+    }
+}
+
 fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
     app.contents.iter().filter_map(|(at, content)| {
         let kind = match content.origin {
@@ -153,9 +197,14 @@ fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
 }
 
 fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
-    let mut image = part.image.as_deref().unwrap_or_default().split(['/', ':', '@']);
+    let image = part.image.as_deref();
     let flags = [
-        (Deviation::Updater, image.any(|word| word == "watchtower")),
+        (Deviation::Updater, is_image_of(image, "watchtower")),
+        (Deviation::ImageWatcher, ["diun", "wud", "whats-up-docker"].iter().any(|it| is_image_of(image, it))),
+        (
+            Deviation::NextcloudAio,
+            part.options.container_name.as_deref() == Some("nextcloud-aio-mastercontainer"),
+        ),
         (Deviation::Logging, part.options.logging.is_some()),
         (Deviation::HostNetwork, part.network == PartNetwork::Host),
         (Deviation::HostProgram, calls_its_machine(part)),
