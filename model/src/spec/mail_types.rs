@@ -31,6 +31,9 @@ pub struct MailFeatures {
     pub dkim: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub spam_filter: bool,
+    /// From [`crate::Feature::LivingApps`] on.
+    #[serde(skip_serializing_if = "is_default")]
+    pub junk: JunkSpec,
     #[serde(skip_serializing_if = "is_default")]
     pub relays: Vec<RelaySpec>,
     /// `None`: no record is written, and nothing is checked at night.
@@ -59,6 +62,36 @@ pub struct MailFeatures {
     /// The own limits of accounts in home.yaml.
     #[serde(skip_serializing_if = "is_default")]
     pub send_limits: BTreeMap<String, u32>,
+}
+
+/// What goes to Junk, and how long messages stay there and in Trash.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JunkSpec {
+    /// Addresses and domains, like `block`.
+    pub allow: BTreeSet<String>,
+    pub block: BTreeSet<String>,
+    /// Addresses, domains and networks. Only a network has a `/`.
+    pub forwarders: BTreeSet<String>,
+    /// `None`: nothing expires.
+    pub junk_days: Option<u16>,
+    pub trash_days: Option<u16>,
+}
+
+impl JunkSpec {
+    /// Each with its key in home.yaml.
+    pub fn lists(&self) -> [(&'static str, &BTreeSet<String>); 3] {
+        [
+            ("allow_senders", &self.allow),
+            ("block_senders", &self.block),
+            ("trusted_forwarders", &self.forwarders),
+        ]
+    }
+
+    pub(super) fn first_key(&self) -> Option<&'static str> {
+        let list = self.lists().into_iter().find(|(_, list)| !list.is_empty()).map(|(key, _)| key);
+        list.or_else(|| self.junk_days.or(self.trash_days).map(|_| "expire"))
+    }
 }
 
 /// A mail server that sends in this home's place.

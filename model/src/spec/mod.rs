@@ -49,7 +49,7 @@ pub use heating::{
 };
 pub use mail_sites::{MailSite, MailSiteRole};
 pub use mail_types::{
-    DnsProviderSpec, MailDnsSpec, MailFeatures, PROBE_ACCOUNT, RelayLogin, RelaySpec, RelayUse,
+    DnsProviderSpec, JunkSpec, MailDnsSpec, MailFeatures, PROBE_ACCOUNT, RelayLogin, RelaySpec, RelayUse,
     is_account_name, mail_domain,
 };
 pub use masks::ValueMask;

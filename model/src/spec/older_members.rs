@@ -43,6 +43,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         sieve,
         dkim,
         spam_filter,
+        junk: _,
         relays,
         dns,
         pages,
@@ -131,10 +132,13 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
 
 /// Why the newer keys about notifications, heat and work can't be used yet, during an upgrade.
 pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
+    let junk = mail_of(new).find_map(|(name, mail)| {
+        mail.features.junk.first_key().map(|key| format!("`services.{name}.settings.{key}`"))
+    });
     let site = new.sites().find(|(_, site)| !site.path.is_empty());
     let network = new.services.values().find_map(|service| service.app.as_ref()?.shared_networks().next());
     let network = network.map(|name| format!("the shared network {name}"));
-    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network)
+    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(junk)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {

@@ -5,7 +5,7 @@ use super::{Difference, value_text};
 use std::collections::BTreeSet;
 use thermidor_model::spec::units::duration_text;
 use thermidor_model::spec::{
-    MailAccountSpec, MailDnsSpec, MailFeatures, MailSpec, RelaySpec, RelayUse, exact_size_text,
+    JunkSpec, MailAccountSpec, MailDnsSpec, MailFeatures, MailSpec, RelaySpec, RelayUse, exact_size_text,
 };
 
 pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
@@ -27,6 +27,7 @@ pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Diff
     };
     out.field(what("certificate"), certificate(was), certificate(now), "");
     switches(path, &was.features, &now.features, out);
+    junk(path, &was.features.junk, &now.features.junk, out);
     routes(path, &was.features, &now.features, out);
     let probed = |mail: &MailSpec| duration_text(mail.probe_every_s * 1000);
     out.field(what("probe_every"), probed(was), probed(now), "");
@@ -148,6 +149,23 @@ fn switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Differ
     let text = |is_on: bool| if is_on { "true".to_string() } else { String::new() };
     for (key, was, now, without) in all {
         out.field(format!("{path}.{key}"), text(was), text(now), if now { "" } else { without });
+    }
+}
+
+fn junk(path: &str, was: &JunkSpec, now: &JunkSpec, out: &mut Difference) {
+    for ((key, was), (_, now)) in was.lists().into_iter().zip(now.lists()) {
+        was.difference(now).for_each(|entry| out.remove(format!("{path}.{key}"), entry, ""));
+        now.difference(was).for_each(|entry| out.add(format!("{path}.{key}"), entry, ""));
+    }
+    let text = |days: Option<u16>| days.map_or_else(|| "never".to_owned(), |days| format!("{days}d"));
+    for (key, was, now) in [("junk", was.junk_days, now.junk_days), ("trash", was.trash_days, now.trash_days)]
+    {
+        let what = format!("{path}.expire.{key}");
+        if now.is_some_and(|now| was.is_none_or(|was| now < was)) {
+            out.lose(what, text(was), text(now), "messages are deleted after that time in the folder");
+        } else {
+            out.field(what, text(was), text(now), "");
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod certificate;
 mod dns;
 mod holding;
+mod junk;
 mod names;
 mod people;
 pub(crate) mod relays;
@@ -27,7 +28,7 @@ pub const SIEVE_PORT: u16 = 4190;
 /// Default size limit of a message, bytes.
 const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
 
-const KEYS: [&str; 21] = [
+const KEYS: [&str; 25] = [
     "domain",
     "domains",
     "hostname",
@@ -41,6 +42,10 @@ const KEYS: [&str; 21] = [
     "sieve",
     "dkim",
     "spam_filter",
+    "allow_senders",
+    "block_senders",
+    "trusted_forwarders",
+    "expire",
     "relay",
     "dns",
     "pages",
@@ -73,6 +78,7 @@ pub(super) fn read(
         None => Vec::new(),
     };
     let accounts = people::read(&mut fields, &domains, &mut features, findings);
+    features.junk = junk::read(&mut fields, features.spam_filter, findings);
     features.relays = relays::read(&mut fields, &domains, outside, findings);
     features.dns = fields.take_entry("dns").and_then(|(k, n)| dns::read(k, n, &fields.at("dns"), findings));
     features.held_by = friends(&mut fields, "held_by", findings);

@@ -36,6 +36,14 @@ pub(super) struct MailSettings {
     dkim: Option<bool>,
     /// Whether incoming mail is checked for spam. Default: false.
     spam_filter: Option<bool>,
+    /// Addresses and domains whose mail is never spam, if it passes DMARC or comes through a trusted forwarder.
+    allow_senders: Option<OneOrMany<String>>,
+    /// Addresses and domains whose mail is always spam.
+    block_senders: Option<OneOrMany<String>>,
+    /// Who forwards mail to this home: the envelope sender's address or domain, or an IP address or network.
+    trusted_forwarders: Option<OneOrMany<String>>,
+    /// When messages in Junk and Trash are deleted. Default: never.
+    expire: Option<MailExpiry>,
     /// Servers that send in this home's place.
     relay: Option<OneOrMany<Relay>>,
     /// Who writes the DNS records. With it they are checked every night.
@@ -50,6 +58,15 @@ pub(super) struct MailSettings {
     holds_for: Option<OneOrMany<String>>,
     /// Whether the image gets Debian's security updates by itself. Default: false.
     auto_update: Option<bool>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct MailExpiry {
+    /// How long a message stays in Junk: `30d`.
+    junk: Option<String>,
+    /// How long a message stays in Trash: `30d`.
+    trash: Option<String>,
 }
 
 #[derive(JsonSchema)]

@@ -83,6 +83,31 @@ fn every_setting_is_read() {
 }
 
 #[test]
+fn lists_and_expiry_are_read_and_shown_and_wait_for_every_member() {
+    let lists =
+        "allow_senders: Ann@A.example\ntrusted_forwarders: [ 192.0.2.7, \"2001:db8::/32\", b.example ]";
+    let junk = mail(lists).features.junk;
+    assert_eq!(Vec::from_iter(&junk.allow), ["ann@a.example"]);
+    assert_eq!(Vec::from_iter(&junk.forwarders), ["192.0.2.7/32", "2001:db8::/32", "b.example"]);
+    assert!(read(&file(lists)).1.concat().contains("no effect without `spam_filter: true`"));
+    let both = errors(&file(&format!("{lists}\nblock_senders: ann@a.example")));
+    assert!(both.problems[0].message.contains("both allowed and blocked"));
+    assert!(!serde_json::to_string(&mail(ALL)).unwrap().contains("junk"));
+
+    let (month, week) = ("expire: { junk: 30d }", "expire: { junk: 7d }");
+    let changes = |was: &str, now: &str| difference(Some(&home(was)), &home(now), &State::default());
+    assert!(changes("", lists).to_string().contains("allow_senders: ann@a.example"));
+    assert!(changes("", month).needs_consent() && changes(month, week).needs_consent());
+    assert!(!changes(week, month).needs_consent() && !changes(week, "").needs_consent());
+
+    let at = |feature_level| {
+        thermidor_model::spec::unknown_newest_keys(&home(month), &State { feature_level, ..joined(1) })
+    };
+    assert!(at(Feature::LivingApps.level() - 1).unwrap().contains("settings.expire`"));
+    assert_eq!(at(Feature::LivingApps.level()), None);
+}
+
+#[test]
 fn sieve_brings_its_port_unless_the_ports_are_declared() {
     let ports =
         |settings| Vec::from_iter(home(settings).services[&name()].ports.iter().map(|port| port.published));
@@ -109,6 +134,11 @@ fn each_mistake_is_one_error_with_its_line_and_a_way_out() {
         ("quota: 10", "it must be from", "`10g`"),
         ("send_limit: 0", "from 1 to 1000000", "`send_limit: none`"),
         ("send_limit: 100/h", "not `100/h`", "`send_limit: 500`"),
+        ("allow_senders: \"*@a.example\"", "invalid entry `*@a.example`", "its subdomains"),
+        ("block_senders: 192.0.2.7", "invalid entry", "`ann@example.com`"),
+        ("trusted_forwarders: 0.0.0.0/0", "invalid entry", "at most /8"),
+        ("expire: { junk: 30m }", "from 1d to 3650d", "`30d`"),
+        ("expire: { trash: 0d }", "from 1d to 3650d", "leave the key out"),
         ("spamfilter: true", "unknown key `spamfilter`", "`spam_filter`"),
         ("certificate: letsencrypt", "`acme` or `home`", "chain: fullchain.pem"),
         (
