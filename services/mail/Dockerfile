@@ -21,7 +21,7 @@ RUN apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
       -o Dpkg::Options::=--force-confold postfix postfix-pcre libsasl2-modules ca-certificates openssl socat \
       dovecot-core dovecot-imapd dovecot-lmtpd dovecot-sieve dovecot-managesieved \
-      rspamd redis-server radicale age \
+      rspamd unbound dns-root-data redis-server radicale age \
  && rm -rf /var/lib/apt/lists/* /var/spool/postfix/* /etc/dovecot/private /etc/ssl/private/*
 
 COPY main.cf master.cf dovecot.conf hooks.sh mark-delivered expire-outgoing /usr/share/thermidor/

@@ -25,20 +25,23 @@ END
 
 filter_follow() {
   local mode=signing resolver
-  if ! filter_has spam_filter=yes; then end_running 'the learner' Redis; fi
+  if ! filter_has spam_filter=yes; then end_running 'the learner' Redis 'the route to Spamhaus' Unbound; fi
   if [ ! -e "$fresh/filter" ]; then
     end_running Rspamd 'the way to Rspamd'
     return 0
   fi
   install -d -m 0755 /run/filter || return 1
+  resolver=$(sed -n 's/^resolver=//p' "$fresh/filter")
   if filter_has spam_filter=yes; then
     mode=checking
     install -d -m 0750 -o redis -g _rspamd /run/filter/redis || return 1
     [ -p /run/filter/bell ] || { mkfifo -m 0600 /run/filter/bell && chown vmail /run/filter/bell; } || return 1
     keep_running Redis "$filter_files/run-redis"
     keep_running 'the learner' "$filter_files/learn"
+    keep_running Unbound "$filter_files/resolver" forward "$resolver"
+    keep_running 'the route to Spamhaus' "$filter_files/resolver" route "$resolver"
+    resolver=127.0.0.1:20053
   fi
-  resolver=$(sed -n 's/^resolver=//p' "$fresh/filter")
   keep_running Rspamd "$filter_files/run-rspamd" "$mode" "$resolver"
   # While Rspamd starts, a client waits here. Postfix alone would turn it away, and a phone would show an error.
   keep_running 'the way to Rspamd' socat -b 65536 \

@@ -1,9 +1,9 @@
-//! The files that have the mail container sign and check messages, and the keys that it makes for that.
+//! The files that have the mail container sign, check and expire messages, and the keys that it makes for that.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use thermidor_model::mail::dkim::DkimPublic;
-use thermidor_model::spec::MailSpec;
+use thermidor_model::spec::{JunkSpec, MailSpec};
 
 /// The program in the container that prints new keys.
 pub const MAKE_KEYS: &str = "/usr/share/thermidor/features/filter/make-keys";
@@ -53,10 +53,15 @@ impl SigningKey {
     }
 }
 
-/// None if neither `dkim` nor `spam_filter` is on. With `dkim` and without a key, mail waits to be signed.
+/// None without `dkim`, `spam_filter` and `expire`. With `dkim` and without a key, mail waits to be signed.
 pub fn files(settings: &MailSpec, key: Option<&SigningKey>) -> BTreeMap<String, String> {
     let features = &settings.features;
-    let mut files = BTreeMap::new();
+    let mut files: BTreeMap<String, String> = BTreeMap::new();
+    for (folder, days) in [("Junk", features.junk.junk_days), ("Trash", features.junk.trash_days)] {
+        if let Some(days) = days {
+            files.entry("expiry".to_owned()).or_default().push_str(&format!("{folder} {days}\n"));
+        }
+    }
     if !features.dkim && !features.spam_filter {
         return files;
     }
@@ -71,12 +76,26 @@ pub fn files(settings: &MailSpec, key: Option<&SigningKey>) -> BTreeMap<String, 
     }
     if features.spam_filter {
         filter.push_str("spam_filter=yes\n");
+        filter.push_str(&lists(&features.junk));
     }
     if let Some(resolver) = features.dns.as_ref().and_then(|dns| reachable(dns.resolver.as_deref()?)) {
         filter.push_str(&format!("resolver={resolver}\n"));
     }
     files.insert("filter".to_owned(), filter);
     files
+}
+
+fn lists(junk: &JunkSpec) -> String {
+    let (networks, senders): (Vec<&str>, Vec<&str>) =
+        junk.forwarders.iter().map(String::as_str).partition(|entry| entry.contains('/'));
+    let all: [(&str, Vec<&str>); 4] = [
+        ("allow", junk.allow.iter().map(String::as_str).collect()),
+        ("block", junk.block.iter().map(String::as_str).collect()),
+        ("forwarders", senders),
+        ("forwarder_networks", networks),
+    ];
+    let used = all.iter().filter(|(_, entries)| !entries.is_empty());
+    used.map(|(key, entries)| format!("{key}={}\n", entries.join(" "))).collect()
 }
 
 fn pem(base64: &str) -> String {
@@ -117,6 +136,24 @@ mod tests {
         let checking = [("filter".to_owned(), format!("domains={domain}\nspam_filter=yes\n"))];
         assert_eq!(files(&settings(false, true), Some(&key)), BTreeMap::from(checking));
         assert_eq!(files(&settings(false, false), Some(&key)), BTreeMap::new());
+    }
+
+    #[test]
+    fn the_lists_need_the_filter_and_expiry_does_not() {
+        let mut settings = settings(false, true);
+        settings.features.junk = JunkSpec {
+            allow: ["a.example", "b@c.example"].map(String::from).into(),
+            block: ["c.example".to_owned()].into(),
+            forwarders: ["192.0.2.0/24", "d.example"].map(String::from).into(),
+            junk_days: Some(30),
+            trash_days: Some(7),
+        };
+        let lines = "allow=a.example b@c.example\nblock=c.example\nforwarders=d.example\n\
+                     forwarder_networks=192.0.2.0/24\n";
+        assert!(files(&settings, None)["filter"].ends_with(lines));
+        settings.features.spam_filter = false;
+        let expiry = [("expiry".to_owned(), "Junk 30\nTrash 7\n".to_owned())];
+        assert_eq!(files(&settings, None), BTreeMap::from(expiry));
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod long_stop;
 mod mail_holding;
 mod mail_image;
 mod mail_many;
+mod mail_steering;
 mod mail_tls;
 pub mod mail_upkeep;
 mod new_image;

@@ -1,6 +1,7 @@
 require ["fileinto", "mailbox"];
 
-if header :is "X-Spam" "Yes" {
+if header :is "X-Spam-Flag" "YES" {
   fileinto :create "Junk";
-  stop;
+  # If an earlier script has filed a copy there, that action alone would leave another for the inbox.
+  discard;
 }

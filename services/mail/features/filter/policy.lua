@@ -7,7 +7,9 @@ local auth_results = require 'lua_auth_results'
 
 local CURRENT = '/run/thermidor/current/'
 local PROBE = 'thermidor-probe'
-local SPAM_HEADERS = { 'X-Spam', 'X-Spam-Flag', 'X-Spam-Level', 'X-Spam-Score', 'X-Spam-Status', 'X-Spamd-Result' }
+local SPAM_HEADERS = {
+  'X-Spam', 'X-Spam-Flag', 'X-Spam-Level', 'X-Spam-Score', 'X-Spam-Status', 'X-Spam-Verified-Sender', 'X-Spamd-Result',
+}
 
 local function read_pairs(name, pattern, into)
   for line in io.lines(CURRENT .. name) do
@@ -217,6 +219,89 @@ function thermidor_seal(task)
   return settings and settings.key and key(settings, settings.domain, '-rsa', '.rsa')
 end
 
+-- The length of the longest entry of a list that covers an address, or 0. So an address beats its domain.
+local function closest(list, address)
+  local name, domain = (address or ''):lower():match('^(.*)@([^@]-)%.?$')
+  if not name then return 0 end
+  local length, whole, plain = 0, name .. '@' .. domain, name:gsub('%+.*', '') .. '@' .. domain
+  for entry in (list or ''):gmatch('%S+') do
+    if entry == whole or entry == plain or entry == domain or domain:sub(-#entry - 1) == '.' .. entry then
+      length = math.max(length, #entry)
+    end
+  end
+  return length
+end
+
+local function is_from_forwarder(task, settings)
+  local client = task:get_from_ip()
+  for address, bits in (settings.forwarder_networks or ''):gmatch('(%S+)/(%d+)') do
+    local function network(ip) return ip:apply_mask(tonumber(bits)):to_string() end
+    local listed = require('rspamd_ip').from_string(address)
+    local is_comparable = client and client:is_valid() and client:get_version() == listed:get_version()
+    if is_comparable and network(client) == network(listed) then return true end
+  end
+  return task:cache_get('thermidor_passed').spf and closest(settings.forwarders, envelope_sender(task)) > 0
+end
+
+local function is_blocked(task, settings)
+  local addresses = { envelope_sender(task) }
+  for _, author in ipairs(authors(task)) do table.insert(addresses, author.address) end
+  for _, address in ipairs(addresses) do
+    if closest(settings.block, address) > closest(settings.allow, address) then return true end
+  end
+  return false
+end
+
+-- The points for what forwarding breaks, and for the forwarder's own address.
+local function points_for_forwarding(task)
+  local points = 0
+  for _, symbol in ipairs(task:get_symbols_all()) do
+    for _, start in ipairs({ '^DMARC_', '^R_SPF_', '^R_DKIM_', '^ARC_', '^RBL_', '^VIOLATED_DIRECT_SPF' }) do
+      if symbol.score > 0 and symbol.name:find(start) then points = points + symbol.score end
+    end
+  end
+  return points
+end
+
+-- Noted early, because Rspamd's composite rules remove the symbols that they combine.
+rspamd_config:register_symbol({
+  name = 'THERMIDOR_PASSED',
+  type = 'callback',
+  callback = function(task)
+    local passed = { spf = task:has_symbol('R_SPF_ALLOW'), dmarc = task:has_symbol('DMARC_POLICY_ALLOW') }
+    task:cache_set('thermidor_passed', passed)
+  end,
+})
+rspamd_config:register_dependency('THERMIDOR_PASSED', 'DMARC_CHECK')
+
+-- The lists move a score to 0 or to 10, from neither of which the classifier learns.
+local lists = rspamd_config:register_symbol({
+  name = 'THERMIDOR_LISTS',
+  type = 'postfilter',
+  -- Before greylisting.
+  priority = 1,
+  callback = function(task)
+    local settings = task:cache_get('thermidor_checked')
+    if not settings then return end
+    local function score() return task:get_metric_score()[1] end
+    local is_forwarded, written = is_from_forwarder(task, settings), authors(task)
+    if is_forwarded then task:insert_result('TRUSTED_FORWARDER', -points_for_forwarding(task)) end
+    local is_verified = #written == 1 and (is_forwarded or task:cache_get('thermidor_passed').dmarc)
+    local author = is_verified and written[1].address or nil
+    if closest(settings.allow, author) > closest(settings.block, author) then
+      task:insert_result('ALLOWED_SENDER', -math.max(score(), 0))
+    elseif is_blocked(task, settings) then
+      task:insert_result('BLOCKED_SENDER', math.max(10 - score(), 1))
+    elseif author and #author <= 254 and not author:find('[%c%s?]') then
+      -- For verdict.sieve, which knows whom each account has allowed. Sieve would decode an encoded word, hence no `?`.
+      task:cache_set('thermidor_verified', author)
+    end
+  end,
+})
+for _, name in ipairs({ 'TRUSTED_FORWARDER', 'ALLOWED_SENDER', 'BLOCKED_SENDER' }) do
+  rspamd_config:register_symbol({ name = name, type = 'virtual', parent = lists, score = 1 })
+end
+
 rspamd_config:register_symbol({
   name = 'THERMIDOR_RESULTS',
   type = 'idempotent',
@@ -235,7 +320,9 @@ rspamd_config:register_symbol({
       return { order = 1, value = require('lua_util').fold_header(task, name, text, stop) }
     end
     local results = auth_results.gen_auth_results(task)
+    local verified = task:get_metric_action() == 'add header' and task:cache_get('thermidor_verified') or nil
     lua_mime.modify_headers(task, { add = {
+      ['X-Spam-Verified-Sender'] = verified and { order = 1, value = verified },
       ['Authentication-Results'] = results and header('Authentication-Results', results, ';'),
       ['X-Spam-Status'] = header('X-Spam-Status', status .. ' ' .. table.concat(reasons, ' ')),
     } })
@@ -248,7 +335,7 @@ rspamd_config:add_condition('GREYLIST_CHECK', may_greylist)
 
 -- What is spam for sure goes to Junk at once.
 rspamd_config:add_condition('GREYLIST_SAVE', function(task)
-  return may_greylist(task) and task:get_metric_action() == 'greylist'
+  return may_greylist(task) and task:get_metric_action() == 'greylist' and not task:has_symbol('TRUSTED_FORWARDER')
 end)
 
 -- It would count against every sender while the home's resolver fails.

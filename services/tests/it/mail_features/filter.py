@@ -47,6 +47,7 @@ def start_knot():
         txt("bank.example.com", f"v=spf1 ip4:{BANK} -all"),
         txt("_dmarc.bank.example.com", "v=DMARC1; p=reject"),
         txt("s._domainkey.bank.example.com", f"v=DKIM1; k=ed25519; p={bank_public}"),
+        "2.0.0.127.zen.spamhaus.org. A 127.0.0.2",
         "2.113.0.203.zen.spamhaus.org. A 127.0.0.4",
         "3.113.0.203.zen.spamhaus.org. A 127.255.255.254",
         "*.dbl.spamhaus.org. A 127.255.255.254",
