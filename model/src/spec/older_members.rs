@@ -48,6 +48,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         sieve,
         dkim,
         spam_filter,
+        junk: _,
         relays,
         dns,
         pages,
@@ -161,6 +162,9 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
 
 /// Why the newer keys about notifications, heat and work can't be used yet, during an upgrade.
 pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
+    let junk = mail_of(new).find_map(|(name, mail)| {
+        mail.features.junk.first_key().map(|key| format!("`services.{name}.settings.{key}`"))
+    });
     let site = new.sites().find(|(_, site)| !site.path.is_empty());
     let network = new.services.values().find_map(|service| service.app.as_ref()?.shared_networks().next());
     let network = network.map(|name| format!("the shared network {name}"));
