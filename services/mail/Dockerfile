@@ -6,6 +6,7 @@ FROM debian:trixie-slim
 RUN groupadd -g 5000 vmail && useradd -u 5000 -g 5000 -d /srv/mail -M -s /usr/sbin/nologin vmail \
  && groupadd -g 5001 postfix && useradd -u 5001 -g 5001 -d /nonexistent -M -s /usr/sbin/nologin postfix \
  && groupadd -g 5002 postdrop \
+ && groupadd -g 5020 roundcube && useradd -u 5020 -g 5020 -d /nonexistent -M -s /usr/sbin/nologin roundcube \
  && groupadd -g 5003 dovecot && useradd -u 5003 -g 5003 -d /usr/lib/dovecot -M -s /usr/sbin/nologin dovecot \
  && groupadd -g 5004 dovenull && useradd -u 5004 -g 5004 -d /nonexistent -M -s /usr/sbin/nologin dovenull \
  && for user in _rspamd:5005 redis:5006 radicale:5007 held:5008; do \
@@ -16,10 +17,12 @@ RUN groupadd -g 5000 vmail && useradd -u 5000 -g 5000 -d /srv/mail -M -s /usr/sb
 
 # A half-built layer is thrown away, so dpkg need not wait for the disk. The base image is published less often
 # than its packages, such as the C library, are mended. dpkg would ask whether to keep the adduser.conf from above.
+# The packages before Roundcube's keep apt from choosing Apache, systemd and MySQL for it.
 RUN apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get upgrade -y -o Dpkg::Options::=--force-unsafe-io \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
       -o Dpkg::Options::=--force-confold postfix postfix-pcre libsasl2-modules ca-certificates openssl socat \
+      lighttpd php8.4-fpm systemd-standalone-tmpfiles dbconfig-no-thanks roundcube-core roundcube-sqlite3 roundcube-plugins \
       dovecot-core dovecot-imapd dovecot-lmtpd dovecot-sieve dovecot-managesieved \
       rspamd redis-server radicale age \
  && rm -rf /var/lib/apt/lists/* /var/spool/postfix/* /etc/dovecot/private /etc/ssl/private/*
@@ -35,6 +38,7 @@ RUN ln -sf /run/thermidor/current/main.cf /run/thermidor/current/master.cf /etc/
  && ln -sf /run/thermidor/current/dovecot.conf /etc/dovecot/ \
  && chmod -R a+rX /usr/share/thermidor \
  && chmod 0755 /usr/local/bin/entrypoint \
+ && /usr/share/thermidor/features/webmail/prepare \
  && mkdir -p /srv/mail /etc/thermidor
 RUN /usr/share/thermidor/features/filter/prepare
 

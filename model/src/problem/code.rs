@@ -85,6 +85,8 @@ crate::open_enum! {
         ServiceSilent = "service-silent",
         /// A published port leads nowhere, while the rest of its service answers.
         PortClosed = "port-closed",
+        /// Webmail does not answer, while its mail service runs.
+        Webmail = "webmail",
         FriendUnreachable = "friend-unreachable",
         NotifyFails = "notify-fails",
         RestoreStuck = "restore-stuck",

@@ -1,8 +1,12 @@
-//! The names that the web server answers for mail: for its certificate, its pages and its calendars.
+//! The names that the web server answers for mail: for its certificate, pages, calendars and webmail.
 
 use super::{HomeSpec, MailSpec, RecipeSpec};
 use crate::name::ServiceName;
 use std::collections::BTreeSet;
+
+/// Where the mail container serves webmail.
+pub const WEBMAIL_PORT: u16 = 5280;
+pub const WEBMAIL_PATH: &str = "/webmail";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MailSiteRole {
@@ -23,7 +27,7 @@ pub struct MailSite<'a> {
 }
 
 impl HomeSpec {
-    /// A host name with calendars is also among [`HomeSpec::sites`], for its inner port. One that needs only a
+    /// A host name with calendars or webmail is also among [`HomeSpec::sites`], for its inner port. One that needs only a
     /// certificate may be there as another service's site.
     pub fn mail_sites(&self) -> Vec<MailSite<'_>> {
         let mut all = Vec::new();
@@ -62,5 +66,5 @@ impl MailSpec {
 }
 
 pub fn has_content(settings: &MailSpec) -> bool {
-    settings.features.pages || settings.features.calendars
+    settings.features.pages || settings.features.calendars || settings.features.webmail
 }

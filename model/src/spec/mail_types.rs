@@ -44,6 +44,8 @@ pub struct MailFeatures {
     pub acme: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub calendars: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub webmail: bool,
     /// Friends whose homes take this one's mail in while it is off the net.
     #[serde(skip_serializing_if = "is_default")]
     pub held_by: BTreeSet<HomeName>,

@@ -48,6 +48,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         pages,
         acme,
         calendars,
+        webmail,
         held_by,
         holds_for,
         auto_update,
@@ -67,6 +68,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         ("pages", *pages),
         ("certificate", *acme),
         ("calendars", *calendars),
+        ("webmail", *webmail),
         ("held_by", !held_by.is_empty()),
         ("holds_for", !holds_for.is_empty()),
         ("auto_update", *auto_update),
@@ -132,9 +134,13 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
 /// Why the newer keys about notifications, heat and work can't be used yet, during an upgrade.
 pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     let site = new.sites().find(|(_, site)| !site.path.is_empty());
+    let site = site.map(|(name, _)| match mail_of(new).any(|(mail, _)| mail == name) {
+        true => format!("`services.{name}.settings.webmail`"),
+        false => format!("`web.path` of {name}"),
+    });
     let network = new.services.values().find_map(|service| service.app.as_ref()?.shared_networks().next());
     let network = network.map(|name| format!("the shared network {name}"));
-    if let Some(what) = site.map(|(name, _)| format!("`web.path` of {name}")).or(network)
+    if let Some(what) = site.or(network)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {

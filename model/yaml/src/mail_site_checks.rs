@@ -1,10 +1,10 @@
-//! Checks the names that the web server answers for mail, and gives calendars their sites.
+//! Checks the names that the web server answers for mail, and gives calendars and webmail their sites.
 
 use crate::diagnostics::{Findings, Place};
 use crate::web_sites::SiteDraft;
 use crate::yaml_tree::Node;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::mail_sites::has_content;
+use thermidor_model::spec::mail_sites::{WEBMAIL_PATH, WEBMAIL_PORT, has_content};
 use thermidor_model::spec::{HomeSpec, MailSite, MailSiteRole, RecipeSpec, WebSite};
 
 /// Where the mail container serves calendars and contacts.
@@ -17,7 +17,8 @@ fn place_of(root: &Node, service: &ServiceName) -> Place {
     root.key_at(&format!("services.{service}")).unwrap_or(root.place)
 }
 
-/// Checks mail's names against those of `web:`, and gives calendars their sites. Returns where the first name comes from.
+/// Checks mail's names against those of `web:`, and gives calendars and webmail their sites. Returns where the first
+/// name comes from.
 pub(super) fn add(
     spec: &mut HomeSpec,
     drafts: &[SiteDraft],
@@ -34,7 +35,10 @@ pub(super) fn add(
                 .help(format!("use a name of at most {NAME_MAX} characters"));
         } else if let Some(draft) = drafts.iter().find(|draft| draft.name == *name && has_content(settings)) {
             findings
-                .error(draft.place, format!("{service} needs the name {name} for its pages or calendars"))
+                .error(
+                    draft.place,
+                    format!("{service} needs the name {name} for its pages, calendars or webmail"),
+                )
                 .also(place, "declared here")
                 .help(format!("give this site another name, such as webmail.{}", settings.domain));
         } else if let Some(other) = sites[..index].iter().find(|other| other.name == *name) {
@@ -45,16 +49,20 @@ pub(super) fn add(
     }
     for (name, service) in &mut spec.services {
         let Some(RecipeSpec::Mail(settings)) = &service.recipe else { continue };
-        if !settings.features.calendars {
-            continue;
+        let host = &settings.hostname;
+        let calendars = (CALENDAR_PORT, "", format!("the calendars are at https://{host}/dav/"));
+        let webmail = (WEBMAIL_PORT, WEBMAIL_PATH, format!("webmail is at https://{host}{WEBMAIL_PATH}/"));
+        let wanted =
+            [settings.features.calendars.then_some(calendars), settings.features.webmail.then_some(webmail)];
+        for (port, path, whereabouts) in wanted.into_iter().flatten() {
+            // Clients could name any address as theirs there.
+            if service.ports.iter().any(|published| published.target == port) {
+                findings
+                    .error(place_of(root, name), format!("`services.{name}.ports` can't lead to {port}"))
+                    .help(format!("leave it out: {whereabouts}"));
+            }
+            service.web.push(WebSite { name: host.clone(), path: path.into(), port, ..WebSite::default() });
         }
-        if service.ports.iter().any(|port| port.target == CALENDAR_PORT) {
-            findings
-                .error(place_of(root, name), format!("`services.{name}.ports` can't lead to {CALENDAR_PORT}"))
-                .help(format!("leave it out: the calendars are at https://{}/dav/", settings.hostname));
-        }
-        let name = settings.hostname.clone();
-        service.web.push(WebSite { name, port: CALENDAR_PORT, ..WebSite::default() });
     }
     Some(first)
 }

@@ -15,6 +15,7 @@ pub use super::mail_config::{
 };
 pub use super::mail_former_names::former_name_files;
 pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_file};
+pub use super::mail_webmail::webmail_files;
 
 /// Mountpoint in the container of the volume with mailboxes and queue.
 pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
@@ -60,6 +61,17 @@ pub fn mail_image() -> ImageSource {
             asset!("features/calendars.sh"),
             asset!("features/calendars/dovecot_login.py"),
             asset!("features/calendars/serve.py"),
+            asset!("features/webmail.sh"),
+            asset!("features/webmail/config.inc.php"),
+            asset!("features/webmail/health.php"),
+            asset!("features/webmail/lighttpd.conf"),
+            asset!("features/webmail/migrate.php"),
+            asset!("features/webmail/php-fpm.conf"),
+            asset!("features/webmail/prepare"),
+            asset!("features/webmail/run"),
+            asset!("features/webmail/thermidor_addresses.php"),
+            asset!("features/webmail/thermidor_attachments.php"),
+            asset!("features/webmail/thermidor_login.php"),
             asset!("features/keywords/put-back"),
             asset!("features/holding.sh"),
             asset!("features/holding/client.sh"),

@@ -4,6 +4,7 @@
 use super::mail::PROXY_OFFSET;
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
+use thermidor_model::spec::mail_sites::WEBMAIL_PATH;
 use thermidor_model::spec::{HomeSpec, MailSite, MailSiteRole, MailSpec, ServiceSpec, WEB_HTTPS};
 
 /// The socket in the web server's folder at which the daemon takes the page's forms.
@@ -49,7 +50,8 @@ impl<'a> ProgramSettings<'a> {
         let servers = labels.into_iter().zip(self.servers());
         let servers = servers
             .map(|(label, (port, tls))| (label, format!("{}, port {port}, {tls}", self.mail.hostname)));
-        servers.chain(self.calendars_url().map(|url| ("Calendars, contacts", url))).collect()
+        let calendars = self.calendars_url().map(|url| ("Calendars, contacts", url));
+        servers.chain(calendars).chain(self.webmail_url().map(|url| ("Webmail", url))).collect()
     }
 
     /// The port and the kind of TLS of IMAP, of SMTP, and of Sieve if it is on.
@@ -60,6 +62,10 @@ impl<'a> ProgramSettings<'a> {
 
     pub fn calendars_url(&self) -> Option<String> {
         self.mail.features.calendars.then(|| self.url("/dav/"))
+    }
+
+    pub fn webmail_url(&self) -> Option<String> {
+        self.mail.features.webmail.then(|| self.url(&format!("{WEBMAIL_PATH}/")))
     }
 
     /// Host names and domains need no escaping.
@@ -111,6 +117,8 @@ pub(super) fn files(home: &HomeSpec, site: &MailSite<'_>, policy: &str) -> BTree
                 .map(|(label, value)| format!("<tr><th>{label}<td>{value}\n"))
                 .collect();
             let body = include_str!("../../web/mail/page.html").replace("@SETTINGS@", &rows.concat());
+            let link = programs.webmail_url().map(|url| format!("<p><a href=\"{url}\">Open webmail</a>\n"));
+            let body = [link.unwrap_or_default(), body].concat();
             let page = ("page", framed(&format!("Mail at {domain}"), &body));
             // Outlook may be led here by a SRV record.
             vec![page, ("apple", fill(include_str!("../../web/mail/apple.xml"))), autoconfig, autodiscover]

@@ -16,6 +16,7 @@ mod mail_former_names;
 pub mod mail_pages;
 mod mail_people;
 pub mod mail_routes;
+mod mail_webmail;
 pub mod publications;
 pub mod vault;
 pub mod web;

@@ -2,7 +2,7 @@
 //! the same when sites change. Each site is an empty file `NAME@INNER_PORT`, which that Caddy looks up for every
 //! request; `NAME@lan@INNER_PORT` answers only private addresses, and those that begin as a file `lan-PREFIX` says.
 //! Only sites with a path have routes in `front.json`; a name that has no other site ends in `@paths`.
-//! A name of mail has `@mail` before its inner port, and no port unless it has calendars.
+//! A name of mail has `@mail` before its inner port, and no port unless it has calendars. Webmail is a site with a path.
 //! `keeper.json` configures the Caddy that obtains certificates. The entrypoint adds the names in `once-found` to it when
 //! they are in the DNS. `signer.json` is the same for only the names that the home signs; the entrypoint runs it before
 //! `front` listens, until the files in `home-signed` are in the storage.
@@ -93,8 +93,8 @@ fn render(
         let sites = home.sites().map(|(_, site)| site).filter(|site| site.name == name);
         let port = match sites.min_by_key(|site| site.path.len()) {
             Some(site) if site.path.is_empty() => destination(site),
-            Some(_) => "@paths".to_owned(),
-            None => String::new(),
+            Some(_) if of_mail.is_none() => "@paths".to_owned(),
+            _ => String::new(),
         };
         files.insert(format!("{name}{lan}{mail}{port}"), String::new());
         let policy = facts.policies.get(*service).map_or("", String::as_str);
@@ -121,9 +121,9 @@ fn render(
         server.ports.iter().find(|port| port.target == WEB_HTTPS).map_or(WEB_HTTPS, |port| port.published);
     let lan_only: Value = serde_json::from_str(include_str!("../../web/lan_only.json"))?;
     let mail: Value = serde_json::from_str(include_str!("../../web/mail/routes.json"))?;
-    prepend(&mut front, "https", vec![forward(false), forward(true)]);
+    prepend(&mut front, "https", vec![mail, forward(false), forward(true)]);
     prepend(&mut front, "https", choose_path(home));
-    prepend(&mut front, "https", vec![lan_only, announce_http3(), mail]);
+    prepend(&mut front, "https", vec![lan_only, announce_http3()]);
     prepend(&mut front, "https", find_site(https));
     prepend(&mut front, "http", find_site(https));
     let obtaining = |names: &[&str]| {

@@ -21,6 +21,7 @@ mod relays;
 mod send_limit;
 mod troubles;
 mod turns;
+mod webmail;
 
 pub use config::MailConfigs;
 pub use daemon_parts::MailParts;
@@ -44,6 +45,7 @@ pub async fn run(parts: MailParts) {
         () = import_login::run(&parts) => {}
         () = imports::run(&parts) => {}
         () = pages::run(&parts) => {}
+        () = webmail::run(&parts) => {}
         () = relays::run(&parts) => {}
         () = send_limit::run(&parts) => {}
     }

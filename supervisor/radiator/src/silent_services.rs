@@ -11,6 +11,7 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::app_start::PartState;
 use thermidor_model::problem::Severity;
+use thermidor_model::spec::mail_sites::WEBMAIL_PORT;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::spec::{PartName, RecipeSpec, Restart};
 use thermidor_model::state::Weight;
@@ -73,7 +74,9 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
         let mut ports = BTreeMap::<Option<&PartName>, BTreeSet<u16>>::new();
         let (udp, tcp): (Vec<_>, Vec<_>) =
             publications(spec).into_iter().partition(|it| it.kind == PortKind::Udp);
-        for port in tcp {
+        // Mail is not restarted for its webmail, which has a check of its own.
+        let is_mail = matches!(spec.recipe, Some(RecipeSpec::Mail(_)));
+        for port in tcp.into_iter().filter(|port| !is_mail || port.target != WEBMAIL_PORT) {
             ports.entry(port.part).or_default().insert(port.target);
         }
         all.extend(ports.into_iter().filter_map(|(part, ports)| {

@@ -143,6 +143,7 @@ fn switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Differ
         ("spam_filter", was.spam_filter, now.spam_filter, "spam goes to the inbox; what was learned stays"),
         ("pages", was.pages, now.pages, "mail programs no longer set themselves up"),
         ("calendars", was.calendars, now.calendars, "calendars and contacts stay, but can't be reached"),
+        ("webmail", was.webmail, now.webmail, "its contacts and settings stay, and filters go on working"),
         ("auto_update", was.auto_update, now.auto_update, "security updates need `thermidor update`"),
     ];
     let text = |is_on: bool| if is_on { "true".to_string() } else { String::new() };

@@ -27,7 +27,7 @@ pub const SIEVE_PORT: u16 = 4190;
 /// Default size limit of a message, bytes.
 const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
 
-const KEYS: [&str; 21] = [
+const KEYS: [&str; 22] = [
     "domain",
     "domains",
     "hostname",
@@ -45,6 +45,7 @@ const KEYS: [&str; 21] = [
     "dns",
     "pages",
     "calendars",
+    "webmail",
     "held_by",
     "holds_for",
     "auto_update",
@@ -107,6 +108,7 @@ fn switches(fields: &mut Fields<'_>, findings: &mut Findings) -> MailFeatures {
         spam_filter: is_on("spam_filter"),
         pages: is_on("pages"),
         calendars: is_on("calendars"),
+        webmail: is_on("webmail"),
         auto_update: is_on("auto_update"),
         ..MailFeatures::default()
     }

@@ -44,6 +44,8 @@ pub(super) struct MailSettings {
     pages: Option<bool>,
     /// Whether the accounts have calendars and contacts. Default: false.
     calendars: Option<bool>,
+    /// Whether people can use their mail in a browser, at `/webmail/` on the host name. Default: false.
+    webmail: Option<bool>,
     /// Friends whose homes take this one's mail in while it is off the net.
     held_by: Option<OneOrMany<String>>,
     /// Friends for whom this home does so.

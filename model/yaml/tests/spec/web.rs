@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use thermidor_model::Feature;
 use thermidor_model::mail::acme::{AcmeChange, acme_secret};
 use thermidor_model::mail::sts;
+use thermidor_model::spec::older_members::unknown_newest_keys;
 use thermidor_model::spec::{HomeSpec, WebSite};
-use thermidor_model::state::Sealed;
+use thermidor_model::state::{Sealed, State};
 use thermidor_model::testing::{declare, done, joined};
 use thermidor_yaml::{Notice, SpecErrors, difference, no_files, parse};
 
@@ -233,6 +234,18 @@ fn mail_brings_the_web_server_for_what_it_needs() {
         &[&mail("domain: maison.lan, certificate: acme")],
         "no ACME authority signs mail.maison.lan",
     );
+}
+
+#[test]
+fn webmail_is_a_path_of_the_host_name_and_waits_for_the_upgrade_of_all_members() {
+    let service = mail("domain: example.org, webmail: true");
+    let home = spec(&[&service]);
+    assert_eq!(site(&home, "mail.example.org").address(), "mail.example.org/webmail");
+    let at = |feature_level| unknown_newest_keys(&home, &State { feature_level, ..joined(1) });
+    assert!(at(Feature::LivingApps.level() - 1).unwrap().contains("settings.webmail"));
+    assert_eq!(at(Feature::LivingApps.level()), None);
+    let published = service.replace("recipe: mail,", "recipe: mail, ports: [ \"25:25\", \"8080:5280\" ],");
+    assert!(read(&[&published]).unwrap_err().to_string().contains("can't lead to 5280"));
 }
 
 #[test]

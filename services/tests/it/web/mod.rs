@@ -312,10 +312,12 @@ async fn mail_has_its_pages_and_its_form_reaches_the_daemon() {
     };
     let text = "home: maison\nradiators: { salon: { heats: room, power: 100 } }\nvolumes: { mail: { size: 1g } }\n\
                 services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
-                settings: { domain: maison.lan, pages: true, calendars: true } } }\n";
+                settings: { domain: maison.lan, pages: true, calendars: true, webmail: true } } }\n";
     let (mut home, _) = parse(text, "home.yaml", &BTreeMap::new(), &no_files).unwrap();
     let (_calendars, port) = web.app(&[]);
-    home.services.get_mut("mail").unwrap().web[0].inner_port = port;
+    for site in &mut home.services.get_mut("mail").unwrap().web {
+        site.inner_port = port;
+    }
     web.configure(&home);
     let get = |arguments: &[&str]| eventually(|| web.get(&[&["--fail"][..], arguments].concat()));
 
@@ -332,6 +334,8 @@ async fn mail_has_its_pages_and_its_form_reaches_the_daemon() {
     let page = get(&["https://mail.maison.lan/?address=%22%3E%3Cb%3E@maison.lan"]);
     assert!(page.contains("Mail at maison.lan") && !page.contains("<b>") && !page.contains("{{"), "{page}");
     assert_eq!(get(&["-L", "https://mail.maison.lan/.well-known/caldav"]), web.page_of("mail.maison.lan"));
+    assert!(page.contains("href=\"https://mail.maison.lan/webmail/\""), "{page}");
+    assert_eq!(get(&["https://mail.maison.lan/webmail/"]), web.page_of("mail.maison.lan"));
     assert!(web.get(&["--fail", "https://mail.maison.lan/home.key"]).unwrap_err().contains("404"));
 
     let daemon = UnixListener::bind(web.stage.folder("config").join(FORM_SOCKET)).unwrap();

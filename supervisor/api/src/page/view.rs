@@ -73,6 +73,7 @@ pub struct MailboxView {
     /// The port and the kind of TLS of IMAP, of SMTP, and of Sieve if it is on.
     pub servers: Vec<(u16, String)>,
     pub calendars_url: Option<String>,
+    pub webmail_url: Option<String>,
     /// Mail's own page, which has Apple's profile.
     pub profile_url: Option<String>,
     /// The account that has the viewer's name.

@@ -91,6 +91,7 @@ impl MailConfigs {
         files.extend(self.filter_files(state, name, settings)?);
         files.extend(self.route_files(state, name, settings)?);
         files.extend(mail::calendar_files(settings));
+        files.extend(mail::webmail_files(settings));
         files.extend(mail::former_name_files(self.former_certificates(state, name, settings)?)?);
         Ok(mail::MailConfig {
             domain: settings.domain.clone(),

@@ -53,6 +53,7 @@ fn set_up(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
                     (row(word, html! { (locale.fill(Word::Port, &[port, tls])) }))
                 }
                 @if let Some(url) = &mailbox.calendars_url { (row(Word::Calendars, copyable(url, locale))) }
+                @if let Some(url) = &mailbox.webmail_url { (row(Word::Webmail, html! { a href=(url) { (url) } })) }
             }
             @if let Some(url) = &mailbox.profile_url {
                 details { summary { (scene.say(Word::AnotherDevice)) } p.soft { (scene.say(Word::ScanThis)) } (qr_code(url, locale)) }

@@ -168,6 +168,7 @@ words! {
     Filters: "Filters (Sieve)", "Filtres (Sieve)", "Filter (Sieve)";
     Port: "port {}, {}", "port {}, {}", "Port {}, {}";
     Calendars: "Calendars and contacts", "Agendas et contacts", "Kalender und Kontakte";
+    Webmail: "Mail in the browser", "Courrier dans le navigateur", "E-Mail im Browser";
     Address: "Your address", "Votre adresse", "Deine Adresse";
     AnotherDevice: "Set up another device", "Configurer un autre appareil", "Ein anderes Gerät einrichten";
     ScanThis: "Scan this code with its camera.", "Scannez ce code avec son appareil photo.", "Scanne diesen Code mit seiner Kamera.";

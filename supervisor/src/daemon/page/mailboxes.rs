@@ -57,6 +57,7 @@ pub(super) async fn of_viewer(
             host: settings.hostname.clone(),
             servers: programs.servers().into_iter().map(|(port, tls)| (port, tls.to_owned())).collect(),
             calendars_url: programs.calendars_url(),
+            webmail_url: programs.webmail_url(),
             profile_url: settings.features.pages.then(|| programs.url(&format!("/{query}"))),
             own,
             app_passwords: labels.map(|line| line.label).collect(),

@@ -90,7 +90,7 @@ impl StartedMail<'_> {
     fn next_steps(&self, to: &str, writes: bool, has_gateway: bool) -> String {
         let Self { service, spec, settings, account, .. } = *self;
         let features = &settings.features;
-        let has_sites = features.acme || features.pages || features.calendars;
+        let has_sites = features.acme || features.pages || features.calendars || features.webmail;
         let web = spec.web_server().filter(|_| has_sites).map(|(_, web, _)| web);
         let declared = spec.services.get(service).into_iter().chain(web).flat_map(|service| &service.ports);
         let mut ports: Vec<u16> = declared.map(|port| port.published).collect();
