@@ -1,7 +1,7 @@
-//! The web page of a real home, in Chromium. The steps are in tests/page/. Those scripts run in the lab's client
-//! network, and ask this side for what only the lab can do.
+//! The web page and the webmail of a real home, in Chromium. The steps are in tests/page/. Those scripts run in the
+//! lab's client network, and ask this side for what only the lab can do.
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
@@ -30,10 +30,27 @@ volumes:
   mail: { size: 256m, replicas: 3 }
 "#;
 
+const WEBMAIL: &str = r#"
+  mail:
+    recipe: mail
+    settings:
+      domain: maison.lan
+      webmail: true
+      message_max: 4m
+      send_limit: 1
+      accounts:
+        marie: { password: "secret:mail/marie", aliases: [contact] }
+        paul: { password: "secret:mail/paul" }
+    volumes: ["mail:/srv/mail"]
+volumes:
+  mail: { size: 256m, replicas: 3 }
+"#;
+
 fn heated_home(test: &str, more_services: &str) -> Result<Home> {
     let home = Home::new(lab(test, &ROOMS.map(|(name, _)| name), &home_images())?, "salon");
     home.form()?;
     home.set_secret("mail/marie", "a password of marie")?;
+    home.set_secret("mail/paul", "a password of paul")?;
     let radiators = ROOMS.map(|(name, celsius)| {
         format!(
             "  {name}:\n    heats: room\n    power: 50\n    sensor: {{ command: [echo, \"{celsius}\"] }}\n    \
@@ -51,7 +68,14 @@ fn heated_home(test: &str, more_services: &str) -> Result<Home> {
     Ok(home)
 }
 
-/// A request is a verb, a radiator and arguments.
+fn cut_power_of(home: &Home, service: &str) -> Result<()> {
+    let status = home.wait(120, "replicas in sync", |status| {
+        status.runs_on(service).is_some() && ROOMS.iter().all(|(name, _)| status.in_sync(name))
+    })?;
+    Ok(home.lab.radiator(status.runs_on(service).context("it runs nowhere")?)?.power_off()?)
+}
+
+/// A request is a verb and its arguments.
 fn answer(home: &Home, request: &str) -> Result<String> {
     let words: Vec<String> = serde_json::from_str(request)?;
     match Vec::from_iter(words.iter().map(String::as_str))[..] {
@@ -61,6 +85,9 @@ fn answer(home: &Home, request: &str) -> Result<String> {
         ["address", "floating"] => Ok(home.lab.floating().to_string()),
         ["address", radiator] => Ok(home.lab.radiator(radiator)?.address().to_string()),
         ["power-off", radiator] => Ok(home.lab.radiator(radiator)?.power_off().map(|()| String::new())?),
+        ["curl", radiator, ref arguments @ ..] => Ok(home.lab.radiator(radiator)?.run("curl", arguments)?),
+        ["set-secret", name, value] => home.set_secret(name, value).map(|()| String::new()),
+        ["fail-over", service] => cut_power_of(home, service).map(|()| String::new()),
         _ => bail!("the lab can't do {request}"),
     }
 }
@@ -88,6 +115,16 @@ fn a_family_and_its_admin_use_the_page_and_it_outlives_radiators() {
     let home = heated_home("page-use", "").unwrap();
     run_script(&home, "daily");
     run_script(&home, "faults");
+}
+
+#[test]
+fn a_family_uses_webmail_and_goes_on_after_a_failover() {
+    let home = heated_home("webmail", WEBMAIL).unwrap();
+    home.wait(240, "mail and the web server", |status| {
+        status.runs_on("mail").is_some() && status.runs_on("web").is_some()
+    })
+    .unwrap();
+    run_script(&home, "webmail");
 }
 
 #[test]
