@@ -54,6 +54,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         pages,
         acme,
         calendars,
+        webmail,
         held_by,
         holds_for,
         auto_update,
@@ -73,6 +74,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
         ("pages", *pages),
         ("certificate", *acme),
         ("calendars", *calendars),
+        ("webmail", *webmail),
         ("held_by", !held_by.is_empty()),
         ("holds_for", !holds_for.is_empty()),
         ("auto_update", *auto_update),
@@ -160,22 +162,29 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
     ))
 }
 
-/// Why the newer keys about notifications, heat and work can't be used yet, during an upgrade.
-pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
-    let junk = mail_of(new).find_map(|(name, mail)| {
-        mail.features.junk.first_key().map(|key| format!("`services.{name}.settings.{key}`"))
+/// The first thing in a home that needs [`Feature::LivingApps`].
+fn first_of_living_apps(new: &HomeSpec) -> Option<String> {
+    let of_mail = mail_of(new).find_map(|(name, MailSpec { features, .. })| {
+        let switches = [
+            ("webmail", features.webmail),
+            ("dots_in_folders", features.dots_in_folders),
+            ("search_index", features.no_search_index),
+        ];
+        let switch = switches.into_iter().find_map(|(key, is_used)| is_used.then_some(key));
+        switch.or(features.junk.first_key()).map(|key| format!("`services.{name}.settings.{key}`"))
     });
     let site = new.sites().find(|(_, site)| !site.path.is_empty());
-    let network = new.services.values().find_map(|service| service.app.as_ref()?.shared_networks().next());
-    let network = network.map(|name| format!("the shared network {name}"));
-    let unindexed = mail_of(new).find(|(_, mail)| mail.features.no_search_index);
-    let unindexed = unindexed.map(|(name, _)| format!("`services.{name}.settings.search_index`"));
-    let once = new.services.iter().find(|(_, it)| it.app.as_ref().is_some_and(|app| !app.once.is_empty()));
-    let once = once.map(|(name, _)| format!("`apps.{name}.once`"));
-    let dots = mail_of(new).find(|(_, mail)| mail.features.dots_in_folders);
-    let dots = dots.map(|(name, _)| format!("`services.{name}.settings.dots_in_folders`"));
-    if let Some(what) =
-        site.map(|(name, _)| format!("`web.path` of {name}")).or(network).or(once).or(dots).or(unindexed)
+    let of_app = new.services.iter().find_map(|(name, service)| {
+        let app = service.app.as_ref()?;
+        let network = app.shared_networks().next().map(|network| format!("the shared network {network}"));
+        network.or_else(|| (!app.once.is_empty()).then(|| format!("`apps.{name}.once`")))
+    });
+    of_mail.or(site.map(|(name, _)| format!("`web.path` of {name}"))).or(of_app)
+}
+
+/// Why the newest keys can't be used yet, during an upgrade.
+pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
+    if let Some(what) = first_of_living_apps(new)
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {

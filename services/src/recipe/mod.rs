@@ -18,6 +18,7 @@ pub mod mail_pages;
 mod mail_people;
 pub mod mail_routes;
 mod mail_search;
+mod mail_webmail;
 pub mod publications;
 pub mod vault;
 pub mod web;

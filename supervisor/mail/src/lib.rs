@@ -22,6 +22,7 @@ mod search_index;
 mod send_limit;
 mod troubles;
 mod turns;
+mod webmail;
 
 pub use config::MailConfigs;
 pub use daemon_parts::MailParts;
@@ -47,6 +48,7 @@ pub async fn run(parts: MailParts, reports: watch::Receiver<Option<Report>>) {
         () = import_login::run(&parts) => {}
         () = imports::run(&parts) => {}
         () = pages::run(&parts) => {}
+        () = webmail::run(&parts) => {}
         () = relays::run(&parts) => {}
         () = search_index::run(&parts, reports) => {}
         () = send_limit::run(&parts) => {}

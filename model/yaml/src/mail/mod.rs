@@ -28,7 +28,7 @@ pub const SIEVE_PORT: u16 = 4190;
 /// Default size limit of a message, bytes.
 const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
 
-const KEYS: [&str; 27] = [
+const KEYS: [&str; 28] = [
     "domain",
     "domains",
     "hostname",
@@ -52,6 +52,7 @@ const KEYS: [&str; 27] = [
     "dns",
     "pages",
     "calendars",
+    "webmail",
     "held_by",
     "holds_for",
     "auto_update",
@@ -119,6 +120,7 @@ fn switches(fields: &mut Fields<'_>, findings: &mut Findings) -> MailFeatures {
         spam_filter: is_on("spam_filter"),
         pages: is_on("pages"),
         calendars: is_on("calendars"),
+        webmail: is_on("webmail"),
         auto_update: is_on("auto_update"),
         ..MailFeatures::default()
     }
