@@ -8,7 +8,7 @@ use super::yaml_tree::{Key, Node, Value};
 pub(super) const AS_APP: &str = "name the Compose file under `apps:`, which takes this";
 
 /// Keys that an app can't have either.
-const NOT_IN_APPS: &[&str] = &["scale", "volume_driver", "provider", "models"];
+const NOT_IN_APPS: &[&str] = &["volume_driver", "provider", "models"];
 
 /// Keys of a service that are read.
 pub(super) const READ_KEYS: &[&str] = &[

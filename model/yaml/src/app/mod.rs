@@ -11,6 +11,7 @@ pub(crate) mod differences;
 mod docker_tools;
 pub(crate) mod entry;
 mod environment;
+mod instances;
 mod lan;
 pub(crate) mod load;
 mod merge;

@@ -7,10 +7,10 @@ use super::mounts::{self, MountDraft};
 use super::part_names::PartNames;
 use super::project::ComposeProject;
 use super::values::{
-    OVERRIDE_FILE, child, children, close, duration, flag, integer, no_effect, parsed, pass_over,
+    child, children, close, duration, flag, integer, no_effect, parsed, pass_over,
     placed_word, placed_words, refuse, word, yes_or_no,
 };
-use super::{build, networks, options, port_lines, resources};
+use super::{build, instances, networks, options, port_lines, resources};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::service::{STOP_MAX_MS, argv};
@@ -53,6 +53,8 @@ pub(super) struct PartDraft {
     pub place: Place,
     /// The name that Compose would give the image that it builds.
     pub built_as: Option<String>,
+    /// How many there are, if more than one.
+    pub instances: Option<(u32, Place)>,
     pub ports: Vec<port_lines::FilePort>,
     pub mounts: Vec<MountDraft>,
     /// Each with whether it is read-only.
@@ -87,7 +89,7 @@ pub(super) fn read(
     };
     let is_pulled = entry.pull.iter().any(|(name, _)| *name == key.text);
     let built_as = build::read(&key.text, &mut fields, project, is_pulled, &mut spec, findings);
-    deployment(&mut fields, &mut spec, findings);
+    let instances = deployment(&mut fields, &mut spec, findings);
     spec.network =
         networks::read(&key.text, &mut fields, project, names, &mut spec.options, networks, findings);
     let mut draft = PartDraft {
@@ -96,6 +98,7 @@ pub(super) fn read(
         spec,
         place: key.place,
         built_as,
+        instances,
         volumes_from: Vec::new(),
         links: Vec::new(),
     };
@@ -174,12 +177,12 @@ fn hooks(
     hooks
 }
 
-/// `restart:`, `scale:`, `deploy:` and the limits, which may stand there too.
-fn deployment(fields: &mut Fields<'_>, spec: &mut PartSpec, findings: &mut Findings) {
+/// `restart:`, `scale:`, `deploy:` and the limits, which may stand there too. Returns [`PartDraft::instances`].
+fn deployment(fields: &mut Fields<'_>, spec: &mut PartSpec, findings: &mut Findings) -> Option<(u32, Place)> {
     let mut deploy = child(fields, "deploy", findings);
     resources::read(fields, &mut deploy, &mut spec.options, findings);
-    one_instance(fields, "scale", findings);
-    one_instance(&mut deploy, "replicas", findings);
+    let scale = instances::read(fields, "scale", findings);
+    let replicas = instances::read(&mut deploy, "replicas", findings);
     let restart =
         parsed(fields, "restart", "no, always, on-failure or unless-stopped", restart_named, findings);
 
@@ -199,6 +202,7 @@ fn deployment(fields: &mut Fields<'_>, spec: &mut PartSpec, findings: &mut Findi
         no_effect(key.place, &format!("deploy.{}", key.text), "that is for Swarm", findings);
     }
     close(deploy, "replicas resources restart_policy", findings);
+    scale.or(replicas)
 }
 
 fn restart_named(given: &str) -> Option<Restart> {
@@ -207,15 +211,6 @@ fn restart_named(given: &str) -> Option<Restart> {
         "always" | "unless-stopped" | "any" => Some(Restart::Always),
         "on-failure" | "on-failure:0" => Some(Restart::OnFailure),
         _ => given.strip_prefix("on-failure:")?.trim().parse().ok().map(Restart::OnFailureUpTo),
-    }
-}
-
-fn one_instance(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) {
-    let place = fields.place_of(key).unwrap_or(fields.place);
-    if let Some(count @ 2..) = integer::<u32>(fields, key, findings) {
-        findings
-            .error(place, format!("`{}` is {count}, but a part is one container", fields.at(key)))
-            .help(format!("write `{key}: 1` {OVERRIDE_FILE}; further services can `extends:` this one"));
     }
 }
 

@@ -10,7 +10,7 @@ use super::shared_folders::SharedFolder;
 use super::tree::{entries, entries_mut, get};
 use super::values::{child, close, refuse};
 use super::variables::{refuse_secrets, refuse_secrets_of_service};
-use super::{build, contents, load, on_demand, ports};
+use super::{build, contents, instances, load, on_demand, ports};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::service::SpecInputs;
@@ -86,6 +86,7 @@ pub(super) fn read(
         ..AppSpec::default()
     };
     add_link_names(&mut spec, links);
+    let scaled: Vec<_> = drafts.iter().filter_map(|(name, draft)| Some((name.clone(), draft.instances?))).collect();
     let inactive = names.admit_inactive();
     let active = on_demand::ActiveApp { spec: &spec, project: &project, entry, names: &names, folders };
     let (on_demand, own_contents) = active.read_inactive(inactive, drafts, findings);
@@ -97,6 +98,9 @@ pub(super) fn read(
     }
     spec.on_demand = on_demand;
     spec.contents.extend(own_contents);
+    for (name, count) in scaled {
+        instances::expand(&mut spec, &name, count, findings);
+    }
     warn_of_subnets(&spec, address, entry.place, findings);
     refuse_unknown_parts(&spec, &names, entry, findings);
     say_what_is_not_used(&project, entry, findings);

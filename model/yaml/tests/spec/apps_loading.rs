@@ -90,3 +90,18 @@ fn profiles_and_replicas_choose_the_parts() {
     assert_eq!(parts("profiles: [ ocr ]", "COMPOSE_PROFILES=debug"), ("ab".to_string(), 1));
     assert_eq!(parts("", "COMPOSE_PROFILES=ocr"), ("ab".to_string(), 1));
 }
+
+#[test]
+fn instances_share_names_and_folders_but_not_ports_or_unnamed_volumes() {
+    let compose = "services:\n  a: { image: x, deploy: { replicas: 3 }, ports: [ '81-83:80' ], volumes: [ /own, './all:/all' ] }\n  \
+        b: { image: x, scale: 2, depends_on: [ a ] }\n";
+    let (app, _) = app_with("", &[("wiki/compose.yaml", compose)]);
+    assert_eq!(Vec::from_iter(app.parts.keys().cloned()), ["a", "a-2", "a-3", "b", "b-2"]);
+    assert_eq!(Vec::from_iter(app.parts["b-2"].depends_on.keys().cloned()), ["a", "a-2", "a-3"]);
+    let (first, last) = (&app.parts["a"], &app.parts["a-3"]);
+    assert_eq!(first.network, last.network);
+    assert_eq!(app.ports().count(), 1);
+    let shared = last.mounts.iter().filter(|mount| first.mounts.contains(mount));
+    assert_eq!(Vec::from_iter(shared.map(|mount| mount.path.as_str())), ["/all"]);
+    assert!(app.contents.contains_key("unnamed/a-3/own"));
+}
