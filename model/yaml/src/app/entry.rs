@@ -26,6 +26,8 @@ pub(super) struct AppEntry {
     pub once: Vec<(String, Place)>,
     /// Services whose `image:` wins over their `build:`.
     pub pull: Vec<(String, Place)>,
+    /// Networks that count as `external`, by their names in Docker.
+    pub share_networks: Vec<(String, Place)>,
     /// Instead of `.env`.
     pub env_files: Vec<(String, Place)>,
     /// `environment:`
@@ -76,6 +78,7 @@ impl AppEntry {
             on_demand: placed_words(fields, "on_demand", findings),
             once: placed_words(fields, "once", findings),
             pull: placed_words(fields, "pull", findings),
+            share_networks: placed_words(fields, "share_networks", findings),
             env_files: placed_words(fields, "env_file", findings),
             variables: variables(fields, findings),
             shared: host.iter().filter(|given| given.is_shared).map(|given| given.path.clone()).collect(),

@@ -63,6 +63,7 @@ const KEYS: &[&str] = &[
     "env_file",
     "environment",
     "host",
+    "share_networks",
     "docker_socket",
     "auto_update",
     "ports",

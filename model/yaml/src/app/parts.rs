@@ -10,7 +10,7 @@ use super::shared_folders::SharedFolder;
 use super::tree::{entries, entries_mut, get};
 use super::values::{child, close, refuse};
 use super::variables::{refuse_secrets, refuse_secrets_of_service};
-use super::{build, contents, instances, load, on_demand, ports};
+use super::{build, contents, instances, load, on_demand, ports, shared_networks};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::service::SpecInputs;
@@ -104,7 +104,8 @@ pub(super) fn read(
     warn_of_subnets(&spec, address, entry.place, findings);
     refuse_unknown_parts(&spec, &names, entry, findings);
     say_what_is_not_used(&project, entry, findings);
-    let networks = spec.networks.keys().map(|key| name_of(key, &project)).collect();
+    let mut networks: Vec<NetworkName> = spec.networks.keys().map(|key| name_of(key, &project)).collect();
+    shared_networks::mark_listed(entry, &mut networks, findings);
     Some(AppDraft { stop_grace_s: stop_grace_s(&spec, &order), spec, ports, networks })
 }
 

@@ -1,5 +1,6 @@
 //! Finds the networks that several apps join.
 
+use super::entry::AppEntry;
 use super::networks::NetworkName;
 use crate::diagnostics::Findings;
 use crate::service::Draft;
@@ -7,6 +8,33 @@ use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::AppNetwork;
 use thermidor_model::spec::app_paths::is_compose_name;
+
+/// Treats the networks under the app's `share_networks:` as external.
+pub(super) fn mark_listed(entry: &AppEntry, networks: &mut [NetworkName], findings: &mut Findings) {
+    for (name, place) in &entry.share_networks {
+        if let Some(network) = networks.iter_mut().find(|network| network.in_docker == *name) {
+            network.is_external = true;
+        } else {
+            findings
+                .error(*place, format!("no part of {} is on a network named `{name}`", entry.name))
+                .help("use the network's `name:` from the Compose file");
+        }
+    }
+}
+
+/// Compose would join them unasked. Here that would expose running apps to each other and tie them to one radiator.
+fn propose_sharing(name: &str, apps: &BTreeMap<&ServiceName, &NetworkName>, findings: &mut Findings) {
+    if apps.len() > 1
+        && let Some(network) = apps.values().find(|network| network.is_named)
+    {
+        let names = apps.keys().map(|app| app.as_str()).collect::<Vec<_>>().join(", ");
+        let text = format!(
+            "{names}: each has its own network {name}, whereas under Compose they share it; to share it, add \
+             `share_networks: [ {name} ]` to one of these apps"
+        );
+        findings.notice(network.place, text);
+    }
+}
 
 /// Marks a network as shared if it has one name in several apps, and is external in at least one.
 pub(super) fn join(
@@ -19,7 +47,10 @@ pub(super) fn join(
         by_name.entry(&network.in_docker).or_default().entry(app).or_insert(network);
     }
     for (name, apps) in by_name {
-        let Some((app, external)) = apps.iter().find(|(_, network)| network.is_external) else { continue };
+        let Some((app, external)) = apps.iter().find(|(_, network)| network.is_external) else {
+            propose_sharing(name, &apps, findings);
+            continue;
+        };
         if apps.len() > 1 && is_compose_name(name) {
             share(name, &apps, services, findings);
         } else {

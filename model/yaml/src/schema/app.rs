@@ -56,6 +56,8 @@ pub(super) struct App {
     /// Paths of the Compose file that stay folders of the radiator. The app runs only where they have their disk and
     /// their files.
     host: Option<TextOr<Vec<TextOr<HostPath>>>>,
+    /// Networks to share with the apps that have one of the same `name`, although none marks it as `external`.
+    share_networks: Option<TextOr<Vec<String>>>,
     /// Allows Docker's socket, which makes the app root on every radiator on which it runs.
     docker_socket: Option<SocketAccess>,
     /// Updates it every night to the newest images of its tags, and rolls back if that fails. Default: false.
