@@ -11,7 +11,7 @@ use crate::diagnostics::Findings;
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::{below, clean, overlap, resolve};
 use thermidor_model::spec::system_paths::{PathKind, has_engine_socket, kind_of};
-use thermidor_model::spec::{Arrival, Content, MountSource, Origin, PartMount, PartName};
+use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin, PartMount, PartName};
 
 /// Sets the mounts of all parts, and returns the contents of the volume.
 pub(super) fn place(
@@ -27,6 +27,9 @@ pub(super) fn place(
     }
     settle_those_of_the_radiator(&mut mounts, entry, project, findings);
     mounts.iter_mut().for_each(|(_, mount)| shared_folders::settle(mount, folders, findings));
+    if entry.engine_of.is_some() {
+        settle_stack_folders(&mut mounts, findings);
+    }
     let data: Vec<(String, String)> = mounts
         .iter()
         .filter_map(|(_, mount)| path_of(mount))
@@ -220,5 +223,44 @@ fn settle_those_of_the_radiator(
                 .help(with_example(&help, project.env_example.as_deref()));
         }
         mount.source = DraftSource::Settled(source);
+    }
+}
+
+/// A part with the socket mounts a folder at its own path in order to pass paths in it to the engine, which can't see a copy.
+/// A folder that overlaps any other mount may hold the app's data, and stays replicated.
+fn settle_stack_folders(mounts: &mut [(PartName, MountDraft)], findings: &mut Findings) {
+    let managers: Vec<PartName> = mounts
+        .iter()
+        .filter(|(_, mount)| matches!(mount.source, DraftSource::Settled(MountSource::EngineSocket)))
+        .map(|(name, _)| name.clone())
+        .collect();
+    let paths: Vec<String> = mounts.iter().filter_map(|(_, mount)| Some(path_of(mount)?.whole.clone())).collect();
+    for (_, mount) in mounts.iter_mut().filter(|(name, _)| managers.contains(name)) {
+        let DraftSource::Path { path, propagation, is_config: false, .. } = &mount.source else { continue };
+        let is_alone = paths.iter().filter(|other| overlap(other, &path.whole)).count() == 1;
+        if is_alone && path.is_absolute && path.unset.is_empty() && path.whole == clean(&mount.target) {
+            let sentence = "kept on the radiator, where Docker looks for it, and so not replicated or backed up: %";
+            findings.sum_up(mount.place, sentence, path.whole.as_str());
+            let source = MountSource::Host { path: path.whole.clone(), propagation: propagation.clone() };
+            mount.source = DraftSource::Settled(source);
+        }
+    }
+}
+
+/// A rollback restores only the app's own volume.
+pub(super) fn warn_of_writes_beyond_rollback(app: &AppSpec, entry: &AppEntry, findings: &mut Findings) {
+    let Some(place) = entry.auto_update else { return };
+    for mount in app.parts.values().flat_map(|part| &part.mounts).filter(|mount| !mount.read_only) {
+        let what = match &mount.source {
+            MountSource::Host { path, .. } if kind_of(path) != PathKind::System => path.clone(),
+            MountSource::Remote { name, options } if options.get("type").is_none_or(|kind| kind != "tmpfs") => {
+                format!("the volume {name}")
+            }
+            MountSource::Shared { folder, .. } => format!("the shared folder {folder}"),
+            _ => continue,
+        };
+        let sentence = "`auto_update` can't roll back what a failed update writes to %; if the app keeps a database \
+                        there, back it up and update by hand";
+        findings.sum_up(place, sentence, what);
     }
 }

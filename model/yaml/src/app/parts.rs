@@ -101,6 +101,7 @@ pub(super) fn read(
     for (name, count) in scaled {
         instances::expand(&mut spec, &name, count, findings);
     }
+    contents::warn_of_writes_beyond_rollback(&spec, entry, findings);
     warn_of_subnets(&spec, address, entry.place, findings);
     refuse_unknown_parts(&spec, &names, entry, findings);
     say_what_is_not_used(&project, entry, findings);

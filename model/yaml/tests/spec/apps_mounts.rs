@@ -201,3 +201,24 @@ fn the_socket_of_one_radiator_ties_the_app_to_it_and_brings_composes_names() {
     let errors = home("{ root_on: salon }, place: { never: salon }").unwrap_err();
     assert!(errors.render(false).contains("contradicts"));
 }
+
+#[test]
+fn root_on_leaves_a_stack_folder_on_the_radiator() {
+    let is_replicated = |socket: &str, other: &str| {
+        let compose = service(&format!("use_api_socket: true, volumes: [ '/opt/stacks:/opt/stacks', '{other}:/data' ]"));
+        let (app, _) = app_with(&format!("docker_socket: {socket}"), &[("wiki/compose.yaml", &compose)]);
+        app.parts["a"].mounts.iter().all(|mount| !matches!(mount.source, MountSource::Host { .. }))
+    };
+    assert!(!is_replicated("{ root_on: salon }", "./data"));
+    assert!(is_replicated("{ root_on: salon }", "/opt/stacks/data"));
+    assert!(is_replicated("root-on-every-radiator", "./data"));
+}
+
+#[test]
+fn auto_update_warns_of_folders_that_a_rollback_leaves_out() {
+    let compose = service("volumes: [ '/mnt/db:/db', '/mnt/films:/films:ro', './data:/data' ]");
+    let said = |keys: &str| app_with(keys, &[("wiki/compose.yaml", &compose)]).1;
+    assert!(said("auto_update: true, host: /mnt").contains("update writes to /mnt/db;"));
+    assert!(!said("auto_update: true").contains("roll back"));
+    assert!(!said("host: /mnt").contains("roll back"));
+}
