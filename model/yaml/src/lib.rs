@@ -57,7 +57,7 @@ mod yaml_tree;
 pub use addition::{Addition, Entry, adds_only, extended};
 pub use app::as_data::{VariableError, compose_as_json, with_variables};
 pub use app::differences::{differences_from_compose, relies_on_its_machine};
-pub use app::entry::SOCKET_CONSENT;
+pub use app::entry::{SOCKET_CONSENT, radiators_in_entry};
 pub use app::load::USUAL_NAMES as COMPOSE_FILE_NAMES;
 pub use app::project::HOME_FOLDER_VARIABLE;
 pub use comfort::{tank_notice, target_refusal};

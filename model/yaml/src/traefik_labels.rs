@@ -16,7 +16,14 @@ pub(super) fn runs_traefik(app: &AppSpec) -> bool {
 /// What to write in home.yaml, and what that leaves out. `None`: the app has no labels for HTTP.
 pub(super) fn advice(name: &str, app: &AppSpec) -> Option<String> {
     let mut translation = Translation::default();
-    for (part, spec) in &app.parts {
+    // The last part with a site wins. A job or a further instance may only have inherited the server's labels.
+    let is_heir = |part: &str, spec: &PartSpec| {
+        let first = part.rsplit_once('-').and_then(|(first, _)| app.parts.get(first));
+        app.is_job(part) || first.is_some_and(|first| first.options.labels == spec.options.labels)
+    };
+    let mut parts = Vec::from_iter(&app.parts);
+    parts.sort_by_key(|(part, spec)| !is_heir(part, spec));
+    for (part, spec) in parts {
         translation.add_part(name, part, spec);
     }
     let line = match &Vec::from_iter(translation.sites.into_values())[..] {

@@ -13,7 +13,8 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{AppSpec, Arrival, HomeSpec, Origin, exact_size_text};
 use thermidor_yaml::{
-    COMPOSE_FILE_NAMES, SOCKET_CONSENT, differences_from_compose, relies_on_its_machine, written_keys,
+    COMPOSE_FILE_NAMES, SOCKET_CONSENT, differences_from_compose, radiators_in_entry, relies_on_its_machine,
+    written_keys,
 };
 
 const HOME_FILE: &str = "home.yaml";
@@ -21,7 +22,7 @@ const HOME_FILE: &str = "home.yaml";
 /// What errors call the home.yaml that is made up for a project.
 const ASSUMED_FILE: &str = "(home.yaml)";
 
-const PLACE_LINE: &str = "# place: { only: RADIATOR }  # if it needs the programs of one machine";
+const PLACE_LINE: &str = "# place: { only: RADIATOR }  # if it needs or serves the programs of one machine";
 
 const AUTO_UPDATE_LINE: &str = "auto_update: true  # replaces Watchtower";
 
@@ -83,10 +84,9 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
     let (file, name) = (folder.join(ASSUMED_FILE), app_name(folder));
     let from_here: PathBuf = Path::new(".").join(folder).join(compose).components().collect();
     let compose = compose_line(&format!("./{compose}"));
-    let text_with = |lines: &[String]| {
-        let home = "home: any\nradiators: { any: { heats: room, power: 100 } }";
-        format!("{home}\napps:\n  {name}:\n    {compose}\n{}", indented(lines))
-    };
+    let home = assumed_home(lines);
+    let text_with =
+        |lines: &[String]| format!("{home}\napps:\n  {name}:\n    {compose}\n{}", indented(lines));
     // The socket's refusal would hide all else that the project needs.
     let mut needed = lines.to_vec();
     let ((mut spec, notices), refusal) = match apply::validate(&file, &text_with(lines)) {
@@ -123,7 +123,8 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
         differences.extend(differences_of(&spec, &name, app));
         needed.extend(host_line(app));
         needed.extend(once_line(app));
-        needed.extend(relies_on_its_machine(app).then(|| PLACE_LINE.to_owned()));
+        needed
+            .extend(relies_on_its_machine(app, &spec.services[name.as_str()]).then(|| PLACE_LINE.to_owned()));
     }
     print_differences(&name, &differences);
     needed.insert(0, compose_line(&from_here.to_string_lossy()));
@@ -142,6 +143,14 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
     Ok(())
 }
 
+/// The start of a home.yaml that has every radiator that the lines name.
+fn assumed_home(lines: &[String]) -> String {
+    let named = radiators_in_entry(&lines.join("\n"));
+    let names = named.iter().map(|name| name.as_str()).filter(|name| *name != "any").chain(["any"]);
+    let radiators: Vec<String> = names.map(|name| format!("{name}: {{ heats: room, power: 100 }}")).collect();
+    format!("home: any\nradiators: {{ {} }}", radiators.join(", "))
+}
+
 fn compose_line(path: &str) -> String {
     format!("compose: {}", quoted(&path.replace('$', "$$")))
 }
@@ -151,7 +160,7 @@ fn indented(lines: &[String]) -> String {
 }
 
 fn differences_of(home: &HomeSpec, name: &str, app: &AppSpec) -> Vec<String> {
-    let mut all = differences_from_compose(app);
+    let mut all = differences_from_compose(app, &home.services[name]);
     let volume = home.volumes.get(name).filter(|it| !it.driver.is_folder() && !app.contents.is_empty());
     all.extend(
         volume.map(|it| format!("its volume holds {}; `size:` changes that", exact_size_text(it.size_bytes))),

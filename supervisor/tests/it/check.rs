@@ -100,3 +100,23 @@ fn an_error_is_printed_once() {
     let times = String::from_utf8_lossy(&done.stderr).matches("runs without a profile").count();
     assert_eq!((done.status.code(), times), (Some(1), 1), "{done:?}");
 }
+
+#[test]
+fn proposed_lines_are_accepted_and_not_proposed_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let check = |compose: &str, line: &str| {
+        fs::write(dir.path().join("compose.yaml"), compose).unwrap();
+        let done = thermidor(dir.path(), &["check", "--with", line]).output().unwrap();
+        assert!(done.status.success(), "{done:?}");
+        String::from_utf8(done.stdout).unwrap()
+    };
+    let fixed = "services: { a: { image: a, networks: { n: { ipv4_address: 172.28.0.2 } } } }\n\
+                 networks: { n: { ipam: { config: [ { subnet: 172.28.0.0/24 } ] } } }";
+    assert!(check(fixed, "size: 1g").contains("# place: { only: RADIATOR }"));
+    assert!(!check(fixed, "place: { only: salon }").contains("RADIATOR"));
+    let tool = "services: { a: { image: a, use_api_socket: true } }";
+    assert!(!check(tool, "docker_socket: { root_on: salon }").contains("RADIATOR"));
+    let with_job =
+        "services:\n  a: &a { image: a, labels: [ traefik.enable=true ] }\n  b: { <<: *a, restart: 'no' }";
+    assert!(check(with_job, "size: 1g").contains("part: a,"));
+}

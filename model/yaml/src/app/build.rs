@@ -133,7 +133,7 @@ fn pulled((image, place): (String, Place), findings: &mut Findings) -> Option<St
     {
         findings
             .error(place, format!("`{image}` is not the name of an image"))
-            .help("if a variable in it is not set, set it in the project's .env");
+            .help("if a variable in it is not set, set it in the project's .env, or name another file with the app's `env_file:`");
         return None;
     }
     Some(image)

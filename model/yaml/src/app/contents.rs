@@ -234,12 +234,14 @@ fn settle_stack_folders(mounts: &mut [(PartName, MountDraft)], findings: &mut Fi
         .filter(|(_, mount)| matches!(mount.source, DraftSource::Settled(MountSource::EngineSocket)))
         .map(|(name, _)| name.clone())
         .collect();
-    let paths: Vec<String> = mounts.iter().filter_map(|(_, mount)| Some(path_of(mount)?.whole.clone())).collect();
+    let paths: Vec<String> =
+        mounts.iter().filter_map(|(_, mount)| Some(path_of(mount)?.whole.clone())).collect();
     for (_, mount) in mounts.iter_mut().filter(|(name, _)| managers.contains(name)) {
         let DraftSource::Path { path, propagation, is_config: false, .. } = &mount.source else { continue };
         let is_alone = paths.iter().filter(|other| overlap(other, &path.whole)).count() == 1;
         if is_alone && path.is_absolute && path.unset.is_empty() && path.whole == clean(&mount.target) {
-            let sentence = "kept on the radiator, where Docker looks for it, and so not replicated or backed up: %";
+            let sentence =
+                "kept on the radiator, where Docker looks for it, and so not replicated or backed up: %";
             findings.sum_up(mount.place, sentence, path.whole.as_str());
             let source = MountSource::Host { path: path.whole.clone(), propagation: propagation.clone() };
             mount.source = DraftSource::Settled(source);
@@ -253,7 +255,9 @@ pub(super) fn warn_of_writes_beyond_rollback(app: &AppSpec, entry: &AppEntry, fi
     for mount in app.parts.values().flat_map(|part| &part.mounts).filter(|mount| !mount.read_only) {
         let what = match &mount.source {
             MountSource::Host { path, .. } if kind_of(path) != PathKind::System => path.clone(),
-            MountSource::Remote { name, options } if options.get("type").is_none_or(|kind| kind != "tmpfs") => {
+            MountSource::Remote { name, options }
+                if options.get("type").is_none_or(|kind| kind != "tmpfs") =>
+            {
                 format!("the volume {name}")
             }
             MountSource::Shared { folder, .. } => format!("the shared folder {folder}"),

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use thermidor_model::host_needs::{memory_store, mounts_no_storage};
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{
-    AppSpec, Condition, EnvValue, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart,
+    AppSpec, Condition, EnvValue, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart, ServiceSpec,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,8 +25,10 @@ enum Deviation {
     HostNetwork,
     Loopback,
     HostProgram,
+    FixedAddress,
     FixedHost,
     EngineSocket,
+    ChangingEngine,
     Updater,
     ImageWatcher,
     NextcloudAio,
@@ -38,6 +40,10 @@ enum Deviation {
 }
 
 impl Deviation {
+    fn is_solved_by_pinning(self) -> bool {
+        matches!(self, Self::NoStorage | Self::HostProgram | Self::FixedAddress | Self::ChangingEngine)
+    }
+
     fn text(self) -> &'static str {
         match self {
             Self::OutsideFolder => {
@@ -81,16 +87,23 @@ impl Deviation {
                 "may connect to a program on its own machine. If that is not part of the home, keep the app there with \
                  `place: { only: RADIATOR }`"
             }
+            Self::FixedAddress => {
+                "the app publishes no port, and this fixed address can be reached only from the radiator that runs it. \
+                 Keep it there with `place: { only: RADIATOR }`, or serve it with `web: { name: NAME, part: PART, port: PORT }`"
+            }
             Self::FixedHost => {
                 "`extra_hosts` has a private address. If that is your old server's, and what it served moves into the \
                  home, make it the home's `address:` or replace it with that"
             }
             Self::EngineSocket => {
                 "sees only the containers of its present radiator, and those that it creates are not moved, replicated or \
-                 backed up. `docker_socket: { root_on: RADIATOR }` keeps it with one engine, and gives the parts of all \
-                 apps Compose's names in place of thermidor.HOME.APP.PART. Parts have Compose's project and service \
+                 backed up. Parts have Compose's project and service \
                  labels and their `container_name`, but no port bindings, and look stopped while they run on another \
                  radiator. Start, stop and update them only with `thermidor`"
+            }
+            Self::ChangingEngine => {
+                "`docker_socket: { root_on: RADIATOR }` keeps it with one engine, and gives the parts of all apps \
+                 Compose's names in place of thermidor.HOME.APP.PART"
             }
             Self::Updater => {
                 "Watchtower skips the home's containers. `auto_update: true` at an app does its job every night, and \
@@ -124,7 +137,7 @@ impl Deviation {
 }
 
 /// One line for each kind of difference, which begins with the paths or parts that it concerns.
-pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
+pub fn differences_from_compose(app: &AppSpec, service: &ServiceSpec) -> Vec<String> {
     let mut all: BTreeMap<Deviation, BTreeSet<String>> = BTreeMap::new();
     let networks =
         app.shared_networks().map(|name| (Deviation::SharedNetwork, format!("the network {name}")));
@@ -137,6 +150,7 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
         .chain(networks)
         .chain(inactive)
         .chain(of_storage(app))
+        .chain(reached_only_by_address(app, service).into_iter().map(|part| (Deviation::FixedAddress, part)))
         .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
         .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
@@ -145,13 +159,34 @@ pub fn differences_from_compose(app: &AppSpec) -> Vec<String> {
         }
     }
     all.into_iter()
+        .filter(|(kind, _)| !(is_pinned(service) && kind.is_solved_by_pinning()))
         .map(|(kind, subjects)| format!("{}: {}", Vec::from_iter(subjects).join(", "), kind.text()))
         .collect()
 }
 
-/// Whether it seems to use a program of its machine, which would not move with it.
-pub fn relies_on_its_machine(app: &AppSpec) -> bool {
-    app.parts.values().any(calls_its_machine)
+/// Whether it can move, but seems to use or serve a program of its machine, which would stay behind.
+pub fn relies_on_its_machine(app: &AppSpec, service: &ServiceSpec) -> bool {
+    !is_pinned(service)
+        && (app.parts.values().any(calls_its_machine) || !reached_only_by_address(app, service).is_empty())
+}
+
+fn is_pinned(service: &ServiceSpec) -> bool {
+    service.place.only.len() == 1
+}
+
+/// The parts with a fixed address, if nothing else leads to the app.
+fn reached_only_by_address(app: &AppSpec, service: &ServiceSpec) -> Vec<PartName> {
+    let has_ports = app.ports().next().is_some() || !app.loopback_ports.is_empty();
+    if has_ports || !service.web.is_empty() || app.shared_networks().next().is_some() {
+        return Vec::new();
+    }
+    let is_fixed = |part: &PartSpec| match &part.network {
+        PartNetwork::Joined(all) => {
+            all.values().any(|it| it.ipv4_address.is_some() || it.ipv6_address.is_some())
+        }
+        _ => false,
+    };
+    app.parts.iter().filter(|(_, part)| is_fixed(part)).map(|(name, _)| name.clone()).collect()
 }
 
 fn calls_its_machine(part: &PartSpec) -> bool {
@@ -205,6 +240,7 @@ fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
             Deviation::NextcloudAio,
             part.options.container_name.as_deref() == Some("nextcloud-aio-mastercontainer"),
         ),
+        (Deviation::ChangingEngine, part.mounts.iter().any(|it| it.source == MountSource::EngineSocket)),
         (Deviation::Logging, part.options.logging.is_some()),
         (Deviation::HostNetwork, part.network == PartNetwork::Host),
         (Deviation::HostProgram, calls_its_machine(part)),

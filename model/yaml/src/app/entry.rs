@@ -1,11 +1,14 @@
 //! What an entry of `apps:` in home.yaml says about its Compose project.
 
+use super::tree::get;
 use super::values::{child, is_udp, placed_words, port_range};
 use super::variables::{Variables, secret_marker};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, boolean, items, name, non_empty_text, text};
 use crate::secret_reference::secret_name;
-use crate::yaml_tree::{Key, Node, Value};
+use crate::service::read_place;
+use crate::yaml_tree::{self, Key, Node, Value};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use thermidor_model::RadiatorName;
@@ -101,6 +104,15 @@ impl AppEntry {
                 .help("keep one of them; for a volume on a single radiator write `replicas: 1`");
         }
     }
+}
+
+/// The radiators that the lines of an entry name. Their errors are reported when the entry is read.
+pub fn radiators_in_entry(lines: &str) -> BTreeSet<RadiatorName> {
+    let later = &mut Findings::default();
+    let Some(entry) = yaml_tree::parse(lines, later) else { return BTreeSet::new() };
+    let mut named = get(&entry, "place").map(|node| read_place(node, "", later).1).unwrap_or_default();
+    named.extend(get(&entry, "docker_socket").and_then(|node| socket_radiator(node, "", later)));
+    named.into_iter().map(|(radiator, _)| radiator).collect()
 }
 
 /// An entry of the app's `host:`.

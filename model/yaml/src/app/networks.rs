@@ -32,7 +32,13 @@ pub(super) fn name_of(key: &str, project: &ComposeProject<'_>) -> NetworkName {
     let (is_external, name) = fields.as_mut().map(|fields| external(fields, again)).unwrap_or_default();
     let usual = if is_external { key.to_owned() } else { format!("{}_{key}", project.name) };
     let place = fields.map_or(project.root.place, |fields| fields.place);
-    NetworkName { key: key.to_owned(), is_named: name.is_some(), in_docker: name.unwrap_or(usual), is_external, place }
+    NetworkName {
+        key: key.to_owned(),
+        is_named: name.is_some(),
+        in_docker: name.unwrap_or(usual),
+        is_external,
+        place,
+    }
 }
 
 /// Adds the networks that the part joins to `networks`.

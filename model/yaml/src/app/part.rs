@@ -7,8 +7,8 @@ use super::mounts::{self, MountDraft};
 use super::part_names::PartNames;
 use super::project::ComposeProject;
 use super::values::{
-    child, children, close, duration, flag, integer, no_effect, parsed, pass_over,
-    placed_word, placed_words, refuse, word, yes_or_no,
+    child, children, close, duration, flag, integer, no_effect, parsed, pass_over, placed_word, placed_words,
+    refuse, word, yes_or_no,
 };
 use super::{build, instances, networks, options, port_lines, resources};
 use crate::diagnostics::{Findings, Place};

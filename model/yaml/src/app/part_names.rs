@@ -126,7 +126,16 @@ impl PartNames {
         path: &str,
         findings: &mut Findings,
     ) -> Option<PartName> {
-        self.part(self.containers.get(name).map_or(name, String::as_str), place, path, findings)
+        let name = self.containers.get(name).map_or(name, String::as_str);
+        if self.active.contains(name) || self.of_other_profiles.contains_key(name) {
+            return self.part(name, place, path, findings);
+        }
+        // Under `compose: [ a, b ]` the `./config` of both projects would be one folder.
+        findings.error(place, format!("`{path}`: no container `{name}` runs in this app")).help(
+            "if it is in another project, make them one app: point `compose:` at a new file with the line \
+             `include: [ OTHER/compose.yaml, THIS/compose.yaml ]`. Each keeps its own folder and .env",
+        );
+        None
     }
 
     /// The part that `service:NAME` or `container:NAME` means; `None` also for any other mode.

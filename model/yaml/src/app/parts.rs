@@ -86,7 +86,8 @@ pub(super) fn read(
         ..AppSpec::default()
     };
     add_link_names(&mut spec, links);
-    let scaled: Vec<_> = drafts.iter().filter_map(|(name, draft)| Some((name.clone(), draft.instances?))).collect();
+    let scaled: Vec<_> =
+        drafts.iter().filter_map(|(name, draft)| Some((name.clone(), draft.instances?))).collect();
     let inactive = names.admit_inactive();
     let active = on_demand::ActiveApp { spec: &spec, project: &project, entry, names: &names, folders };
     let (on_demand, own_contents) = active.read_inactive(inactive, drafts, findings);

@@ -17,7 +17,7 @@ pub(super) type Variables = BTreeMap<String, String>;
 /// Most colons that are tried as the end of a mount's source.
 const COLONS_MAX: usize = 32;
 
-const UNSET: &str = "not set, so empty: %; set them in the project's .env or in the app's `environment:`";
+const UNSET: &str = "not set, so empty: %; set them in the project's .env or in the app's `environment:`, or name another file with its `env_file:`";
 
 const NO_ENV_FILE: &str = "there is no .env, but %: copy it to .env and fill it in";
 
@@ -93,7 +93,8 @@ pub(super) fn interpolate(
                 Err(InterpolationError::Required { name, message }) => {
                     let why = if message.is_empty() { String::new() } else { format!(": {message}") };
                     findings.error(place, format!("${{{name}}} must be set{why}")).help(with_example(
-                        "set it in the project's .env, or in the app's `environment:` in home.yaml",
+                        "set it in the project's .env, or in the app's `environment:` in home.yaml; the app's \
+                         `env_file: PATH` does what Compose's `--env-file` does",
                         example,
                     ));
                 }

@@ -4,7 +4,7 @@ use super::apps::{app, app_with, read, service};
 use std::collections::BTreeMap;
 use thermidor_model::app_start::{PartReport, PartState};
 use thermidor_model::host_needs::tie;
-use thermidor_model::spec::{Arrival, HomeSpec, MountSource, SealedValues};
+use thermidor_model::spec::{Arrival, HomeSpec, MountSource, SealedValues, ServiceSpec};
 use thermidor_yaml::differences_from_compose;
 
 fn home(compose: &str) -> HomeSpec {
@@ -136,7 +136,7 @@ fn ties_to_the_old_server_are_named() {
     let (wiki, said) = app(&compose);
     assert!(said.contains("overlap the LAN"), "{said}");
     assert!(!app(&compose.replace("/16", "/24")).1.contains("overlap"));
-    let all = differences_from_compose(&wiki).join("\n");
+    let all = differences_from_compose(&wiki, &ServiceSpec::bare()).join("\n");
     assert!(all.contains("`extra_hosts`") && all.contains("there with `place: "), "{all}");
 }
 
@@ -236,14 +236,18 @@ fn heat_does_not_move_an_app_whose_only_storage_is_memory() {
     assert_eq!(tie(&with_store("volumes: [ './data:/data' ]")), None);
     let (bare, _) = app(&service(""));
     assert_eq!(tie(&bare), None);
-    assert!(differences_from_compose(&bare).join("\n").contains("prevent moves with `place: "));
+    assert!(
+        differences_from_compose(&bare, &ServiceSpec::bare())
+            .join("\n")
+            .contains("prevent moves with `place: ")
+    );
 }
 
 #[test]
 fn once_takes_only_jobs() {
     let compose = service("restart: always") + "  seed: { image: x, restart: 'no' }";
     let files = [("wiki/compose.yaml", compose.as_str())];
-    assert!(differences_from_compose(&app(&compose).0).join("\n").contains("`once:`"));
+    assert!(differences_from_compose(&app(&compose).0, &ServiceSpec::bare()).join("\n").contains("`once:`"));
     assert!(app_with("once: seed", &files).0.once.contains("seed"));
     for name in ["a", "unknown"] {
         let refused = read(&format!("apps: {{ wiki: {{ compose: ./wiki, once: {name} }} }}"), &files);

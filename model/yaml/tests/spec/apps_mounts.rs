@@ -205,7 +205,9 @@ fn the_socket_of_one_radiator_ties_the_app_to_it_and_brings_composes_names() {
 #[test]
 fn root_on_leaves_a_stack_folder_on_the_radiator() {
     let is_replicated = |socket: &str, other: &str| {
-        let compose = service(&format!("use_api_socket: true, volumes: [ '/opt/stacks:/opt/stacks', '{other}:/data' ]"));
+        let compose = service(&format!(
+            "use_api_socket: true, volumes: [ '/opt/stacks:/opt/stacks', '{other}:/data' ]"
+        ));
         let (app, _) = app_with(&format!("docker_socket: {socket}"), &[("wiki/compose.yaml", &compose)]);
         app.parts["a"].mounts.iter().all(|mount| !matches!(mount.source, MountSource::Host { .. }))
     };

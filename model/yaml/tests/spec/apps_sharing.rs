@@ -119,7 +119,9 @@ fn networks_of_one_name_are_joined_by_the_line_that_is_proposed() {
     let compose = service("") + "networks: { default: { name: back } }";
     let (apart, said) = pair(&compose, &compose, "").unwrap();
     assert!(apart.groups().is_empty() && said.contains("`share_networks: [ back ]`"), "{said}");
-    let with = |name: &str| pair(&compose, &compose, &format!("three: {{ compose: ./one, share_networks: [ {name} ] }}"));
+    let with = |name: &str| {
+        pair(&compose, &compose, &format!("three: {{ compose: ./one, share_networks: [ {name} ] }}"))
+    };
     assert_eq!(with("back").unwrap().0.groups().len(), 1);
     assert!(with("front").unwrap_err().contains("network named `front`"));
 }
