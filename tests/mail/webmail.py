@@ -1,5 +1,7 @@
 """Checks what a browser can't see of webmail. It runs in the mail container, after tests/page/webmail.js has logged in."""
 
+import base64
+import http.client
 import os
 import sqlite3
 import subprocess
@@ -33,6 +35,27 @@ def check_migration() -> None:
     assert migrates() and contents() == present
 
 
+def check_space_for_visitors() -> None:
+    def status(method: str, headers: dict[str, str]) -> int:
+        connection = http.client.HTTPConnection("127.0.0.1", 5280, timeout=60)
+        connection.request(method, "/webmail/", headers=headers)
+        return connection.getresponse().status
+
+    assert status("POST", {"Content-Length": "100000", "Cookie": "webmail_uploads=" + "0" * 32}) == 413
+    database = sqlite3.connect("/srv/mail/webmail/roundcube.db", timeout=60)
+
+    def sessions(has_user: bool) -> set[str]:
+        rows = database.execute("SELECT sess_id, vars FROM session")
+        return {name for name, values in rows if (b"username|" in base64.b64decode(values)) == has_user}
+
+    logged_in = sessions(True)
+    with database:
+        insert = "INSERT INTO session (sess_id, changed, ip, vars) VALUES (?, datetime(), '', '')"
+        database.executemany(insert, [(number,) for number in range(10_000)])
+    assert status("GET", {}) == 200
+    assert logged_in and sessions(True) == logged_in and len(sessions(False)) <= 5001
+
+
 def main() -> None:
     assert all(map(os.path.exists, PRIVATE))
     os.setgroups([])
@@ -42,6 +65,7 @@ def main() -> None:
     sockets = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
     sieve = [local for _, local, _, state, *_ in sockets if state == "0A" and int(local[-4:], 16) in (4190, 14190)]
     assert sieve == ["0100007F:105E"], f"ManageSieve is not on loopback alone: {sieve}"
+    check_space_for_visitors()
     check_migration()
     assert build_opener(ProxyHandler({})).open("http://127.0.0.1:5280/health", timeout=60).status == 204
 

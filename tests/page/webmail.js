@@ -77,7 +77,7 @@ async function attach(page, file) {
 }
 
 async function read(page, subject, folder = "INBOX") {
-  await until(subject, () => visit(page, `_task=mail&_mbox=${folder}`).then(() => row(page, subject).count()));
+  await until(subject, () => visit(page, `_task=mail&_mbox=${encodeURIComponent(folder)}`).then(() => row(page, subject).count()));
   await row(page, subject).click();
   return page.frameLocator("#messagecontframe");
 }
@@ -100,11 +100,13 @@ run({
   },
 
   async "send from an alias, filter, reply while on vacation, read and search"() {
+    const bills = "Imp&APQ-ts";
+    await inContainer("doveadm", "mailbox", "create", "-u", "paul", "-s", "Impôts");
     const paul = await logIn("paul");
     const rule = await create(paul, "_task=settings&_action=plugin.managesieve");
     await rule.locator("#_name").fill("Bills");
     await rule.locator("[name='_rule_target[0][]']").fill("bill");
-    await rule.locator("#action_mailbox0").selectOption("Archive");
+    await rule.locator("#action_mailbox0").selectOption(bills);
     await press(rule, "Save");
     await shows(paul, "Filter saved successfully");
     await visit(paul, "_task=settings&_action=plugin.managesieve-vacation");
@@ -124,7 +126,7 @@ run({
       await send(marie);
     }
     await until("a reply to each address", () => visit(marie, "_task=mail").then(async () => (await row(marie, "Gone fishing").count()) === 2));
-    await shows(await read(paul, "A bill", "Archive"), "All about A bill");
+    await shows(await read(paul, "A bill", bills), "All about A bill");
     await shows(await read(paul, "Picnic"), "All about Picnic");
     await (await read(paul, "Stromrechnung")).locator("a[href='mailto:contact@maison.lan']").first().waitFor();
     await paul.fill("#mailsearchform", "body:Rechnung");

@@ -74,6 +74,7 @@ pub fn mail_image() -> ImageSource {
             asset!("features/webmail/thermidor_addresses.php"),
             asset!("features/webmail/thermidor_attachments.php"),
             asset!("features/webmail/thermidor_login.php"),
+            asset!("features/webmail/thermidor_space.php"),
             asset!("features/keywords/put-back"),
             asset!("features/folders.sh"),
             asset!("features/folders/adapt"),

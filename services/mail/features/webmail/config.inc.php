@@ -11,7 +11,10 @@ $loopback = [
 $config = [
     'product_name' => $settings['domain'],
     'mail_domain' => $settings['domain'],
-    'plugins' => ['thermidor_login', 'thermidor_addresses', 'thermidor_attachments', 'archive', 'markasjunk', 'managesieve'],
+    'plugins' => [
+        'thermidor_login', 'thermidor_addresses', 'thermidor_attachments', 'thermidor_space',
+        'archive', 'markasjunk', 'managesieve',
+    ],
     'db_dsnw' => 'sqlite:////srv/mail/webmail/roundcube.db',
     'temp_dir' => '/srv/mail/webmail/attachments',
     'log_driver' => 'stdout',
@@ -27,6 +30,8 @@ $config = [
     'smtp_timeout' => 180,
     'managesieve_host' => 'tls://127.0.0.1:4190',
     'managesieve_conn_options' => $loopback,
+    // By default it writes IMAP's UTF-7, which Sieve takes for another folder's name.
+    'managesieve_mbox_encoding' => 'UTF-8',
     'managesieve_vacation' => 1,
     'managesieve_forward' => 1,
 
