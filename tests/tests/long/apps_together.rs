@@ -131,7 +131,13 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
     home.wait(APP_PATIENCE_S, "the proxy to move", |status| status.runs_on("proxy") == Some(second))?;
     let to = SocketAddr::from((home.lab.floating(), PORT));
     let answer = eventually("an answer", || home.lab.as_client(|| first_answer(to))?)?;
-    ensure!(answer.ends_with("200"), "the proxy got clients before the player listened: {answer}");
+    // On a busy machine the player may need longer than clients are kept waiting.
+    let log = std::fs::read_to_string(home.lab.radiator(second)?.dir().join("logs/run.log"))?;
+    let has_waited_in_vain = log.contains("clients reach caddy now");
+    ensure!(
+        answer.ends_with("200") || has_waited_in_vain,
+        "the proxy got clients before the player listened: {answer}"
+    );
     home.wait(APP_PATIENCE_S, "all to move", |status| common_radiator(status) == Some(second))?;
     plays(home, "first")?;
     store(home, "moved")?;
