@@ -39,6 +39,7 @@ ODD = [
     b"--ab\n\negret\n--ab--\n--a\nContent-Type: message/rfc822\n\nContent-Transfer-Encoding: base64\n\naGVyb24=\n--a--\n",
     b"Content-Type: multipart/mixed; boundary=--=_a(b)\n\n----=_a(b)\n\nheron\n----=_a(b)--\n",
     b"Content-Transfer-Encoding: quoted-printable\n\nher= \non =zz\n",
+    b"Content-Transfer-Encoding: quoted-printable\n\nid==x =\r heron\n",
     b"Content-Type: text/plain; charset=unheard-of\n\n\xff heron \xc3\xa9\n",
     b"Content-Type: text/plain; charset=windows-1252\n\n\x81 heron \xe9\n",
     b"Subject: =?utf-8?q?her?=\n =?latin1?b?b24g6Q==?=\n\n" + b"a long text\n" * 100_000 + b"egret heron\n",
@@ -46,6 +47,7 @@ ODD = [
 QUERIES = [
     *(f"{key} {text}" for key in ("BODY", "TEXT", "SUBJECT") for text in ("heron", '"é"', '"a folded heron"')),
     'BODY " heron"',
+    "BODY id==x",
     'BODY "egret heron"',
     "NOT BODY heron",
     "BODY heron NOT TEXT egret",
@@ -168,6 +170,24 @@ def faults(imap: imaplib.IMAP4) -> None:
     assert not segment.parent.exists()
 
 
+def too_large_to_read(imap: imaplib.IMAP4) -> None:
+    tags = b"Content-Type: text/html\r\n\r\nheron" + b"<a>xy" * 3_000_000
+    search.fill(imap, "Large", [b"\r\negret\r\n"] * 30)
+    file = MAILDIR / ".Large/cur/large:2,"
+    subprocess.run(["tee", file], input=tags, stdout=subprocess.DEVNULL, user="vmail", group="vmail", check=True)
+    until("Dovecot has seen it", lambda: imap.select("Large")[1] == [b"31"])
+    make_index()
+    [segment] = segments("Large")
+    assert b"TEXT/HTML" not in segment.read_bytes()
+    assert found(imap, "BODY heron") == [b"31"]
+    assert imap.store("31", "+FLAGS", r"\Deleted")[0] == imap.expunge()[0] == "OK"
+    make_index()
+    # The index answers again.
+    for message in MAILDIR.glob(".Large/*/*"):
+        message.chmod(0)
+    assert len(found(imap, "BODY egret")) == 30
+
+
 def gives_way_to_mail(imap: imaplib.IMAP4) -> None:
     settings = Path("/run/thermidor/current/settings")
     settings.write_text(f"message_max_bytes={shutil.disk_usage(MAILDIR).total}\n{settings.read_text()}")
@@ -185,6 +205,7 @@ def main() -> None:
     imap = log_in()
     search.check(imap, make_index)
     odd_messages_and_queries(imap)
+    too_large_to_read(imap)
     faults(imap)
     gives_way_to_mail(log_in())
 

@@ -3,6 +3,7 @@
 import fcntl
 import json
 import os
+import resource
 import shutil
 from collections.abc import Iterator
 from contextlib import suppress
@@ -20,6 +21,8 @@ WORK = "/run/search/work"
 UNINDEXED_MIN = 20
 # The segments that a round makes while no heat is wanted and no search has missed them.
 UNHEATED_SEGMENTS = 5
+# For each process. Reading a message can take fifty times its size.
+MEMORY_MAX = 512 << 20
 
 
 class Range(NamedTuple):
@@ -27,6 +30,10 @@ class Range(NamedTuple):
     lines: bytes
     is_outdated: bool
     is_small: bool
+
+
+def limit_memory() -> None:
+    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_MAX, MEMORY_MAX))
 
 
 def spare_margins() -> float:
@@ -63,10 +70,15 @@ def examine(path: str | None, lines: bytes, files: dict[bytes, bytes]) -> Range:
 def make_segments(folder: Folder, lines: bytes, files: dict[bytes, bytes]) -> Iterator[str]:
     segment = NewSegment()
     for line in LINE.finditer(lines):
-        texts = None
-        # One that was renamed since the listing counts as absent, so searches look for it until the next round.
-        with suppress(FileNotFoundError):
+        try:
             texts = read_texts(files[line[2]]) if line[2] in files else None
+        except FileNotFoundError:
+            # One that was renamed since the listing counts as absent, so searches look for it until the next round.
+            texts = None
+        except MemoryError:
+            print(f"thermidor: {os.fsdecode(files[line[2]])!r} is too large for the search index", flush=True)
+            segment.skipped.append(int(line[1]))
+            texts = {}
         segment.add(line[0], int(line[1]), texts)
         if segment.fullness() >= 1 or line.end() == len(lines):
             os.makedirs(folder.index, exist_ok=True)
@@ -132,11 +144,12 @@ class Round:
                     # One whose index has changed is examined once more.
                     if before.get(folder.index) == now or (self.update(folder) and stamp(folder) == now):
                         finished[folder.index] = now
-                except (OSError, ValueError, Unanswerable) as error:
-                    print(f"thermidor: {folder.path!r} was not indexed: {error}", flush=True)
+                except (OSError, ValueError, MemoryError, Unanswerable) as error:
+                    print(f"thermidor: {folder.path!r} was not indexed: {type(error).__name__}: {error}", flush=True)
         with open(f"{WORK}/finished", "w") as file:
             json.dump(finished, file)
 
 
 if __name__ == "__main__":
+    limit_memory()
     Round(is_urgent=True).run()

@@ -45,6 +45,8 @@ def look_up(path: str | None, lines: bytes, query: Query) -> tuple[list[int], di
         with suppress(FileNotFoundError), open(path, "rb") as file:
             try:
                 segment = Segment(file)
+                if segment.section("skipped"):
+                    raise Unanswerable("a message is too large for the index")
                 found, made_from, absent = query.uids_in(segment), segment.section("lines"), set(segment.integers("absent"))
             except Damaged:
                 print(f"thermidor: {path} is unusable and will be rebuilt", flush=True)

@@ -28,6 +28,8 @@ ENCODING = re.compile(rb"\ncontent-transfer-encoding[ \t]*:[ \t]*(?:\([^)\n]*\)[
 PARAMETER = re.compile(rb';\s*+(?:\([^();]*\)\s*)?(\w++)(?:\*(\d{1,3}))?(\*?)\s*=\s*(?:"([^"]*)"|([^\s;(]*))')
 ENCODED_WORD = re.compile(rb"=\?([^?\n]*)\?([bq])\?([^?\n]*)\?=(?:[ \t]+(?==\?))?", re.I)
 SOFT_BREAK = re.compile(rb"=[ \t]+(?=\r?\n)")
+# Python's decoder would take `==` for one sign, and drop the rest of a line after `=` and a lone CR.
+STRAY_EQUALS = re.compile(rb"=(?==|\r(?!\n))")
 BASE64_RUN = re.compile(rb"[A-Za-z0-9+/]{2,}")
 # These three get upper case. An address in angle brackets is no tag.
 MARKUP = re.compile(rb"<STYLE\b[^<]*+(?=</STYLE)|</?[A-Z][A-Z0-9]*+(?:\s[^<>]*+|/)?>")
@@ -110,7 +112,7 @@ def body_text(header: bytes, content_type: bytes, body: bytes) -> bytes:
     if encoding == b"base64":
         body = from_base64(body)
     elif encoding == b"quoted-printable":
-        body = binascii.a2b_qp(SOFT_BREAK.sub(b"=", body))
+        body = binascii.a2b_qp(STRAY_EQUALS.sub(b"=3D", SOFT_BREAK.sub(b"=", body)))
     text = folded(in_utf8(body, parameter(content_type, b"charset")))
     if content_type.lower().startswith(b"text/html"):
         return b"\n".join([MARKUP.sub(b"\n", text), *dict.fromkeys(LINK.findall(text) + ALT.findall(text))])

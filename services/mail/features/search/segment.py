@@ -4,6 +4,7 @@ A line with a checksum and a table of contents is followed by these sections:
 
 lines                the lines of `dovecot-uidlist` that it was made from
 uids, absent         the UIDs of its messages, which are numbered in this order, and of the lines without a file
+skipped              the UIDs of messages that were too large to read; with any, the segment answers nothing
 FIELD.words          each run of characters between white space, once, on a line of its own
 FIELD.numbers        for each word, the messages that have it; FIELD.numbers.at says where each list begins
 FIELD.texts          each message's text, compressed; FIELD.texts.at says where each begins
@@ -21,7 +22,7 @@ from typing import BinaryIO
 from message_text import FIELDS, Texts
 
 # Seeds the first checksum. Raise it when the layout or a message's text changes, and every segment is made again.
-FORMAT = 1
+FORMAT = 2
 # These bound the memory for making a segment, and the work after a message is deleted.
 MESSAGES_MAX, WORDS_MAX, BYTES_MAX, TEXT_BYTES_MAX = 1000, 150_000, 16 << 20, 1 << 20
 
@@ -33,6 +34,7 @@ class Damaged(Exception):
 class NewSegment:
     def __init__(self) -> None:
         self.lines, self.uids, self.absent, self.size = bytearray(), array("I"), array("I"), 0
+        self.skipped = array("I")
         self.words = {field: defaultdict[bytes, bytearray](bytearray) for field in FIELDS}
         self.texts: dict[str, list[bytes]] = {field: [] for field in FIELDS}
         self.long = {field: bytearray() for field in FIELDS}
@@ -60,6 +62,7 @@ class NewSegment:
 
     def write(self, file: BinaryIO) -> None:
         sections = {"lines": bytes(self.lines), "uids": self.uids.tobytes(), "absent": self.absent.tobytes()}
+        sections["skipped"] = self.skipped.tobytes()
         for field in FIELDS:
             sections[f"{field}.long"] = bytes(self.long[field])
             sections[f"{field}.words"] = b"\n".join([b"", *self.words[field], b""])

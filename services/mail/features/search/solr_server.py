@@ -13,7 +13,7 @@ import time
 from contextlib import suppress
 from urllib.parse import parse_qsl
 
-from indexer import WORK, Round, spare_margins
+from indexer import WORK, Round, limit_memory, spare_margins
 from lookup import Query, Term, search
 from mail_folder import BOXES, INDEX, Unanswerable, entries, folders
 from message_text import ADDRESS_FIELDS, FIELDS, folded, libc
@@ -106,6 +106,8 @@ class Connection(socketserver.StreamRequestHandler):
                     uids = self.select(dict(parse_qsl(request[1].decode())))
                 except Unanswerable as why:
                     self.answer(f"409 Searching without the index: {why}")
+                except MemoryError:
+                    self.answer("409 Searching without the index: out of memory")
                 except OSError as error:
                     self.answer(f"409 Searching without the index: {error.strerror}")
                 else:
@@ -123,6 +125,7 @@ class Server(socketserver.ForkingTCPServer):
     def begin_child(self) -> None:
         self.socket.close()
         libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+        limit_memory()
         # If memory runs out, the kernel ends this process and not one that handles mail.
         with open("/proc/self/oom_score_adj", "w") as file:
             file.write("1000")
