@@ -48,6 +48,8 @@ QUERIES = [
     *(f"{key} {text}" for key in ("BODY", "TEXT", "SUBJECT") for text in ("heron", '"é"', '"a folded heron"')),
     'BODY " heron"',
     "BODY id==x",
+    "BODY heron BODY e",
+    "BODY egret NOT BODY a",
     'BODY "egret heron"',
     "NOT BODY heron",
     "BODY heron NOT TEXT egret",

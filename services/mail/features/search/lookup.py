@@ -64,16 +64,14 @@ def look_up(path: str | None, lines: bytes, query: Query) -> tuple[list[int], di
 def search(folder: Folder, query: Query, next_uid_min: int, ask_for_index: Callable[[], None]) -> list[int]:
     found: list[int] = []
     unknown: dict[int, bytes] = {}
-    total = 0
     for path, lines in folder.ranges(next_uid_min):
         matches, others = look_up(path, lines, query)
         found += matches
         unknown |= others
-        total += lines.count(b"\n")
     files = folder.files(set(unknown.values()))
     if len(files) >= UNINDEXED_MIN:
         ask_for_index()
-    if len(files) > max(READ_MAX, total // 10):
+    if len(files) > READ_MAX and len(files) > sum(lines.count(b"\n") for _, lines in folder.ranges()) // 10:
         raise Unanswerable("the folder is not indexed yet")
     found += [uid for uid, name in unknown.items() if name in files and query.matches(read_texts(files[name]))]
     return sorted(found)

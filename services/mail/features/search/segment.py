@@ -25,6 +25,8 @@ from message_text import FIELDS, Texts
 FORMAT = 2
 # These bound the memory for making a segment, and the work after a message is deleted.
 MESSAGES_MAX, WORDS_MAX, BYTES_MAX, TEXT_BYTES_MAX = 1000, 150_000, 16 << 20, 1 << 20
+# Reading a text costs about as much as looking up this many words.
+WORDS_PER_TEXT = 30
 
 
 class Damaged(Exception):
@@ -97,13 +99,17 @@ class Segment:
         return array("I", self.section(name))
 
     def with_piece(self, field: str, words: bytes, piece: bytes, among: set[int]) -> set[int]:
-        """The messages with a word that contains this. A line break at an end of it stands for that end of the word."""
+        """The messages with a word that contains this. A line break at an end of it stands for that end of the word;
+        with one, there may be too many."""
         at = words.find(piece)
         if at < 0:
             return set()
         numbers, starts = memoryview(self.section(f"{field}.numbers")), self.integers(f"{field}.numbers.at")
-        without, word, counted = set(among), -1, 0
+        without, word, counted, steps = set(among), -1, 0, 0
         while at >= 0 and without:
+            if (steps := steps + 1) > WORDS_PER_TEXT * len(without):
+                without -= self.by_reading(field, piece.strip(), without)
+                break
             word += words.count(b"\n", counted, at + 1)
             without.difference_update(numbers[starts[word] : starts[word + 1]].cast("H"))
             counted = words.index(b"\n", at + 1)
@@ -112,12 +118,12 @@ class Segment:
 
     def containing(self, field: str, text: bytes, among: set[int]) -> set[int]:
         """Takes and returns numbers of messages."""
-        found, words = among, self.section(f"{field}.words")
+        long = among.intersection(array("H", self.section(f"{field}.long")))
+        found, words = among - long if long else among, self.section(f"{field}.words")
         pieces = text.split()
         for number, piece in enumerate(pieces):
             anchored = b"\n" * (number > 0) + piece + b"\n" * (number < len(pieces) - 1)
             found = found and self.with_piece(field, words, anchored, found)
-        long = among.intersection(array("H", self.section(f"{field}.long")))
         if pieces == [text]:
             return found | self.by_reading(field, text, long)
         return self.by_reading(field, text, found | long)
