@@ -4,6 +4,7 @@ A line with a checksum and a table of contents is followed by these sections:
 
 lines                the lines of `dovecot-uidlist` that it was made from
 uids, absent         the UIDs of its messages, which are numbered in this order, and of the lines without a file
+skipped              the UIDs of messages that were too large to read; with any, the segment answers nothing
 FIELD.words          each run of characters between white space, once, on a line of its own
 FIELD.numbers        for each word, the messages that have it; FIELD.numbers.at says where each list begins
 FIELD.texts          each message's text, compressed; FIELD.texts.at says where each begins
@@ -21,9 +22,11 @@ from typing import BinaryIO
 from message_text import FIELDS, Texts
 
 # Seeds the first checksum. Raise it when the layout or a message's text changes, and every segment is made again.
-FORMAT = 1
+FORMAT = 2
 # These bound the memory for making a segment, and the work after a message is deleted.
 MESSAGES_MAX, WORDS_MAX, BYTES_MAX, TEXT_BYTES_MAX = 1000, 150_000, 16 << 20, 1 << 20
+# Reading a text costs about as much as looking up this many words.
+WORDS_PER_TEXT = 30
 
 
 class Damaged(Exception):
@@ -33,6 +36,7 @@ class Damaged(Exception):
 class NewSegment:
     def __init__(self) -> None:
         self.lines, self.uids, self.absent, self.size = bytearray(), array("I"), array("I"), 0
+        self.skipped = array("I")
         self.words = {field: defaultdict[bytes, bytearray](bytearray) for field in FIELDS}
         self.texts: dict[str, list[bytes]] = {field: [] for field in FIELDS}
         self.long = {field: bytearray() for field in FIELDS}
@@ -60,6 +64,7 @@ class NewSegment:
 
     def write(self, file: BinaryIO) -> None:
         sections = {"lines": bytes(self.lines), "uids": self.uids.tobytes(), "absent": self.absent.tobytes()}
+        sections["skipped"] = self.skipped.tobytes()
         for field in FIELDS:
             sections[f"{field}.long"] = bytes(self.long[field])
             sections[f"{field}.words"] = b"\n".join([b"", *self.words[field], b""])
@@ -94,13 +99,17 @@ class Segment:
         return array("I", self.section(name))
 
     def with_piece(self, field: str, words: bytes, piece: bytes, among: set[int]) -> set[int]:
-        """The messages with a word that contains this. A line break at an end of it stands for that end of the word."""
+        """The messages with a word that contains this. A line break at an end of it stands for that end of the word;
+        with one, there may be too many."""
         at = words.find(piece)
         if at < 0:
             return set()
         numbers, starts = memoryview(self.section(f"{field}.numbers")), self.integers(f"{field}.numbers.at")
-        without, word, counted = set(among), -1, 0
+        without, word, counted, steps = set(among), -1, 0, 0
         while at >= 0 and without:
+            if (steps := steps + 1) > WORDS_PER_TEXT * len(without):
+                without -= self.by_reading(field, piece.strip(), without)
+                break
             word += words.count(b"\n", counted, at + 1)
             without.difference_update(numbers[starts[word] : starts[word + 1]].cast("H"))
             counted = words.index(b"\n", at + 1)
@@ -109,12 +118,12 @@ class Segment:
 
     def containing(self, field: str, text: bytes, among: set[int]) -> set[int]:
         """Takes and returns numbers of messages."""
-        found, words = among, self.section(f"{field}.words")
+        long = among.intersection(array("H", self.section(f"{field}.long")))
+        found, words = among - long if long else among, self.section(f"{field}.words")
         pieces = text.split()
         for number, piece in enumerate(pieces):
             anchored = b"\n" * (number > 0) + piece + b"\n" * (number < len(pieces) - 1)
             found = found and self.with_piece(field, words, anchored, found)
-        long = among.intersection(array("H", self.section(f"{field}.long")))
         if pieces == [text]:
             return found | self.by_reading(field, text, long)
         return self.by_reading(field, text, found | long)
