@@ -13,6 +13,7 @@ mod retention;
 mod signed_head;
 mod test_restore;
 mod tidying;
+mod unchanged;
 
 pub use error::JobError;
 pub use test_restore::TestRestoreResult;
@@ -24,7 +25,7 @@ use crate::restic::{
     Backup, FilesRead, Progress, Repository, Restic, ResticError, RetentionPolicy, SamplingProxy, Secret,
     Snapshot, SnapshotId, Source,
 };
-use crate::vault::{Folder, ReachedLimit, VaultClient};
+use crate::vault::{Folder, Head, ReachedLimit, VaultClient};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -68,6 +69,8 @@ pub struct FrozenFiles<'a> {
     pub order: Option<BackupOrder>,
     /// The radiator that has them.
     pub by: NodeId,
+    /// False if a person has asked for the backup.
+    pub is_scheduled: bool,
     pub progress: &'a watch::Sender<Progress>,
 }
 
@@ -107,7 +110,8 @@ impl VaultJob<'_> {
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
         let mut record = was.clone();
-        let done = self.make_and_prove(files, &mut record, &now).await;
+        let may_skip_sample = unchanged::may_skip_sample(was, files);
+        let done = self.make_and_prove(files, may_skip_sample, &mut record, &now).await;
         complete_record(record, was, done, now())
     }
 
@@ -121,12 +125,15 @@ impl VaultJob<'_> {
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
         let mut record = was.clone();
-        let mut done = self.make_and_prove(files, &mut record, &now).await;
+        // The daily deletion always follows a proof with random packs.
+        let mut may_skip_sample = unchanged::may_skip_sample(was, files) && !tidying::is_untidy(was, now());
+        let mut done = self.make_and_prove(files, may_skip_sample, &mut record, &now).await;
         if matches!(done, Err(JobError::QuotaUsed { .. } | JobError::FileQuotaUsed { .. }))
             && record.made.is_some()
         {
+            may_skip_sample = false;
             match self.make_room(keep, &mut record, &now).await {
-                Ok(true) => done = self.make_and_prove(files, &mut record, &now).await,
+                Ok(true) => done = self.make_and_prove(files, may_skip_sample, &mut record, &now).await,
                 Ok(false) => {}
                 // The used-up quota is what a person has to know.
                 Err(e) => {
@@ -135,7 +142,7 @@ impl VaultJob<'_> {
             }
         }
         let mut record = complete_record(record, was, done, now());
-        if record.failure.is_none() && tidying::is_untidy(&record, now()) {
+        if record.failure.is_none() && !may_skip_sample && tidying::is_untidy(&record, now()) {
             record = self.delete_old_snapshots(keep, &record, &now).await;
         }
         if record.failure.is_none() {
@@ -161,11 +168,17 @@ impl VaultJob<'_> {
     async fn make_and_prove(
         &self,
         files: &FrozenFiles<'_>,
+        may_skip_sample: bool,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
         let done = async {
-            self.make(files, FilesRead::Changed, record, now).await?;
+            let unchanged_since = self.make(files, FilesRead::Changed, record, now).await?;
+            if let Some(head) = unchanged_since.filter(|_| may_skip_sample)
+                && let Some(added) = self.few_additions(&head, record).await?
+            {
+                return Box::pin(self.read_additions(&added, record)).await;
+            }
             let index_size = self.vault_client().await?.index_size(&self.folder()?).await?;
             let proof = proof_after_backup(record.proven, files.taken, index_size);
             self.read_back(record, proof).await
@@ -229,19 +242,21 @@ impl VaultJob<'_> {
         }
     }
 
+    /// Returns the previous head if it is the recorded one and no file is new or changed.
     async fn make(
         &self,
         files: &FrozenFiles<'_>,
         read: FilesRead,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
-    ) -> Result<(), JobError> {
-        let FrozenFiles { dir, taken, mut order, by, progress } = *files;
+    ) -> Result<Option<Head>, JobError> {
+        let FrozenFiles { dir, taken, mut order, by, progress, .. } = *files;
         let (repository, folder) = (self.repository(None)?, self.folder()?);
         let noted = record.head.clone();
         let known = self.compare(&folder, record, now()).await?;
         // The vault may have backups that the record does not know.
-        if let Some(planned) = order.filter(|_| noted.is_none() || noted != record.head) {
+        let is_recorded = noted.is_some() && noted == record.head;
+        if let Some(planned) = order.filter(|_| !is_recorded) {
             order = Some(planned.after(self.last_order(&repository).await?));
         }
         // The locks of a lost home may be too young to count as stale, or look so by a new machine's clock.
@@ -308,7 +323,7 @@ impl VaultJob<'_> {
         self.update_challenge_store(|there| *there = store);
         record.head = Some(mark);
         record.by = Some(by);
-        Ok(())
+        Ok((is_recorded && made.is_unchanged).then_some(known))
     }
 
     /// The highest order in the repository.
@@ -362,6 +377,17 @@ impl VaultJob<'_> {
             Proof::Full => self.unlocking(seen, || self.restic.check(seen, PROVE_MIB)).await,
             Proof::Cached => self.unlocking(seen, || self.restic.check_with_cache(seen, PROVE_MIB)).await,
         };
+        self.record_proof(record, checked).await?;
+        // The packs that were read match their names, so their challenges can be kept.
+        self.update_challenge_store(|there| *there = watch.challenge_store());
+        Ok(())
+    }
+
+    async fn record_proof(
+        &self,
+        record: &mut BackupRecord,
+        checked: Result<(), ResticError>,
+    ) -> Result<(), JobError> {
         // Only the first time, since the vault has to read everything for it.
         if matches!(checked, Err(ResticError::Damaged(_)))
             && record.failure.as_ref().is_none_or(|failure| failure.passes == FailureEnds::ByItself)
@@ -370,8 +396,6 @@ impl VaultJob<'_> {
             tracing::warn!(subject = %self.subject, vault = %self.vault, "can't look for damaged packs: {e}");
         }
         checked?;
-        // The packs that were read match their names, so their challenges can be kept.
-        self.update_challenge_store(|there| *there = watch.challenge_store());
         record.proven = record.made;
         Ok(())
     }

@@ -21,8 +21,10 @@ const DISK_PART: u64 = 4;
 impl Restic {
     /// Like [`Self::check`], but takes the index and the trees from the cache instead of fetching all of them.
     pub async fn check_with_cache(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
-        let subset = format!("--read-data-subset={read_mib}M");
-        let arguments = ["check", "--with-cache", &subset].map(OsString::from).to_vec();
+        let mut arguments = ["check", "--with-cache"].map(OsString::from).to_vec();
+        if read_mib > 0 {
+            arguments.push(format!("--read-data-subset={read_mib}M").into());
+        }
         self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
     }
 }

@@ -36,6 +36,8 @@ pub struct Backup {
     pub bytes: u64,
     /// New bytes that were added to the repository.
     pub added: u64,
+    /// Whether each of its files is the same as in the previous snapshot. Folders may differ.
+    pub is_unchanged: bool,
 }
 
 /// A snapshot's name: the SHA-256 of its record in hexadecimal digits, or at least the first eight of them.
@@ -197,6 +199,7 @@ enum Message {
         total_files_processed: u64,
         total_bytes_processed: u64,
         data_added: u64,
+        files_unmodified: Option<u64>,
     },
     Error {
         #[serde(default)]
@@ -210,9 +213,16 @@ enum Message {
 pub(super) fn parse_progress(text: &str) -> Option<Line> {
     Some(match serde_json::from_str(text).ok()? {
         Message::Status(progress) => Line::Progress(progress),
-        Message::Summary { snapshot_id, total_files_processed, total_bytes_processed, data_added } => {
+        Message::Summary {
+            snapshot_id,
+            total_files_processed,
+            total_bytes_processed,
+            data_added,
+            files_unmodified,
+        } => {
             let (files, bytes) = (total_files_processed, total_bytes_processed);
-            Line::Made(Backup { snapshot: snapshot_id, files, bytes, added: data_added })
+            let is_unchanged = files_unmodified == Some(files);
+            Line::Made(Backup { snapshot: snapshot_id, files, bytes, added: data_added, is_unchanged })
         }
         Message::Error { item, error } => {
             let why = error.get("message").or_else(|| error.get("Err")).unwrap_or(&error);
@@ -281,8 +291,13 @@ mod tests {
         let progress = Progress { total_files: 4, files_done: 2, total_bytes: 30, bytes_done: 15 };
         assert_eq!(parse_progress(status), Some(Line::Progress(progress)));
         let made = r#"{"message_type":"summary","files_new":2,"data_added":300,"total_files_processed":2,"total_bytes_processed":30,"total_duration":0.27,"snapshot_id":"c172cae9"}"#;
-        let backup =
-            Backup { snapshot: SnapshotId::new("c172cae9").unwrap(), files: 2, bytes: 30, added: 300 };
+        let backup = Backup {
+            snapshot: SnapshotId::new("c172cae9").unwrap(),
+            files: 2,
+            bytes: 30,
+            added: 300,
+            is_unchanged: false,
+        };
         assert_eq!(parse_progress(made), Some(Line::Made(backup)));
         let old = r#"{"message_type":"error","error":{"Op":"open","Path":"/x","Err":13},"during":"archival","item":"/x"}"#;
         assert_eq!(parse_progress(old), Some(Line::Unread("/x (13)".into())));

@@ -32,7 +32,14 @@ impl Bob {
 
     async fn back_up_keeping(&self, keep: &RetentionPolicy, was: &BackupRecord) -> BackupRecord {
         let progress = &watch::Sender::default();
-        let files = FrozenFiles { dir: &self.mail, taken: clock(), order: None, by: 2, progress };
+        let files = FrozenFiles {
+            dir: &self.mail,
+            taken: clock(),
+            order: None,
+            by: 2,
+            is_scheduled: false,
+            progress,
+        };
         self.round().back_up_and_tidy(&files, keep, was, clock).await
     }
 

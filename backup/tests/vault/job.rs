@@ -80,7 +80,14 @@ impl Bob {
 
     pub async fn back_up(&self, was: &BackupRecord, now: u64) -> BackupRecord {
         let progress = watch::Sender::new(Progress::default());
-        let files = FrozenFiles { dir: &self.mail, taken: now - 5, order: None, by: 2, progress: &progress };
+        let files = FrozenFiles {
+            dir: &self.mail,
+            taken: now - 5,
+            order: None,
+            by: 2,
+            is_scheduled: false,
+            progress: &progress,
+        };
         self.round().back_up_files(&files, was, || now).await
     }
 

@@ -30,3 +30,4 @@ mod restic_process;
 mod source_files;
 mod spread;
 mod transport;
+mod unchanged;

@@ -15,6 +15,7 @@ pub async fn repair(bob: &Bob, was: &BackupRecord) -> (BackupRecord, Repaired) {
         taken: clock(),
         order: None,
         by: 2,
+        is_scheduled: false,
         progress: &watch::Sender::default(),
     };
     bob.round().repair(&files, was, clock).await

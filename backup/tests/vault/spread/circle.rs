@@ -262,7 +262,14 @@ impl Circle {
 
     pub async fn try_backup(&mut self) -> Option<String> {
         let (server, dir, progress) = (self.open().await, self.photos(), Default::default());
-        let files = FrozenFiles { dir: &dir, taken: clock(), order: None, by: 1, progress: &progress };
+        let files = FrozenFiles {
+            dir: &dir,
+            taken: clock(),
+            order: None,
+            by: 1,
+            is_scheduled: false,
+            progress: &progress,
+        };
         let record = server
             .run(&self.record, clock, self.job(&server).back_up_files(&files, &self.record, clock))
             .await;
@@ -276,7 +283,14 @@ impl Circle {
 
     pub async fn repair(&mut self) -> Option<String> {
         let (server, dir, progress) = (self.open().await, self.photos(), Default::default());
-        let files = FrozenFiles { dir: &dir, taken: clock(), order: None, by: 1, progress: &progress };
+        let files = FrozenFiles {
+            dir: &dir,
+            taken: clock(),
+            order: None,
+            by: 1,
+            is_scheduled: false,
+            progress: &progress,
+        };
         let job = async { self.job(&server).repair(&files, &self.record, clock).await.0 };
         let record = server.run(&self.record, clock, job).await;
         self.note(record)

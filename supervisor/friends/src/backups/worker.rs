@@ -328,6 +328,7 @@ impl JobContext<'_> {
             taken: source.taken,
             order,
             by: node.id(),
+            is_scheduled: !pair.is_requested,
             progress: &pair.progress,
         };
         let mut record = if pair.task == Task::Repair {

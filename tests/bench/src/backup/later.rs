@@ -22,7 +22,8 @@ pub struct UnchangedBackup {
     pub seconds: f64,
 }
 
-/// Backs up once more what the vault has already.
+/// Backs up once more what the vault has already, as the schedule would. If midnight (UTC) has passed since the first
+/// backup, this measures the daily proof instead.
 pub fn unchanged(folders: &TripFolders<'_>, vault: &Vault) -> Result<UnchangedBackup> {
     let runtime = vault::runtime()?;
     let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))?;

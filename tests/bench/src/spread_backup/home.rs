@@ -111,7 +111,14 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
         return restore(&job, files, &state.join("contents")).await;
     }
     let (was, progress) = (BackupRecord::default(), Default::default());
-    let frozen = FrozenFiles { dir: files, taken: unix_ms(), order: None, by: 1, progress: &progress };
+    let frozen = FrozenFiles {
+        dir: files,
+        taken: unix_ms(),
+        order: None,
+        by: 1,
+        is_scheduled: true,
+        progress: &progress,
+    };
     let backup = job.back_up_files(&frozen, &was, unix_ms);
     let record = match &server {
         Some(server) => server.run(&was, unix_ms, backup).await,

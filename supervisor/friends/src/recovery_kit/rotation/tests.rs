@@ -52,7 +52,14 @@ impl KitHome {
             challenges: challenge_file(&self.paths.data, subject.as_str(), &lender.name),
         };
         let (was, progress) = (self.record(lender), watch::Sender::new(Progress::default()));
-        let files = FrozenFiles { dir: source, taken: unix_ms(), order: None, by: 1, progress: &progress };
+        let files = FrozenFiles {
+            dir: source,
+            taken: unix_ms(),
+            order: None,
+            by: 1,
+            is_scheduled: false,
+            progress: &progress,
+        };
         let record = round.back_up_files(&files, &was, unix_ms).await;
         let (friend, was, noted) = (lender.name.clone(), Box::new(was), Box::new(record.clone()));
         self.apply(Command::NoteBackup { subject, friend, was, record: noted }).await;
