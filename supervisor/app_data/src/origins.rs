@@ -153,10 +153,13 @@ impl AppOrigins<'_> {
     pub fn undeclared_mounts(&self, app: &AppSpec) -> Vec<String> {
         let (copied, mut all) = (self.mounted(app), Vec::new());
         for container in &self.project.containers {
-            let Some(name) = &container.part else { continue };
+            if container.part.is_none() {
+                continue;
+            }
+            let instance = self.instance_of(app, container);
             for (path, mount) in &container.mounts {
-                let is_kept = match app.parts.get(name) {
-                    Some(part) => match place_in_volume(name, part, container, path) {
+                let is_kept = match instance {
+                    Some((name, part)) => match place_in_volume(name, part, container, path) {
                         Some(at) => copied.get(&at) == Some(&mount),
                         None => self.stays_mounted(part, path, mount),
                     },
@@ -215,12 +218,33 @@ impl AppOrigins<'_> {
         }
     }
 
+    /// The part that replaces a container. Those of a scaled service become `NAME`, `NAME-2` and so on, in order.
+    fn instance_of<'s>(
+        &self,
+        app: &'s AppSpec,
+        container: &ProjectContainer,
+    ) -> Option<(&'s String, &'s PartSpec)> {
+        let (service, first) = app.parts.get_key_value(container.part.as_ref()?)?;
+        let all = &self.project.containers;
+        let earlier = all.iter().filter(|it| {
+            it.part == container.part && (it.name.len(), &it.name) < (container.name.len(), &container.name)
+        });
+        let number = earlier.count() + 1;
+        // A separate service may have such a name too.
+        let further = app.parts.get_key_value(&format!("{service}-{number}")).filter(|&(name, part)| {
+            number > 1
+                && part.image == first.image
+                && part.network == first.network
+                && all.iter().all(|it| it.part.as_ref() != Some(name))
+        });
+        Some(further.unwrap_or((service, first)))
+    }
+
     /// What the project's containers mount, by the path that it gets in the volume.
     fn mounted(&self, app: &AppSpec) -> BTreeMap<String, &ProjectMount> {
         let mut all = BTreeMap::new();
         for container in &self.project.containers {
-            let Some((name, part)) = container.part.as_ref().and_then(|name| app.parts.get_key_value(name))
-            else {
+            let Some((name, part)) = self.instance_of(app, container) else {
                 continue;
             };
             for (path, mount) in &container.mounts {

@@ -201,15 +201,25 @@ fn app_name(folder: &Path) -> String {
 }
 
 fn ensure_configs_exist(folder: &Path, app: &AppSpec) -> Result<(), CommandError> {
-    for content in app.contents.values().filter(|content| content.arrival == Arrival::File) {
-        if let Origin::Path(path) = &content.origin
-            && matches!(resolve(folder, path).try_exists(), Ok(false))
-        {
-            return Err(CommandError::new(format!("{path} is missing, and a config or secret needs it"))
-                .with_hint("create it, or correct `file:`"));
-        }
+    let files = app.contents.values().filter(|content| content.arrival == Arrival::File);
+    let missing: Vec<&str> = files
+        .filter_map(|content| match &content.origin {
+            Origin::Path(path) if matches!(resolve(folder, path).try_exists(), Ok(false)) => {
+                Some(path.as_str())
+            }
+            _ => None,
+        })
+        .collect();
+    match missing.as_slice() {
+        [] => Ok(()),
+        [path] => Err(CommandError::new(format!("{path} is missing, and a config or secret needs it"))
+            .with_hint("create it, or correct `file:`")),
+        all => Err(CommandError::new(format!(
+            "{} are missing, and configs or secrets need them",
+            all.join(", ")
+        ))
+        .with_hint("create them, or correct `file:`")),
     }
-    Ok(())
 }
 
 fn print_differences(name: &impl std::fmt::Display, differences: &[String]) {

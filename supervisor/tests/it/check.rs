@@ -120,3 +120,13 @@ fn proposed_lines_are_accepted_and_not_proposed_again() {
         "services:\n  a: &a { image: a, labels: [ traefik.enable=true ] }\n  b: { <<: *a, restart: 'no' }";
     assert!(check(with_job, "size: 1g").contains("part: a,"));
 }
+
+#[test]
+fn all_missing_secret_files_are_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let compose = "services: { a: { image: a, secrets: [ b, c ] } }\nsecrets: { b: { file: b.pem }, c: { file: c.pem } }";
+    fs::write(dir.path().join("compose.yaml"), compose).unwrap();
+    let done = thermidor(dir.path(), &["check"]).output().unwrap();
+    let said = String::from_utf8_lossy(&done.stderr);
+    assert!(!done.status.success() && said.contains("b.pem") && said.contains("c.pem"), "{done:?}");
+}

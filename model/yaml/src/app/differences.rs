@@ -18,10 +18,12 @@ enum Deviation {
     NamedVolume,
     MemoryStore,
     NoStorage,
+    UnmountedData,
     SharedFolder,
     SharedNetwork,
     HostPath,
     Device,
+    Gpu,
     HostNetwork,
     Loopback,
     HostProgram,
@@ -30,6 +32,7 @@ enum Deviation {
     EngineSocket,
     ChangingEngine,
     Updater,
+    UpdateLabel,
     ImageWatcher,
     NextcloudAio,
     Logging,
@@ -41,7 +44,14 @@ enum Deviation {
 
 impl Deviation {
     fn is_solved_by_pinning(self) -> bool {
-        matches!(self, Self::NoStorage | Self::HostProgram | Self::FixedAddress | Self::ChangingEngine)
+        matches!(
+            self,
+            Self::NoStorage
+                | Self::UnmountedData
+                | Self::HostProgram
+                | Self::FixedAddress
+                | Self::ChangingEngine
+        )
     }
 
     fn text(self) -> &'static str {
@@ -71,6 +81,10 @@ impl Deviation {
                 "nothing writable is mounted, so a move keeps only what is in an image's `VOLUME`. If the app has data \
                  elsewhere, mount that folder, or prevent moves with `place: { only: RADIATOR }`"
             }
+            Self::UnmountedData => {
+                "a move or failover loses files outside the mounts and the image's `VOLUME`s, as `docker compose down` \
+                 does. Mount every folder that holds data"
+            }
             Self::SharedFolder => {
                 "copied into a volume of its own, which the app's backup leaves out. The apps that mount it move together"
             }
@@ -79,6 +93,9 @@ impl Deviation {
                 "the app runs only on radiators that have this. It is not replicated or backed up"
             }
             Self::Device => "the app runs only on radiators that have this device",
+            Self::Gpu => {
+                "needs a GPU or a special runtime, so the app runs on, and fails over to, only radiators that have it"
+            }
             Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
             Self::Loopback => {
                 "its ports on 127.0.0.1 answer at that address on every radiator, and not on the LAN"
@@ -108,6 +125,10 @@ impl Deviation {
             Self::Updater => {
                 "Watchtower skips the home's containers. `auto_update: true` at an app does its job every night, and \
                  rolls back if the update fails"
+            }
+            Self::UpdateLabel => {
+                "has Watchtower's label, but Watchtower skips the home's containers. For nightly updates, give the app \
+                 `auto_update: true`"
             }
             Self::ImageWatcher => {
                 "finds a part's image as NAME:TAG@DIGEST, or without its tag if it came from another radiator, so it may \
@@ -160,6 +181,7 @@ pub fn differences_from_compose(app: &AppSpec, service: &ServiceSpec) -> Vec<Str
     }
     all.into_iter()
         .filter(|(kind, _)| !(is_pinned(service) && kind.is_solved_by_pinning()))
+        .filter(|(kind, _)| !(app.auto_update && *kind == Deviation::UpdateLabel))
         .map(|(kind, subjects)| format!("{}: {}", Vec::from_iter(subjects).join(", "), kind.text()))
         .collect()
 }
@@ -212,7 +234,8 @@ fn of_storage(app: &AppSpec) -> Vec<(Deviation, String)> {
         None if mounts_no_storage(app) => {
             app.parts.keys().map(|part| (Deviation::NoStorage, part.clone())).collect()
         }
-        None => Vec::new(),
+        None if app.is_folder => Vec::new(),
+        None => app.parts.keys().map(|part| (Deviation::UnmountedData, part.clone())).collect(),
     }
 }
 
@@ -233,7 +256,11 @@ fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
 
 fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
     let image = part.image.as_deref();
+    let update_label = part.options.labels.get("com.centurylinklabs.watchtower.enable");
+    let has_runtime = part.options.runtime.as_deref().is_some_and(|runtime| runtime != "runc");
     let flags = [
+        (Deviation::Gpu, has_runtime || !part.options.device_requests.is_empty()),
+        (Deviation::UpdateLabel, update_label.is_some_and(|it| it == "1" || it.eq_ignore_ascii_case("true"))),
         (Deviation::Updater, is_image_of(image, "watchtower")),
         (Deviation::ImageWatcher, ["diun", "wud", "whats-up-docker"].iter().any(|it| is_image_of(image, it))),
         (

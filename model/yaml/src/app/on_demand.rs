@@ -11,7 +11,7 @@ use super::shared_folders::SharedFolder;
 use super::variables::refuse_secrets_of_service;
 use crate::diagnostics::Findings;
 use crate::yaml_tree::{Key, Node};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::app_paths::{below, clean, overlap};
 use thermidor_model::spec::{AppSpec, Condition, Content, EnvValue, MountSource, Origin, PartName, PartSpec};
 
@@ -77,11 +77,15 @@ impl ActiveApp<'_, '_> {
         let listed = self.entry.on_demand.iter().map(|(name, _)| name.as_str());
         let names: Vec<&str> = listed.chain(unlisted.iter().map(|key| key.text.as_str())).collect();
         let line = format!("on_demand: [ {} ]", names.join(", "));
+        let profiles: BTreeSet<&str> =
+            unlisted.iter().map(|key| self.names.of_other_profiles[&key.text].as_str()).collect();
+        let profiles = Vec::from_iter(profiles).join(", ");
         let message = format!(
-            "{}: `{line}` lets `thermidor run` use these inactive services, which have their own builds, files or network",
+            "{}: `{line}` lets `thermidor run` use these inactive services, which have their own builds, files or network. \
+             To start them with the app instead, add {profiles} to its `profiles:`",
             self.entry.name
         );
-        let remedy = format!("{line}  # only those that you want to run");
+        let remedy = format!("{line}  # only for `thermidor run`; a server needs `profiles:` ({profiles})");
         findings.propose(first.place, message, self.entry.on_demand.is_empty().then_some(remedy));
     }
 

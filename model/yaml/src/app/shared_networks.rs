@@ -51,6 +51,14 @@ pub(super) fn join(
             propose_sharing(name, &apps, findings);
             continue;
         };
+        if apps.values().all(|network| network.is_external) {
+            let text = format!(
+                "{app}: the home creates its own network {name}, without the subnet, driver, routes or firewall rules \
+                 of your machine's {name}. If the machine routes that network through a VPN, the app's traffic will \
+                 bypass the VPN: run the VPN as a service of the app, and use `network_mode: service:NAME`"
+            );
+            findings.notice(external.place, text);
+        }
         if apps.len() > 1 && is_compose_name(name) {
             share(name, &apps, services, findings);
         } else {

@@ -124,6 +124,7 @@ fn the_proposed_line_adds_the_build_and_files_of_an_inactive_part() {
     let (without, said) = app(&compose);
     assert!(without.on_demand.is_empty() && without.contents.is_empty());
     assert!(said.contains("`on_demand: [ setup ]`"), "{said}");
+    assert!(said.contains("add setup to its `profiles:`"), "{said}");
     let (with, _) = app_with("on_demand: [ setup ]", &[("wiki/compose.yaml", &compose)]);
     assert!(with.on_demand["setup"].build.is_some() && with.contents["folder/roles"].read_only);
     assert_eq!(with.parts, without.parts);
@@ -253,4 +254,18 @@ fn once_takes_only_jobs() {
         let refused = read(&format!("apps: {{ wiki: {{ compose: ./wiki, once: {name} }} }}"), &files);
         assert!(refused.unwrap_err().to_string().contains("has no job"));
     }
+}
+
+#[test]
+fn a_gpu_unmounted_data_and_watchtowers_label_are_named() {
+    let said = |line: &str, keys: &str| {
+        let (wiki, _) = app_with(line, &[("wiki/compose.yaml", &service(keys))]);
+        differences_from_compose(&wiki, &ServiceSpec::bare()).join("\n")
+    };
+    assert!(said("", "gpus: all").contains("GPU") && !said("", "").contains("GPU"));
+    assert!(said("", "volumes: [ './logs:/logs' ]").contains("outside the mounts"));
+    let label = "labels: [ com.centurylinklabs.watchtower.enable=true ]";
+    assert!(said("", label).contains("auto_update"));
+    assert!(!said("auto_update: true", label).contains("auto_update"));
+    assert!(!said("", &label.replace("true", "false")).contains("auto_update"));
 }

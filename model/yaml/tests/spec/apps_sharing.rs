@@ -125,3 +125,13 @@ fn networks_of_one_name_are_joined_by_the_line_that_is_proposed() {
     assert_eq!(with("back").unwrap().0.groups().len(), 1);
     assert!(with("front").unwrap_err().contains("network named `front`"));
 }
+
+#[test]
+fn an_external_network_that_no_app_defines_gets_one_warning() {
+    let on = |keys: &str| service("") + &format!("networks: {{ default: {{ name: vpn, {keys} }} }}");
+    let external = on("external: true");
+    for (other, times) in [(service(""), 1), (external.clone(), 1), (on("driver: bridge"), 0)] {
+        let (_, said) = pair(&external, &other, "").unwrap();
+        assert_eq!(said.matches("bypass the VPN").count(), times, "{said}");
+    }
+}

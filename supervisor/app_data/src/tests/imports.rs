@@ -185,3 +185,21 @@ fn a_path_of_the_radiator_stands_only_for_the_same_folder() {
         assert_eq!(home.origins(&ends).undeclared_mounts(&app).len(), named);
     }
 }
+
+#[test]
+fn each_instance_gets_its_own_unnamed_volume() {
+    let (ends, mut home) = held();
+    put(&ends.here, "docker/77aa/cache", "second");
+    home.project.volumes.insert("77aa".into(), Ok(ends.here.join("docker/77aa")));
+    let mut second = ProjectContainer { name: "db-2".into(), ..home.project.containers[0].clone() };
+    second.mounts.insert("/var/cache".into(), ProjectMount::Volume("77aa".into()));
+    home.project.containers.push(second);
+    let mut app = home.declared().clone();
+    assert_eq!(home.origins(&ends).undeclared_mounts(&app), ["the volume 77aa at /var/cache in db-2"]);
+    app.parts.insert("db-2".into(), PartSpec::default());
+    assert!(home.origins(&ends).undeclared_mounts(&app).is_empty());
+    let copy = home.origins(&ends).for_import(&app).unwrap();
+    for (at, volume) in [("unnamed/db/var/cache", "3f9a"), ("unnamed/db-2/var/cache", "77aa")] {
+        assert!(copy.sources.iter().any(|it| it.at == at && it.origin.ends_with(volume)), "{at}");
+    }
+}
