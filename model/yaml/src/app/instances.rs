@@ -8,7 +8,7 @@ use thermidor_model::spec::{AppSpec, MountSource, PartNetwork, PartSpec};
 
 const INSTANCES_MAX: u32 = 16;
 
-const SCALED: &str = "further instances run on the same radiator as the parts %; published ports and `web:` reach only the first instance";
+const SCALED: &str = "further instances (%) run on the same radiator; published ports and `web:` reach only the first instance";
 
 /// The number at a key and its position, if it is more than one.
 pub(super) fn read(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<(u32, Place)> {

@@ -149,8 +149,10 @@ pub(super) fn publish(
     for (ports, whose, is_needed) in [(outer, "another address", true), (local, "localhost", false)] {
         let Some(first) = ports.first().filter(|_| ports.len() <= PORTS_MAX) else { continue };
         let line = publishing_line(&ports, &written, &mut taken);
-        let message =
-            format!("{}: `{line}` opens the ports of {whose} to the LAN, at the home's address", entry.name);
+        let message = format!(
+            "{}: `{line}` would open the ports of {whose} to the LAN, at the home's address",
+            entry.name
+        );
         findings.propose(
             first.place,
             message,
