@@ -175,7 +175,7 @@ pub fn differences_from_compose(app: &AppSpec, service: &ServiceSpec) -> Vec<Str
         .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
         .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
     {
-        if !(kind == Deviation::Job && app.once.contains(&subject)) {
+        if !(matches!(kind, Deviation::Job | Deviation::RestartPolicy) && app.once.contains(&subject)) {
             all.entry(kind).or_default().insert(subject);
         }
     }

@@ -51,6 +51,8 @@ fn list(
             let help = "write `marie@example.com`, `example.com`, `192.0.2.7`, or a network of at most /8, \
                         such as `192.0.2.0/24`";
             (network(given).or_else(|| sender(given)), help)
+        } else if !given.is_ascii() {
+            (None, "write the domain in its ASCII form: `idn2 müller.de` prints `xn--mller-kva.de`")
         } else {
             (sender(given), "write `ann@example.com`, or `example.com` for a domain and its subdomains")
         };
@@ -93,13 +95,13 @@ fn network(given: &str) -> Option<String> {
 }
 
 fn days(node: &Node, path: &str, findings: &mut Findings) -> Option<u16> {
-    let given = text(node, path, findings)?;
+    let given = text(node, path, findings).filter(|given| *given != "never")?;
     let count = given.strip_suffix('d').and_then(|number| number.parse::<u16>().ok());
     let count = count.filter(|count| (1..=DAYS_MAX).contains(count));
     if count.is_none() {
         findings
             .error(node.place, format!("`{path}` must be from 1d to {DAYS_MAX}d, not `{given}`"))
-            .help("write whole days, as in `30d`, or leave the key out to keep the messages");
+            .help("write whole days, as in `30d`, or `never` to keep the messages");
     }
     count
 }

@@ -95,6 +95,7 @@ fn lists_and_expiry_are_read_and_shown_and_wait_for_every_member() {
     assert!(!serde_json::to_string(&mail(ALL)).unwrap().contains("junk"));
 
     let (month, week) = ("expire: { junk: 30d }", "expire: { junk: 7d }");
+    assert_eq!(mail("expire: { junk: never }"), mail(""));
     let changes = |was: &str, now: &str| difference(Some(&home(was)), &home(now), &State::default());
     assert!(changes("", lists).to_string().contains("allow_senders: ann@a.example"));
     assert!(changes("", month).needs_consent() && changes(month, week).needs_consent());
@@ -138,7 +139,7 @@ fn each_mistake_is_one_error_with_its_line_and_a_way_out() {
         ("block_senders: 192.0.2.7", "invalid entry", "`ann@example.com`"),
         ("trusted_forwarders: 0.0.0.0/0", "invalid entry", "at most /8"),
         ("expire: { junk: 30m }", "from 1d to 3650d", "`30d`"),
-        ("expire: { trash: 0d }", "from 1d to 3650d", "leave the key out"),
+        ("expire: { trash: 0d }", "from 1d to 3650d", "`never`"),
         ("spamfilter: true", "unknown key `spamfilter`", "`spam_filter`"),
         ("certificate: letsencrypt", "`acme` or `home`", "chain: fullchain.pem"),
         (
