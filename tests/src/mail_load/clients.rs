@@ -20,7 +20,7 @@ pub const PASSWORD: &str = "lavande-et-thym-7";
 /// Mailboxes that all sessions share, besides the inbox.
 const SHARED: [&str; 2] = ["Archive", "Letters"];
 /// The prefix of a submitted message's Message-ID.
-pub const SENT: &str = "sent-";
+const SENT: &str = "sent-";
 pub const SESSIONS: u64 = 3;
 /// The intended number of messages: below it clients append more, above it they expunge more.
 const POPULATION: usize = 400;

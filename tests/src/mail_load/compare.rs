@@ -45,6 +45,8 @@ pub struct Comparison {
     pub findings: Vec<Finding>,
     /// Message-IDs that exist more often than they should. This is allowed if an answer was lost.
     pub twice: BTreeSet<String>,
+    /// Those of them that came by SMTP, and that no unanswered move or copy explains.
+    pub delivered_twice: BTreeSet<String>,
     /// Number of messages that SMTP accepted recently and that are not delivered yet.
     pub on_their_way: usize,
     /// Age of the oldest of these.
@@ -121,13 +123,18 @@ fn look(
         // If the answer to a delivery is lost, the queue repeats the delivery.
         if message.origin == Origin::Sent && *name == INBOX {
             found.twice.insert(id.to_owned());
+            found.delivered_twice.insert(id.to_owned());
         } else {
             found.findings.push(Finding::Returned(id.to_owned(), (*name).to_owned()));
         }
     }
     let wanted = message.copies.values().filter(|copy| copy.must).count().max(1);
-    if places.len() > wanted || places.values().any(|copies| copies.len() > 1) {
+    let is_twice_in_one = places.values().any(|copies| copies.len() > 1);
+    if places.len() > wanted || is_twice_in_one {
         found.twice.insert(id.to_owned());
+    }
+    if is_twice_in_one && message.origin == Origin::Sent {
+        found.delivered_twice.insert(id.to_owned());
     }
 }
 
@@ -322,6 +329,10 @@ mod tests {
         let found = compare(&model, &twice, NOW);
         assert_eq!(found.findings, []);
         assert_eq!(found.twice, ["a".to_owned(), "b".to_owned()].into());
+        assert_eq!(found.delivered_twice, ["b".to_owned()].into());
+        let moved = after(&[("b", Operation::Send, Acknowledged), ("b", to_archive(), Unknown)]);
+        let found = compare(&moved, &listing(&[(1, "b", &[])], &[(1, "b", &[])]), NOW);
+        assert_eq!((found.twice.len(), found.delivered_twice.len()), (1, 0));
         let model = after(&[
             ("b", Operation::Send, Acknowledged),
             ("b", Operation::Expunge(INBOX.into()), Acknowledged),

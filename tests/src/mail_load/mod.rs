@@ -64,6 +64,7 @@ pub struct Summary {
     pub findings: Vec<(u64, Finding)>,
     /// Message-IDs that existed more often than they should.
     pub twice: BTreeSet<String>,
+    delivered_twice: BTreeSet<String>,
     longest_heal: Duration,
     /// How often all replicas were checked and found equal and clean.
     pub checked: u64,
@@ -118,7 +119,7 @@ impl fmt::Display for Summary {
         }
         writeln!(f, "  sessions not opened: {}", self.account.not_opened)?;
         writeln!(f, "  acknowledged with a number that was void: {}", self.account.numbers_void)?;
-        let delivered = self.twice.iter().filter(|id| id.starts_with(clients::SENT)).count();
+        let delivered = self.delivered_twice.len();
         writeln!(
             f,
             "  {} acknowledged, {} lost, {} other findings, {} delivered twice, {} moved or copied to be twice, \
@@ -270,7 +271,11 @@ fn look(
             copies.for_each(|copy| println!("      now in {name}: {copy:?}"));
         }
     }
+    for id in found.twice.difference(&summary.twice) {
+        println!("TWICE {id}: {}", shared.model.history(id).join("; "));
+    }
     adopt(&mut shared.model, &seen, &found);
+    summary.delivered_twice.extend(found.delivered_twice.iter().cloned());
     summary.twice.extend(found.twice.iter().cloned());
     summary.findings.extend(found.findings.iter().map(|finding| (fault, finding.clone())));
     summary.present = found.present;
