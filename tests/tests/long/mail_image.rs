@@ -129,7 +129,8 @@ impl UpdatingHome {
     fn publish(&self, suffix: &str, more: &str) -> Result<()> {
         let package = self.package;
         let apt_get = format!(
-            "rm -rf /usr/share/thermidor\n[ \"$1\" = install ] || exit 0\n{more}\n\
+            "rm -rf /usr/share/thermidor /var/lib/roundcube/plugins/thermidor_*\n\
+             [ \"$1\" = install ] || exit 0\n{more}\n\
              sed -i '/^Package: {package}$/,/^$/s/^Version: .*/&.{suffix}/' /var/lib/dpkg/status"
         );
         let root = tempfile::tempdir()?;
