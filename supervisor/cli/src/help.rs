@@ -1,10 +1,13 @@
 //! The help: commands in groups, examples, what to say about a wrong word, completions and manual pages.
 
-use crate::Cli;
+use crate::process_commands::ProcessCommand;
 use crate::standard_streams::write_output;
+use crate::{Cli, CliCommand};
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Command, CommandFactory, FromArgMatches};
+use clap::{Command, CommandFactory, FromArgMatches, Parser};
+use std::path::PathBuf;
 use thermidor_api::CommandError;
+use thermidor_host::paths::DATA_DEFAULT;
 use thermidor_model::spec::nearest;
 
 /// One command on each line. It is an example of the deepest command that it names, and of those above.
@@ -78,7 +81,10 @@ fn with_examples(command: Command, path: &str) -> Command {
 
 /// Reads the program's arguments. It ends the program for the help and for wrong usage, as clap does.
 pub fn read_arguments() -> Result<Cli, CommandError> {
-    // Each volume's process starts here too, so the help is put together only if it may be shown.
+    if let Ok(process) = ProcessCli::try_parse() {
+        return Ok(process.into());
+    }
+    // The help is put together only if it may be shown.
     let matches = Cli::command().try_get_matches().or_else(|_| command().try_get_matches());
     let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
     parsed.map_err(|error| {
@@ -90,6 +96,23 @@ pub fn read_arguments() -> Result<Cli, CommandError> {
             _ => error.exit(),
         }
     })
+}
+
+/// The part of [`Cli`] that starts a radiator's processes. The parser of all commands would leave each of them with a
+/// megabyte of heap and stack. Help and errors always come from that one.
+#[derive(Debug, Parser)]
+#[command(name = "thermidor", version, propagate_version = true)]
+struct ProcessCli {
+    #[arg(long, global = true, env = "THERMIDOR_DATA", default_value = DATA_DEFAULT)]
+    data: PathBuf,
+    #[command(subcommand)]
+    process: ProcessCommand,
+}
+
+impl From<ProcessCli> for Cli {
+    fn from(parsed: ProcessCli) -> Self {
+        Self { data: parsed.data, verb: CliCommand::Process(parsed.process) }
+    }
 }
 
 /// clap would suggest hidden commands, and any that begins alike.
@@ -136,6 +159,27 @@ mod tests {
 
     fn shown(command: &Command) -> impl Iterator<Item = &Command> {
         command.get_subcommands().filter(|below| !below.is_hide_set())
+    }
+
+    #[test]
+    fn the_parser_of_processes_agrees_with_that_of_all_commands() {
+        let words = |line: &'static str| std::iter::once("thermidor").chain(line.split(' '));
+        for line in
+            ["guard", "--data /a ingress --inherit", "volume-process mail --data /b", "run", "run site ls"]
+        {
+            let short = Cli::from(ProcessCli::try_parse_from(words(line)).unwrap());
+            assert_eq!(format!("{short:?}"), format!("{:?}", Cli::try_parse_from(words(line)).unwrap()));
+        }
+        for line in ["status", "help", "run --help", "guard --version"] {
+            assert!(ProcessCli::try_parse_from(words(line)).is_err(), "{line}");
+        }
+        let options = |command: Command| -> Vec<String> {
+            command
+                .get_arguments()
+                .map(|option| format!("{:?}", (option.get_long(), option.get_env())))
+                .collect()
+        };
+        assert_eq!(options(ProcessCli::command()), options(Cli::command()));
     }
 
     #[test]
