@@ -5,12 +5,13 @@
 use rustix::mm::{MlockAllFlags, mlockall};
 use std::path::Path;
 use std::time::Duration;
-use thermidor_fence::FenceTarget;
+use thermidor_fence::{FenceError, FenceTarget};
 use thermidor_host::priority;
+use thermidor_host::threads::blocking;
 
 /// Call it in the first thread before others start: they inherit the priority. The unit file may add real-time
 /// scheduling (`CPUSchedulingPolicy=rr`).
-pub fn raise() {
+pub async fn raise() {
     let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
     if let Err(e) = mlockall(all) {
         tracing::warn!(error = %e, "can't lock the guard's memory: on a busy machine it may lose its leases");
@@ -19,11 +20,14 @@ pub fn raise() {
     if let Err(e) = std::fs::write("/proc/self/oom_score_adj", "-1000") {
         tracing::warn!(error = %e, "can't protect the guard from being killed when memory runs out");
     }
-    // Only pages that were used are locked, so the code for fencing runs once.
-    let nothing = Path::new("/sys/fs/cgroup/thermidor/guard/none");
-    let nowhere = FenceTarget::Container("0".repeat(64));
-    if let Err(e) = thermidor_fence::kill(nothing, Duration::ZERO).and_then(|()| nowhere.kill(Duration::ZERO))
-    {
-        tracing::warn!(error = %e, "can't read the control groups: fencing may fail");
+    // Only pages that were used are locked, so the code for fencing runs once: a thread, a kill and a line in the log.
+    match blocking(kill_nothing).await {
+        Ok(()) => tracing::info!(pid = std::process::id(), "the guard is ready to fence"),
+        Err(e) => tracing::warn!(error = %e, "can't read the control groups: fencing may fail"),
     }
+}
+
+fn kill_nothing() -> Result<(), FenceError> {
+    thermidor_fence::kill(Path::new("/sys/fs/cgroup/thermidor/guard/none"), Duration::ZERO)?;
+    FenceTarget::Container("0".repeat(64)).kill(Duration::ZERO)
 }

@@ -71,7 +71,7 @@ where
     E: Display + Send + 'static,
 {
     if options.raise {
-        super::raise();
+        super::raise().await;
     }
     let mut guard = Guard::begin(options)?;
     let path = guard.options.run_dir.join(SOCKET_FILE);
