@@ -1,7 +1,7 @@
-//! A home that runs mail and has nothing to do: what its standbys and its active radiator use.
+//! The example home with nothing to do: what its standbys and its active radiator use.
 
+use super::example_home::{self, STAND_INS, wait_until_healthy};
 use super::usage::{self, Usage};
-use crate::failover::plugs::{MAIL, PowerCutHome, Victim};
 use crate::figures::{Bound, Figure, quantile};
 use crate::group::BenchEnvironment;
 use anyhow::{Context, Result, ensure};
@@ -10,26 +10,27 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
+use thermidor_tests::homes::provider::MAIL;
 use thermidor_tests::setting;
 
-/// Pause after mail has greeted, before the home counts as idle.
+/// Pause after the last move, before the home counts as idle.
 const SETTLE: Duration = Duration::from_secs(15);
 /// How long all windows last together, s; `THERMIDOR_BENCH_IDLE_S` overrides it.
 const IDLE_S: u64 = 60;
 const WINDOWS: u32 = 5;
+/// The aim for the memory of all processes on a radiator.
+const MEMORY_MAX_MIB: f64 = 20.0;
 
 pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let window = Duration::from_secs(setting("THERMIDOR_BENCH_IDLE_S", IDLE_S)?) / WINDOWS;
     ensure!(!window.is_zero(), "THERMIDOR_BENCH_IDLE_S must be at least 1");
     drop_from_cache(&ground.thermidor).context("drop the program from the page cache")?;
-    let home = PowerCutHome::form("bench-idle", &[MAIL])?;
-    // A standby that leads takes the most.
-    home.gather(Victim::Active)?;
-    drop(home.client(&MAIL)?);
+    let home = example_home::form()?;
+    ground.log(format!("the home of examples/home-mail.yaml: {STAND_INS}"));
     std::thread::sleep(SETTLE);
-    let before = home.wait_until_healed()?;
-    let radiators = home.home.lab.radiators();
-    let active = radiators.iter().position(|radiator| before.runs_on(MAIL.name) == Some(radiator.name()));
+    let before = wait_until_healthy(&home)?;
+    let radiators = home.lab.radiators();
+    let active = radiators.iter().position(|radiator| before.runs_on(MAIL) == Some(radiator.name()));
     let active = active.context("mail runs")?;
     let mut windows = Vec::new();
     for number in 1..=WINDOWS {
@@ -41,8 +42,8 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         }
         windows.push(usages);
     }
-    let after = home.wait_until_healed()?;
-    let is_same = after.leader == before.leader && after.runs_on(MAIL.name) == before.runs_on(MAIL.name);
+    let after = wait_until_healthy(&home)?;
+    let is_same = after.leader == before.leader && after.runs_on(MAIL) == before.runs_on(MAIL);
     ensure!(is_same, "the home was not at rest: mail has moved, or another radiator leads");
     Ok(figures(&windows, active))
 }
@@ -72,9 +73,11 @@ fn figures(windows: &[Vec<Usage>], active: usize) -> Vec<Figure> {
     vec![
         median("idle_cpu", "% of a core", most(&is_standby, |usage| usage.cpu_percent))
             .with_goal(Bound::AtMost(1.0)),
-        median("idle_rss", "MiB", most(&is_standby, |usage| usage.memory_mib)).with_goal(Bound::AtMost(25.0)),
+        median("idle_rss", "MiB", most(&is_standby, |usage| usage.memory_mib))
+            .with_goal(Bound::AtMost(MEMORY_MAX_MIB)),
         median("idle_active_cpu", "% of a core", most(&is_active, |usage| usage.cpu_percent)),
-        median("idle_active_rss", "MiB", most(&is_active, |usage| usage.memory_mib)),
+        median("idle_active_rss", "MiB", most(&is_active, |usage| usage.memory_mib))
+            .with_goal(Bound::AtMost(MEMORY_MAX_MIB)),
         Figure::new("idle_disk_writes", "KB/s", mean, writes).with_goal(Bound::AtMost(10.0)),
     ]
 }

@@ -1,6 +1,8 @@
 //! `footprint`: the resources of a radiator's processes, idle and under load; and whether a busy machine is mistaken
 //! for a dead one.
 
+mod breakdown;
+mod example_home;
 mod idle;
 mod storm;
 pub mod threads;

@@ -1,5 +1,6 @@
 //! Resources of processes, from the kernel: memory, processor time, writes to the disk.
 
+use super::breakdown::Breakdown;
 use super::threads::{Scheduled, ThreadCounts};
 use crate::group::BenchEnvironment;
 use anyhow::{Context, Result, ensure};
@@ -9,8 +10,9 @@ use thermidor_lab::Radiator;
 
 /// The commands of daemon, guard and ingress.
 pub const UNITS: [&str; 3] = ["run", "guard", "ingress"];
-/// The same with those of volumes: all that run on a radiator at rest.
-pub const ALL: [&str; 5] = ["run", "guard", "ingress", "volume-process", "volume-watchdog"];
+/// All that may run on a radiator at rest.
+pub const ALL: [&str; 7] =
+    ["run", "guard", "ingress", "volume-process", "volume-watchdog", "filler", "page-process"];
 
 /// Clock ticks per second in `/proc`; the same on every Linux machine.
 pub const TICKS: f64 = 100.0;
@@ -91,11 +93,19 @@ struct WatchedProcess {
     pid: u32,
     threads: ThreadCounts,
     looks: Vec<Used>,
+    /// After the last look.
+    breakdown: Breakdown,
 }
 
 impl WatchedProcess {
     fn new(verb: &'static str, pid: u32) -> Self {
-        Self { verb, pid, threads: ThreadCounts::default(), looks: Vec::new() }
+        Self {
+            verb,
+            pid,
+            threads: ThreadCounts::default(),
+            looks: Vec::new(),
+            breakdown: Breakdown::default(),
+        }
     }
 
     fn look(&mut self) -> Result<()> {
@@ -144,9 +154,10 @@ fn together(processes: &[WatchedProcess], seconds: f64) -> Usage {
         usage.cpu_percent += cpu_percent;
         usage.written_kb_s += (to.written - from.written) as f64 / 1000.0 / seconds;
         usage.each.push(format!(
-            "{:<15} {:>4.1} MiB own, {:>4.1} MiB locked, {cpu_percent:.3} %, {:.1} wake-ups/s",
+            "{:<15} {:>4.1} MiB own ({}), {:>4.1} MiB locked, {cpu_percent:.3} %, {:.1} wake-ups/s",
             process.verb,
             to.own_kib as f64 / 1024.0,
+            process.breakdown,
             to.locked_kib as f64 / 1024.0,
             to.threads.wakeups.saturating_sub(from.threads.wakeups) as f64 / seconds
         ));
@@ -162,6 +173,9 @@ pub fn watch(radiators: &[Radiator], verbs: &[&'static str], window: Duration) -
         let passed = began.elapsed();
         all.iter_mut().flatten().try_for_each(WatchedProcess::look)?;
         if passed > window {
+            for process in all.iter_mut().flatten() {
+                process.breakdown = Breakdown::of(process.pid)?;
+            }
             return Ok(all.iter().map(|own| together(own, passed.as_secs_f64())).collect());
         }
         std::thread::sleep(Duration::from_secs(1));
