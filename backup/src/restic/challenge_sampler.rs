@@ -74,7 +74,11 @@ impl SampledBody {
     }
 
     fn drawing(body: Incoming, size: Option<u64>, name: BlobName, then: ChallengeAction) -> Self {
-        let begin = |size| (ChallengeBuilder::begin(BlobKind::Data, name, size, &mut rand::rng()), then);
+        let begin = |size| {
+            let builder = ChallengeBuilder::begin(BlobKind::Data, name, size, &mut rand::rng());
+            let is_upload = matches!(then, ChallengeAction::Wait(_));
+            (if is_upload { builder.for_upload() } else { builder }, then)
+        };
         Self { body, drawing: size.filter(|size| *size > 0).map(begin) }
     }
 }

@@ -146,6 +146,9 @@ async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
         while served.len() >= CONNECTIONS_MAX {
             served.join_next().await;
         }
+        if let Err(error) = stream.set_nodelay(true) {
+            tracing::debug!(%error, "short answers of restic's proxy may be delayed");
+        }
         let state = state.clone();
         served.spawn(async move {
             let upstream = Arc::new(tokio::sync::Mutex::new(None));
@@ -283,7 +286,9 @@ async fn pass(
     let mut send = match before {
         Some(send) if is_open => send,
         _ => {
-            let (send, connection) = handshake(TokioIo::new(TcpStream::connect(state.vault).await?)).await?;
+            let stream = TcpStream::connect(state.vault).await?;
+            stream.set_nodelay(true)?;
+            let (send, connection) = handshake(TokioIo::new(stream)).await?;
             tokio::spawn(connection);
             send
         }

@@ -91,7 +91,8 @@ fn range(all: u64, random: &mut impl Rng) -> (u64, u64) {
 pub(crate) struct ChallengeBuilder {
     question: Question,
     answer: blake3::Hasher,
-    whole: Context,
+    /// `None` if somebody else compares the blob with its name.
+    whole: Option<Context>,
     size: u64,
     seen: u64,
 }
@@ -102,7 +103,12 @@ impl ChallengeBuilder {
         let (offset, length) = range(size, random);
         let question = Question { kind, name, offset, length, nonce: random.random() };
         let answer = blake3::Hasher::new_keyed(&question.nonce);
-        Self { question, answer, whole: Context::new(&SHA256), size, seen: 0 }
+        Self { question, answer, whole: Some(Context::new(&SHA256)), size, seen: 0 }
+    }
+
+    /// Hashes only the range. restic has just computed an upload's name, and the vault refuses other content.
+    pub(crate) fn for_upload(self) -> Self {
+        Self { whole: None, ..self }
     }
 
     /// Adds the next piece; returns whether the blob is complete.
@@ -110,14 +116,17 @@ impl ChallengeBuilder {
         let Question { offset, length, .. } = self.question;
         let within = |at: u64| at.saturating_sub(self.seen).min(piece.len() as u64) as usize;
         self.answer.update(&piece[within(offset)..within(offset + length)]);
-        self.whole.update(piece);
+        if let Some(whole) = &mut self.whole {
+            whole.update(piece);
+        }
         self.seen += piece.len() as u64;
         self.seen >= self.size
     }
 
-    /// The challenge, if the blob was complete and matches its name.
+    /// The challenge, unless the blob was incomplete or was found not to match its name.
     pub(crate) fn end(self) -> Option<Challenge> {
-        let is_right = self.seen == self.size && BlobName::digest(self.whole.finish()) == self.question.name;
+        let hash = self.whole.map(|whole| BlobName::digest(whole.finish()));
+        let is_right = self.seen == self.size && hash.is_none_or(|hash| hash == self.question.name);
         let answer = Answer { hash: *self.answer.finalize().as_bytes() };
         is_right.then_some(Challenge { question: self.question, answer })
     }
@@ -173,6 +182,10 @@ mod tests {
                 let mut drawing = ChallengeBuilder::begin(BlobKind::Data, name, size, &mut random);
                 drawing.update(other);
                 assert_eq!(drawing.end().is_some(), other == content, "{size}");
+                let mut upload =
+                    ChallengeBuilder::begin(BlobKind::Data, name, size, &mut random).for_upload();
+                upload.update(other);
+                assert_eq!(upload.end().is_some(), other.len() == content.len(), "{size}");
             }
         }
     }
