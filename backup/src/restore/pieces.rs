@@ -6,8 +6,10 @@ use super::open_folder::OpenFolder;
 use crate::restic::ResticError;
 use crate::restic::reader::{Location, ReadSession};
 use parking_lot::Mutex;
+use rustix::fs::{Advice, fadvise};
 use std::collections::BTreeMap;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,6 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const GAP_MAX: u64 = 16 << 10;
 /// The smallest hole in a file, in bytes.
 const PAGE: usize = 4096;
+/// Pieces of this many bytes go to the disk while others download, so that the final flush finds little to do.
+const WRITE_BACK_MIN: usize = 512 << 10;
 
 /// How far a restore is. Holes do not count.
 #[derive(Debug, Default)]
@@ -157,5 +161,13 @@ fn write_piece(target: &OpenFolder, piece: &Piece, content: &[u8]) -> io::Result
     let is_hole = |page: &&[u8]| piece.is_blank && **page == ZEROS[..PAGE];
     let start = content.chunks(PAGE).take_while(is_hole).count() * PAGE;
     let end = content.len() - content[start..].rchunks(PAGE).take_while(is_hole).count() * PAGE;
-    target.file(&piece.file, true)?.write_all_at(&content[start..end], piece.offset + start as u64)
+    let (file, offset) = (target.file(&piece.file, true)?, piece.offset + start as u64);
+    file.write_all_at(&content[start..end], offset)?;
+    // For dirty pages this advice starts the write-back, without waiting for it.
+    if end - start >= WRITE_BACK_MIN
+        && let Err(error) = fadvise(&file, offset, NonZeroU64::new((end - start) as u64), Advice::DontNeed)
+    {
+        tracing::debug!(%error, "can't start writing a restored piece to the disk");
+    }
+    Ok(())
 }
