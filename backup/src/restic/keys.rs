@@ -47,7 +47,15 @@ impl Restic {
         let ResticSettings { program, cache, patience, .. } = &self.settings;
         let arguments = ["key", "add", "--new-password-file=/dev/stdin"].map(OsString::from).to_vec();
         let input = Some(password);
-        let orders = ResticCommand { program, arguments, dir: None, cache, patience: *patience, input };
+        let orders = ResticCommand {
+            program,
+            priority: self.settings.priority,
+            arguments,
+            dir: None,
+            cache,
+            patience: *patience,
+            input,
+        };
         process::run(orders, repository, |_| LineUse::Kept).await?.into_output(repository).map(drop)
     }
 }

@@ -20,6 +20,7 @@ mod stall_detector;
 pub use error::ResticError;
 pub use keys::RepositoryKey;
 pub use output::{Backup, ContentSize, NotASnapshotId, Progress, Snapshot, SnapshotId, SnapshotSummary};
+pub use process::ResticPriority;
 pub use proxy::SamplingProxy;
 pub use prune::{IgnoredSnapshots, PrunePlan, RetentionPolicy};
 pub use reader::Reader;
@@ -57,13 +58,25 @@ pub struct ResticSettings {
     pub cache_max: u64,
     /// When a run is stopped.
     pub patience: ResticTimeouts,
+    pub priority: ResticPriority,
 }
 
 impl ResticSettings {
-    /// The installed restic, 1 GiB of cache.
+    /// The installed restic, 1 GiB of cache, low priority.
     pub fn new(cache: PathBuf) -> Self {
         let program = PathBuf::from("restic");
-        Self { program, cache, cache_max: 1 << 30, patience: ResticTimeouts::default() }
+        Self {
+            program,
+            cache,
+            cache_max: 1 << 30,
+            patience: ResticTimeouts::default(),
+            priority: ResticPriority::Low,
+        }
+    }
+
+    /// The same at normal priority.
+    pub fn for_restore(cache: PathBuf) -> Self {
+        Self { priority: ResticPriority::Normal, ..Self::new(cache) }
     }
 }
 
@@ -113,7 +126,7 @@ impl Restic {
     /// Finds restic and its version.
     pub async fn find(settings: ResticSettings) -> Result<Self, ResticError> {
         let broken = |e| ResticError::Io(settings.program.clone(), e);
-        let mut command = process::low_priority_command(&settings.program);
+        let mut command = process::wrapped_command(&settings.program, settings.priority);
         let patience = Duration::from_secs(30);
         let done = timeout(patience, command.arg("version").output()).await;
         let done = done.map_err(|_| ResticError::Stuck(patience))?.map_err(broken)?;
@@ -306,7 +319,15 @@ impl Restic {
                 arguments.push(format!("--stuck-request-timeout={}s", patience.silence.as_secs()).into());
             }
         }
-        let orders = ResticCommand { program, arguments, dir, cache, patience, input: None };
+        let orders = ResticCommand {
+            program,
+            priority: self.settings.priority,
+            arguments,
+            dir,
+            cache,
+            patience,
+            input: None,
+        };
         process::run(orders, repository, on_line).await
     }
 

@@ -1,4 +1,4 @@
-//! One supervised run of restic: low priority, its own process group, secrets in the environment only. The whole group
+//! One supervised run of restic: its priority, its own process group, secrets in the environment only. The whole group
 //! is stopped when it hangs or is no longer needed.
 
 use super::error;
@@ -6,7 +6,7 @@ use super::error::ResticError;
 use super::line_reader::Lines;
 use super::repository::{Repository, Secret};
 use super::stall_detector::{ProcessCounters, ResticTimeouts, StallDetector, Verdict};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, getpriority_process, kill_process_group};
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::ExitStatusExt;
@@ -26,9 +26,18 @@ const ECHO: Duration = Duration::from_secs(5);
 /// Limit for output that is kept, in bytes.
 const OUT_MAX: usize = 64 << 20;
 
+/// restic's share of processor and disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResticPriority {
+    Low,
+    /// That of any program, because a person waits.
+    Normal,
+}
+
 /// How to run restic.
 pub(super) struct ResticCommand<'a> {
     pub program: &'a Path,
+    pub priority: ResticPriority,
     pub arguments: Vec<OsString>,
     pub dir: Option<&'a Path>,
     /// Folder for its cache and temporary files.
@@ -184,7 +193,7 @@ impl ProcessResult {
 fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, ProcessGroup), ResticError> {
     let temporary = orders.cache.join("tmp");
     std::fs::create_dir_all(&temporary).map_err(|e| ResticError::Io(temporary.clone(), e))?;
-    let mut command = low_priority_command(orders.program);
+    let mut command = wrapped_command(orders.program, orders.priority);
     command
         .args(&orders.arguments)
         .env("RESTIC_REPOSITORY", repository.url().expose())
@@ -204,15 +213,21 @@ fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, 
     Ok((child, ProcessGroup(group)))
 }
 
-/// A program with an empty environment and the lowest priority, and the first to be killed when memory is short. The
+/// A program with an empty environment and the given priority, and the first to be killed when memory is short. The
 /// wrappers replace themselves with the program, so there is a single process. The kernel kills it when the thread that
 /// starts it ends, and so when this process is killed: start it from the runtime's own threads, not from one for
 /// blocking work.
-pub(super) fn low_priority_command(program: &Path) -> Command {
+pub(super) fn wrapped_command(program: &Path, priority: ResticPriority) -> Command {
+    // `nice` adds to this thread's value, which is negative in the daemon. The disk's classes are idle and best effort.
+    let (added, disk_class) = match priority {
+        ResticPriority::Low => (10, "3"),
+        ResticPriority::Normal => (getpriority_process(None).map_or(10, |own| (-own).max(0)), "2"),
+    };
+    let added = added.to_string();
     let path = std::env::var_os("PATH").unwrap_or_else(|| OsString::from("/usr/local/bin:/usr/bin:/bin"));
     let mut command = Command::new("nice");
     command
-        .args(["-n", "10", "ionice", "-t", "-c", "3"].map(OsStr::new))
+        .args(["-n", added.as_str(), "ionice", "-t", "-c", disk_class].map(OsStr::new))
         .args(["choom", "-n", "1000", "--", "setpriv", "--pdeathsig", "KILL"])
         .arg(program)
         .env_clear()
@@ -274,5 +289,18 @@ impl OutputExcerpt {
     fn all(mut self) -> Vec<String> {
         self.first.extend(self.last);
         self.first
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_run_that_a_person_waits_for_has_the_priority_of_any_program() {
+        let mut command = wrapped_command(Path::new("sh"), ResticPriority::Normal);
+        let done = command.args(["-c", "nice; ionice"]).output().await.unwrap();
+        let (printed, own) = (String::from_utf8(done.stdout).unwrap(), getpriority_process(None).unwrap());
+        assert!(printed.starts_with(&format!("{}\nbest-effort", own.max(0))), "{printed}");
     }
 }

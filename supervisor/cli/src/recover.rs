@@ -294,7 +294,8 @@ impl ExportSearch<'_> {
         listed: &[Friend],
     ) -> Result<(HomeExport, HomeName, UnixMs), CommandError> {
         thermidor_backup::home_export::make_private(&self.dir).map_err(refused)?;
-        let restic = Restic::find(ResticSettings::new(self.dir.join("cache"))).await.map_err(refused)?;
+        let restic =
+            Restic::find(ResticSettings::for_restore(self.dir.join("cache"))).await.map_err(refused)?;
         let mut answers = Answers::default();
         self.ask_all(&restic, friends, listed, &mut answers).await;
         while let Some(offer) = answers.newest() {

@@ -26,8 +26,8 @@ use thermidor_host::durable_file::remove_if_there;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
-/// Priority of the threads that read: the same as restic's.
-const NICE: i32 = 10;
+/// Priority of the threads that read: that of any program, since a person waits for them. The daemon's is higher.
+const NICE: i32 = 0;
 /// Downloads from one vault at the same time, as many as restic makes.
 const CONNECTIONS: usize = 5;
 /// The largest index file that is read, in bytes; restic writes a few MiB.
@@ -60,7 +60,7 @@ impl Reader {
         Ok(Self { index: Arc::new(index), ..empty })
     }
 
-    /// Does work that blocks on a thread of low priority. If the future is dropped, the work's next read fails.
+    /// Does work that blocks on a thread of normal priority. If the future is dropped, the work's next read fails.
     pub(crate) async fn on_own_thread<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut ReadSession) -> Result<T, ResticError> + Send + 'static,
@@ -73,7 +73,7 @@ impl Reader {
         let started = std::thread::Builder::new().name("restore".into()).spawn(move || {
             // On Linux this concerns the calling thread only, and those that it starts.
             if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-                tracing::debug!(%error, "can't lower the priority of a restore");
+                tracing::debug!(%error, "can't set the priority of a restore");
             }
             // Nobody may wait for the result any more.
             drop(send.send(work(&mut session)));

@@ -124,7 +124,7 @@ impl BackupPlace<'_> {
             ReadPurpose::Answer => "answer",
         });
         std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
-        let restic = Restic::find(ResticSettings::new(cache)).await?;
+        let restic = Restic::find(ResticSettings::for_restore(cache)).await?;
         let snapshots = match restic.snapshots(&repository).await {
             Err(ResticError::Missing) => Vec::new(),
             snapshots => snapshots.map_err(|e| blame(connection, e))?,

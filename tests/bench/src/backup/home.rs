@@ -54,7 +54,11 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
     let cache = state.join(format!("cache-{step:?}"));
     std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
     let (forwarder, kit) = (vault::forwarder(orders.vault).await?, vault::bobs_kit()?);
-    let restic = Restic::find(ResticSettings::new(cache)).await?;
+    let settings = match step {
+        HomeStep::Init | HomeStep::Backup => ResticSettings::new(cache),
+        HomeStep::Restore => ResticSettings::for_restore(cache),
+    };
+    let restic = Restic::find(settings).await?;
     let job = VaultJob {
         restic: &restic,
         at: forwarder.at(),

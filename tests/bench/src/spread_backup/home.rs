@@ -68,8 +68,11 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
     // A restore has nothing of what the backup has cached.
     let cache = state.join(format!("cache-{step:?}"));
     std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
-    let (restic, kit, home) =
-        (Restic::find(ResticSettings::new(cache)).await?, vault::bobs_kit()?, HomeName::new(BOB)?);
+    let settings = match step {
+        SpreadStep::Backup => ResticSettings::new(cache),
+        SpreadStep::Restore => ResticSettings::for_restore(cache),
+    };
+    let (restic, kit, home) = (Restic::find(settings).await?, vault::bobs_kit()?, HomeName::new(BOB)?);
     let (mut forwarders, mut reached) = (Vec::new(), BTreeMap::new());
     for (friend, at) in FRIENDS.into_iter().zip(vaults) {
         let forwarder = vault::forwarder(*at).await?;
