@@ -181,7 +181,7 @@ impl VolumePaths {
 
     /// Does the same read-only. The journal is first replayed into the device.
     pub fn attach_read_only(&self) -> Result<PathBuf, DeviceError> {
-        let device = self.make_loop()?;
+        let device = self.make_snapshot_loop().map_or_else(|| self.make_loop(), Ok)?;
         self.mount_device(&device, MountFlags::RDONLY | MountFlags::NOEXEC)?;
         detach_loop(&device)?;
         Ok(device)
@@ -195,6 +195,25 @@ impl VolumePaths {
         let _turn = take_turn(Path::new(LOOP_CONTROL), TURN_MAX)
             .inspect_err(|e| tracing::debug!(error = %e, "taking a loop device out of turn"));
         tool("losetup", arguments).map(PathBuf::from)
+    }
+
+    /// restic records each file's device, so with another one a backup would send all its lists of files again.
+    /// `None`: any free device has to do.
+    fn make_snapshot_loop(&self) -> Option<PathBuf> {
+        let is_free = |name: &String| !Path::new(BLOCK).join(name).join("loop").exists();
+        let name = self.snapshot_loops().map(|number| format!("loop{number}")).find(is_free)?;
+        let (device, exported) = (Path::new("/dev").join(name), self.exported());
+        tool("losetup", [OsStr::new("--direct-io=on"), device.as_os_str(), exported.as_os_str()])
+            .inspect_err(|e| tracing::debug!(error = %e, "a snapshot does not get its usual loop device"))
+            .ok()?;
+        Some(device)
+    }
+
+    /// The numbers that all snapshots of this one's volume prefer, above those that the kernel hands out first.
+    fn snapshot_loops(&self) -> std::ops::Range<u32> {
+        let volume = self.dir.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
+        let first = 256 + u32::from(blake3::hash(volume.as_encoded_bytes()).as_bytes()[0]);
+        first..first + 4
     }
 
     fn mount_device(&self, device: &Path, more: MountFlags) -> Result<(), DeviceError> {
@@ -410,6 +429,18 @@ mod tests {
     #[test]
     fn a_file_without_a_loop_device_has_none() {
         assert_eq!(loops_of(Path::new("/nonexistent/device")).unwrap(), Vec::<PathBuf>::new());
+    }
+
+    #[test]
+    fn all_snapshots_of_a_volume_prefer_the_same_loop_devices() {
+        let of = |volume: &str, snapshot: &str| {
+            VolumePaths { dir: volume.into() }
+                .snapshot(&SnapshotName::new(snapshot).unwrap())
+                .snapshot_loops()
+        };
+        let mail = of("/here/mail", "backup-1");
+        assert_eq!(mail, of("/there/mail", "backup-2"));
+        assert!(["/here/notes", "/here/photos"].into_iter().any(|other| of(other, "backup-1") != mail));
     }
 
     #[test]
