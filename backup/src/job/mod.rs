@@ -242,7 +242,7 @@ impl VaultJob<'_> {
         }
     }
 
-    /// Returns the previous head if it is the recorded one and no file is new or changed.
+    /// Returns the previous head if it is the recorded one and no file has new content.
     async fn make(
         &self,
         files: &FrozenFiles<'_>,

@@ -1,4 +1,4 @@
-//! The proof of a backup in which no file has changed. It reads back the little that the backup has added, and leaves
+//! The proof of a backup in which no file has new content. It reads back the little that the backup has added, and leaves
 //! the random packs to the first backup of each day.
 
 use super::{DAY_MS, FrozenFiles, JobError, VaultJob};

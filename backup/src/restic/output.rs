@@ -36,7 +36,7 @@ pub struct Backup {
     pub bytes: u64,
     /// New bytes that were added to the repository.
     pub added: u64,
-    /// Whether each of its files is the same as in the previous snapshot. Folders may differ.
+    /// Whether the repository had the content of all its files already. Names, times and inodes may differ.
     pub is_unchanged: bool,
 }
 
@@ -199,7 +199,7 @@ enum Message {
         total_files_processed: u64,
         total_bytes_processed: u64,
         data_added: u64,
-        files_unmodified: Option<u64>,
+        data_blobs: Option<u64>,
     },
     Error {
         #[serde(default)]
@@ -218,10 +218,10 @@ pub(super) fn parse_progress(text: &str) -> Option<Line> {
             total_files_processed,
             total_bytes_processed,
             data_added,
-            files_unmodified,
+            data_blobs,
         } => {
             let (files, bytes) = (total_files_processed, total_bytes_processed);
-            let is_unchanged = files_unmodified == Some(files);
+            let is_unchanged = data_blobs == Some(0);
             Line::Made(Backup { snapshot: snapshot_id, files, bytes, added: data_added, is_unchanged })
         }
         Message::Error { item, error } => {

@@ -8,6 +8,9 @@ use crate::vault::{BlobKind, Outcome};
 use futures::future::join_all;
 use std::io;
 
+/// The share of the pack that an unchanged backup adds has fewer bytes than this.
+const TINY_SHARE: u64 = 4 << 10;
+
 impl Spread {
     /// Sends each friend some challenges. Returns how many were sent, and how many of them were answered rightly.
     pub(super) async fn challenge(&self) -> (u64, u64) {
@@ -55,7 +58,13 @@ impl Spread {
         let changed = || {
             let mut store = ChallengeStore::read(path)?;
             store.reconcile(self.head_number().unwrap_or_default(), &head);
-            let drawn = std::mem::take(&mut holder.findings().challenges);
+            let mut drawn = std::mem::take(&mut holder.findings().challenges);
+            // Those of unchanged backups would crowd out the challenges about the files' data.
+            if !store.is_empty()
+                && drawn.iter().all(|one| one.question.offset + one.question.length < TINY_SHARE)
+            {
+                drawn.clear();
+            }
             for challenge in
                 drawn.into_iter().filter(|one| is_in(Some(&head), (BlobKind::Data, one.question.name)))
             {

@@ -3,6 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_api::backups::{BackupLine, SpreadLine};
@@ -10,7 +11,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, Options};
 use thermidor_tests::homes::friends::{PATIENCE, files};
-use thermidor_tests::homes::recovery::{confirm_on, in_notes, json_output};
+use thermidor_tests::homes::recovery::{confirm_on, in_notes, json_output, wrap_restic};
 
 /// Each home has one radiator of the same name.
 const FRIENDS: [&str; 5] = ["alpes", "plaine", "lac", "port", "colline"];
@@ -19,6 +20,7 @@ const FRIENDS: [&str; 5] = ["alpes", "plaine", "lac", "port", "colline"];
 fn a_spread_backup_outlasts_absent_and_damaged_friends_a_new_kit_and_a_fire() {
     let mut home = form().unwrap();
     first_backup(&home).unwrap();
+    an_unchanged_volume_is_proved_without_a_sample(&home).unwrap();
     one_friend_is_away(&home).unwrap();
     a_friend_damages_its_shares(&home).unwrap();
     the_kit_is_replaced(&home).unwrap();
@@ -110,15 +112,18 @@ fn set_vault(home: &Home, friend: &str, verb: &str) -> Result<()> {
     })
 }
 
+fn spread_every(home: &Home, every: &str) -> Result<()> {
+    let friends = FRIENDS.join(", ");
+    home.apply(&maison_yaml(&format!("    backup: {{ every: {every}, retry: 5s, spread: [{friends}] }}\n")))?;
+    Ok(())
+}
+
 fn first_backup(home: &Home) -> Result<()> {
     write_note(home, "first")?;
     home.apply(&maison_yaml("    backup: { every: 12h, spread: [alpes, plaine, lac, port, coline] }\n"))?;
     let said = home.expect_refusal_on("salon", &["backup", "run", "notes"])?;
     ensure!(said.contains("names coline, which is not a confirmed friend"), "{said}");
-    home.apply(&maison_yaml(&format!(
-        "    backup: {{ every: 12h, retry: 5s, spread: [{}] }}\n",
-        FRIENDS.join(", ")
-    )))?;
+    spread_every(home, "12h")?;
     wait_for_spread(
         home,
         "salon",
@@ -137,6 +142,35 @@ fn first_backup(home: &Home) -> Result<()> {
     let said = home.run_on("salon", &["backup", "ls", "notes"])?;
     ensure!(said.contains("spread"), "{said}");
     Ok(())
+}
+
+fn an_unchanged_volume_is_proved_without_a_sample(home: &Home) -> Result<()> {
+    const LOG_CALLS: &str = r#"case $RESTIC_REPOSITORY in */notes.spread/) echo "$*" >> "$restic.log";; esac
+exec "$restic" "$@""#;
+    let salon = home.lab.radiator("salon")?;
+    wrap_restic(salon, LOG_CALLS)?;
+    let has_sampled = || -> Result<bool> {
+        let calls = std::fs::read_to_string(salon.dir().join("restic.log"))?;
+        let proof = calls.lines().rfind(|call| call.starts_with("check")).context("there was no proof")?;
+        Ok(proof.contains("--read-data-subset"))
+    };
+    let proved = Cell::new(None::<u64>);
+    let next_proof = || {
+        wait_for_spread(home, "salon", "another proved backup", |line, spread| {
+            is_whole(line, spread) && proved.replace(line.proved_ms) != line.proved_ms
+        })
+    };
+    home.run_on("salon", &["backup", "run", "notes"])?;
+    next_proof()?;
+    ensure!(has_sampled()?, "a requested backup has read no sample");
+    spread_every(home, "1m")?;
+    next_proof()?;
+    // That may have been the first backup of a day.
+    if has_sampled()? {
+        next_proof()?;
+    }
+    ensure!(!has_sampled()?, "an unchanged backup has read a sample");
+    spread_every(home, "12h")
 }
 
 /// Without its line breaks.

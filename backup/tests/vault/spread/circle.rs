@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::{fs, io};
 use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::restic::Restic;
+use thermidor_backup::restic::{Progress, Restic};
 use thermidor_backup::spread::{FILL_SLICE, HolderAccess, SpreadServer, SpreadSetup};
 use thermidor_backup::vault::{Caller, Folder, Terms, Vault, VaultSettings};
 use thermidor_host::disk_space::DiskSpace;
@@ -27,6 +27,7 @@ use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::spread::{HolderRecord, SpreadRecord};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 pub const FIVE: [&str; 5] = ["alpes", "plaine", "lac", "port", "colline"];
@@ -104,6 +105,15 @@ pub fn write_files(root: &Path, files: &Files) {
         fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
         fs::write(root.join(path), content).unwrap();
     }
+}
+
+fn frozen<'a>(
+    dir: &'a Path,
+    taken: u64,
+    is_scheduled: bool,
+    progress: &'a watch::Sender<Progress>,
+) -> FrozenFiles<'a> {
+    FrozenFiles { dir, taken, order: None, by: 1, is_scheduled, progress }
 }
 
 /// The ten ways to choose three of the five.
@@ -261,15 +271,12 @@ impl Circle {
     }
 
     pub async fn try_backup(&mut self) -> Option<String> {
+        self.try_backup_at(clock(), false).await
+    }
+
+    pub async fn try_backup_at(&mut self, taken: u64, is_scheduled: bool) -> Option<String> {
         let (server, dir, progress) = (self.open().await, self.photos(), Default::default());
-        let files = FrozenFiles {
-            dir: &dir,
-            taken: clock(),
-            order: None,
-            by: 1,
-            is_scheduled: false,
-            progress: &progress,
-        };
+        let files = frozen(&dir, taken, is_scheduled, &progress);
         let record = server
             .run(&self.record, clock, self.job(&server).back_up_files(&files, &self.record, clock))
             .await;
@@ -283,14 +290,7 @@ impl Circle {
 
     pub async fn repair(&mut self) -> Option<String> {
         let (server, dir, progress) = (self.open().await, self.photos(), Default::default());
-        let files = FrozenFiles {
-            dir: &dir,
-            taken: clock(),
-            order: None,
-            by: 1,
-            is_scheduled: false,
-            progress: &progress,
-        };
+        let files = frozen(&dir, clock(), false, &progress);
         let job = async { self.job(&server).repair(&files, &self.record, clock).await.0 };
         let record = server.run(&self.record, clock, job).await;
         self.note(record)
