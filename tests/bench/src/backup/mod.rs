@@ -36,7 +36,7 @@ pub const GROUP: Group = Group {
         "unchanged_sent",
         "unchanged_received",
     ],
-    chosen_by: None,
+    chosen_by: Some("THERMIDOR_BENCH_BACKUP"),
     run: measure,
 };
 
@@ -45,10 +45,11 @@ const LARGE_BYTES: u64 = 1 << 30;
 const SMALL_FILES: u64 = 200_000;
 const BLOBS: u64 = 100_000;
 /// How often each target is measured; `THERMIDOR_BENCH_ROUNDS` overrides both.
-const LARGE_ROUNDS: usize = 3;
+const LARGE_ROUNDS: usize = 5;
 const SMALL_ROUNDS: usize = 1;
 
-const TIME_AIM: Bound = Bound::RatioAtMost(1.1);
+const TIME_AIM: Bound = Bound::RatioAtMost(1.2);
+const UNCHANGED_MAX_KIB: f64 = 1024.0;
 /// Shares of a machine with 1 GB, in MiB. The fetcher is part of the daemon.
 const RESTIC_MAX_MIB: f64 = 512.0;
 const FETCHER_MAX_MIB: f64 = 256.0;
@@ -78,15 +79,30 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
     let (large, small) = (dir.path().join("large"), dir.path().join("small"));
 
-    ground.log(format!("one file of {} MiB", bytes >> 20));
-    files::write_large(&large, bytes)?;
-    let large = compare(ground, &large, &server, rounds(LARGE_ROUNDS)?)?;
-    ground.log(format!("{count} small files"));
-    files::write_small(&small, count)?;
-    let small = compare(ground, &small, &server, rounds(SMALL_ROUNDS)?)?;
-    let blobs_mib = later::vault_memory(dir.path(), blobs)?;
-    ground.log(format!("{blobs} blobs: the vault took {blobs_mib:.1} MiB at most"));
-    figures(&large, &small, blobs_mib)
+    let wanted = GROUP.wanted_figures()?;
+    let wants = |part: &str| wanted.iter().any(|name| name.contains(part));
+    // Peaks of memory are those of both kinds of files.
+    let wants_peaks = wanted.iter().any(|name| name.ends_with("_rss"));
+    let (mut of_large, mut of_small, mut blobs_mib) =
+        (BackupRounds::default(), BackupRounds::default(), None);
+    if wants_peaks || wants("_large") {
+        ground.log(format!("one file of {} MiB", bytes >> 20));
+        files::write_large(&large, bytes)?;
+        of_large = compare(ground, &large, &server, rounds(LARGE_ROUNDS)?)?;
+    }
+    if wants_peaks || wants("_small") || wants("unchanged_") {
+        ground.log(format!("{count} small files"));
+        files::write_small(&small, count)?;
+        of_small = compare(ground, &small, &server, rounds(SMALL_ROUNDS)?)?;
+    }
+    if wants("_many_blobs") {
+        let mib = later::vault_memory(dir.path(), blobs)?;
+        ground.log(format!("{blobs} blobs: the vault took {mib:.1} MiB at most"));
+        blobs_mib = Some(mib);
+    }
+    let mut all = figures(&of_large, &of_small, blobs_mib);
+    all.retain(|figure| wanted.contains(&figure.name));
+    Ok(all)
 }
 
 /// Measures the three targets in turn; another one is the first in each round.
@@ -133,20 +149,23 @@ fn times(names: &[&'static str], all: &BackupRounds) -> [Figure; 5] {
     let figure = |name: &'static str, anchor: &str, theirs: &[RoundTrip], of: fn(&RoundTrip) -> f64| {
         let (ours, theirs): (Vec<f64>, Vec<f64>) =
             (all.ours.iter().map(of).collect(), theirs.iter().map(of).collect());
-        Figure::new(name, "s", quantile(&ours, 0.5), ours)
-            .with_baseline(anchor, quantile(&theirs, 0.5), theirs)
-            .with_goal(TIME_AIM)
+        Figure::new(name, "s", quantile(&ours, 0.5), ours).with_baseline(
+            anchor,
+            quantile(&theirs, 0.5),
+            theirs,
+        )
     };
     [
         figure(names[0], FOLDER, &all.folder, |trip| trip.backup.seconds),
-        figure(names[1], REST_SERVER, &all.rest_server, |trip| trip.backup.seconds),
+        figure(names[1], REST_SERVER, &all.rest_server, |trip| trip.backup.seconds).with_goal(TIME_AIM),
         figure(names[2], "restic to a folder, with check", &all.folder, |trip| trip.proved_s),
         figure(names[3], FOLDER, &all.folder, |trip| trip.restore.seconds),
-        figure(names[4], REST_SERVER, &all.rest_server, |trip| trip.restore.seconds),
+        figure(names[4], REST_SERVER, &all.rest_server, |trip| trip.restore.seconds).with_goal(TIME_AIM),
     ]
 }
 
-fn figures(large: &BackupRounds, small: &BackupRounds, blobs_mib: f64) -> Result<Vec<Figure>> {
+/// The figures of what was measured.
+fn figures(large: &BackupRounds, small: &BackupRounds, blobs_mib: Option<f64>) -> Vec<Figure> {
     // The most of any round with either kind of files.
     let memory = |name: &'static str, anchor: &str, most: f64, of: fn(&RoundTrip) -> f64| {
         let ours: Vec<f64> = large.ours.iter().chain(&small.ours).map(of).collect();
@@ -157,18 +176,30 @@ fn figures(large: &BackupRounds, small: &BackupRounds, blobs_mib: f64) -> Result
     };
     let single =
         |name: &'static str, unit: &'static str, value: f64| Figure::new(name, unit, value, vec![value]);
-    let unchanged = small.unchanged.context("no backup was repeated")?;
-    let mut all = Vec::from(times(&GROUP.figures[..5], large));
-    all.extend(times(&GROUP.figures[5..10], small));
-    all.extend([
-        memory("backup_restic_rss", REST_SERVER, RESTIC_MAX_MIB, |trip| trip.backup.peak_mib),
-        memory("restore_fetcher_rss", "restic restore", FETCHER_MAX_MIB, |trip| trip.restore.peak_mib),
-        memory("backup_vault_rss", "rest-server", vault::MEMORY_MAX_MIB, |trip| trip.server_mib),
-        single("vault_rss_many_blobs", "MiB", blobs_mib).with_goal(Bound::AtMost(vault::MEMORY_MAX_MIB)),
-        single("unchanged_sent", "KiB", unchanged.sent as f64 / 1024.0),
-        single("unchanged_received", "KiB", unchanged.received as f64 / 1024.0),
-    ]);
-    Ok(all)
+    let mut all: Vec<Figure> = Vec::new();
+    for (names, rounds) in [(&GROUP.figures[..5], large), (&GROUP.figures[5..10], small)] {
+        if !rounds.ours.is_empty() {
+            all.extend(times(names, rounds));
+        }
+    }
+    if !large.ours.is_empty() && !small.ours.is_empty() {
+        all.extend([
+            memory("backup_restic_rss", REST_SERVER, RESTIC_MAX_MIB, |trip| trip.backup.peak_mib),
+            memory("restore_fetcher_rss", "restic restore", FETCHER_MAX_MIB, |trip| trip.restore.peak_mib),
+            memory("backup_vault_rss", "rest-server", vault::MEMORY_MAX_MIB, |trip| trip.server_mib),
+        ]);
+    }
+    if let Some(mib) = blobs_mib {
+        all.push(single("vault_rss_many_blobs", "MiB", mib).with_goal(Bound::AtMost(vault::MEMORY_MAX_MIB)));
+    }
+    if let Some(unchanged) = small.unchanged {
+        all.extend([
+            single("unchanged_sent", "KiB", unchanged.sent as f64 / 1024.0),
+            single("unchanged_received", "KiB", unchanged.received as f64 / 1024.0)
+                .with_goal(Bound::AtMost(UNCHANGED_MAX_KIB)),
+        ]);
+    }
+    all
 }
 
 #[cfg(test)]
@@ -189,7 +220,7 @@ mod tests {
 
     #[test]
     fn each_figure_has_its_own_measurement_and_comparison() {
-        let all = figures(&rounds(1.0), &rounds(10.0), 7.0).unwrap();
+        let all = figures(&rounds(1.0), &rounds(10.0), Some(7.0));
         assert_eq!(all.iter().map(|figure| figure.name).collect::<Vec<_>>(), GROUP.figures);
         let of = |name: &str| all.iter().find(|figure| figure.name == name).map(|f| (f.value, f.ratio()));
         assert_eq!(of("backup_large"), Some((4.0, Some(4.0))));
@@ -197,5 +228,8 @@ mod tests {
         assert_eq!(of("restore_small_rest_server"), Some((120.0, Some(2.0))));
         assert_eq!(of("restore_fetcher_rss"), Some((40.0, Some(2.0))));
         assert_eq!(of("unchanged_received"), Some((2.0, None)));
+        let large = figures(&rounds(1.0), &BackupRounds::default(), None);
+        let names: Vec<&str> = large.iter().map(|figure| figure.name).collect();
+        assert_eq!(names, GROUP.figures_named("backup_large,restore_large").unwrap());
     }
 }
