@@ -72,7 +72,7 @@ is_whole() {
   done <saved
 }
 
-container() { docker ps --quiet --no-trunc; }
+container() { docker ps --quiet --no-trunc --filter label=thermidor.home; }
 volume_process() { pgrep -f 'thermidor volume-process notes'; }
 main_process() { systemctl show -P MainPID "$1"; }
 

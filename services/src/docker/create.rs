@@ -19,7 +19,7 @@ use thermidor_model::telemetry::Readiness;
 pub(super) const OOM_SCORE_USUAL: i64 = 500;
 
 /// Watchtower skips a container that has `false` here. It would replace it on one radiator, without a lease or a snapshot.
-const LABEL_WATCHTOWER: &str = "com.centurylinklabs.watchtower.enable";
+pub(super) const LABEL_WATCHTOWER: &str = "com.centurylinklabs.watchtower.enable";
 
 impl Engine {
     /// Prepares the service to start here: pulls or builds the image and creates the container. May take as long as a
@@ -162,6 +162,10 @@ impl Engine {
         if let Some(host) = &mut body.host_config {
             host.mounts.get_or_insert_default().extend(own_volumes);
             host.network_mode = network_mode;
+        }
+        // Without ports, no client waits for its start.
+        if !plan.reach.is_default_bridge() && !plan.ports.is_empty() {
+            self.give_holder(&self.container(&plan.service), &mut body, &[]).await?;
         }
         let options = CreateContainerOptionsBuilder::default().name(name).build();
         let made =

@@ -32,6 +32,9 @@ pub(super) struct Inspected {
     pub network_settings: Networks,
     pub mounts: Option<Vec<ContainerMount>>,
     pub host_config: Requested,
+    /// It is running, but its network has ended with its holder.
+    #[serde(skip)]
+    pub is_cut_off: bool,
 }
 
 /// What a container was created with. Podman lists all volumes under `binds`.
@@ -214,6 +217,11 @@ impl Listed {
         self.labels.as_ref()?.get(name)
     }
 
+    /// Also while it is paused.
+    pub(super) fn is_running(&self) -> bool {
+        matches!(self.state.as_deref(), Some("running" | "paused"))
+    }
+
     /// What there is to know of a container that has never run, without an inspection.
     pub(super) fn if_never_started(&self) -> Option<Inspected> {
         (self.state.as_deref() == Some("created")).then(|| Inspected {
@@ -240,6 +248,13 @@ impl Engine {
 
     /// The container of that name, service or not.
     pub(super) async fn inspect_named(&self, name: &str) -> Result<Option<Inspected>, EngineError> {
+        let Some(mut found) = self.inspect_alone(name).await? else { return Ok(None) };
+        self.add_held_network(&mut found).await?;
+        Ok(Some(found))
+    }
+
+    /// The same without the addresses that it has from a network holder.
+    pub(super) async fn inspect_alone(&self, name: &str) -> Result<Option<Inspected>, EngineError> {
         match self.get(&format!("inspect {name}"), &format!("/containers/{name}/json")).await {
             Ok(inspected) => Ok(Some(inspected)),
             Err(e) if e.is_status(404) => Ok(None),

@@ -99,6 +99,7 @@ impl Engine {
         }
         let (epochs, owner, id) = (self.epochs.clone(), service.clone(), found.id.clone());
         blocking(move || epochs.write(&owner, &id, epoch)).await?;
+        let _holder = self.claim_holder(&inspected).await?;
         demand_lease(service, has_lease())?;
         self.start_inspected(&inspected, service.as_str()).await?;
         self.find(service).await?.ok_or_else(|| not_prepared(service))
@@ -216,7 +217,9 @@ impl Engine {
     }
 
     async fn remove_with(&self, service: &ServiceName, own_volumes: bool) -> Result<(), EngineError> {
-        self.remove_named(&self.container(service), service.as_str(), own_volumes).await?;
+        if let Some(found) = self.inspect_alone(&self.container(service)).await? {
+            self.remove_with_holder(&found, service.as_str(), own_volumes).await?;
+        }
         self.remove_app(service).await?;
         self.epochs.forget(service)
     }
@@ -284,7 +287,8 @@ impl Engine {
             service,
             plan_hash: inspected
                 .label(LABEL_PLAN)
-                .filter(|_| !inspected.is_outdated() && !self.without_network.lock().contains(&id))
+                .filter(|_| !inspected.is_outdated() && !inspected.is_cut_off)
+                .filter(|_| !self.without_network.lock().contains(&id))
                 .cloned()
                 .unwrap_or_default(),
             image: inspected.image.clone(),

@@ -29,6 +29,7 @@ mod listed_network;
 mod logs_and_stats;
 mod mask;
 mod network;
+mod network_holder;
 mod own_volume;
 mod populate_volume;
 mod previous_image;
@@ -55,6 +56,7 @@ pub use own_volume::{OwnVolume, SET_ASIDE};
 use app::memory::AppMemory;
 use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;
+use network_holder::HolderMemory;
 use registries::Registries;
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
@@ -136,6 +138,8 @@ pub struct EngineConfig {
     pub cgroup_parent: Option<String>,
     /// The folder of Docker's settings, which has the logins at registries.
     pub docker_settings: PathBuf,
+    /// Whether the radiator's owner lets containers have network holders.
+    pub has_network_holders: bool,
     pub limits: Limits,
 }
 
@@ -150,6 +154,8 @@ impl EngineConfig {
             build_network: None,
             cgroup_parent: std::env::var("THERMIDOR_CGROUP_PARENT").ok().filter(|parent| !parent.is_empty()),
             docker_settings: registries::settings_folder(),
+            has_network_holders: !std::env::var("THERMIDOR_NO_NETWORK_HOLDERS")
+                .is_ok_and(|it| !it.is_empty()),
             limits: Limits::default(),
         }
     }
@@ -166,8 +172,9 @@ pub struct Engine {
     image_locks: Arc<parking_lot::Mutex<HashMap<String, Arc<Mutex<()>>>>>,
     /// Held while a subnet is chosen or networks are removed.
     networking: Arc<Mutex<()>>,
-    /// The ids of containers whose network somebody has removed.
+    /// The ids of containers whose network or network holder is lost.
     without_network: Arc<parking_lot::Mutex<HashSet<String>>>,
+    holders: Arc<HolderMemory>,
     registries: Arc<Registries>,
     /// Digests that images on this machine are known to have, by the images' ids.
     digests: Arc<parking_lot::Mutex<HashMap<String, String>>>,
@@ -190,6 +197,7 @@ impl Engine {
             image_locks: Arc::default(),
             networking: Arc::default(),
             without_network: Arc::default(),
+            holders: Arc::default(),
             registries,
             digests: Arc::default(),
             apps: Arc::default(),

@@ -4,7 +4,7 @@ use super::inspect::Inspected;
 use super::lifecycle::ignore_statuses;
 use super::listed_network::ListedNetwork;
 use super::{Engine, EngineError, LABEL_HOME, LABEL_NETWORK, LABEL_SERVICE};
-use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
+use bollard::models::{EndpointSettings, Ipam, IpamConfig, NetworkConnectRequest, NetworkCreateRequest};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
@@ -170,6 +170,23 @@ impl Engine {
         })
     }
 
+    /// Connects the container with that id to further networks. An error calls it `shown`.
+    pub(super) async fn join_networks(
+        &self,
+        id: &str,
+        shown: &str,
+        networks: &[(String, EndpointSettings)],
+    ) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        for (network, settings) in networks {
+            let request =
+                NetworkConnectRequest { container: id.to_owned(), endpoint_config: Some(settings.clone()) };
+            let what = format!("connect {shown} to {network}");
+            self.call(&what, self.config.limits.act, client.connect_network(network, request)).await?;
+        }
+        Ok(())
+    }
+
     /// Has a container created again if its network is gone: `docker network prune` removes those of standbys, and the
     /// engine takes no other of the same name for it.
     pub(super) async fn note_lost_network(&self, container: &Inspected) -> Result<(), EngineError> {
@@ -199,6 +216,7 @@ impl Engine {
     }
 
     pub(super) async fn remove_network(&self, network: &ListedNetwork) -> Result<(), EngineError> {
+        self.remove_holders_on(&network.id).await?;
         let (client, what) = (self.client().await?, format!("remove the network {}", network.name));
         let removed = self.call(&what, self.config.limits.act, client.remove_network(&network.name));
         ignore_statuses(removed.await, &[404])

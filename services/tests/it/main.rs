@@ -5,6 +5,7 @@ mod docker;
 mod engine;
 mod mail;
 mod mail_features;
+mod network_holders;
 mod podman;
 mod web;
 mod yacy;

@@ -1,6 +1,7 @@
 //! This radiator's containers: whether each service is ready to start, and what runs.
 
 mod fallback;
+mod network_holders;
 mod replacement;
 
 use super::container_specs::{AppPlans, ContainerPlans, ContainerSpecs};
@@ -163,7 +164,7 @@ impl Containers {
     pub async fn prepare(&self, service: &ServiceName) -> anyhow::Result<()> {
         let began = Instant::now();
         let mut state = self.node.state();
-        state.borrow_and_update();
+        self.engine.allow_network_holders(network_holders::are_wanted(&state.borrow_and_update()));
         let plans = self.specs.all_plans();
         let ready = match Planned::of(&plans, service) {
             Some(Ok(plan)) => {
@@ -240,6 +241,7 @@ impl Containers {
             }
         };
         let state = self.node.state().borrow();
+        self.engine.allow_network_holders(network_holders::are_wanted(&state));
         let mut awaiting = BTreeSet::new();
         let mut current = BTreeSet::new();
         let mut stand_ins = BTreeSet::new();
@@ -471,6 +473,7 @@ pub async fn run(containers: Containers) {
     adopt(&containers).await;
     tokio::spawn(follow_events(containers.clone()));
     tokio::spawn(fallback::run(containers.clone()));
+    tokio::spawn(network_holders::run(containers.clone()));
     let mut state = containers.node.state();
     loop {
         state.borrow_and_update();

@@ -5,6 +5,7 @@ pub mod apps;
 pub mod friends;
 pub mod jobs;
 pub mod mail_clients;
+pub mod network_holders;
 pub mod new_image;
 pub mod packaged;
 pub mod page;

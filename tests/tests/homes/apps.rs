@@ -14,6 +14,7 @@ use thermidor_tests::homes::apps::{
     form_with_examples, in_part, in_projects, move_app, radiator_of, request_page, sign, wait_for_entries,
     wait_for_page, wait_until_whole, write_project_file,
 };
+use thermidor_tests::homes::network_holders::wait_for_holders;
 use thermidor_tests::homes::three_radiators::RADIATORS;
 
 const APP: &str = "guestbook: { compose: ./apps/guestbook, size: 512m }";
@@ -109,7 +110,8 @@ fn it_starts_in_order_with_its_folder(home: &Home) -> Result<()> {
     sign(home, GUESTBOOK_PORT, "first")?;
     check_order_of_starts(radiator_of(home, GUESTBOOK)?)?;
     in_part(home, GUESTBOOK, "php", "echo from the app >>/uploads/note; sync /uploads/note")?;
-    check_uploads(home)
+    check_uploads(home)?;
+    wait_for_holders(&home.lab, &RADIATORS, radiator_of(home, GUESTBOOK)?.name())
 }
 
 fn it_moves_with_all_its_data(home: &Home) -> Result<()> {
@@ -117,7 +119,7 @@ fn it_moves_with_all_its_data(home: &Home) -> Result<()> {
     // Commands are run on salon, so the faults must hit another one.
     move_app(home, GUESTBOOK, if from.name() == "bureau" { "ballon" } else { "bureau" })?;
     wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
-    assert_eq!(from.run("docker", &["ps", "--quiet"])?, "");
+    assert_eq!(from.run("docker", &["ps", "--quiet", "--filter", "label=thermidor.home"])?, "");
     check_order_of_starts(radiator_of(home, GUESTBOOK)?)?;
     check_links_volumes_and_limits(home)?;
     check_uploads(home)

@@ -150,7 +150,13 @@ fn a_script_goes_back_when_it_asks_to(home: &Home) -> Result<()> {
 fn who_waits_gets_the_way_of_update(home: &Home) -> Result<()> {
     let file = in_salon(home, "home.yaml")?.display().to_string();
     let apply = ["apply", file.as_str(), "--rollback", "--wait", "2s"];
-    let running = || Ok::<_, anyhow::Error>(home.lab.radiator("bureau")?.run("docker", &["ps", "--quiet"])?);
+    let running = || {
+        Ok::<_, anyhow::Error>(
+            home.lab
+                .radiator("bureau")?
+                .run("docker", &["ps", "--quiet", "--filter", "label=thermidor.home"])?,
+        )
+    };
     let (containers, before) = (running()?, start_count(home)?);
     write_project(home, &["app", "cron"], "mistyped")?;
     let told = home.expect_refusal_on("salon", &apply)?;

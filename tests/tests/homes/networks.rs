@@ -57,7 +57,7 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
     home.declare(&services(""))?;
     home.home.wait(60, "both to run", |s| s.runs_on("shop").is_some() && s.runs_on("guest").is_some())?;
     let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
-    let shop = salon.run("docker", &["inspect", "--format", format, "thermidor.maison.shop"])?;
+    let shop = salon.run("docker", &["inspect", "--format", format, "thermidor-network.maison.shop"])?;
     let unpublished = format!("{}:7000", shop.trim());
     wait("shop to listen", || salon.on_network(|| TcpStream::connect(&unpublished).is_ok()).unwrap())?;
 

@@ -108,7 +108,7 @@ fn returned(home: &Home, sum: &str) -> Result<()> {
     ensure!(warning.contains("its data is kept") && warning.contains("thermidor join TOKEN"), "{warning}");
     let events = home.run_on("salon", &["events"])?;
     ensure!(events.contains("recovered or rescued elsewhere"), "{events}");
-    let running = || salon.run("docker", &["ps", "-q"]);
+    let running = || salon.run("docker", &["ps", "-q", "--filter", "label=thermidor.home"]);
     ensure!(running()?.trim().is_empty(), "a container still runs: {}", running()?);
     for args in [&["move", "notes", "salon"][..], &["backup", "run", "notes"], &["resume"]] {
         let said = home.expect_refusal_on("salon", args)?;

@@ -264,7 +264,8 @@ fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> 
 fn the_folder_outlasts_an_app(home: &Home) -> Result<()> {
     home.run_here(&["service", "stop", "media"])?;
     home.wait(APP_PATIENCE_S, "the stop", |s| s.service("media").is_some_and(|it| it.active.is_none()))?;
-    let running = radiator_of(home, "proxy")?.run("docker", &["ps", "--format", "{{.Names}}"])?;
+    let running = radiator_of(home, "proxy")?
+        .run("docker", &["ps", "--filter", "label=thermidor.home", "--format", "{{.Names}}"])?;
     ensure!(["player", "cinema", "fetcher"].iter().all(|name| !running.contains(name)), "{running}");
     let said = home.run_here(&["explain", "player"])?;
     ensure!(said.contains("waits for the folder media, which is stopped"), "{said}");

@@ -195,7 +195,10 @@ fn containers<'a>(radiators: impl IntoIterator<Item = &'a Radiator>, option: &st
     let mut all = Vec::new();
     for radiator in radiators {
         all.extend(
-            radiator.run("docker", &["ps", option, "--format", "{{.Names}}"])?.lines().map(String::from),
+            radiator
+                .run("docker", &["ps", option, "--filter", "label=thermidor.home", "--format", "{{.Names}}"])?
+                .lines()
+                .map(String::from),
         );
     }
     Ok(all)

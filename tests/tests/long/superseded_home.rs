@@ -113,7 +113,12 @@ fn notes(status: &Value) -> Value {
 }
 
 fn containers(home: &Home, machine: &str) -> Result<usize> {
-    Ok(home.lab.radiator(machine)?.run("docker", &["ps", "-q"])?.lines().count())
+    Ok(home
+        .lab
+        .radiator(machine)?
+        .run("docker", &["ps", "-q", "--filter", "label=thermidor.home"])?
+        .lines()
+        .count())
 }
 
 /// Only the recovered home serves, and the friend accepts its backups.

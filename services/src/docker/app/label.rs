@@ -2,6 +2,7 @@
 
 use crate::docker::LABEL_PART;
 use crate::docker::inspect::Inspected;
+use crate::docker::network_holder::LABEL_HOLDER;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -62,9 +63,9 @@ impl FoundPart {
         self.inspected.label(LABEL_ONE_OFF)?.parse().ok()
     }
 
-    /// A container is created with one network, and joins the others afterwards.
+    /// A container is created with one network, and joins the others afterwards. Its network holder has joined all before.
     pub(super) fn has_all_networks(&self) -> bool {
         let joined = self.inspected.network_settings.networks.as_ref().map_or(0, |joined| joined.len());
-        self.label.networks.len() <= joined.max(1)
+        self.label.networks.len() <= joined.max(1) || self.inspected.label(LABEL_HOLDER).is_some()
     }
 }

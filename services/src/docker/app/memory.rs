@@ -17,6 +17,7 @@ use tokio::task::AbortHandle;
 pub(in crate::docker) struct EngineFacts {
     /// `systemd` or `cgroupfs`
     pub cgroup_driver: String,
+    pub default_runtime: String,
     pub runtimes: Option<HashMap<String, IgnoredAny>>,
     #[serde(skip)]
     pub is_podman: bool,
@@ -48,9 +49,13 @@ pub(in crate::docker) struct AppMemory {
 
 impl AppMemory {
     /// Held while an app's containers are replaced, or its volume is made ready for a start. Starts take turns in a volume
-    /// by its path.
-    pub(super) async fn lock(&self, app: String) -> OwnedMutexGuard<()> {
-        let lock = self.locks.lock().entry(app).or_default().clone();
+    /// by its path, and at a network holder by its id.
+    pub(in crate::docker) async fn lock(&self, app: String) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.locks.lock();
+            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            locks.entry(app).or_default().clone()
+        };
         lock.lock_owned().await
     }
 }

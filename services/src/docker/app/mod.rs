@@ -4,6 +4,7 @@ pub mod attached;
 mod epochs;
 mod exec;
 mod folders;
+mod held_parts;
 mod label;
 mod log_driver;
 pub(super) mod memory;

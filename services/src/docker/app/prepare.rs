@@ -1,6 +1,7 @@
 //! Creates an app's networks and containers before they are needed, so that a failover only has to start them.
 
 use super::folders::{file_sources, image_volumes, place_holders, remove_holders};
+use super::held_parts::gets_holder;
 use super::needs::unknown_folder;
 use super::plan::{AppPlan, PartPlan, short_hash};
 use super::request::NewPart;
@@ -9,8 +10,8 @@ use super::wiring::{PartWiring, wire};
 use crate::docker::create::{older_one_runs, readiness};
 use crate::docker::inspect::quoted;
 use crate::docker::lifecycle::{not_prepared, planned_mounts};
+use crate::docker::network_holder::LABEL_HOLDER;
 use crate::docker::{ContainerStatus, Engine, EngineError};
-use bollard::models::NetworkConnectRequest;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,6 +118,7 @@ impl Engine {
         let wirings = wire(plan, &networks, facts.is_podman)?;
         let rewired = found.iter().filter(|part| {
             wirings.get(&part.name).is_none_or(|wiring| short_hash(wiring) != part.label.wiring)
+                || (part.inspected.label(LABEL_HOLDER).is_some() && !gets_holder(plan, &part.name))
         });
         let rewired: BTreeSet<PartName> = rewired.map(|part| part.name.clone()).collect();
         self.remove_with_sharers(&plan.service, &mut found, rewired).await?;
@@ -182,7 +184,11 @@ impl Engine {
                 self.post::<IgnoredAny>(&what, &path, &volume).await?;
             }
         }
-        let mut body = serde_json::to_value(self.part_body(new)?)
+        let mut body = self.part_body(new)?;
+        let further: Vec<_> =
+            new.wiring.endpoints.iter().skip(1).map(|it| (it.network.clone(), it.settings())).collect();
+        let has_holder = gets_holder(new.plan, part) && self.give_holder(&name, &mut body, &further).await?;
+        let mut body = serde_json::to_value(body)
             .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
         body["Image"] = json!(image.name);
         add_trusted_roots(&mut body, new, &image.config);
@@ -205,12 +211,8 @@ impl Engine {
         }
         let no_id = || EngineError::Garbled { what: what.clone(), why: "it has no id".into() };
         let id = made["Id"].as_str().ok_or_else(no_id)?.to_owned();
-        for endpoint in new.wiring.endpoints.iter().skip(1) {
-            let request =
-                NetworkConnectRequest { container: id.clone(), endpoint_config: Some(endpoint.settings()) };
-            let what = format!("connect {name} to {}", endpoint.network);
-            self.call(&what, self.config.limits.act, client.connect_network(&endpoint.network, request))
-                .await?;
+        if !has_holder {
+            self.join_networks(&id, &name, &further).await?;
         }
         Ok(id)
     }

@@ -44,7 +44,7 @@ impl Engine {
         let wirings = wire(plan, &networks, facts.is_podman)?;
         let ids = parts.iter().map(|part| (part.name.clone(), part.inspected.id.clone())).collect();
         let (new, image) = self.new_part(plan, name, &plan.parts[name], &wirings[name], &ids).await?;
-        self.remove_named(&old.inspected.id, service.as_str(), true).await?;
+        self.remove_with_holder(&old.inspected, service.as_str(), true).await?;
         self.create_part(&new, &image, name, |_| {}).await?;
         self.found_parts(service).await
     }

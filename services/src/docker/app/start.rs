@@ -39,9 +39,13 @@ impl Engine {
     ) -> Result<ContainerStatus, EngineError> {
         let shown = format!("{}/{part}", plan.service);
         if let Some((found, parts)) = self.ready_to_start(plan, part, epoch).await? {
+            // The parts that are due too go first: the engine would not describe this one to them during its start.
+            drop(self.apps.lock(self.container(&plan.service)).await);
             self.name_as_declared(plan, &found).await?;
+            let holder = self.claim_holder(&found.inspected).await?;
             let started =
                 self.start_on_checked_mounts(plan, &parts, &found.inspected, &shown, has_lease).await;
+            drop(holder);
             if matches!(started, Err(EngineError::Refused { .. })) {
                 self.suspend_log_driver(&plan.service, &found);
             }

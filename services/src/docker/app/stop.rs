@@ -121,7 +121,7 @@ impl Engine {
         }
         let removals = gone
             .iter()
-            .map(|part| (part, self.remove_named(&part.inspected.id, service.as_str(), true).boxed()));
+            .map(|part| (part, self.remove_with_holder(&part.inspected, service.as_str(), true).boxed()));
         let removals: Vec<_> = removals.collect();
         dependents_first(removals).await
     }

@@ -3,6 +3,7 @@
 use super::epochs::AppEpochs;
 use super::exec::health_test;
 use super::folders::{file_sources, image_volumes, make_mountable, place_holders, remove_holders};
+use super::held_parts::gets_holder;
 use super::label::{FoundPart, PartLabel};
 use super::memory::EngineFacts;
 use super::networks::check_subnets;
@@ -23,8 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use thermidor_model::spec::{
-    AppNetwork, AppSpec, AppSubnet, Arrival, Attachment, BuildSpec, Content, EnvValue, MountSource, Origin,
-    PartMount, PartNetwork, PartSpec,
+    AppNetwork, AppSpec, AppSubnet, Arrival, Attachment, BuildSpec, Condition, Content, Dependency, EnvValue,
+    MountSource, Origin, PartMount, PartNetwork, PartSpec,
 };
 use thermidor_model::testing::{box_volume, mail, service_on};
 
@@ -372,4 +373,22 @@ fn an_empty_folder_that_has_replaced_a_placeholder_stays() {
     fs::create_dir_all(root.join("folder/inbox")).unwrap();
     remove_holders(&holders).unwrap();
     assert!(root.join("folder/inbox").is_dir());
+}
+
+#[test]
+fn parts_in_a_chain_get_a_network_holder_unless_it_could_be_noticed() {
+    let held = |change: fn(&mut AppSpec)| {
+        let mut app = app(&["alone", "db", "web"]);
+        let dependency = Dependency { condition: Condition::Started, is_optional: false, restarts: false };
+        part(&mut app, "web").depends_on.insert("db".into(), dependency);
+        change(&mut app);
+        let plan = planned(&app);
+        Vec::from_iter(app.parts.into_keys().filter(|name| gets_holder(&plan, name))).join(" ")
+    };
+    assert_eq!(held(|_| {}), "db web");
+    assert_eq!(held(|app| part(app, "web").network = PartNetwork::Host), "db");
+    assert_eq!(held(|app| part(app, "alone").network = PartNetwork::OfPart("web".into())), "db");
+    assert_eq!(held(|app| part(app, "web").options.cap_add.push("net_admin".into())), "db");
+    assert_eq!(held(|app| part(app, "web").options.labels = [("caddy".into(), "a".into())].into()), "db");
+    assert_eq!(held(|app| app.networks.get_mut("default").unwrap().shared = Some("proxy".into())), "");
 }

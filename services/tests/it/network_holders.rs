@@ -1,0 +1,110 @@
+//! Network holders on a real Docker: ready before a start, used once, and no new way to fail.
+
+use crate::engine::{TestEngine, name, script};
+use std::collections::BTreeSet;
+use std::process::Command;
+use thermidor_model::spec::PortSpec;
+use thermidor_model::telemetry::Readiness;
+use thermidor_services::docker::{ContainerSpec, ContainerStatus, Engine, EngineConfig, Reach};
+
+fn plan() -> ContainerSpec {
+    let ports = vec![PortSpec { published: 80, target: 80, proxy_protocol: false }];
+    ContainerSpec { reach: Reach::Internet, ports, ..script("notes", "exec sleep infinity") }
+}
+
+fn docker(stage: &TestEngine, args: &[&str]) -> String {
+    let host = format!("unix://{}", stage.config.socket.display());
+    let done = Command::new("docker").args(["--host", &host]).args(args).output().unwrap();
+    assert!(done.status.success(), "{done:?}");
+    String::from_utf8(done.stdout).unwrap().trim().to_owned()
+}
+
+fn holder(stage: &TestEngine) -> String {
+    docker(stage, &["ps", "-aq", "-f", &format!("label=thermidor.network-holder={}", stage.config.home)])
+}
+
+/// 0 if it is stopped.
+fn holder_pid(stage: &TestEngine) -> u32 {
+    docker(stage, &["inspect", "-f", "{{.State.Pid}}", &holder(stage)]).parse().unwrap()
+}
+
+async fn found(stage: &TestEngine) -> ContainerStatus {
+    stage.engine.find(&name("notes")).await.unwrap().unwrap()
+}
+
+async fn end(stage: &TestEngine) {
+    stage.engine.kill(&name("notes")).await.unwrap();
+    stage.until(&name("notes"), "its end", |found| !found.running).await;
+}
+
+async fn stand_by(engine: &Engine) {
+    engine.allow_network_holders(true);
+    assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
+    engine.tend_network_holders(|_| true).await.unwrap();
+}
+
+#[tokio::test]
+async fn each_start_joins_a_network_that_is_ready_and_unused() {
+    let Some(stage) = TestEngine::set("each_start_joins_a_network_that_is_ready_and_unused").await else {
+        return;
+    };
+    let (engine, notes) = (&stage.engine, name("notes"));
+    stand_by(engine).await;
+    let first = holder_pid(&stage);
+    assert!(!found(&stage).await.running && engine.list().await.unwrap().len() == 1);
+
+    let started = engine.start(&notes, 1).await.unwrap();
+    let namespace = |pid: u32| std::fs::read_link(format!("/proc/{pid}/ns/net")).unwrap();
+    assert_eq!(namespace(started.pid.unwrap()), namespace(first));
+    let own = docker(&stage, &["exec", &started.id, "sh", "-c", "echo $(hostname) $(hostname -i)"]);
+    assert_eq!(own, format!("{} {}", plan().hostname, started.address.unwrap()));
+    let next_daemon = Engine::connect(stage.config.clone()).await.unwrap();
+    next_daemon.tend_network_holders(|_| true).await.unwrap();
+    assert_eq!(next_daemon.list().await.unwrap(), [started], "a running service keeps its network");
+
+    end(&stage).await;
+    assert!(engine.start(&notes, 2).await.unwrap().address.is_some());
+    assert_ne!(holder_pid(&stage), first);
+    end(&stage).await;
+    engine.tend_network_holders(|_| false).await.unwrap();
+    assert_eq!(holder_pid(&stage), 0);
+    engine.remove(&notes).await.unwrap();
+    assert_eq!(holder(&stage), "");
+    engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
+    let Some(stage) = TestEngine::set("a_service_recovers_from_what_a_person_does_to_its_holder").await
+    else {
+        return;
+    };
+    let (engine, notes) = (&stage.engine, name("notes"));
+    stand_by(engine).await;
+    for (epoch, verb) in [(1, "restart"), (2, "stop")] {
+        assert!(engine.start(&notes, epoch).await.unwrap().address.is_some());
+        docker(&stage, &[verb, &holder(&stage)]);
+        let cut_off = found(&stage).await;
+        assert!(cut_off.address.is_none() && !engine.is_current(&cut_off, &plan()).await, "{verb}");
+        end(&stage).await;
+        assert!(engine.is_current(&found(&stage).await, &plan()).await);
+    }
+
+    docker(&stage, &["rm", &holder(&stage)]);
+    engine.tend_network_holders(|_| true).await.unwrap_err();
+    stand_by(engine).await;
+    assert_ne!(holder_pid(&stage), 0);
+
+    let without = EngineConfig { has_network_holders: false, ..stage.config.clone() };
+    let without = Engine::connect(without).await.unwrap();
+    without.tend_network_holders(|_| true).await.unwrap();
+    stand_by(&without).await;
+    assert_eq!(holder(&stage), "");
+    assert!(without.start(&notes, 3).await.unwrap().address.is_some());
+    engine.remove(&notes).await.unwrap();
+
+    stand_by(engine).await;
+    docker(&stage, &["rm", &engine.container(&notes)]);
+    engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
+    assert_eq!(holder(&stage), "", "it would have kept its network");
+}
