@@ -18,6 +18,7 @@ use thermidor_tests::homes::apps::{
     GUESTBOOK, GUESTBOOK_PORT, declare_apps, docker_compose, eventually, form_with_examples, in_projects,
     move_app, radiator_of, request_page, sign, wait_for_entries, wait_until_whole, write_project_file,
 };
+use thermidor_tests::homes::network_holders::wait_for_holders;
 use thermidor_tests::homes::three_radiators::RADIATORS;
 use thermidor_tests::setting;
 
@@ -61,6 +62,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 
     let (mut failovers, mut moves, mut restarts, mut overheads) = (vec![], vec![], vec![], vec![]);
     for round in 1..=rounds {
+        settled(&home)?;
         let (restart, own_start) = restart_plain(&home)?;
         let moved = planned_move(&home)?;
         let failover = power_cut(&mut home)?;
@@ -77,8 +79,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let median = |name, samples: Vec<f64>| Figure::new(name, "s", quantile(&samples, 0.5), samples);
     let compared = |figure: Figure| figure.with_baseline(COMPOSE, quantile(&restarts, 0.5), restarts.clone());
     Ok(vec![
-        compared(median("app_failover_p50", failovers)).with_goal(Bound::AtMost(10.0)),
-        compared(median("app_move_p50", moves)),
+        compared(median("app_failover_p50", failovers)).with_goal(Bound::RatioAtMost(0.5)),
+        compared(median("app_move_p50", moves)).with_goal(Bound::RatioAtMost(0.5)),
         median("app_move_overhead_p50", overheads).with_goal(Bound::AtMost(3.0)),
     ])
 }
@@ -139,7 +141,9 @@ fn another(active: &Radiator) -> Result<&'static str> {
 fn settled(home: &Home) -> Result<&Radiator> {
     wait_until_whole(home, GUESTBOOK)?;
     std::thread::sleep(Duration::from_millis(START_GRACE_MS));
-    radiator_of(home, GUESTBOOK)
+    let active = radiator_of(home, GUESTBOOK)?;
+    wait_for_holders(&home.lab, &RADIATORS, active.name())?;
+    Ok(active)
 }
 
 /// Asks for the guestbook's page from before an event until it answers a request that began after it.

@@ -1,5 +1,6 @@
 //! Processes that a group starts. They are killed when the group ends for any reason.
 
+use crate::group::BenchEnvironment;
 use anyhow::{Context, Result, ensure};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -19,6 +20,14 @@ pub fn free_port() -> Result<SocketAddr> {
 pub struct ChildProcess {
     child: Child,
     what: String,
+}
+
+/// Starts processes that only use processor time, each in its own session like a container.
+pub fn busy_loops(ground: &BenchEnvironment, for_each_core: usize) -> Result<Vec<ChildProcess>> {
+    let cores = std::thread::available_parallelism().context("count the cores")?.get();
+    let log = ground.scratch.join("busy.log");
+    let start = |_| ChildProcess::start(Path::new("setsid"), ["sh", "-c", "while :; do :; done"], &[], &log);
+    (0..for_each_core * cores).map(start).collect()
 }
 
 impl ChildProcess {

@@ -12,8 +12,8 @@ use thermidor_lab::client::Stop;
 use thermidor_lab::client::connect_probe::{ConnectReport, run_with_progress};
 use thermidor_lab::command::until;
 
-/// Time between two connections.
-const EVERY: Duration = Duration::from_millis(10);
+/// After so long a client repeats an unanswered SYN for the first time.
+const SYN_AGAIN: Duration = Duration::from_secs(1);
 /// So many greetings show that a service answers.
 const GREETINGS: u64 = 10;
 /// How long they may take.
@@ -24,6 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub struct Gap {
     pub from_ms: i64,
     pub until_ms: i64,
+    /// The longest time from connecting to the greeting, which includes repeated SYNs.
+    pub longest_wait_s: f64,
 }
 
 impl Gap {
@@ -40,11 +42,11 @@ pub struct GreetedClient {
 
 impl GreetedClient {
     /// Starts it on the client's machine, and waits until it is greeted.
-    pub fn start(lab: &Lab, to: SocketAddr) -> Result<Self> {
+    pub fn start(lab: &Lab, to: SocketAddr, every: Duration) -> Result<Self> {
         let client = Self { report: Arc::default(), stop: Stop::default() };
         let (report, stop) = (client.report.clone(), client.stop.clone());
         let connect = move || {
-            run_with_progress(to, EVERY, Duration::MAX, &stop, |now| report.lock().clone_from(now));
+            run_with_progress(to, every, Duration::MAX, &stop, |now| report.lock().clone_from(now));
         };
         // A thread is in the network of the one that starts it.
         lab.as_client(|| drop(std::thread::spawn(connect)))?;
@@ -54,8 +56,15 @@ impl GreetedClient {
 
     /// Waits until it is greeted again, and returns the longest time without a greeting.
     pub fn longest_gap(self) -> Result<Gap> {
-        let ConnectReport { longest_gap_ms, longest_gap_end_ms: until_ms, .. } = self.wait_for_greetings()?;
-        Ok(Gap { from_ms: until_ms - longest_gap_ms as i64, until_ms })
+        // The pauses between SYNs at most double.
+        std::thread::sleep(SYN_AGAIN + Duration::from_millis(self.wait_for_greetings()?.longest_gap_ms));
+        let ConnectReport { longest_wait_ms, longest_gap_ms, longest_gap_end_ms: until_ms, .. } =
+            self.wait_for_greetings()?;
+        Ok(Gap {
+            from_ms: until_ms - longest_gap_ms as i64,
+            until_ms,
+            longest_wait_s: longest_wait_ms as f64 / 1000.0,
+        })
     }
 
     fn wait_for_greetings(&self) -> Result<ConnectReport> {

@@ -2,15 +2,18 @@
 //! longer a planned move takes than the service's own stop and start.
 
 mod greetings;
+mod mail_moves;
+mod plain_container;
 pub(super) mod plugs;
 mod profile;
 
 use super::figures::{Bound, Figure, quantile};
+use super::volumes::rounds::{compared, rounds};
 use super::{BenchEnvironment, Group};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use greetings::Gap;
-use plugs::{GREETER, MAIL, PowerCutHome, Probed, RECORD, Victim};
-use thermidor_tests::homes::timeline::{Line, logged};
+use plain_container::start_and_stop;
+use plugs::{GREETER, PowerCutHome, Probed, RECORD, Victim};
 use thermidor_tests::setting;
 
 pub const GROUP: Group = Group {
@@ -23,7 +26,12 @@ pub const GROUP: Group = Group {
         "takeover_leader_max",
         "takeover_volume_p50",
         "takeover_volume_max",
+        "beyond_lease",
         "mail_takeover_p50",
+        "mail_move_pause",
+        "mail_move_wait",
+        "mail_move_pause_busy",
+        "mail_move_wait_busy",
         "move_overhead_p50",
         "standby_loss_stall_max",
     ],
@@ -32,8 +40,8 @@ pub const GROUP: Group = Group {
 };
 
 /// Power cuts, half of them of the leader; `THERMIDOR_BENCH_RUNS` overrides it.
-const RUNS: usize = 50;
-/// The most runs for mail, moves and the loss of a standby.
+const RUNS: usize = 20;
+/// The most runs for the loss of a standby.
 const FEW_RUNS: usize = 6;
 
 const SERVICES: [Probed; 2] = [GREETER, RECORD];
@@ -44,24 +52,27 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wants = |beginning: &str| wanted.iter().any(|name| name.starts_with(beginning));
     let runs = setting("THERMIDOR_BENCH_RUNS", RUNS)?;
     ensure!(runs >= KINDS.len(), "THERMIDOR_BENCH_RUNS must be at least {}", KINDS.len());
-    let few = runs.min(FEW_RUNS);
     let mut figures = Vec::new();
-    if wanted != ["mail_takeover_p50"] {
+    if wants("takeover") || wants("standby") {
         let mut home = PowerCutHome::form("bench-takeover", &SERVICES)?;
         if wants("takeover") {
             figures.extend(takeovers(ground, &mut home, runs)?);
         }
-        if wants("move") {
-            figures.push(moves(ground, &mut home, few)?);
-        }
         if wants("standby") {
-            figures.push(standby_losses(ground, &mut home, few)?);
+            figures.push(standby_losses(ground, &mut home, runs.min(FEW_RUNS))?);
+        }
+    }
+    if wants("beyond") || wants("move") {
+        let mut home = PowerCutHome::form("bench-alone", &[GREETER])?;
+        if wants("beyond") {
+            figures.push(beyond_lease(ground, &mut home)?);
+        }
+        if wants("move") {
+            figures.push(moves(ground, &home)?);
         }
     }
     if wants("mail") {
-        let mut home = PowerCutHome::form("bench-mail", &[MAIL])?;
-        let cuts = cut_power(ground, &mut home, &[MAIL], few)?;
-        figures.push(middle("mail_takeover_p50", &seconds(&cuts, 0, &KINDS)));
+        figures.extend(mail_moves::measure(ground)?);
     }
     figures.retain(|figure| wanted.contains(&figure.name));
     Ok(figures)
@@ -127,7 +138,7 @@ fn cut_power(
         ground.log(format!("cut {run} of {runs}, {kind:?}: {}", times.join(", ")));
         cuts.push(PowerCut { kind, gaps });
     }
-    let log: Vec<Line> = home.home.lab.radiators().iter().flat_map(logged).collect();
+    let log = home.log();
     for (index, service) in services.iter().enumerate() {
         for kind in KINDS {
             let steps = profile::describe(&log, service.name, &gaps(&cuts, index, &[kind]));
@@ -137,13 +148,30 @@ fn cut_power(
     Ok(cuts)
 }
 
-fn moves(ground: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) -> Result<Figure> {
-    let own = quantile(&home.engine_restart_times(runs)?, 0.5);
+fn beyond_lease(ground: &BenchEnvironment, home: &mut PowerCutHome) -> Result<Figure> {
+    let (mut gaps, mut starts) = (Vec::new(), Vec::new());
+    for _ in rounds()? {
+        let kind = home.active()?.1;
+        starts.push(start_and_stop(home.radiator(&home.gather(kind)?)?)?.0);
+        gaps.extend(home.pull_active(kind)?);
+    }
+    let log = home.log();
+    ground.log(profile::describe(&log, GREETER.name, &gaps));
+    let ours: Option<Vec<f64>> =
+        gaps.iter().map(|gap| profile::beyond_lease_s(&log, GREETER.name, *gap)).collect();
+    let figure =
+        compared("beyond_lease", "s", &ours.context("the logs lack a failover")?, "docker start", &starts)?;
+    Ok(figure.with_goal(Bound::RatioAtMost(1.0 / 3.0)))
+}
+
+fn moves(ground: &BenchEnvironment, home: &PowerCutHome) -> Result<Figure> {
     let mut overheads = Vec::new();
-    for run in 1..=runs {
-        let gap = home.move_greeter()?;
-        ground.log(format!("move {run} of {runs}: {gap:.2} s, of which its own {own:.2} s"));
-        overheads.push((gap - own).max(0.0));
+    for round in rounds()? {
+        let from = home.gather(home.active()?.1)?;
+        let (start, stop) = start_and_stop(home.radiator(&from)?)?;
+        let gap = home.move_first(&from)?.seconds();
+        ground.log(format!("move {round}: {gap:.2} s; Docker's stop and start {:.2} s", start + stop));
+        overheads.push(gap - start - stop);
     }
     let figure = middle("move_overhead_p50", &overheads);
     Ok(figure.with_goal(Bound::AtMost(0.3)).with_requirement(Bound::AtMost(0.5)))

@@ -9,6 +9,8 @@ use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{ClientProcess, Lab, Radiator, home_images};
 use thermidor_model::timing::Timing;
+use thermidor_tests::homes::network_holders::wait_for_holders;
+use thermidor_tests::homes::timeline::{Line, logged};
 use thermidor_tests::options;
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
@@ -18,6 +20,8 @@ const PATIENCE_S: u64 = 120;
 const NEVER_W: u32 = 20_000;
 /// How long lines are written before a standby fails; three times as long afterwards.
 const WATCH: Duration = Duration::from_secs(1);
+/// For so long after a power cut or a move no `status` takes processor time from it.
+const UNDISTURBED: Duration = Duration::from_secs(2);
 
 /// A service and its port.
 #[derive(Debug, Clone, Copy)]
@@ -26,6 +30,8 @@ pub struct Probed {
     port: u16,
     yaml: &'static str,
     volume: bool,
+    /// The time between two connections of its client.
+    every_ms: u64,
 }
 
 /// A minimal service in Perl that only greets. It starts at once and has no volume.
@@ -39,6 +45,7 @@ pub const GREETER: Probed = Probed {
     stop_grace_period: 2s
 "#,
     volume: false,
+    every_ms: 10,
 };
 
 /// The record service, on a replicated volume.
@@ -52,6 +59,7 @@ pub const RECORD: Probed = Probed {
     stop_grace_period: 2s
 "#,
     volume: true,
+    every_ms: 10,
 };
 
 /// Real Postfix and Dovecot.
@@ -66,6 +74,7 @@ pub const MAIL: Probed = Probed {
     volumes: [ "mail:/srv/mail" ]
 "#,
     volume: true,
+    every_ms: 50,
 };
 
 /// The radiator that loses its power.
@@ -158,6 +167,7 @@ impl PowerCutHome {
             self.home.wait(PATIENCE_S, "everything on one radiator", all)?;
             ensure!(self.active()? == (to.to_owned(), kind), "another leads by now");
         }
+        wait_for_holders(&self.home.lab, &RADIATORS, to)?;
         Ok(to.to_owned())
     }
 
@@ -170,69 +180,49 @@ impl PowerCutHome {
     /// Cuts the power; returns for each service the time in which no client was greeted.
     pub fn pull_active(&mut self, kind: Victim) -> Result<Vec<Gap>> {
         let dead = self.gather(kind)?;
-        self.run_commands_away_from(&dead)?;
+        let gaps = self.cut(&dead)?;
+        self.power_on(&dead)?;
+        Ok(gaps)
+    }
+
+    /// The same for the radiator that has all services. It stays off.
+    pub fn cut(&mut self, dead: &str) -> Result<Vec<Gap>> {
+        self.run_commands_away_from(dead)?;
         let clients: Vec<GreetedClient> =
             self.services.iter().map(|service| self.client(service)).collect::<Result<_>>()?;
         // At any moment between two renewals of the lease, and between two reports.
         let phase_ms = rand::rng().random_range(0..Timing::default().report_ms);
         std::thread::sleep(Duration::from_millis(phase_ms));
         self.last_cut = Some(Instant::now());
-        self.radiator(&dead)?.power_off()?;
+        self.radiator(dead)?.power_off()?;
+        std::thread::sleep(UNDISTURBED);
         self.home.wait(PATIENCE_S, "the services to run elsewhere", |s| {
             self.services.iter().all(|p| s.runs_on(p.name).is_some_and(|on| on != dead))
         })?;
-        let gaps = clients.into_iter().map(GreetedClient::longest_gap).collect::<Result<_>>()?;
-        self.power_on(&dead)?;
-        Ok(gaps)
+        clients.into_iter().map(GreetedClient::longest_gap).collect()
     }
 
     /// Returns once the radiator could take the services again.
-    fn power_on(&self, name: &str) -> Result<Status> {
+    pub fn power_on(&self, name: &str) -> Result<Status> {
         let radiator = self.radiator(name)?;
         radiator.power_on()?;
         radiator.engine_ready()?;
         self.wait_until_healed()
     }
 
-    /// Moves the greeter; returns how long no client was greeted, s.
-    pub fn move_greeter(&mut self) -> Result<f64> {
-        let status = self.wait_until_healed()?;
-        let from = status.runs_on(GREETER.name).context("it runs")?.to_owned();
+    /// Moves the first service away from that radiator; returns the time in which no client was greeted.
+    pub fn move_first(&self, from: &str) -> Result<Gap> {
+        let service = self.services.first().context("a service")?;
         let to = *RADIATORS.iter().find(|r| **r != from).context("another radiator")?;
-        let client = self.client(&GREETER)?;
-        self.home.run_here(&["move", GREETER.name, to])?;
-        self.home.wait(PATIENCE_S, "it to move", |s| s.runs_on(GREETER.name) == Some(to))?;
-        Ok(client.longest_gap()?.seconds())
+        let client = self.client(service)?;
+        self.home.run_here(&["move", service.name, to])?;
+        std::thread::sleep(UNDISTURBED);
+        self.home.wait(PATIENCE_S, "it to move", |s| s.runs_on(service.name) == Some(to))?;
+        client.longest_gap()
     }
 
-    /// How long the engine takes to stop a container like the greeter and start it until it greets again, s.
-    pub fn engine_restart_times(&self, times: usize) -> Result<Vec<f64>> {
-        let radiator = self.radiator(RADIATORS[2])?;
-        let code = "$SIG{TERM}=sub{exit}; $s=IO::Socket::INET->new(LocalPort=>7002,Listen=>128,ReuseAddr=>1) \
-                    or die; print STDERR qq(listens\\n); while(1){ $c=$s->accept or next; close $c }";
-        let run =
-            ["run", "--detach", "--name", "own", "thermidor/record:1", "perl", "-MIO::Socket::INET", "-e"];
-        radiator.run("docker", &[&run[..], &[code]].concat())?;
-        let listens = |count: usize| -> Result<()> {
-            let deadline = Instant::now() + Duration::from_secs(10);
-            let mut seen = 0;
-            while seen < count {
-                ensure!(Instant::now() < deadline, "the container does not listen");
-                seen = radiator.run("sh", &["-c", "docker logs own 2>&1"])?.matches("listens").count();
-            }
-            Ok(())
-        };
-        listens(1)?;
-        let mut samples = Vec::new();
-        for time in 0..times {
-            let began = Instant::now();
-            radiator.run("docker", &["stop", "--time", "2", "own"])?;
-            radiator.run("docker", &["start", "own"])?;
-            listens(time + 2)?;
-            samples.push(began.elapsed().as_secs_f64());
-        }
-        radiator.run("docker", &["rm", "--force", "own"])?;
-        Ok(samples)
+    pub fn log(&self) -> Vec<Line> {
+        self.home.lab.radiators().iter().flat_map(logged).collect()
     }
 
     /// Cuts the power of a standby, which is the leader or not, while lines are written. Returns how long no line was
@@ -256,12 +246,16 @@ impl PowerCutHome {
         Ok(delivered.longest_gap_ms as f64 / 1000.0)
     }
 
-    fn radiator(&self, name: &str) -> Result<&Radiator> {
+    pub fn radiator(&self, name: &str) -> Result<&Radiator> {
         Ok(self.home.lab.radiator(name)?)
     }
 
     /// A client of a service, once it is being greeted.
     pub fn client(&self, service: &Probed) -> Result<GreetedClient> {
-        GreetedClient::start(&self.home.lab, (self.home.lab.floating(), service.port).into())
+        GreetedClient::start(
+            &self.home.lab,
+            (self.home.lab.floating(), service.port).into(),
+            Duration::from_millis(service.every_ms),
+        )
     }
 }

@@ -21,6 +21,11 @@ pub fn describe(log: &[Line], service: &str, gaps: &[Gap]) -> String {
     format!("median (longest) of {}, ms: {}", runs.len(), steps.join(", "))
 }
 
+/// From the end of the old lease until the greeting. `None`: the log lacks a line.
+pub fn beyond_lease_s(log: &[Line], service: &str, gap: Gap) -> Option<f64> {
+    Some(step_times_ms(log, service, gap)?[1..].iter().sum::<i64>() as f64 / 1000.0)
+}
+
 /// The times of [`STEPS`], which add up to the gap. `None`: the log lacks a line.
 fn step_times_ms(log: &[Line], service: &str, gap: Gap) -> Option<[i64; STEPS.len()]> {
     let first = |words: String| {
@@ -54,7 +59,9 @@ mod tests {
             (2_350, "INFO started its container service=mail epoch=2 ms=300"),
         ]
         .map(|(at_ms, text)| (at_ms, text.to_owned()));
-        let (gap, earlier) = (Gap { from_ms: 1_000, until_ms: 2_380 }, Gap { from_ms: 600, until_ms: 700 });
+        let gap = Gap { from_ms: 1_000, until_ms: 2_380, longest_wait_s: 0.0 };
+        let earlier = Gap { from_ms: 600, until_ms: 700, ..gap };
+        assert_eq!(beyond_lease_s(&log, "mail", gap), Some(0.48));
         assert_eq!(step_times_ms(&log, "mail", gap), Some([900, 50, 100, 300, 30]));
         assert_eq!(step_times_ms(&log, "mail", earlier), None);
         assert!(describe(&log, "mail", &[gap, earlier]).contains("of 1, ms: old lease ends 900 (900), "));

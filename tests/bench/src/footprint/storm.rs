@@ -2,11 +2,10 @@
 //! must be no failover.
 
 use crate::group::BenchEnvironment;
-use crate::processes::ChildProcess;
+use crate::processes::busy_loops;
 use anyhow::{Context, Result};
 use rand::Rng;
 use rustix::process::{getpriority_process, setpriority_process};
-use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::{client, request};
 use thermidor_host::paths::Paths;
@@ -39,7 +38,7 @@ pub fn run_storm(ground: &BenchEnvironment, home: &mut RecordHome, time: Duratio
     let mut counts = Vec::new();
     let mut longest = Duration::ZERO;
     let storm = |home: &RecordHome| -> Result<()> {
-        let _busy = busy(ground)?;
+        let _busy = busy_loops(ground, BUSY)?;
         for name in RADIATORS.into_iter().chain(["client"]) {
             home.home.lab.drop_percent(name, LOST_PERCENT)?;
         }
@@ -67,14 +66,6 @@ pub fn run_storm(ground: &BenchEnvironment, home: &mut RecordHome, time: Duratio
         delivered.longest_gap_ms
     ));
     Ok(StormEffects { failovers: counts, gap_s: delivered.longest_gap_ms as f64 / 1000.0 })
-}
-
-/// Starts processes that only use processor time, each in its own session like a container.
-fn busy(ground: &BenchEnvironment) -> Result<Vec<ChildProcess>> {
-    let cores = std::thread::available_parallelism().context("count the cores")?.get();
-    let log = ground.scratch.join("busy.log");
-    let start = |_| ChildProcess::start(Path::new("setsid"), ["sh", "-c", "while :; do :; done"], &[], &log);
-    (0..BUSY * cores).map(start).collect()
 }
 
 /// Freezes a random radiator for a random time; returns that time.

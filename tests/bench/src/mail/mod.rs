@@ -40,9 +40,8 @@ const PLAIN: &str = "a plain folder";
 const UNINDEXED: &str = "the same Dovecot without an index";
 /// Messages in the folder that is searched; `THERMIDOR_BENCH_MESSAGES` overrides it.
 const SEARCHED: usize = 20_000;
-/// Returns when the index is up to date. The radiator has only this container.
-const MAKE_INDEX: &str =
-    "docker exec --user vmail $(docker ps --quiet) python3 /usr/share/thermidor/features/search/indexer.py";
+/// Returns when the index is up to date. The radiator has only this service.
+const MAKE_INDEX: &str = "docker exec --user vmail $(docker ps --quiet --filter label=thermidor.home) python3 /usr/share/thermidor/features/search/indexer.py";
 const DMS: &str = "docker-mailserver's settings";
 const DMS_START: &str = include_str!("../../../mail/docker-mailserver.sh");
 

@@ -129,7 +129,11 @@ impl SizedHome {
         for radiator in self.radiators() {
             until(Duration::from_secs(WAIT_S), "all containers to end", || {
                 std::thread::sleep(Duration::from_millis(100));
-                Ok(radiator.run("docker", &["ps", "-q"])?.trim().is_empty().then_some(()))
+                Ok(radiator
+                    .run("docker", &["ps", "-q", "--filter", "label=thermidor.home"])?
+                    .trim()
+                    .is_empty()
+                    .then_some(()))
             })?;
         }
         let began = Instant::now();
