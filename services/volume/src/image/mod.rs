@@ -5,6 +5,7 @@ pub mod bitmap;
 pub mod checksums;
 pub mod delete;
 pub(crate) mod direct_read;
+mod fill_ahead;
 pub mod header;
 mod length;
 pub(crate) mod open;
@@ -425,7 +426,11 @@ impl Image {
         self.inside(op.offset, op.len)?;
         self.queued_copies.keep_before(op, |extent| self.extent_unless_known_bad(extent));
         let done = self.snapshots.change_image(op, || match op.kind {
-            OpKind::Write if payload.len() as u64 == op.len => self.write(payload, op.offset),
+            OpKind::Write if payload.len() as u64 == op.len => {
+                self.write(payload, op.offset)?;
+                self.fill_ahead(op.offset, op.len);
+                Ok(())
+            }
             OpKind::Write => Err(io::Error::new(io::ErrorKind::InvalidInput, "payload of a wrong length")),
             OpKind::Discard | OpKind::Zero => self.punch(op.offset, op.len),
         });
