@@ -26,7 +26,11 @@ folders_follow() {
   fi
 }
 
-# A restore or an older image may have added folders whose names are not escaped.
+# A restore or an older image may have added folders whose names are not escaped. The pattern is UNESCAPED of
+# `adapt`, and saves a start of Python each minute.
 folders_escape() {
-  [ ! -e "$current/dots-in-folders" ] || folders_adapt escape
+  [ -e "$current/dots-in-folders" ] || return 0
+  if printf '%s\n' "$state"/boxes/*/Maildir/.* | grep -qP '\.~|\.\^(?![257]e)|(?<!\.)\^(?![25]e)'; then
+    folders_adapt escape
+  fi
 }
