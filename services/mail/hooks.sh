@@ -6,6 +6,7 @@
 #                 last value of a parameter counts. If it fails, the old configuration stays.
 # NAME_follow     Called before Postfix and Dovecot start, and whenever $fresh has become $current. Starts, reloads or
 #                 ends the feature's programs. $before is the previous folder, and empty at the start.
+# NAME_stop       Called when the container stops, before the feature's programs get SIGTERM.
 #
 # A feature's data are in $state/NAME; $ingress is the address that the ingress dials from.
 
@@ -70,6 +71,16 @@ keep_running() { # label command...
   start_kept "$1"
 }
 
+# For keep_running: holds a program back while the greetings need the processors, for 3 s at most.
+after_mail() { # command...
+  local _
+  for _ in {1..30}; do
+    if [[ -e /run/dovecot/master.pid && (! -e $current/filter || -S /run/filter/rspamd/milter) ]]; then break; fi
+    sleep 0.1
+  done
+  exec "$@"
+}
+
 is_running() { # label
   [ -n "${kept_pid[$1]:-}" ] && kill -0 "${kept_pid[$1]}" 2>/dev/null
 }
@@ -83,9 +94,9 @@ end_running() { # label...
   local label _
   for label in "$@"; do signal_running "$label" TERM; done
   for label in "$@"; do
-    for _ in {1..100}; do
+    for _ in {1..500}; do
       is_running "$label" || break
-      sleep 0.05
+      sleep 0.01
     done
     signal_running "$label" KILL
     unset "kept_command[$label]" "kept_pid[$label]"

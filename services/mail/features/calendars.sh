@@ -19,6 +19,6 @@ calendars_follow() {
     return
   fi
   install -d -m 0700 -o radicale -g radicale "$state/calendars" || return 1
-  keep_running Radicale setpriv --reuid radicale --regid radicale --clear-groups \
+  keep_running Radicale after_mail setpriv --reuid radicale --regid radicale --clear-groups \
     python3 -B /usr/share/thermidor/features/calendars/serve.py "$state/calendars" "$ingress"
 }

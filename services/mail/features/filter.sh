@@ -46,5 +46,10 @@ filter_follow() {
   # While Rspamd starts, a client waits here. Postfix alone would turn it away, and a phone would show an error.
   keep_running 'the way to Rspamd' socat -b 65536 \
     UNIX-LISTEN:/run/filter/milter,fork,unlink-early,backlog=128,user=postfix,mode=600,su=_rspamd \
-    UNIX-CONNECT:/run/filter/rspamd/milter,retry=500,interval=0.05
+    UNIX-CONNECT:/run/filter/rspamd/milter,retry=2500,interval=0.01
+}
+
+# Redis looks for signals only once a second. The command syncs its log too.
+filter_stop() {
+  if is_running Redis; then timeout 1 redis-cli -s /run/filter/redis/socket shutdown; fi
 }

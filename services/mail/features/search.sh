@@ -44,7 +44,7 @@ search_follow() {
     rm -rf "$index" &
     return 0
   fi
-  keep_running 'the search index' setpriv --reuid vmail --regid vmail --clear-groups \
+  keep_running 'the search index' after_mail setpriv --reuid vmail --regid vmail --clear-groups \
     python3 -BS /usr/share/thermidor/features/search/solr_server.py
   install -d -m 0700 -o vmail -g vmail "$index"
 }

@@ -27,6 +27,6 @@ webmail_follow() {
   fi
   install -d -m 0700 -o roundcube -g roundcube "$state/webmail" /run/webmail || return 1
   run=(setpriv --reuid roundcube --regid roundcube --clear-groups /usr/share/thermidor/features/webmail/run)
-  keep_running PHP "${run[@]}" php "$(setting message_max_bytes)"
+  keep_running PHP after_mail "${run[@]}" php "$(setting message_max_bytes)"
   keep_running lighttpd "${run[@]}" lighttpd "$(setting message_max_bytes)" "$ingress"
 }

@@ -489,13 +489,15 @@ async fn accepted_mail_survives_a_kill_and_a_new_container() {
     for n in 0..20 {
         arrives(&mut imap, &format!("<{n}@kill>")).await;
     }
-    // The order must match too.
+    // A clean stop with an open session keeps its flags.
+    responses(&mut imap, "STORE 1 +FLAGS (kept)").await;
     stage.engine.stop(&name("mail"), Duration::from_secs(30)).await.unwrap();
     let stopped = stage.engine.find(&name("mail")).await.unwrap().unwrap();
     assert_eq!(stopped.exit_code, Some(0), "{}", log(&stage).await);
     let ip = start(&stage, 2).await;
     let mut imap = inbox(ip, &paper, "marie", "sesame").await.unwrap();
     arrives(&mut imap, "<19@kill>").await;
+    assert!(responses(&mut imap, "FETCH 1 FLAGS").await.concat().contains("kept"));
 }
 
 #[tokio::test]
