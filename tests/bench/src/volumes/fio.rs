@@ -25,6 +25,22 @@ struct Job {
     job_runtime: f64,
 }
 
+impl Job {
+    /// A percentile of the fsyncs' times, by fio's name for it.
+    fn sync_ms(&self, name: &str) -> Result<f64> {
+        let ns = self.sync.lat_ns.percentile.get(name).copied();
+        Ok(ns.with_context(|| format!("fio reported no {name} for fsync"))? / 1e6)
+    }
+
+    fn synced_writes(&self) -> Result<SyncedWrites> {
+        Ok(SyncedWrites {
+            iops: self.write.iops,
+            sync_p50_ms: self.sync_ms("50.000000")?,
+            sync_p99_ms: self.sync_ms("99.000000")?,
+        })
+    }
+}
+
 #[derive(Debug, Deserialize)]
 struct FioDirection {
     iops: f64,
@@ -43,7 +59,7 @@ struct Latency {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Random {
+pub struct SyncedWrites {
     pub iops: f64,
     /// Median time of an fsync, ms.
     pub sync_p50_ms: f64,
@@ -96,29 +112,21 @@ fn runtime(time: Duration) -> String {
     format!("--runtime={}ms", time.as_millis())
 }
 
-/// Appends blocks of 4 KiB to a new file, with an fsync after each; returns writes/s.
-pub fn append(file: &Path, time: Duration) -> Result<f64> {
+/// Appends blocks of 4 KiB to a new file, with an fsync after each.
+pub fn append(file: &Path, time: Duration) -> Result<SyncedWrites> {
     let time = runtime(time);
     let job =
         run(file, &["--rw=write", "--bs=4k", "--fallocate=none", "--create_on_open=1", "--fsync=1", &time])?;
     let (length, written) = (std::fs::metadata(file)?.len() as f64, job.write.io_bytes);
     ensure!(written > 0.0 && length == written, "fio appended {written} bytes, and the file has {length}");
-    Ok(job.write.iops)
+    job.synced_writes()
 }
 
 /// Overwrites random blocks of 4 KiB in a file from [`seq_write`], with an fsync after each `writes_per_fsync` of them.
-pub fn random(file: &Path, writes_per_fsync: u32, time: Duration) -> Result<Random> {
+pub fn random(file: &Path, writes_per_fsync: u32, time: Duration) -> Result<SyncedWrites> {
     let (time, fsync) = (runtime(time), format!("--fsync={writes_per_fsync}"));
     let job = run(file, &["--rw=randwrite", "--bs=4k", "--time_based", "--overwrite=1", &time, &fsync])?;
-    let percentile = |name: &str| {
-        let ns = job.sync.lat_ns.percentile.get(name).copied();
-        Ok::<_, anyhow::Error>(ns.with_context(|| format!("fio reported no {name} for fsync"))? / 1e6)
-    };
-    Ok(Random {
-        iops: job.write.iops,
-        sync_p50_ms: percentile("50.000000")?,
-        sync_p99_ms: percentile("99.000000")?,
-    })
+    job.synced_writes()
 }
 
 #[cfg(test)]

@@ -102,9 +102,9 @@ fn one_turn(
         }
         DiskWorkload::Overwrite32 => vec![fio::random(&overwritten, 32, time)?.iops],
         DiskWorkload::Append => {
-            let iops = fio::append(&new, time)?;
+            let appends = fio::append(&new, time)?;
             fs::remove_file(&new).context("remove fio's file")?;
-            vec![iops]
+            vec![appends.iops, appends.sync_p99_ms]
         }
         DiskWorkload::Mail => vec![load::mail(&dir)?],
         DiskWorkload::SmallFiles => vec![load::small_files(&dir)?],

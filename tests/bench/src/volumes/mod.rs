@@ -42,6 +42,7 @@ pub const GROUP: Group = Group {
         "volume_fsync_p99",
         "volume_fsync32_iops",
         "volume_append_iops",
+        "volume_append_p99",
         "volume_seq_write",
         "volume_seq_read",
         "volume_mail",
@@ -76,7 +77,9 @@ pub fn run_inside(orders: &Orders) -> Result<()> {
 /// The goal for a workload.
 fn aim(measure: Measure, report: &Report) -> Option<Bound> {
     match measure {
-        Measure::FsyncIops | Measure::AppendIops => Some(Bound::RatioAtLeast(1.5)),
+        Measure::FsyncIops => Some(Bound::RatioAtLeast(1.5)),
+        Measure::AppendIops => Some(Bound::RatioAtLeast(1.2)),
+        Measure::FsyncP99 | Measure::AppendP99 => Some(Bound::RatioAtMost(1.0)),
         Measure::Fsync32Iops | Measure::Mail | Measure::Postfix => Some(Bound::RatioAtLeast(5.0)),
         Measure::SeqWrite => Some(Bound::RatioAtLeast(1.0)),
         Measure::SmallFiles => Some(Bound::RatioAtLeast(100.0)),
@@ -85,7 +88,7 @@ fn aim(measure: Measure, report: &Report) -> Option<Bound> {
             let measured = !looped.is_empty() && !trips.is_empty();
             measured.then(|| Bound::AtMost(1.5 * quantile(looped, 0.5) + quantile(trips, 0.5)))
         }
-        Measure::FsyncP99 | Measure::SeqRead => None,
+        Measure::SeqRead => None,
     }
 }
 

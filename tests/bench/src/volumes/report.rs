@@ -52,6 +52,8 @@ pub enum Measure {
     Fsync32Iops,
     /// Appends of 4 KiB with an fsync after each, 1/s.
     AppendIops,
+    /// 99th percentile of these fsyncs, ms.
+    AppendP99,
     /// Sequential writes with a final fsync, MB/s.
     SeqWrite,
     /// Sequential reads without the page cache, MB/s.
@@ -65,12 +67,13 @@ pub enum Measure {
 }
 
 impl Measure {
-    pub const ALL: [Measure; 10] = [
+    pub const ALL: [Measure; 11] = [
         Measure::FsyncIops,
         Measure::FsyncP50,
         Measure::FsyncP99,
         Measure::Fsync32Iops,
         Measure::AppendIops,
+        Measure::AppendP99,
         Measure::SeqWrite,
         Measure::SeqRead,
         Measure::Mail,
@@ -86,6 +89,7 @@ impl Measure {
             Measure::FsyncP99 => ("volume_fsync_p99", "ms", "its fsync, 99 of 100"),
             Measure::Fsync32Iops => ("volume_fsync32_iops", "1/s", "4k overwrite, fsync after 32"),
             Measure::AppendIops => ("volume_append_iops", "1/s", "4k append, fsync each"),
+            Measure::AppendP99 => ("volume_append_p99", "ms", "its fsync, 99 of 100"),
             Measure::SeqWrite => ("volume_seq_write", "MB/s", "sequential write"),
             Measure::SeqRead => ("volume_seq_read", "MB/s", "sequential read"),
             Measure::Mail => ("volume_mail", "1/s", "mail-like, messages"),

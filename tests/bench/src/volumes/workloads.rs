@@ -30,7 +30,7 @@ impl DiskWorkload {
             Self::Sequence => &[Measure::SeqWrite, Measure::SeqRead],
             Self::Overwrite => &[Measure::FsyncIops, Measure::FsyncP50, Measure::FsyncP99],
             Self::Overwrite32 => &[Measure::Fsync32Iops],
-            Self::Append => &[Measure::AppendIops],
+            Self::Append => &[Measure::AppendIops, Measure::AppendP99],
             Self::Mail => &[Measure::Mail],
             Self::SmallFiles => &[Measure::SmallFiles],
             Self::Postfix => &[Measure::Postfix],
