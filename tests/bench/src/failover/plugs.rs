@@ -131,7 +131,7 @@ impl PowerCutHome {
     pub fn wait_until_healed(&self) -> Result<Status> {
         self.home.wait(PATIENCE_S, "the home to heal", |s| {
             self.services.iter().all(|p| s.runs_on(p.name).is_some())
-                && RADIATORS.iter().all(|r| s.in_sync(r))
+                && (self.services.iter().all(|p| !p.volume) || RADIATORS.iter().all(|r| s.in_sync(r)))
                 && RADIATORS
                     .iter()
                     .all(|r| s.member(r).is_some_and(|m| m.state == RadiatorState::On && m.votes))
