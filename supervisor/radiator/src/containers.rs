@@ -290,6 +290,7 @@ impl Containers {
             .collect();
         let mut found = self.shared.lock();
         found.keep_later_starts(&mut seen, asked);
+        found.keep_early_ends(&mut seen);
         for (service, ready) in &seen {
             match Planned::of(&plans, service) {
                 Some(Err(why)) => found.readiness.insert(service.clone(), readiness_without_plan(why)),
@@ -355,7 +356,7 @@ impl Containers {
         ended.await?
     }
 
-    fn announce_change(&self) {
+    pub(super) fn announce_change(&self) {
         self.shared.containers_changed.send_modify(|n| *n += 1);
         self.shared.wake.notify_one();
         self.shared.report_now.notify_one();

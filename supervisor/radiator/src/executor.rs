@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::slowness;
 use thermidor_host::ticks::within;
 use thermidor_model::reconcile::Step;
+use thermidor_model::state::Phase;
 use thermidor_model::{Command, Outcome, Refusal, ServiceName, VolumeName};
 use thermidor_raft::Node;
 use thermidor_services::docker::{EngineError, cgroup_of, ignores_sigterm};
@@ -20,6 +21,9 @@ const PROPOSE_MAX: Duration = Duration::from_secs(2);
 /// How long the engine may take to report an end once the process is gone, and how often it is asked.
 const ENGINE_TELLS_MAX: Duration = Duration::from_secs(1);
 const ENGINE_TELLS_EVERY: Duration = Duration::from_millis(20);
+
+/// How often a move checks whether the container has ended.
+const ENDED_EVERY: Duration = Duration::from_millis(10);
 
 /// How long to wait after a lease was given back before the service's next step.
 const GIVE_BACK_REST: Duration = Duration::from_millis(200);
@@ -218,7 +222,17 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
         None => grace,
     };
     let grace_alone = if pid.is_some_and(ignores_sigterm) { Duration::ZERO } else { grace };
-    let Err(why) = containers.engine.stop(service, grace).await else {
+    let phase = state.services.get(service).map(|placed| &placed.phase);
+    let is_moving = matches!(phase, Some(Phase::Stop { next: Some(next) }) if *next != containers.node.id());
+    let stopped = tokio::select! {
+        stopped = containers.engine.stop(service, grace) => stopped,
+        Some(()) = until_ended(pid), if is_moving => {
+            containers.shared.lock().note_early_end(service);
+            containers.announce_change();
+            return Ok(());
+        }
+    };
+    let Err(why) = stopped else {
         containers.refresh().await;
         return Ok(());
     };
@@ -239,6 +253,15 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     // Asking the engine again would only take time.
     containers.note_engine_failure(&why);
     stopped
+}
+
+/// Waits until the container's control group is empty. `None`: only the engine can tell.
+async fn until_ended(pid: Option<u32>) -> Option<()> {
+    let cgroup = cgroup_of(pid?).ok()?;
+    while !thermidor_fence::is_empty(cgroup.folder()).ok()? {
+        tokio::time::sleep(ENDED_EVERY).await;
+    }
+    Some(())
 }
 
 /// Returns once nothing runs in the container's control group.

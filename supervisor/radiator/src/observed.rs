@@ -1,6 +1,7 @@
 //! The observed state of this radiator: several tasks write it, the reconciler reads it.
 
 mod apps;
+mod early_end;
 mod folders;
 mod started;
 
@@ -144,6 +145,8 @@ pub struct Observed {
     start_asked: BTreeSet<ServiceName>,
     /// When each container was last stored as the engine described it after a start.
     seen_started: BTreeMap<ServiceName, Instant>,
+    /// The start times of containers whose end the engine has not listed yet.
+    early_ends: BTreeMap<ServiceName, Option<String>>,
 }
 
 /// Shared by the tasks of one daemon; each locks it for a moment only.

@@ -1,0 +1,42 @@
+//! The kernel knows that a container has ended before its engine has cleaned up and says so. A move does not wait for that.
+
+use super::{Observed, ObservedContainer};
+use std::collections::BTreeMap;
+use thermidor_model::ServiceName;
+
+impl Observed {
+    /// The container's control group is empty.
+    pub fn note_early_end(&mut self, service: &ServiceName) {
+        if let Some(known) = self.containers.get_mut(service) {
+            known.found.running = false;
+            self.early_ends.insert(service.clone(), known.found.started_at.clone());
+        }
+    }
+
+    /// Corrects a list in which such containers are still running.
+    pub fn keep_early_ends(&mut self, listed: &mut BTreeMap<ServiceName, ObservedContainer>) {
+        self.early_ends.retain(|service, started_at| {
+            let same_run = listed.get_mut(service).filter(|it| it.found.started_at == *started_at);
+            same_run.is_some_and(|it| std::mem::take(&mut it.found.running))
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{seen, service};
+    use super::*;
+    use std::time::Instant;
+
+    #[test]
+    fn a_late_list_does_not_revive_a_container_but_a_new_start_does() {
+        let mut found = Observed::default();
+        found.update_containers(seen(true, Some("08:00")), Instant::now());
+        found.note_early_end(&service());
+        for (started_at, is_running) in [("08:00", false), ("08:00", false), ("09:00", true)] {
+            let mut listed = seen(true, Some(started_at));
+            found.keep_early_ends(&mut listed);
+            assert_eq!(listed[&service()].found.running, is_running, "{started_at}");
+        }
+    }
+}
