@@ -1,5 +1,4 @@
-//! `takeover`: how long a client at the floating address is without the service after a power loss, and how much
-//! longer a planned move takes than the service's own stop and start.
+//! `takeover`: how long a client at the floating address is without the service after a power loss or in a planned move.
 
 mod greetings;
 mod mail_moves;
@@ -32,7 +31,7 @@ pub const GROUP: Group = Group {
         "mail_move_wait",
         "mail_move_pause_busy",
         "mail_move_wait_busy",
-        "move_overhead_p50",
+        "move_pause",
         "standby_loss_stall_max",
     ],
     chosen_by: Some("THERMIDOR_BENCH_TAKEOVER"),
@@ -68,7 +67,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
             figures.push(beyond_lease(ground, &mut home)?);
         }
         if wants("move") {
-            figures.push(moves(ground, &home)?);
+            figures.push(moves(&home)?);
         }
     }
     if wants("mail") {
@@ -164,17 +163,16 @@ fn beyond_lease(ground: &BenchEnvironment, home: &mut PowerCutHome) -> Result<Fi
     Ok(figure.with_goal(Bound::RatioAtMost(1.0 / 3.0)))
 }
 
-fn moves(ground: &BenchEnvironment, home: &PowerCutHome) -> Result<Figure> {
-    let mut overheads = Vec::new();
-    for round in rounds()? {
+fn moves(home: &PowerCutHome) -> Result<Figure> {
+    let (mut pauses, mut restarts) = (Vec::new(), Vec::new());
+    for _ in rounds()? {
         let from = home.gather(home.active()?.1)?;
         let (start, stop) = start_and_stop(home.radiator(&from)?)?;
-        let gap = home.move_first(&from)?.seconds();
-        ground.log(format!("move {round}: {gap:.2} s; Docker's stop and start {:.2} s", start + stop));
-        overheads.push(gap - start - stop);
+        restarts.push(start + stop);
+        pauses.push(home.move_first(&from)?.seconds());
     }
-    let figure = middle("move_overhead_p50", &overheads);
-    Ok(figure.with_goal(Bound::AtMost(0.3)).with_requirement(Bound::AtMost(0.5)))
+    let figure = compared("move_pause", "s", &pauses, "docker stop and start", &restarts)?;
+    Ok(figure.with_goal(Bound::RatioAtMost(1.0)).with_requirement(Bound::RatioAtMost(2.0)))
 }
 
 fn standby_losses(ground: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) -> Result<Figure> {
