@@ -163,8 +163,7 @@ impl Engine {
             host.mounts.get_or_insert_default().extend(own_volumes);
             host.network_mode = network_mode;
         }
-        // Without ports, no client waits for its start.
-        if !plan.reach.is_default_bridge() && !plan.ports.is_empty() {
+        if plan.wants_holder() {
             self.give_holder(&self.container(&plan.service), &mut body, &[]).await?;
         }
         let options = CreateContainerOptionsBuilder::default().name(name).build();

@@ -287,7 +287,7 @@ impl Engine {
             service,
             plan_hash: inspected
                 .label(LABEL_PLAN)
-                .filter(|_| !inspected.is_outdated() && !inspected.is_cut_off)
+                .filter(|_| !inspected.is_outdated() && !self.holders.outdates(inspected))
                 .filter(|_| !self.without_network.lock().contains(&id))
                 .cloned()
                 .unwrap_or_default(),

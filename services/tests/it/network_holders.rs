@@ -100,10 +100,10 @@ async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
     without.tend_network_holders(|_| true).await.unwrap();
     stand_by(&without).await;
     assert_eq!(holder(&stage), "");
-    assert!(without.start(&notes, 3).await.unwrap().address.is_some());
-    engine.remove(&notes).await.unwrap();
 
+    engine.outdate_for_holder(&plan()).await.unwrap();
     stand_by(engine).await;
+    assert_ne!(holder_pid(&stage), 0, "an older container that has never run gets one");
     docker(&stage, &["rm", &engine.container(&notes)]);
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
     assert_eq!(holder(&stage), "", "it would have kept its network");

@@ -1,8 +1,9 @@
 //! Builds the request that creates a part's container, with what Compose would give it.
 
+use super::held_parts::gets_holder;
 use super::label::{LABEL_CREATION, PartLabel, device_number};
 use super::plan::{AppPlan, PartPlan, short_hash};
-use super::wiring::PartWiring;
+use super::wiring::{PartEndpoint, PartWiring};
 use crate::docker::create::{OOM_SCORE_USUAL, body};
 use crate::docker::test_restore::{CPU_SHARES, OOM_SCORE};
 use crate::docker::{
@@ -40,6 +41,12 @@ impl NewPart<'_> {
         let mode = mode.as_ref()?;
         let owner = mode.strip_prefix("service:").and_then(|owner| self.ids.get(owner));
         Some(owner.map_or_else(|| mode.clone(), |id| format!("container:{id}")))
+    }
+
+    /// A one-off command has none of its part's names.
+    pub(super) fn further_name(&self, endpoint: &PartEndpoint) -> Option<&String> {
+        let is_held = gets_holder(self.plan, self.name) && !endpoint.attachment.names.is_empty();
+        self.part.spec.options.container_name.as_ref().filter(|_| is_held)
     }
 
     fn network_mode(&self) -> Option<String> {
@@ -108,7 +115,7 @@ impl Engine {
         }
         // Before version 1.44 of the API a container is created with one network only.
         let networking_config = new.wiring.endpoints.first().map(|endpoint| {
-            let mut settings = endpoint.settings();
+            let mut settings = endpoint.settings(new.further_name(endpoint));
             settings.mac_address = options.mac_address.clone();
             NetworkingConfig { endpoints_config: Some(HashMap::from([(endpoint.network.clone(), settings)])) }
         });

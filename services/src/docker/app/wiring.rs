@@ -29,7 +29,8 @@ pub(super) struct PartEndpoint {
 }
 
 impl PartEndpoint {
-    pub(super) fn settings(&self) -> EndpointSettings {
+    /// With a network holder, the name of the container resolves only as an alias.
+    pub(super) fn settings(&self, container_name: Option<&String>) -> EndpointSettings {
         let Attachment { names, ipv4_address, ipv6_address } = &self.attachment;
         let fixed = EndpointIpamConfig {
             ipv4_address: ipv4_address.map(|address| address.to_string()),
@@ -37,7 +38,9 @@ impl PartEndpoint {
             ..Default::default()
         };
         EndpointSettings {
-            aliases: Some(names.iter().cloned().collect()),
+            aliases: Some(
+                names.iter().chain(container_name.filter(|name| !names.contains(*name))).cloned().collect(),
+            ),
             ipam_config: (ipv4_address.is_some() || ipv6_address.is_some()).then_some(fixed),
             ..Default::default()
         }

@@ -2,7 +2,7 @@
 
 use super::{LABEL_HOLDER, LABEL_HOLDER_OF};
 use crate::docker::create::LABEL_WATCHTOWER;
-use crate::docker::{Engine, EngineError, LABEL_NETWORK};
+use crate::docker::{ContainerSpec, Engine, EngineError, LABEL_NETWORK};
 use bollard::models::{
     ContainerCreateBody, EndpointSettings, HostConfig, HostConfigLogConfig, Mount, MountBindOptions,
     MountType,
@@ -21,6 +21,13 @@ const NOBODY: &str = "65534:65534";
 /// Others, such as gVisor, take the namespace's addresses for themselves.
 const RUNTIMES: [&str; 3] = ["runc", "crun", "nvidia"];
 
+impl ContainerSpec {
+    /// Without ports, no client waits for its start.
+    pub(in crate::docker) fn wants_holder(&self) -> bool {
+        !self.reach.is_default_bridge() && !self.ports.is_empty()
+    }
+}
+
 impl Engine {
     /// Gives the container of that name a holder, which also joins the `further` networks, and changes its request to
     /// match. Returns false and changes nothing if it gets none. An earlier container of that name must not be running.
@@ -30,15 +37,7 @@ impl Engine {
         body: &mut ContainerCreateBody,
         further: &[(String, EndpointSettings)],
     ) -> Result<bool, EngineError> {
-        let name = container.replacen('.', "-network.", 1);
-        let is_allowed = self.config.has_network_holders && self.holders.are_allowed.load(Ordering::Relaxed);
-        if !is_allowed || self.is_trial || self.holders.failed.lock().contains(&name) {
-            return Ok(false);
-        }
-        let facts = self.facts().await?;
-        if facts.is_podman || !RUNTIMES.contains(&facts.default_runtime.as_str()) {
-            return Ok(false);
-        }
+        let Some(name) = self.holder_name(container).await? else { return Ok(false) };
         let mut joining = body.clone();
         let holder = take_network(&mut joining, &self.config.home, self.config.cgroup_parent.clone());
         let id = match self.create_holder(&name, holder, further).await {
@@ -46,6 +45,7 @@ impl Engine {
             Err(e) if e.is_temporary() || e.is_status(409) => return Err(e),
             Err(e) => {
                 tracing::warn!("{container} gets no network holder, so it starts more slowly: {e}");
+                self.holders.failed.lock().insert(name);
                 return Ok(false);
             }
         };
@@ -53,6 +53,31 @@ impl Engine {
         joining.labels.get_or_insert_default().insert(LABEL_HOLDER.to_owned(), id);
         *body = joining;
         Ok(true)
+    }
+
+    /// Has a standby's container created again if that gives it a holder and loses no file that it has written.
+    pub async fn outdate_for_holder(&self, plan: &ContainerSpec) -> Result<(), EngineError> {
+        let name = self.container(&plan.service);
+        if plan.wants_holder()
+            && let Some(found) = self.inspect_alone(&name).await?
+            && found.label(LABEL_HOLDER).is_none()
+            && (plan.read_only_root || found.started_at().is_none())
+            && self.holder_name(&name).await?.is_some()
+        {
+            self.holders.to_change.lock().insert(found.id);
+        }
+        Ok(())
+    }
+
+    /// `None`: that container can't have a holder here.
+    async fn holder_name(&self, container: &str) -> Result<Option<String>, EngineError> {
+        let name = container.replacen('.', "-network.", 1);
+        let is_allowed = self.config.has_network_holders && self.holders.are_allowed.load(Ordering::Relaxed);
+        if !is_allowed || self.is_trial || self.holders.failed.lock().contains(&name) {
+            return Ok(None);
+        }
+        let facts = self.facts().await?;
+        Ok((!facts.is_podman && RUNTIMES.contains(&facts.default_runtime.as_str())).then_some(name))
     }
 
     /// Returns its id.

@@ -34,9 +34,16 @@ pub(super) struct HolderMemory {
     unused: Mutex<HashMap<String, ResolverFiles>>,
     /// The names of those that did not start. Their containers do without.
     failed: Mutex<HashSet<String>>,
+    /// The ids of containers that work, but are to gain or lose a holder.
+    to_change: Mutex<HashSet<String>>,
 }
 
 impl HolderMemory {
+    /// Whether a container has to stop, or to be created again, because of its holder.
+    pub(super) fn outdates(&self, container: &Inspected) -> bool {
+        container.is_cut_off || (!container.state.running && self.to_change.lock().contains(&container.id))
+    }
+
     fn is_fresh(&self, id: &str) -> bool {
         self.unused.lock().get(id) == Some(&resolver_files())
     }
@@ -89,7 +96,7 @@ impl Engine {
                 self.freshen_holder(&container, holder).await
             }
             Some(container) => {
-                self.without_network.lock().insert(container.id);
+                self.holders.to_change.lock().insert(container.id);
                 Ok(())
             }
         }
@@ -102,7 +109,12 @@ impl Engine {
     ) -> Result<Option<OwnedMutexGuard<()>>, EngineError> {
         let Some(holder) = container.label(LABEL_HOLDER) else { return Ok(None) };
         let claim = self.apps.lock(holder.clone()).await;
-        self.freshen_holder(container, holder).await?;
+        // The engine may still be busy with an earlier request to start it, and answers only after that.
+        if self.holders.is_fresh(holder)
+            || !self.inspect_alone(&container.id).await?.is_some_and(|now| now.state.running)
+        {
+            self.freshen_holder(container, holder).await?;
+        }
         self.holders.unused.lock().remove(holder);
         Ok(Some(claim))
     }
@@ -125,17 +137,19 @@ impl Engine {
                 .await
             }
         };
+        let name = holder.map(|holder| holder.name.trim_start_matches('/').to_owned());
         match &restarted {
-            Ok(()) => drop(self.holders.unused.lock().insert(id.to_owned(), resolvers)),
+            Ok(()) => {
+                self.holders.unused.lock().insert(id.to_owned(), resolvers);
+                if name.is_some_and(|name| self.holders.failed.lock().remove(&name)) {
+                    self.without_network.lock().remove(&container.id);
+                }
+            }
             Err(e) if e.is_temporary() => {}
             Err(_) => {
                 self.note_lost_network(container).await?;
                 let has_its_networks = self.without_network.lock().insert(container.id.clone());
-                let failed = holder.filter(|_| has_its_networks);
-                self.holders
-                    .failed
-                    .lock()
-                    .extend(failed.map(|it| it.name.trim_start_matches('/').to_owned()));
+                self.holders.failed.lock().extend(name.filter(|_| has_its_networks));
             }
         }
         restarted

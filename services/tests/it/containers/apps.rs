@@ -106,6 +106,37 @@ fn looks_for_db() -> String {
 }
 
 #[tokio::test]
+async fn parts_with_network_holders_keep_their_networks_and_names() {
+    let Some(stage) = set("parts_with_network_holders_keep_their_networks_and_names").await else { return };
+    stage.engine.allow_network_holders(true);
+    let mut app = app(&[("db", FOREVER), ("web", looks_for_db().as_str())]);
+    app.networks.insert("rear".into(), AppNetwork::default());
+    let container_name = format!("{}-db-1", stage.config.home);
+    part(&mut app, "db").network = joined("db", &["rear"]);
+    part(&mut app, "db").options.container_name = Some(container_name.clone());
+    let web = part(&mut app, "web");
+    web.network = joined("web", &["default", "rear"]);
+    web.depends_on.insert(
+        "db".into(),
+        Dependency { condition: Condition::Started, is_optional: false, restarts: false },
+    );
+    web.options.extra_hosts.push("nas:192.0.2.7".into());
+    // Podman gets no holders, and has no name server here.
+    let by_name =
+        format!("[ -e /run/.containerenv ] || until getent hosts {container_name}; do sleep 0.1; done");
+    web.command = Some(shell(&format!(
+        "{by_name}; echo $HOSTNAME $(getent hosts nas) > /data/names; {}",
+        looks_for_db()
+    )));
+    let (plan, _) = prepared(&stage, &app).await;
+    stage.engine.tend_network_holders(|_| true).await.unwrap();
+    let started = start_all(&stage.engine, &plan, 1).await;
+    assert_eq!(written(&plan, "names").await, "web 192.0.2.7 nas");
+    assert_eq!(written(&plan, "db").await, started.parts["db"].addresses[0].to_string());
+    assert!(started.parts["web"].addresses.len() == 2 && stage.engine.is_app_current(&started, &plan).await);
+}
+
+#[tokio::test]
 async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
     let Some(stage) = set("an_app_is_one_container_to_the_daemon_and_the_guard").await else { return };
     let (plan, standby) = prepared(&stage, &app(&[("db", FOREVER), ("web", looks_for_db().as_str())])).await;

@@ -6,6 +6,7 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
 use thermidor_model::state::Role;
 use thermidor_model::{Feature, ServiceName, State};
+use thermidor_services::docker::EngineError;
 use tracing::{debug, warn};
 
 /// How long holders wait after containers have changed: more starts may follow, for which clients wait.
@@ -20,14 +21,10 @@ pub(super) fn are_wanted(state: &State) -> bool {
 /// Runs for as long as the daemon lives.
 pub(super) async fn run(containers: Containers) {
     let mut changes = containers.shared.containers_changed.subscribe();
-    let is_standby = |service: &ServiceName| {
-        let state = containers.node.state().borrow();
-        state.services.get(service).and_then(|it| it.active).is_some_and(|node| node != containers.node.id())
-    };
     loop {
         tokio::time::sleep(slowness::stretched_less(AFTER_CHANGE)).await;
         changes.mark_unchanged();
-        match containers.engine.tend_network_holders(&is_standby).await {
+        match tend(&containers).await {
             Ok(()) => {}
             Err(e) if e.is_temporary() => debug!("{e}"),
             Err(e) => {
@@ -40,4 +37,21 @@ pub(super) async fn run(containers: Containers) {
             changed = changes.changed() => if changed.is_err() { return },
         }
     }
+}
+
+async fn tend(containers: &Containers) -> Result<(), EngineError> {
+    let is_standby = |service: &ServiceName| {
+        let state = containers.node.state().borrow();
+        state.services.get(service).and_then(|it| it.active).is_some_and(|node| node != containers.node.id())
+    };
+    let plans = containers.specs.plans();
+    for (service, plan) in plans.iter() {
+        if let Ok(plan) = plan
+            && is_standby(service)
+            && !containers.has_stand_in(service)
+        {
+            containers.engine.outdate_for_holder(plan).await?;
+        }
+    }
+    containers.engine.tend_network_holders(is_standby).await
 }
