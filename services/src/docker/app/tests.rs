@@ -134,7 +134,8 @@ fn a_built_image_has_a_valid_name_and_serves_the_parts_that_name_it() {
 #[test]
 fn an_apps_slice_lies_beside_the_engines_other_containers() {
     let group = |driver: &str, is_podman, configured: Option<&str>| {
-        EngineFacts { cgroup_driver: driver.into(), runtimes: None, is_podman }.group_of_app("ID", configured)
+        EngineFacts { cgroup_driver: driver.into(), is_podman, ..EngineFacts::default() }
+            .group_of_app("ID", configured)
     };
     assert_eq!(group("systemd", false, None), "system-thermidor.app.ID.slice");
     assert_eq!(group("systemd", true, None), "machine-thermidor.app.ID.slice");
