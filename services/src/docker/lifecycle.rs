@@ -287,7 +287,7 @@ impl Engine {
             service,
             plan_hash: inspected
                 .label(LABEL_PLAN)
-                .filter(|_| !inspected.is_outdated() && !self.holders.outdates(inspected))
+                .filter(|_| !inspected.is_outdated() && !self.is_outdated_by_holder(inspected))
                 .filter(|_| !self.without_network.lock().contains(&id))
                 .cloned()
                 .unwrap_or_default(),

@@ -56,7 +56,7 @@ pub use own_volume::{OwnVolume, SET_ASIDE};
 use app::memory::AppMemory;
 use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;
-use network_holder::HolderMemory;
+use network_holder::memory::HolderMemory;
 use registries::Registries;
 use std::collections::{HashMap, HashSet};
 use std::future::Future;

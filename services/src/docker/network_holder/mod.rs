@@ -3,13 +3,14 @@
 //! route of an earlier one is left.
 
 mod create;
+pub(super) mod memory;
 
 use super::inspect::Inspected;
 use super::{Engine, EngineError, LABEL_NETWORK};
-use parking_lot::Mutex;
-use std::collections::{HashMap, HashSet};
+use memory::resolver_files;
+use std::collections::HashSet;
 use std::fs;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use thermidor_model::ServiceName;
 use tokio::sync::OwnedMutexGuard;
 
@@ -18,41 +19,16 @@ const LABEL_HOLDER_OF: &str = "thermidor.network-holder";
 /// Label of a container: the id of its holder.
 pub(super) const LABEL_HOLDER: &str = "thermidor.held-by";
 
-/// Docker takes a container's name servers from one of these files, when the holder starts.
-const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
-
-type ResolverFiles = [Option<Vec<u8>>; 2];
-
-fn resolver_files() -> ResolverFiles {
-    RESOLVER_FILES.map(|path| fs::read(path).ok())
-}
-
-#[derive(Default)]
-pub(super) struct HolderMemory {
-    are_allowed: AtomicBool,
-    /// By id: those that this process has started and no container has joined since.
-    unused: Mutex<HashMap<String, ResolverFiles>>,
-    /// The names of those that did not start. Their containers do without.
-    failed: Mutex<HashSet<String>>,
-    /// The ids of containers that work, but are to gain or lose a holder.
-    to_change: Mutex<HashSet<String>>,
-}
-
-impl HolderMemory {
-    /// Whether a container has to stop, or to be created again, because of its holder.
-    pub(super) fn outdates(&self, container: &Inspected) -> bool {
-        container.is_cut_off || (!container.state.running && self.to_change.lock().contains(&container.id))
-    }
-
-    fn is_fresh(&self, id: &str) -> bool {
-        self.unused.lock().get(id) == Some(&resolver_files())
-    }
-}
-
 impl Engine {
     /// Whether containers that are created from now on may get a holder.
     pub fn allow_network_holders(&self, are_allowed: bool) {
         self.holders.are_allowed.store(are_allowed, Ordering::Relaxed);
+    }
+
+    /// Whether a container has to stop, or to be created again, because of its holder.
+    pub(super) fn is_outdated_by_holder(&self, container: &Inspected) -> bool {
+        container.is_cut_off
+            || (!container.state.running && self.holders.to_change.lock().contains(&container.id))
     }
 
     /// Looks after the holders of stopped containers: starts those of standbys, and stops other used ones, so that the

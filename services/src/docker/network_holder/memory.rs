@@ -1,0 +1,32 @@
+//! What the client of the engine keeps in memory about network holders.
+
+use parking_lot::Mutex;
+use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::sync::atomic::AtomicBool;
+
+/// Docker takes a container's name servers from one of these files, when the holder starts.
+const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
+
+type ResolverFiles = [Option<Vec<u8>>; 2];
+
+pub(super) fn resolver_files() -> ResolverFiles {
+    RESOLVER_FILES.map(|path| fs::read(path).ok())
+}
+
+#[derive(Default)]
+pub(in crate::docker) struct HolderMemory {
+    pub(super) are_allowed: AtomicBool,
+    /// By id: those that this process has started and no container has joined since.
+    pub(super) unused: Mutex<HashMap<String, ResolverFiles>>,
+    /// The names of those that did not start. Their containers do without.
+    pub(super) failed: Mutex<HashSet<String>>,
+    /// The ids of containers that work, but are to gain or lose a holder.
+    pub(super) to_change: Mutex<HashSet<String>>,
+}
+
+impl HolderMemory {
+    pub(super) fn is_fresh(&self, id: &str) -> bool {
+        self.unused.lock().get(id) == Some(&resolver_files())
+    }
+}
