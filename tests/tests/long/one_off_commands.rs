@@ -111,6 +111,8 @@ fn shell(home: &Home, script: &str) -> Result<String> {
 
 fn away_from_seat(home: &Home) -> Result<&Radiator> {
     eventually("the move", || move_app(home, "notes", "bureau"))?;
+    // The app counts as running while a part is still waiting for its next start.
+    eventually("web to run", || shell(home, "$T exec notes/web sleep 1"))?;
     radiator_of(home, "notes")
 }
 
