@@ -42,6 +42,8 @@ pub struct ContainerStatus {
     pub exit_code: Option<i64>,
     /// Whether the kernel killed it because memory ran out.
     pub oom: bool,
+    /// Whether it is running without a network, because somebody has stopped its network holder.
+    pub is_cut_off: bool,
     /// When it was last started (RFC 3339); `None`: never.
     pub started_at: Option<String>,
     /// The result of Docker's health check; `None`: there is none, or no result yet.
@@ -301,6 +303,7 @@ impl Engine {
             healthy,
             address: addresses.find_map(|text| text.parse().ok()).filter(|_| running),
             error: self.masked(state.error.as_deref().unwrap_or_default()),
+            is_cut_off: inspected.is_cut_off,
             unkept: inspected.own_volumes(),
             folders: BTreeSet::new(),
             addresses: Vec::new(),

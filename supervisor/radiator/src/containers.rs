@@ -423,6 +423,7 @@ impl Containers {
                     .flat_map(|app| app.shared_folders())
                     .cloned()
                     .collect(),
+                is_cut_off: false,
                 unkept: vec![],
                 addresses: vec![],
                 parts: Default::default(),

@@ -63,5 +63,5 @@ pub mod volumes;
 pub mod web_config;
 
 pub use thermostat_dial::Measured;
-pub mod memory_kills;
+pub mod restart_events;
 mod yacy_stop;

@@ -120,6 +120,7 @@ mod tests {
             addresses: vec![],
             parts: Default::default(),
             folders: Default::default(),
+            is_cut_off: false,
             unkept: paths
                 .iter()
                 .map(|path| OwnVolume { name: "f00d".into(), path: path.to_string() })

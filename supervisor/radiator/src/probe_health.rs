@@ -166,6 +166,7 @@ mod tests {
             address: None,
             error: String::new(),
             folders: Default::default(),
+            is_cut_off: false,
             unkept: vec![],
             addresses: vec![],
             parts: Default::default(),

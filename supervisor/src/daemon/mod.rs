@@ -137,7 +137,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
     tasks.spawn(thermidor_radiator::silent_services::run(node.clone(), shared.clone()));
-    tasks.spawn(thermidor_radiator::memory_kills::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::restart_events::run(node.clone(), shared.clone()));
     tasks.spawn(router_forwards::run(node.clone(), shared.clone()));
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));

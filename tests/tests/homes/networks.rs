@@ -35,6 +35,10 @@ fn is_refused(salon: &Radiator, to: &str) -> bool {
     connect(salon, to).contains("Connection refused")
 }
 
+fn is_open(address: &str) -> bool {
+    TcpStream::connect_timeout(&address.parse().unwrap(), Duration::from_secs(1)).is_ok()
+}
+
 fn wait(what: &str, is_so: impl Fn() -> bool) -> Result<()> {
     Ok(until(PATIENCE, what, || Ok(is_so().then_some(())))?)
 }
@@ -59,7 +63,7 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
     let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
     let shop = salon.run("docker", &["inspect", "--format", format, "thermidor-network.maison.shop"])?;
     let unpublished = format!("{}:7000", shop.trim());
-    wait("shop to listen", || salon.on_network(|| TcpStream::connect(&unpublished).is_ok()).unwrap())?;
+    wait("shop to listen", || salon.on_network(|| is_open(&unpublished)).unwrap())?;
 
     let number = |args: &[&str]| -> Result<u64> { Ok(salon.run("docker", args)?.trim().parse()?) };
     let limit = number(&["inspect", "--format", "{{.HostConfig.Memory}}", "thermidor.maison.shop"])?;
@@ -85,6 +89,12 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
         wait(&format!("{open} to be open"), || connect(salon, open) == "open")?;
     }
     wait("shop's own port to stay closed", || is_refused(salon, &unpublished))?;
+
+    salon.run("docker", &["stop", "thermidor-network.maison.shop"])?;
+    wait("shop to be reached again", || salon.on_network(|| is_open(&unpublished)).unwrap())?;
+    wait("the event", || {
+        home.home.run_here(&["events"]).is_ok_and(|all| all.contains("shop restarts on salon"))
+    })?;
 
     home.declare("")?;
     wait("the networks to be removed", || {

@@ -186,6 +186,7 @@ fn whole(
             .find(|error| !error.is_empty())
             .cloned()
             .unwrap_or_default(),
+        is_cut_off: running().any(|part| part.is_cut_off),
         unkept: Vec::new(),
         folders: parts.values().flat_map(|part| part.folders.iter().cloned()).collect(),
         addresses: Vec::new(),

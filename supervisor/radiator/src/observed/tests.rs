@@ -23,6 +23,7 @@ pub(super) fn seen(running: bool, started_at: Option<&str>) -> BTreeMap<ServiceN
         address: None,
         error: String::new(),
         folders: Default::default(),
+        is_cut_off: false,
         unkept: vec![],
         addresses: vec![],
         parts: Default::default(),

@@ -1,0 +1,37 @@
+//! Makes an event of a service that has run out of memory or lost its network. It is running again too soon to be a problem.
+
+use crate::command_support::propose_command;
+use crate::observed::SharedObserved;
+use std::collections::BTreeMap;
+use thermidor_model::Command;
+use thermidor_model::state::Weight;
+use thermidor_raft::Node;
+
+/// Runs for as long as the daemon lives.
+pub async fn run(node: Node, shared: SharedObserved) {
+    let (mut changes, mut known) = (shared.containers_changed.subscribe(), BTreeMap::new());
+    while changes.changed().await.is_ok() {
+        let (here, mut events) = (node.state().borrow().name_of(node.id()), Vec::new());
+        for (service, seen) in &shared.lock().containers {
+            let found = &seen.found;
+            let (ran, was_cut_off) =
+                known.insert(service.clone(), (found.running, found.is_cut_off)).unwrap_or_default();
+            if ran && !found.running && found.oom {
+                let text = format!(
+                    "{service} has run out of memory on {here}, and was killed: raise its `mem_limit`"
+                );
+                events.push((Weight::Mail, format!("memory/{service}"), text));
+            }
+            if found.is_cut_off && !was_cut_off {
+                let text = format!("{service} restarts on {here}, because its network holder was stopped");
+                events.push((Weight::Note, format!("network-holder/{service}"), text));
+            }
+        }
+        for (weight, key, text) in events {
+            if let Err(why) = propose_command(&node, Command::Tell { weight, key, text: text.clone() }).await
+            {
+                tracing::warn!("can't record that {text}: {}", why.text);
+            }
+        }
+    }
+}
