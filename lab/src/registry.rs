@@ -143,10 +143,11 @@ pub fn reap(name: &str) -> Result<(), LabError> {
     println!("ready");
     // Nothing is ever written, so this returns when the input closes.
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
-    let owner_alive = || read(name).is_some_and(|e| started(e.pid) == Some(e.started));
     // The pipe closes shortly before the process ends. If the process does not end, the lab stays.
     for _ in 0..200 {
-        if !owner_alive() {
+        // Once the lab is gone, its name may be that of a new one.
+        let Some(entry) = read(name) else { break };
+        if started(entry.pid) != Some(entry.started) {
             return sweep_one(name);
         }
         std::thread::sleep(Duration::from_millis(10));
@@ -179,20 +180,30 @@ pub fn sweep_one(name: &str) -> Result<(), LabError> {
     own.kill()?;
     let inside = Path::new(REGISTRY).join(name);
     detach_loops(&[&entry.dir, &inside])?;
-    own.remove()?;
+    // A process that was just being started may have joined the group after the kill.
+    own.remove().or_else(|_| own.kill().and_then(|()| own.remove()))?;
     detach_orphans()?;
     // In a version 1 hierarchy the radiators' processes have theirs where this one was started.
     memory_cgroup::remove_empty_groups().map_err(at("sweep", Path::new("/sys/fs/cgroup")))?;
     unmount_below(&entry.dir)?;
     if entry.dir.join(MARK).exists() {
         unprotect_mountpoints(&entry.dir)?;
-        fs::remove_dir_all(&entry.dir).map_err(at("remove", &entry.dir))?;
+        remove_folder(&entry.dir)?;
     }
     if inside.exists() {
-        fs::remove_dir_all(&inside).map_err(at("remove", &inside))?;
+        remove_folder(&inside)?;
     }
     let path = path_of(name);
     fs::remove_file(&path).map_err(at("remove", &path))
+}
+
+/// A lab that is still running opens the logs of its units again, for as long as their folder exists.
+fn remove_folder(dir: &Path) -> Result<(), LabError> {
+    let what = format!("{} to stay empty", dir.display());
+    until(Duration::from_secs(60), &what, || match fs::remove_dir_all(dir) {
+        Err(e) if e.kind() == std::io::ErrorKind::DirectoryNotEmpty => Ok(None),
+        removed => removed.map(Some).map_err(at("remove", dir)),
+    })
 }
 
 /// Makes the mount points of volumes mutable, so that they can be deleted. Volumes make unmounted ones immutable.
@@ -271,6 +282,28 @@ mod tests {
         assert!(read("never-was").is_none());
         sweep_one("never-was").unwrap();
         assert!(!path_of("never-was").exists());
+    }
+
+    #[test]
+    fn a_folder_is_removed_although_logs_are_opened_again_meanwhile() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("logs");
+        fs::create_dir(&dir).unwrap();
+        for number in 0..500 {
+            fs::create_dir(dir.join(number.to_string())).unwrap();
+        }
+        let logs = dir.clone();
+        let unit = std::thread::spawn(move || {
+            for number in 0..200 {
+                if File::create(logs.join(format!("{number}.log"))).is_err() {
+                    break;
+                }
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        });
+        remove_folder(&dir).unwrap();
+        unit.join().unwrap();
+        assert!(!dir.exists());
     }
 
     #[test]

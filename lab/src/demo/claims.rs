@@ -18,7 +18,6 @@ pub struct Claims {
 impl Claims {
     /// Prints and records a claim with what was observed; returns whether it was true.
     pub fn claim(&mut self, text: &str, held: bool, seen: impl Into<String>) -> bool {
-        super::halt_if_interrupted();
         let seen = seen.into();
         println!("  {} {text}{}", mark(held), detail(&seen));
         self.claims.push(Claim { text: text.to_owned(), seen, held });

@@ -13,21 +13,27 @@ mod rollback_attack;
 mod steps;
 
 use crate::home::Home;
-use crate::{Lab, Options, registry};
+use crate::{Lab, Options};
 use anyhow::{Context, Result, bail};
 use claims::Claims;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::Instant;
 use steps::Demo;
 
 const LAB: &str = "demo";
 
-/// Set by Ctrl-C.
-static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+/// Has the program `$0` remove the lab `$1`. A second Ctrl-C does not stop that.
+const SWEEP: &str = r#"trap '' INT TERM PIPE
+printf "\ninterrupted: removing the demo's machines\n"
+"$0" lab-sweep "$1" && exit 130
+echo "Run 'thermidor lab-sweep $1' to remove the rest." >&2
+exit 1"#;
 
 /// Runs the demo; an error if anything failed.
 pub fn run(options: Options, keep: bool, skip_story: bool) -> Result<()> {
-    end_on_interrupt()?;
+    end_on_interrupt(options.helper.clone())?;
     let began = Instant::now();
     let options = options.with_images(&crate::images::demo_images(), &|text| println!("  {text}"))?;
     let radiators = if skip_story { &steps::RADIATORS[..1] } else { &steps::RADIATORS };
@@ -37,7 +43,6 @@ pub fn run(options: Options, keep: bool, skip_story: bool) -> Result<()> {
         (true, false) => demo.play().and_then(|()| demo.confirm_recovery()).and_then(|()| demo.furnish()),
         (true, true) => demo.found_without_story().and_then(|()| demo.furnish()),
     };
-    halt_if_interrupted();
     if let Err(error) = &told {
         demo.ledger.claim("the demo ran to its end", false, format!("{error:#}"));
     }
@@ -56,13 +61,6 @@ pub fn run(options: Options, keep: bool, skip_story: bool) -> Result<()> {
     finish(&demo.ledger)
 }
 
-/// After Ctrl-C another thread removes the lab and then ends the process. What fails meanwhile is no news.
-fn halt_if_interrupted() {
-    while INTERRUPTED.load(Ordering::Acquire) {
-        std::thread::park();
-    }
-}
-
 fn finish(ledger: &Claims) -> Result<()> {
     if ledger.all_held() { Ok(()) } else { bail!("{} claims of the demo failed", ledger.failed()) }
 }
@@ -79,7 +77,6 @@ fn keep_running(demo: &Demo) -> ! {
     }
     println!("`thermidor status` and all other commands work there. Press Ctrl-C here to remove the home.");
     if let Err(error) = page::offer_links(&demo.home) {
-        halt_if_interrupted();
         eprintln!("can't offer the web page: {error:#}");
     }
     loop {
@@ -87,8 +84,9 @@ fn keep_running(demo: &Demo) -> ! {
     }
 }
 
-/// Removes the lab and ends the process on Ctrl-C or SIGTERM.
-fn end_on_interrupt() -> Result<()> {
+/// Removes the lab and ends the process on Ctrl-C or SIGTERM. The sweep replaces this program, whose other threads
+/// would go on creating machines and restarting units.
+fn end_on_interrupt(helper: PathBuf) -> Result<()> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("watch for Ctrl-C")?;
     let (ready, is_ready) = std::sync::mpsc::channel();
@@ -105,16 +103,9 @@ fn end_on_interrupt() -> Result<()> {
                 _ = tokio::signal::ctrl_c() => {}
                 _ = terminated.recv() => {}
             }
-            INTERRUPTED.store(true, Ordering::Release);
-            println!("\ninterrupted: removing the demo's machines");
-            let code = match registry::sweep_one(LAB) {
-                Ok(()) => 130,
-                Err(error) => {
-                    eprintln!("can't remove everything: {error}. Run `thermidor lab-sweep {LAB}`");
-                    1
-                }
-            };
-            std::process::exit(code);
+            let error = Command::new("sh").args(["-c", SWEEP]).arg(helper).arg(LAB).exec();
+            eprintln!("can't remove the demo's machines: {error}. Run `thermidor lab-sweep {LAB}`");
+            std::process::exit(1);
         });
     });
     is_ready.recv().context("watch for Ctrl-C")?.context("watch for Ctrl-C")
