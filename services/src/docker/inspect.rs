@@ -140,6 +140,11 @@ impl Inspected {
         self.state.started_at.as_ref().filter(|at| !at.starts_with("0001-"))
     }
 
+    /// Without the engine's leading slash.
+    pub(super) fn plain_name(&self) -> Option<String> {
+        (!self.name.is_empty()).then(|| self.name.trim_start_matches('/').to_owned())
+    }
+
     /// The volumes that the image declares and that may hold data. Those that were created with a container that never
     /// ran have only the image's files.
     pub(super) fn own_volumes(&self) -> Vec<OwnVolume> {

@@ -108,3 +108,26 @@ async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
     assert_eq!(holder(&stage), "", "it would have kept its network");
 }
+
+#[tokio::test]
+async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
+    let Some(stage) = TestEngine::set("a_container_that_starts_before_it_gains_a_holder_is_kept").await
+    else {
+        return;
+    };
+    let (engine, notes) = (&stage.engine, name("notes"));
+    let plan = ContainerSpec { read_only_root: false, ..plan() };
+    engine.allow_network_holders(false);
+    assert_eq!(engine.prepare(&plan).await, Readiness::Ready);
+    engine.allow_network_holders(true);
+    engine.outdate_for_holder(&plan).await.unwrap();
+    assert!(!engine.is_current(&found(&stage).await, &plan).await);
+
+    let started = engine.start(&notes, 1).await.unwrap();
+    end(&stage).await;
+    engine.outdate_for_holder(&plan).await.unwrap();
+    assert_eq!(engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(found(&stage).await.id, started.id, "it may have written files");
+    engine.remove(&notes).await.unwrap();
+    engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
+}

@@ -29,7 +29,7 @@ impl Engine {
     /// The name that a part's container has on this radiator, or will be created with.
     pub async fn present_name(&self, service: &ServiceName, part: &str) -> Result<String, EngineError> {
         let found = self.container_of_part(service, part).await?;
-        Ok(found.as_ref().and_then(name_of).unwrap_or_else(|| self.part_container(service, part)))
+        Ok(found.as_ref().and_then(Inspected::plain_name).unwrap_or_else(|| self.part_container(service, part)))
     }
 
     /// The id of a part's container, if it is running.
@@ -53,7 +53,7 @@ impl Engine {
         let usual = self.part_container(&plan.service, &found.name);
         let declared = plan.parts.get(&found.name).and_then(|part| part.spec.options.container_name.clone());
         let wanted = declared.unwrap_or_else(|| usual.clone());
-        let present = name_of(&found.inspected).unwrap_or(usual);
+        let present = found.inspected.plain_name().unwrap_or(usual);
         if present == wanted {
             return Ok(());
         }
@@ -70,8 +70,4 @@ impl Engine {
             renamed => renamed,
         }
     }
-}
-
-fn name_of(container: &Inspected) -> Option<String> {
-    (!container.name.is_empty()).then(|| container.name.trim_start_matches('/').to_owned())
 }

@@ -21,8 +21,9 @@ pub(in crate::docker) struct HolderMemory {
     pub(super) unused: Mutex<HashMap<String, ResolverFiles>>,
     /// The names of those that did not start. Their containers do without.
     pub(super) failed: Mutex<HashSet<String>>,
-    /// The ids of containers that work, but are to gain or lose a holder.
-    pub(super) to_change: Mutex<HashSet<String>>,
+    /// Containers that work, but are to gain or lose a holder: id and last start. Another start may write files, so
+    /// it ends the mark.
+    pub(super) to_change: Mutex<HashSet<(String, Option<String>)>>,
 }
 
 impl HolderMemory {

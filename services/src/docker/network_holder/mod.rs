@@ -28,7 +28,7 @@ impl Engine {
     /// Whether a container has to stop, or to be created again, because of its holder.
     pub(super) fn is_outdated_by_holder(&self, container: &Inspected) -> bool {
         container.is_cut_off
-            || (!container.state.running && self.holders.to_change.lock().contains(&container.id))
+            || (!container.state.running && self.holders.to_change.lock().contains(&container.last_run()))
     }
 
     /// Looks after the holders of stopped containers: starts those of standbys, and stops other used ones, so that the
@@ -72,7 +72,7 @@ impl Engine {
                 self.freshen_holder(&container, holder).await
             }
             Some(container) => {
-                self.holders.to_change.lock().insert(container.id);
+                self.holders.to_change.lock().insert(container.last_run());
                 Ok(())
             }
         }
@@ -113,7 +113,7 @@ impl Engine {
                 .await
             }
         };
-        let name = holder.map(|holder| holder.name.trim_start_matches('/').to_owned());
+        let name = holder.as_ref().and_then(Inspected::plain_name);
         match &restarted {
             Ok(()) => {
                 self.holders.unused.lock().insert(id.to_owned(), resolvers);
@@ -185,6 +185,10 @@ impl Engine {
 }
 
 impl Inspected {
+    fn last_run(&self) -> (String, Option<String>) {
+        (self.id.clone(), self.started_at().cloned())
+    }
+
     /// Higher codes are those of signals, and Docker's 255 after a power cut.
     fn has_failed_by_itself(&self) -> bool {
         !self.state.running && (1..128).contains(&self.state.exit_code)

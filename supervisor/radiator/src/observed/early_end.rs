@@ -7,8 +7,8 @@ use thermidor_model::ServiceName;
 impl Observed {
     /// The container's control group is empty.
     pub fn note_early_end(&mut self, service: &ServiceName) {
-        if let Some(known) = self.containers.get_mut(service) {
-            known.found.running = false;
+        self.set_ended(service);
+        if let Some(known) = self.containers.get(service) {
             self.early_ends.insert(service.clone(), known.found.started_at.clone());
         }
     }
