@@ -2,10 +2,15 @@
 
 use crate::engine::{TestEngine, name, script};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 use thermidor_model::spec::PortSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{ContainerSpec, ContainerStatus, Engine, EngineConfig, Reach};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{mpsc, oneshot};
 
 fn plan() -> ContainerSpec {
     let ports = vec![PortSpec { published: 80, target: 80, proxy_protocol: false }];
@@ -129,5 +134,58 @@ async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
     assert_eq!(engine.prepare(&plan).await, Readiness::Ready);
     assert_eq!(found(&stage).await.id, started.id, "it may have written files");
     engine.remove(&notes).await.unwrap();
+    engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
+}
+
+/// Passes requests on to the engine, but each restart only when the test has let it through.
+async fn hold_restarts(from: UnixListener, to: PathBuf, held: mpsc::Sender<oneshot::Sender<()>>) {
+    loop {
+        let (mut requests, mut client) = from.accept().await.unwrap().0.into_split();
+        let (mut answers, mut engine) = UnixStream::connect(&to).await.unwrap().into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut answers, &mut client).await });
+        let (held, mut bytes) = (held.clone(), vec![0; 1 << 16]);
+        tokio::spawn(async move {
+            while let Ok(length @ 1..) = requests.read(&mut bytes).await {
+                if String::from_utf8_lossy(&bytes[..length]).contains("/restart") {
+                    let (gate, opened) = oneshot::channel();
+                    held.send(gate).await.unwrap();
+                    opened.await.unwrap();
+                }
+                engine.write_all(&bytes[..length]).await.unwrap();
+            }
+        });
+    }
+}
+
+#[tokio::test]
+async fn a_slow_engine_starts_four_holders_at_a_time() {
+    let Some(stage) = TestEngine::set("a_slow_engine_starts_four_holders_at_a_time").await else { return };
+    let (socket, (held, mut restarts)) = (stage.dir.path().join("slow"), mpsc::channel(5));
+    tokio::spawn(hold_restarts(UnixListener::bind(&socket).unwrap(), stage.config.socket.clone(), held));
+    let engine = Engine::connect(EngineConfig { socket, ..stage.config.clone() }).await.unwrap();
+    engine.allow_network_holders(true);
+    let services = ["a", "b", "c", "d", "e"].map(name);
+    for service in services.clone() {
+        assert_eq!(engine.prepare(&ContainerSpec { service, ..plan() }).await, Readiness::Ready);
+    }
+
+    let starting = services.iter().map(|service| async { engine.start(service, 1).await.unwrap() });
+    let letting_through = async {
+        let mut first = Vec::new();
+        for _ in 0..4 {
+            first.push(restarts.recv().await.unwrap());
+        }
+        let fifth = tokio::time::timeout(Duration::from_secs(1), restarts.recv()).await;
+        assert!(fifth.is_err(), "the fifth waits for its turn");
+        for gate in first {
+            gate.send(()).unwrap();
+        }
+        restarts.recv().await.unwrap().send(()).unwrap();
+    };
+    let (started, ()) = tokio::join!(futures::future::join_all(starting), letting_through);
+    for found in started {
+        assert!(found.address.is_some());
+        engine.remove(&found.service).await.unwrap();
+    }
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
 }

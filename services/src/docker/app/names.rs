@@ -29,7 +29,10 @@ impl Engine {
     /// The name that a part's container has on this radiator, or will be created with.
     pub async fn present_name(&self, service: &ServiceName, part: &str) -> Result<String, EngineError> {
         let found = self.container_of_part(service, part).await?;
-        Ok(found.as_ref().and_then(Inspected::plain_name).unwrap_or_else(|| self.part_container(service, part)))
+        Ok(found
+            .as_ref()
+            .and_then(Inspected::plain_name)
+            .unwrap_or_else(|| self.part_container(service, part)))
     }
 
     /// The id of a part's container, if it is running.

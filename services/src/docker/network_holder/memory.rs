@@ -4,6 +4,10 @@ use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::sync::atomic::AtomicBool;
+use tokio::sync::Semaphore;
+
+/// Most holders that start at a time. With dozens, a slow machine misses the time limit of each, and each retry begins anew.
+const STARTS_MAX: usize = 4;
 
 /// Docker takes a container's name servers from one of these files, when the holder starts.
 const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
@@ -14,9 +18,18 @@ pub(super) fn resolver_files() -> ResolverFiles {
     RESOLVER_FILES.map(|path| fs::read(path).ok())
 }
 
+pub(super) struct StartTurns(pub Semaphore);
+
+impl Default for StartTurns {
+    fn default() -> Self {
+        Self(Semaphore::new(STARTS_MAX))
+    }
+}
+
 #[derive(Default)]
 pub(in crate::docker) struct HolderMemory {
     pub(super) are_allowed: AtomicBool,
+    pub(super) start_turns: StartTurns,
     /// By id: those that this process has started and no container has joined since.
     pub(super) unused: Mutex<HashMap<String, ResolverFiles>>,
     /// The names of those that did not start. Their containers do without.

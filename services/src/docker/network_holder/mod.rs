@@ -7,6 +7,7 @@ pub(super) mod memory;
 
 use super::inspect::Inspected;
 use super::{Engine, EngineError, LABEL_NETWORK};
+use bollard::Docker;
 use memory::resolver_files;
 use std::collections::HashSet;
 use std::fs;
@@ -104,14 +105,7 @@ impl Engine {
         let (client, resolvers) = (self.client().await?, resolver_files());
         let restarted = match holder.as_ref().filter(|holder| holder.has_failed_by_itself()) {
             Some(_) => Err(EngineError::Unfit("`sleep infinity` has failed in its network holder".into())),
-            None => {
-                self.call(
-                    "start a network holder",
-                    self.config.limits.act,
-                    client.restart_container(id, None),
-                )
-                .await
-            }
+            None => self.restart_holder(&client, id).await,
         };
         let name = holder.as_ref().and_then(Inspected::plain_name);
         match &restarted {
@@ -129,6 +123,13 @@ impl Engine {
             }
         }
         restarted
+    }
+
+    async fn restart_holder(&self, client: &Docker, id: &str) -> Result<(), EngineError> {
+        let limit = self.config.limits.act;
+        let turn = async { Ok(self.holders.start_turns.0.acquire().await) };
+        let _turn = self.call("start the network holders before this one", limit, turn).await?;
+        self.call("start a network holder", limit, client.restart_container(id, None)).await
     }
 
     /// Gives a running container the addresses of its holder, or notes that somebody has stopped or restarted that.
