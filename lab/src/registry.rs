@@ -53,7 +53,7 @@ fn read(name: &str) -> Option<Entry> {
 }
 
 /// Allows one removal or registration at a time.
-fn lock() -> Result<File, LabError> {
+pub(crate) fn lock() -> Result<File, LabError> {
     let dir = Path::new(REGISTRY);
     fs::create_dir_all(dir).map_err(at("make", dir))?;
     let path = dir.join("lock");

@@ -13,7 +13,7 @@ mod rollback_attack;
 mod steps;
 
 use crate::home::Home;
-use crate::{Lab, Options};
+use crate::{Lab, Options, registry};
 use anyhow::{Context, Result, bail};
 use claims::Claims;
 use std::os::unix::process::CommandExt;
@@ -24,11 +24,11 @@ use steps::Demo;
 
 const LAB: &str = "demo";
 
-/// Has the program `$0` remove the lab `$1`. A second Ctrl-C does not stop that.
+/// Has the program `$0` remove the lab `$1`, and the one that builds its images. A second Ctrl-C does not stop that.
 const SWEEP: &str = r#"trap '' INT TERM PIPE
 printf "\ninterrupted: removing the demo's machines\n"
-"$0" lab-sweep "$1" && exit 130
-echo "Run 'thermidor lab-sweep $1' to remove the rest." >&2
+"$0" lab-sweep "builder-$$" && "$0" lab-sweep "$1" && exit 130
+echo "Run 'thermidor lab-sweep' to remove the rest." >&2
 exit 1"#;
 
 /// Runs the demo; an error if anything failed.
@@ -103,6 +103,9 @@ fn end_on_interrupt(helper: PathBuf) -> Result<()> {
                 _ = tokio::signal::ctrl_c() => {}
                 _ = terminated.recv() => {}
             }
+            // A registration or a sweep that has begun must finish. The lock ends with this program, and the next one
+            // reports an error in taking it.
+            let _finished = registry::lock();
             let error = Command::new("sh").args(["-c", SWEEP]).arg(helper).arg(LAB).exec();
             eprintln!("can't remove the demo's machines: {error}. Run `thermidor lab-sweep {LAB}`");
             std::process::exit(1);
