@@ -7,13 +7,12 @@ pub(super) mod memory;
 
 use super::inspect::Inspected;
 use super::{Engine, EngineError, LABEL_NETWORK};
-use bollard::Docker;
 use memory::resolver_files;
 use std::collections::HashSet;
 use std::fs;
 use std::sync::atomic::Ordering;
 use thermidor_model::ServiceName;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, SemaphorePermit};
 
 /// Label of a holder: its home. It has none of the labels by which services are found.
 const LABEL_HOLDER_OF: &str = "thermidor.network-holder";
@@ -90,10 +89,25 @@ impl Engine {
         if self.holders.is_fresh(holder)
             || !self.inspect_alone(&container.id).await?.is_some_and(|now| now.state.running)
         {
+            let _turn = self.turn_to_start(container, holder).await?;
             self.freshen_holder(container, holder).await?;
         }
         self.holders.unused.lock().remove(holder);
         Ok(Some(claim))
+    }
+
+    /// A holder that is ready needs none, and mail waits for no other service.
+    async fn turn_to_start(
+        &self,
+        container: &Inspected,
+        holder: &str,
+    ) -> Result<Option<SemaphorePermit<'_>>, EngineError> {
+        if self.holders.is_fresh(holder) || container.config.image.starts_with("thermidor/mail:") {
+            return Ok(None);
+        }
+        // The semaphore is never closed.
+        let turn = async { Ok(self.holders.start_turns.0.acquire().await.ok()) };
+        self.call("start the network holders before this one", self.config.limits.act, turn).await
     }
 
     /// If that is refused, the container counts as outdated, and is created again.
@@ -105,7 +119,14 @@ impl Engine {
         let (client, resolvers) = (self.client().await?, resolver_files());
         let restarted = match holder.as_ref().filter(|holder| holder.has_failed_by_itself()) {
             Some(_) => Err(EngineError::Unfit("`sleep infinity` has failed in its network holder".into())),
-            None => self.restart_holder(&client, id).await,
+            None => {
+                self.call(
+                    "start a network holder",
+                    self.config.limits.act,
+                    client.restart_container(id, None),
+                )
+                .await
+            }
         };
         let name = holder.as_ref().and_then(Inspected::plain_name);
         match &restarted {
@@ -123,13 +144,6 @@ impl Engine {
             }
         }
         restarted
-    }
-
-    async fn restart_holder(&self, client: &Docker, id: &str) -> Result<(), EngineError> {
-        let limit = self.config.limits.act;
-        let turn = async { Ok(self.holders.start_turns.0.acquire().await) };
-        let _turn = self.call("start the network holders before this one", limit, turn).await?;
-        self.call("start a network holder", limit, client.restart_container(id, None)).await
     }
 
     /// Gives a running container the addresses of its holder, or notes that somebody has stopped or restarted that.
