@@ -197,9 +197,6 @@ fn guard(paths: &Paths) -> Result<(), CommandError> {
 }
 
 fn run_guard(paths: &Paths) -> Result<(), CommandError> {
-    if let Err(e) = guard::unmap_program_pages() {
-        tracing::warn!("the guard will lock more memory than it needs: {e}");
-    }
     let _alone = run_alone(paths, "guard")?;
     membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);

@@ -3,7 +3,6 @@
 //! that it keeps its leases on a busy machine.
 
 mod fence_targets;
-mod program_pages;
 mod protocol;
 mod realtime;
 mod run;
@@ -13,7 +12,6 @@ mod tests;
 mod unguarded;
 
 pub use fence_targets::FenceRegistry;
-pub use program_pages::unmap_program_pages;
 pub use protocol::{Call, GuardClient, GuardReply, StatusLease, StatusReply};
 pub use realtime::raise;
 pub use run::{GuardError, run};
