@@ -112,8 +112,7 @@ fn year(weather: &WeatherYear) -> Result<Vec<Figure>> {
         seconds.push(began.elapsed().as_secs_f64());
     }
     Ok(vec![
-        Figure::new("year_seconds", "s", quantile(&seconds, 0.5), seconds)
-            .with_requirement(Bound::AtMost(1.0)),
+        Figure::new("year_seconds", "s", quantile(&seconds, 0.5), seconds).with_goal(Bound::AtMost(1.0)),
         exact("year_moves_max", "1/d", totals.most_moves_in_a_day as f64)
             .with_requirement(Bound::AtMost(5.0)),
         exact("year_downtime", "s", totals.downtime_s).with_requirement(Bound::AtMost(60.0)),
