@@ -52,7 +52,7 @@ fn sizes(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
 }
 
 fn on_machines(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
-    environment.log("starting three machines; without KVM this takes about 20 minutes");
+    environment.log("starting three machines; without KVM this takes 20 to 45 minutes");
     let text = output(script("three-machines.sh").arg(&environment.thermidor))?;
     let told = |name| largest_figure(&text, name);
     let (apt, init, join, add) = (told("install")?, told("init")?, told("join")?, told("add")?);
