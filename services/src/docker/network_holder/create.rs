@@ -59,10 +59,10 @@ impl Engine {
     pub async fn outdate_for_holder(&self, plan: &ContainerSpec) -> Result<(), EngineError> {
         let name = self.container(&plan.service);
         if plan.wants_holder()
-            && self.holder_name(&name).await?.is_some()
             && let Some(found) = self.inspect_alone(&name).await?
             && found.label(LABEL_HOLDER).is_none()
             && (plan.read_only_root || found.started_at().is_none())
+            && self.holder_name(&name).await?.is_some()
         {
             self.holders.to_change.lock().insert(found.last_run());
         }
