@@ -4,13 +4,11 @@ use crate::engine::{TestEngine, name, script};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 use thermidor_model::spec::PortSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{ContainerSpec, ContainerStatus, Engine, EngineConfig, Reach};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{mpsc, oneshot};
 
 fn plan() -> ContainerSpec {
     let ports = vec![PortSpec { published: 80, target: 80, proxy_protocol: false }];
@@ -45,7 +43,7 @@ async fn end(stage: &TestEngine) {
 async fn stand_by(engine: &Engine) {
     engine.allow_network_holders(true);
     assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
-    engine.tend_network_holders(|_| true).await.unwrap();
+    engine.tend_network_holders(|_| true, || false).await.unwrap();
 }
 
 #[tokio::test]
@@ -64,14 +62,14 @@ async fn each_start_joins_a_network_that_is_ready_and_unused() {
     let own = docker(&stage, &["exec", &started.id, "sh", "-c", "echo $(hostname) $(hostname -i)"]);
     assert_eq!(own, format!("{} {}", plan().hostname, started.address.unwrap()));
     let next_daemon = Engine::connect(stage.config.clone()).await.unwrap();
-    next_daemon.tend_network_holders(|_| true).await.unwrap();
+    next_daemon.tend_network_holders(|_| true, || false).await.unwrap();
     assert_eq!(next_daemon.list().await.unwrap(), [started], "a running service keeps its network");
 
     end(&stage).await;
     assert!(engine.start(&notes, 2).await.unwrap().address.is_some());
     assert_ne!(holder_pid(&stage), first);
     end(&stage).await;
-    engine.tend_network_holders(|_| false).await.unwrap();
+    engine.tend_network_holders(|_| false, || false).await.unwrap();
     assert_eq!(holder_pid(&stage), 0);
     engine.remove(&notes).await.unwrap();
     assert_eq!(holder(&stage), "");
@@ -96,13 +94,13 @@ async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
     }
 
     docker(&stage, &["rm", &holder(&stage)]);
-    engine.tend_network_holders(|_| true).await.unwrap_err();
+    engine.tend_network_holders(|_| true, || false).await.unwrap_err();
     stand_by(engine).await;
     assert_ne!(holder_pid(&stage), 0);
 
     let without = EngineConfig { has_network_holders: false, ..stage.config.clone() };
     let without = Engine::connect(without).await.unwrap();
-    without.tend_network_holders(|_| true).await.unwrap();
+    without.tend_network_holders(|_| true, || false).await.unwrap();
     stand_by(&without).await;
     assert_eq!(holder(&stage), "");
 
@@ -137,55 +135,66 @@ async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
 }
 
-/// Passes requests on to the engine, but each restart only when the test has let it through.
-async fn hold_restarts(from: UnixListener, to: PathBuf, held: mpsc::Sender<oneshot::Sender<()>>) {
+#[tokio::test]
+async fn the_holders_of_standbys_wait_while_the_engine_is_busy() {
+    let Some(stage) = TestEngine::set("the_holders_of_standbys_wait_while_the_engine_is_busy").await else {
+        return;
+    };
+    let engine = &stage.engine;
+    engine.allow_network_holders(true);
+    assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
+    for is_busy in [true, false] {
+        engine.tend_network_holders(|_| true, || is_busy).await.unwrap();
+        assert_eq!(holder_pid(&stage) == 0, is_busy);
+    }
+    engine.remove(&name("notes")).await.unwrap();
+    engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
+}
+
+/// Passes requests on to the engine, but closes the connection at each restart.
+async fn drop_restarts(from: UnixListener, to: PathBuf) {
     loop {
-        let (mut requests, mut client) = from.accept().await.unwrap().0.into_split();
-        let (mut answers, mut engine) = UnixStream::connect(&to).await.unwrap().into_split();
-        tokio::spawn(async move { tokio::io::copy(&mut answers, &mut client).await });
-        let (held, mut bytes) = (held.clone(), vec![0; 1 << 16]);
+        let (mut client, mut engine) =
+            (from.accept().await.unwrap().0, UnixStream::connect(&to).await.unwrap());
         tokio::spawn(async move {
-            while let Ok(length @ 1..) = requests.read(&mut bytes).await {
-                if String::from_utf8_lossy(&bytes[..length]).contains("/restart") {
-                    let (gate, opened) = oneshot::channel();
-                    held.send(gate).await.unwrap();
-                    opened.await.unwrap();
+            let ((mut requests, mut client), (mut answers, mut engine)) = (client.split(), engine.split());
+            let until_restart = async {
+                let mut bytes = vec![0; 1 << 16];
+                while let Ok(length @ 1..) = requests.read(&mut bytes).await
+                    && !String::from_utf8_lossy(&bytes[..length]).contains("/restart")
+                {
+                    engine.write_all(&bytes[..length]).await.unwrap();
                 }
-                engine.write_all(&bytes[..length]).await.unwrap();
+            };
+            tokio::select! {
+                _ = tokio::io::copy(&mut answers, &mut client) => {}
+                () = until_restart => {}
             }
         });
     }
 }
 
 #[tokio::test]
-async fn a_slow_engine_starts_four_holders_at_a_time() {
-    let Some(stage) = TestEngine::set("a_slow_engine_starts_four_holders_at_a_time").await else { return };
-    let (socket, (held, mut restarts)) = (stage.dir.path().join("slow"), mpsc::channel(5));
-    tokio::spawn(hold_restarts(UnixListener::bind(&socket).unwrap(), stage.config.socket.clone(), held));
+async fn a_holder_that_has_restarted_without_an_answer_serves_one_start() {
+    let Some(stage) = TestEngine::set("a_holder_that_has_restarted_without_an_answer_serves_one_start").await
+    else {
+        return;
+    };
+    let (socket, notes) = (stage.dir.path().join("proxy"), name("notes"));
+    tokio::spawn(drop_restarts(UnixListener::bind(&socket).unwrap(), stage.config.socket.clone()));
     let engine = Engine::connect(EngineConfig { socket, ..stage.config.clone() }).await.unwrap();
     engine.allow_network_holders(true);
-    let services = ["a", "b", "c", "d", "e"].map(name);
-    for service in services.clone() {
-        assert_eq!(engine.prepare(&ContainerSpec { service, ..plan() }).await, Readiness::Ready);
-    }
+    assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
 
-    let starting = services.iter().map(|service| async { engine.start(service, 1).await.unwrap() });
-    let letting_through = async {
-        let mut first = Vec::new();
-        for _ in 0..4 {
-            first.push(restarts.recv().await.unwrap());
+    // The holder is stopped in the first epoch, and used in the second.
+    for epoch in [1, 2] {
+        for _try in 0..2 {
+            assert!(engine.start(&notes, epoch).await.unwrap_err().is_temporary());
         }
-        let fifth = tokio::time::timeout(Duration::from_secs(1), restarts.recv()).await;
-        assert!(fifth.is_err(), "the fifth waits for its turn");
-        for gate in first {
-            gate.send(()).unwrap();
-        }
-        restarts.recv().await.unwrap().send(()).unwrap();
-    };
-    let (started, ()) = tokio::join!(futures::future::join_all(starting), letting_through);
-    for found in started {
-        assert!(found.address.is_some());
-        engine.remove(&found.service).await.unwrap();
+        docker(&stage, &["restart", &holder(&stage)]);
+        assert!(engine.start(&notes, epoch).await.unwrap().address.is_some());
+        end(&stage).await;
     }
+    engine.remove(&notes).await.unwrap();
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
 }

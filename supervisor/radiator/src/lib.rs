@@ -56,6 +56,7 @@ pub mod shared_folders;
 mod shared_listing;
 pub mod silence;
 pub mod silent_services;
+mod start_queue;
 pub mod thermostat_dial;
 pub mod user_commands;
 mod volume_space;

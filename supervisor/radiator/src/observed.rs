@@ -106,6 +106,8 @@ pub struct Observed {
     pub missing_guard: Option<MissingGuard>,
     /// Probes of the services that are active here.
     pub probes: BTreeMap<ServiceName, Health>,
+    /// Whether services are starting, so that other work for the engine should wait.
+    pub is_busy_with_starts: bool,
     /// Services that are being stopped on purpose.
     pub stopping: BTreeSet<ServiceName>,
     /// Services that must not run while a backup captures their volumes.

@@ -7,6 +7,7 @@ use super::lease_page::GuardLeasePage;
 use super::observed::SharedObserved;
 use super::part_health::PartTests;
 use crate::placement_changes::placement_changed;
+use crate::start_queue::StartQueue;
 use crate::volumes::Volumes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,13 +37,6 @@ const FAILED_REST: Duration = Duration::from_millis(500);
 /// Size of the queue of finished steps: each service has at most one step in progress.
 const DONE_MAX: usize = 256;
 
-/// Most containers that the engine starts at a time. Each start runs several programs, so with more of them the first
-/// service would wait for the last one, and all would take longer.
-const STARTS_MAX: usize = 4;
-
-/// A start counts among those for so long: one that fills a volume, or hangs on one, must not hold up a failover.
-const START_COUNTS: Duration = Duration::from_secs(3);
-
 /// Reconciles for as long as the daemon lives.
 pub async fn run(containers: Containers, volumes: Volumes) {
     // Until the engine was asked, what runs here would look stopped.
@@ -51,8 +45,9 @@ pub async fn run(containers: Containers, volumes: Volumes) {
     volumes.wait_until_asked().await;
     let (done, mut ended) = mpsc::channel::<(ServiceName, bool)>(DONE_MAX);
     let mut busy: BTreeMap<ServiceName, Option<Instant>> = BTreeMap::new();
-    // The last step of each service, when it began, and how it is given up.
-    let mut begun: BTreeMap<ServiceName, (Step, Instant, Arc<Notify>)> = BTreeMap::new();
+    // The last step of each service, and how it is given up.
+    let mut begun: BTreeMap<ServiceName, (Step, Arc<Notify>)> = BTreeMap::new();
+    let mut starts = StartQueue::default();
     let (node, shared) = (containers.node.clone(), containers.shared.clone());
     let mut state = node.state();
     let mut waits: Option<Instant> = None;
@@ -77,6 +72,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
             _ = shared.wake.notified() => {}
             lives = placement_changed(&mut state, &home) => if !lives { return },
             Some((service, well)) = ended.recv() => {
+                starts.note_end(&service, well, Instant::now());
                 match well {
                     true => busy.remove(&service),
                     false => busy.insert(service, Some(Instant::now() + FAILED_REST)),
@@ -92,19 +88,17 @@ pub async fn run(containers: Containers, volumes: Volumes) {
         }
         containers.follow_apps();
         part_tests.begin_wanted(&containers);
-        let (steps, rests) = next_steps(node.id(), &shared, &home, leases, now);
+        let (mut steps, rests) = next_steps(node.id(), &shared, &home, leases, now);
         last_comparison.again = rests;
         waits = match steps.values().any(|s| *s == Step::Rest(WAITS_FOR_LEASE)) {
             true => Some(waits.unwrap_or(now)),
             false => None,
         };
-        let running = begun.iter().filter(|(service, _)| busy.get(*service) == Some(&None));
-        let may_start = free_starts(running.map(|(_, (step, began, _))| (step, now - *began)));
-        for (service, step) in
-            without_waiting_starts(steps, &home, may_start, |service| busy.contains_key(service))
-        {
+        starts.admit(&mut steps, &home, |service| busy.contains_key(service), now);
+        shared.lock().is_busy_with_starts = starts.is_busy();
+        for (service, step) in steps {
             if busy.contains_key(&service) {
-                if let Some((present, _, given_up)) = begun.get(&service)
+                if let Some((present, given_up)) = begun.get(&service)
                     && present.gives_way_to(&step)
                 {
                     given_up.notify_one();
@@ -114,7 +108,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
             let Some(step) = under_way(&service, step) else { continue };
             busy.insert(service.clone(), None);
             let given_up = Arc::new(Notify::new());
-            begun.insert(service.clone(), (step.clone(), now, given_up.clone()));
+            begun.insert(service.clone(), (step.clone(), given_up.clone()));
             let (containers, volumes, done) = (containers.clone(), volumes.clone(), done.clone());
             tokio::spawn(async move {
                 let well = tokio::select! {
@@ -186,35 +180,6 @@ fn next_steps(
     (steps, found.next_retry(now))
 }
 
-fn is_start(step: &Step) -> bool {
-    matches!(step, Step::Start { .. })
-}
-
-/// How many starts may begin beside these steps, each with the time that it has taken so far.
-fn free_starts<'a>(running: impl Iterator<Item = (&'a Step, Duration)>) -> usize {
-    let counted =
-        running.filter(|(step, taken)| is_start(step) && *taken < slowness::stretched(START_COUNTS));
-    STARTS_MAX.saturating_sub(counted.count())
-}
-
-/// Leaves out all new starts but so many. Services with volumes go first: they have what people wait for.
-fn without_waiting_starts(
-    mut steps: BTreeMap<ServiceName, Step>,
-    state: &State,
-    may_start: usize,
-    is_busy: impl Fn(&ServiceName) -> bool,
-) -> BTreeMap<ServiceName, Step> {
-    let new = steps.iter().filter(|(service, step)| is_start(step) && !is_busy(service));
-    let mut starts: Vec<ServiceName> = new.map(|(service, _)| service.clone()).collect();
-    starts.sort_by_key(|service| {
-        state.spec().and_then(|spec| spec.services.get(service)).is_none_or(|spec| spec.volumes.is_empty())
-    });
-    for service in starts.iter().skip(may_start) {
-        steps.remove(service);
-    }
-    steps
-}
-
 fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u64> {
     let held = page.all_held(boottime_ns());
     state.services.keys().filter_map(|s| Some((s.clone(), held.get(s.as_str())?.epoch))).collect()
@@ -264,28 +229,6 @@ mod tests {
         last_comparison.again = None;
         last_comparison.note(&[(mail(), 4)].into(), now);
         assert!(!last_comparison.stands_by(&state, 2), "it still has a lease");
-    }
-
-    #[test]
-    fn only_so_many_containers_start_at_a_time_and_those_with_volumes_first() {
-        let start = || Step::Start { epoch: 1 };
-        let steps = [("a", start()), ("b", start()), ("busy", start()), ("mail", start()), ("z", Step::Kill)];
-        let steps = BTreeMap::from(steps.map(|(name, step)| (name.parse::<ServiceName>().unwrap(), step)));
-        let left = |may_start| -> Vec<String> {
-            let is_busy = |service: &ServiceName| service.as_str() == "busy";
-            let left = without_waiting_starts(steps.clone(), &serving_home(3, 1), may_start, is_busy);
-            left.keys().map(ToString::to_string).collect()
-        };
-        assert_eq!(left(0), ["busy", "z"]);
-        assert_eq!(left(1), ["busy", "mail", "z"]);
-        assert_eq!(left(2), ["a", "busy", "mail", "z"]);
-    }
-
-    #[test]
-    fn a_start_that_hangs_holds_up_no_other() {
-        let (start, young, old) = (Step::Start { epoch: 1 }, Duration::ZERO, Duration::from_secs(600));
-        assert_eq!(free_starts([(&start, young); 5].into_iter()), 0);
-        assert_eq!(free_starts([(&start, young), (&start, old), (&Step::Kill, young)].into_iter()), 3);
     }
 
     #[test]

@@ -1,13 +1,10 @@
 //! What the client of the engine keeps in memory about network holders.
 
+use crate::docker::inspect::Inspected;
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::sync::atomic::AtomicBool;
-use tokio::sync::Semaphore;
-
-/// Most holders that start at a time. With dozens, a slow machine misses the time limit of each, and each retry begins anew.
-const STARTS_MAX: usize = 4;
 
 /// Docker takes a container's name servers from one of these files, when the holder starts.
 const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
@@ -18,20 +15,13 @@ pub(super) fn resolver_files() -> ResolverFiles {
     RESOLVER_FILES.map(|path| fs::read(path).ok())
 }
 
-pub(super) struct StartTurns(pub Semaphore);
-
-impl Default for StartTurns {
-    fn default() -> Self {
-        Self(Semaphore::new(STARTS_MAX))
-    }
-}
-
 #[derive(Default)]
 pub(in crate::docker) struct HolderMemory {
     pub(super) are_allowed: AtomicBool,
-    pub(super) start_turns: StartTurns,
     /// By id: those that this process has started and no container has joined since.
     pub(super) unused: Mutex<HashMap<String, ResolverFiles>>,
+    /// By id: those whose restart was not answered and may still happen, with the time of the start before it.
+    pub(super) unanswered: Mutex<HashMap<String, (Option<String>, ResolverFiles)>>,
     /// The names of those that did not start. Their containers do without.
     pub(super) failed: Mutex<HashSet<String>>,
     /// Containers that work, but are to gain or lose a holder: id and last start. Another start may write files, so
@@ -42,5 +32,19 @@ pub(in crate::docker) struct HolderMemory {
 impl HolderMemory {
     pub(super) fn is_fresh(&self, id: &str) -> bool {
         self.unused.lock().get(id) == Some(&resolver_files())
+    }
+
+    /// Counts a holder as unused if the engine has restarted it after the time limit. Another restart could be as slow.
+    pub(super) fn note_late_restart(&self, holder: &Inspected) {
+        let asked = self.unanswered.lock().remove(&holder.id);
+        if let Some((_, resolvers)) = asked.filter(|(before, _)| before.as_ref() != holder.started_at()) {
+            self.unused.lock().insert(holder.id.clone(), resolvers);
+        }
+    }
+
+    /// The holder is used or removed.
+    pub(super) fn forget(&self, id: &str) {
+        self.unanswered.lock().remove(id);
+        self.unused.lock().remove(id);
     }
 }

@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use std::fs;
 use std::sync::atomic::Ordering;
 use thermidor_model::ServiceName;
-use tokio::sync::{OwnedMutexGuard, SemaphorePermit};
+use tokio::sync::OwnedMutexGuard;
 
 /// Label of a holder: its home. It has none of the labels by which services are found.
 const LABEL_HOLDER_OF: &str = "thermidor.network-holder";
@@ -32,10 +32,12 @@ impl Engine {
     }
 
     /// Looks after the holders of stopped containers: starts those of standbys, and stops other used ones, so that the
-    /// name of a part that has ended no longer resolves. Removes those whose container is gone.
+    /// name of a part that has ended no longer resolves. Removes those whose container is gone. Starts and stops none
+    /// while the engine `is_busy` with starts, for which clients wait.
     pub async fn tend_network_holders(
         &self,
         is_standby: impl Fn(&ServiceName) -> bool,
+        is_busy: impl Fn() -> bool,
     ) -> Result<(), EngineError> {
         // Before the containers: a holder starts only once its container exists.
         let holders = self.labelled(LABEL_HOLDER_OF).await?.into_iter();
@@ -48,7 +50,7 @@ impl Engine {
                     true => !self.holders.is_fresh(holder),
                     false => is_standby(&service),
                 };
-                if is_due && !container.is_running() {
+                if is_due && !container.is_running() && !is_busy() {
                     match self.tend_holder(&container.id, holder, is_standby(&service)).await {
                         Err(e) if e.is_temporary() => return Err(e),
                         tended => result = result.and(tended),
@@ -89,33 +91,22 @@ impl Engine {
         if self.holders.is_fresh(holder)
             || !self.inspect_alone(&container.id).await?.is_some_and(|now| now.state.running)
         {
-            let _turn = self.turn_to_start(container, holder).await?;
             self.freshen_holder(container, holder).await?;
         }
-        self.holders.unused.lock().remove(holder);
+        self.holders.forget(holder);
         Ok(Some(claim))
-    }
-
-    /// A holder that is ready needs none, and mail waits for no other service.
-    async fn turn_to_start(
-        &self,
-        container: &Inspected,
-        holder: &str,
-    ) -> Result<Option<SemaphorePermit<'_>>, EngineError> {
-        if self.holders.is_fresh(holder) || container.config.image.starts_with("thermidor/mail:") {
-            return Ok(None);
-        }
-        // The semaphore is never closed.
-        let turn = async { Ok(self.holders.start_turns.0.acquire().await.ok()) };
-        self.call("start the network holders before this one", self.config.limits.act, turn).await
     }
 
     /// If that is refused, the container counts as outdated, and is created again.
     async fn freshen_holder(&self, container: &Inspected, id: &str) -> Result<(), EngineError> {
         let holder = self.inspect_alone(id).await?;
-        if holder.as_ref().is_some_and(|holder| holder.state.running) && self.holders.is_fresh(id) {
-            return Ok(());
+        if let Some(running) = holder.as_ref().filter(|holder| holder.state.running) {
+            self.holders.note_late_restart(running);
+            if self.holders.is_fresh(id) {
+                return Ok(());
+            }
         }
+        self.holders.forget(id);
         let (client, resolvers) = (self.client().await?, resolver_files());
         let restarted = match holder.as_ref().filter(|holder| holder.has_failed_by_itself()) {
             Some(_) => Err(EngineError::Unfit("`sleep infinity` has failed in its network holder".into())),
@@ -136,7 +127,10 @@ impl Engine {
                     self.without_network.lock().remove(&container.id);
                 }
             }
-            Err(e) if e.is_temporary() => {}
+            Err(e) if e.is_temporary() => {
+                let before = holder.as_ref().and_then(Inspected::started_at).cloned();
+                self.holders.unanswered.lock().insert(id.to_owned(), (before, resolvers));
+            }
             Err(_) => {
                 self.note_lost_network(container).await?;
                 let has_its_networks = self.without_network.lock().insert(container.id.clone());
@@ -194,7 +188,7 @@ impl Engine {
 
     async fn remove_holder(&self, id: &str) -> Result<(), EngineError> {
         let _no_start = self.apps.lock(id.to_owned()).await;
-        self.holders.unused.lock().remove(id);
+        self.holders.forget(id);
         self.remove_named(id, "a network holder", true).await
     }
 }

@@ -129,7 +129,7 @@ async fn parts_with_network_holders_keep_their_networks_and_names() {
         looks_for_db()
     )));
     let (plan, _) = prepared(&stage, &app).await;
-    stage.engine.tend_network_holders(|_| true).await.unwrap();
+    stage.engine.tend_network_holders(|_| true, || false).await.unwrap();
     let started = start_all(&stage.engine, &plan, 1).await;
     assert_eq!(written(&plan, "names").await, "web 192.0.2.7 nas");
     assert_eq!(written(&plan, "db").await, started.parts["db"].addresses[0].to_string());

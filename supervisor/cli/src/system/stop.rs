@@ -75,6 +75,6 @@ pub async fn end_containers(engine: &Engine) -> Result<(), EngineError> {
         engine.remove_unless_it_has_data(service).await
     };
     futures::future::try_join_all(services.iter().map(remove)).await?;
-    engine.tend_network_holders(|_| false).await?;
+    engine.tend_network_holders(|_| false, || false).await?;
     engine.remove_work().await
 }

@@ -40,6 +40,13 @@ pub(super) async fn run(containers: Containers) {
 }
 
 async fn tend(containers: &Containers) -> Result<(), EngineError> {
+    let is_busy = || {
+        let found = containers.shared.lock();
+        found.is_busy_with_starts || found.engine_trouble.is_some()
+    };
+    if is_busy() {
+        return Ok(());
+    }
     let is_standby = |service: &ServiceName| {
         let state = containers.node.state().borrow();
         state.services.get(service).and_then(|it| it.active).is_some_and(|node| node != containers.node.id())
@@ -53,5 +60,5 @@ async fn tend(containers: &Containers) -> Result<(), EngineError> {
             containers.engine.outdate_for_holder(plan).await?;
         }
     }
-    containers.engine.tend_network_holders(is_standby).await
+    containers.engine.tend_network_holders(is_standby, is_busy).await
 }

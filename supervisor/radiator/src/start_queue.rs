@@ -1,0 +1,84 @@
+//! Decides which of the starts that are due begin now. With too many at a time, the first service would wait for the last
+//! one, and a slow engine would miss the time limit of each.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_host::slowness;
+use thermidor_model::reconcile::Step;
+use thermidor_model::{ServiceName, State};
+
+/// So many starts begin without waiting for each other.
+const AT_ONCE: usize = 4;
+
+/// Starts may be slow because they fill a volume or hang, so a fifth begins when the latest has taken this long. A sixth
+/// waits twice as long, and so on, which keeps them from piling up if it is the engine that is slow.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// After this time a start waits for something other than the engine, and no longer counts.
+const COUNTS_FOR: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub struct StartQueue {
+    /// The starts in progress that count, and when they began.
+    counted: BTreeMap<ServiceName, Instant>,
+    /// The services whose last start failed, and when.
+    failed: BTreeMap<ServiceName, Instant>,
+}
+
+impl StartQueue {
+    /// Removes the starts that have to wait from `steps`. Mail never waits. Services with volumes go next, since they have
+    /// what people wait for, and retries last.
+    pub fn admit(
+        &mut self,
+        steps: &mut BTreeMap<ServiceName, Step>,
+        state: &State,
+        has_step_in_progress: impl Fn(&ServiceName) -> bool,
+        now: Instant,
+    ) {
+        self.counted.retain(|_, began| now - *began < slowness::stretched(COUNTS_FOR));
+        self.failed.retain(|_, at| now - *at < slowness::stretched(COUNTS_FOR));
+        let starts = steps.iter().filter(|(_, step)| matches!(step, Step::Start { .. }));
+        let mut due: Vec<ServiceName> =
+            starts.map(|(service, _)| service).filter(|it| !has_step_in_progress(it)).cloned().collect();
+        due.sort_by_key(|service| {
+            let spec = state.spec().and_then(|spec| spec.services.get(service));
+            (self.failed.get(service).copied(), spec.is_none_or(|spec| spec.volumes.is_empty()))
+        });
+        for service in due {
+            if self.has_room(now) || state.mail_settings(&service).is_some() {
+                self.counted.insert(service, now);
+            } else {
+                steps.remove(&service);
+            }
+        }
+    }
+
+    fn has_room(&self, now: Instant) -> bool {
+        let Some(further) = self.counted.len().checked_sub(AT_ONCE) else { return true };
+        let patience = slowness::stretched(PATIENCE) * (further as u32 + 1);
+        self.counted.values().all(|began| now - *began >= patience)
+    }
+
+    /// Notes the end of a service's step, if that was a start.
+    pub fn note_end(&mut self, service: &ServiceName, has_succeeded: bool, now: Instant) {
+        let Some(began) = self.counted.remove(service) else { return };
+        if !has_succeeded {
+            self.failed.insert(service.clone(), now);
+            return;
+        }
+        self.failed.remove(service);
+        let patience = slowness::stretched(PATIENCE);
+        if now - began < patience {
+            // The engine is quick, so the starts that this one has overtaken wait for something else.
+            self.counted.retain(|_, other| *other + patience > began);
+        }
+    }
+
+    /// Whether a start is in progress. Retries are left out, because they may go on for ever.
+    pub fn is_busy(&self) -> bool {
+        self.counted.keys().any(|service| !self.failed.contains_key(service))
+    }
+}
+
+#[cfg(test)]
+mod tests;
