@@ -3,9 +3,10 @@
 
 use super::service::{ServiceCase, ServiceDecision};
 use super::view::within;
-use super::{REPEATED_LOSS_MS, START_GRACE_MS, START_GUARD, UNREACHABLE_MAX_MS};
+use super::{FIRST_START_WAIT_MS, REPEATED_LOSS_MS, START_GRACE_MS, START_GUARD, UNREACHABLE_MAX_MS};
 use thermidor_model::command::ActivationReason;
 use thermidor_model::state::Phase;
+use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId};
 
 /// Decides for a service whose active has surely lost its lease. An empty sentence: the service is down.
@@ -27,7 +28,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision 
         return best_other(case, active)
             .map_or_else(|| record_stop_when_lost(case, active), |to| failover(case, active, to));
     }
-    if within(view.now, case.service.since_ms, START_GRACE_MS) {
+    if within(view.now, case.service.since_ms, START_GRACE_MS) || is_getting_ready(case, active) {
         return (vec![], format!("{name} is starting on {here}"));
     }
     let able = case.feasible(active);
@@ -41,6 +42,13 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision 
         (None, Some(to)) => failover(case, active, to),
         (None, None) => record_stop_when_lost(case, active),
     }
+}
+
+/// When the whole home starts, each radiator first checks its containers. The quickest must not take all services.
+fn is_getting_ready(case: &ServiceCase<'_>, active: NodeId) -> bool {
+    let readiness = case.view.report(active).and_then(|report| report.images.get(case.name));
+    case.view.observed.leading_ms < FIRST_START_WAIT_MS
+        && readiness.is_none_or(|it| matches!(it, Readiness::Preparing(_)))
 }
 
 /// The active is reachable, but no guard there has killed what lost its lease. A container without a volume, or with a

@@ -3,7 +3,7 @@
 use thermidor_model::name::UnixMs;
 
 /// How long a new leader waits for reports of all radiators before it starts a service for the first time, ms: so that
-/// the coldest room is chosen, and not the first that reported.
+/// the coldest room is chosen, and not the first that reported. It waits as long for an active that is getting ready.
 pub const FIRST_START_WAIT_MS: u64 = 3_000;
 
 /// How long a new active may take to ask for its lease, ms.

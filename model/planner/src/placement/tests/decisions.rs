@@ -1,7 +1,7 @@
 //! One situation each, with the complete list of actions and the explanation.
 
 use super::fixture::*;
-use crate::placement::{AVOID_MS, UNREACHABLE_MAX_MS};
+use crate::placement::{AVOID_MS, FIRST_START_WAIT_MS, UNREACHABLE_MAX_MS};
 use std::collections::BTreeSet;
 use thermidor_model::command::ActivationReason;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
@@ -276,6 +276,24 @@ fn an_active_that_only_lost_its_lease_starts_again() {
         vec![home.activate(SALON, ActivationReason::Again, again)],
         "nobody else can"
     );
+}
+
+#[test]
+fn when_the_whole_home_starts_the_radiator_that_is_ready_first_does_not_take_every_service() {
+    let mut home = Home::running_in(SALON);
+    home.images.insert(SALON, Readiness::Preparing("not checked yet".into()));
+    home.observe();
+    home.observed.leases.insert(mail(), LeaseState::Ended);
+    home.observed.leading_ms = 500;
+    assert_eq!(home.sentence(), "mail is starting on salon");
+    home.observed.reports.remove(&SALON);
+    assert_eq!(home.sentence(), "mail is starting on salon");
+    home.observed.leading_ms = FIRST_START_WAIT_MS;
+    assert!(home.sentence().starts_with("mail fails over"), "{}", home.sentence());
+
+    home.unplug_salon();
+    home.observed.leading_ms = 500;
+    assert!(home.sentence().starts_with("mail fails over"), "nobody waits for a radiator that is off");
 }
 
 #[test]
