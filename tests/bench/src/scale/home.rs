@@ -20,6 +20,8 @@ use thermidor_tests::options;
 
 /// How long anything may take, s.
 const WAIT_S: u64 = 240;
+/// Longer than standbys wait before they start their network holders, s.
+const QUIET_S: u64 = 10;
 const REPLICAS: usize = 3;
 /// How many entries of history are proposed at once, and how long each may take.
 const CALLERS: usize = 100;
@@ -102,11 +104,27 @@ impl SizedHome {
             "{size:?}: healthy {seconds:.1} s after the first apply; the first radiator's data take {}",
             used.trim()
         ));
+        formed.wait_until_quiet()?;
         Ok(formed)
     }
 
     pub fn radiators(&self) -> &[Radiator] {
         self.home.lab.radiators()
+    }
+
+    /// Waits until no container has started for a while. Standbys start their network holders last, which would count as
+    /// this home's idle cost, and slow the other home.
+    fn wait_until_quiet(&self) -> Result<()> {
+        Ok(until(Duration::from_secs(2 * WAIT_S), "the last network holder", || {
+            std::thread::sleep(Duration::from_secs(QUIET_S));
+            let since = format!("--since={QUIET_S}s");
+            let mut starts = String::new();
+            for radiator in self.radiators() {
+                starts +=
+                    &radiator.run("docker", &["events", &since, "--until=0s", "--filter=event=start"])?;
+            }
+            Ok(starts.trim().is_empty().then_some(()))
+        })?)
     }
 
     pub fn time_status(&self) -> Result<f64> {
@@ -142,7 +160,9 @@ impl SizedHome {
             let mut services = status.services.iter().zip(&before.services);
             self.size.is_healthy(status) && services.all(|(now, was)| now.epoch > was.epoch)
         })?;
-        Ok(began.elapsed().as_secs_f64())
+        let seconds = began.elapsed().as_secs_f64();
+        self.wait_until_quiet()?;
+        Ok(seconds)
     }
 
     fn with_daemons(&self, act: fn(&Unit)) -> Result<()> {

@@ -8,7 +8,6 @@ use super::volumes::rounds::rounds;
 use super::{BenchEnvironment, Group};
 use anyhow::{Context, Result, ensure};
 use home::{HomeSize, SizedHome};
-use std::time::Duration;
 
 pub const GROUP: Group = Group {
     name: "scale",
@@ -38,9 +37,6 @@ pub const GROUP: Group = Group {
     chosen_by: Some("THERMIDOR_BENCH_SCALE"),
     run: measure,
 };
-
-/// Pause after both homes have formed, before they count as idle.
-const SETTLE: Duration = Duration::from_secs(5);
 
 /// Two homes that differ in one thing.
 struct Case {
@@ -87,7 +83,7 @@ struct Cost {
     measure: fn(&[SizedHome; 2]) -> Result<[f64; 2]>,
 }
 
-/// Starts come last, because the homes are not at rest for a while afterwards.
+/// Starts come last, because they replace the daemons.
 const COSTS: [Cost; 5] = [
     Cost { name: "idle_cpu", unit: "% of a core", measure: resources::idle_cpu_percent },
     Cost { name: "memory", unit: "MiB", measure: |homes| in_turn(homes, resources::memory_mib) },
@@ -131,7 +127,6 @@ fn measure_case(
             .with_context(|| format!("form the home with {amount} {}", case.counts))
     };
     let homes = [form(few)?, form(many)?];
-    std::thread::sleep(SETTLE);
     for cost in &COSTS {
         let Some(name) = wanted_name(cost) else { continue };
         let (mut small, mut large) = (Vec::new(), Vec::new());
