@@ -192,6 +192,7 @@ async fn a_holder_that_has_restarted_without_an_answer_serves_one_start() {
             assert!(engine.start(&notes, epoch).await.unwrap_err().is_temporary());
         }
         docker(&stage, &["restart", &holder(&stage)]);
+        engine.tend_network_holders(|_| false, || false).await.unwrap();
         assert!(engine.start(&notes, epoch).await.unwrap().address.is_some());
         end(&stage).await;
     }

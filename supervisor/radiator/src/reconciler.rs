@@ -72,7 +72,9 @@ pub async fn run(containers: Containers, volumes: Volumes) {
             _ = shared.wake.notified() => {}
             lives = placement_changed(&mut state, &home) => if !lives { return },
             Some((service, well)) = ended.recv() => {
-                starts.note_end(&service, well, Instant::now());
+                if let Some((Step::Start { .. }, _)) = begun.get(&service) {
+                    starts.note_end(&service, well, Instant::now());
+                }
                 match well {
                     true => busy.remove(&service),
                     false => busy.insert(service, Some(Instant::now() + FAILED_REST)),

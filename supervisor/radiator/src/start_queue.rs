@@ -59,22 +59,22 @@ impl StartQueue {
         self.counted.values().all(|began| now - *began >= patience)
     }
 
-    /// Notes the end of a service's step, if that was a start.
+    /// Notes the end of a service's start.
     pub fn note_end(&mut self, service: &ServiceName, has_succeeded: bool, now: Instant) {
-        let Some(began) = self.counted.remove(service) else { return };
+        let began = self.counted.remove(service);
         if !has_succeeded {
             self.failed.insert(service.clone(), now);
             return;
         }
         self.failed.remove(service);
         let patience = slowness::stretched(PATIENCE);
-        if now - began < patience {
+        if let Some(began) = began.filter(|began| now - *began < patience) {
             // The engine is quick, so the starts that this one has overtaken wait for something else.
             self.counted.retain(|_, other| *other + patience > began);
         }
     }
 
-    /// Whether a start is in progress. Retries are left out, because they may go on for ever.
+    /// Whether a start that counts is in progress. Retries are left out, because they may go on for ever.
     pub fn is_busy(&self) -> bool {
         self.counted.keys().any(|service| !self.failed.contains_key(service))
     }

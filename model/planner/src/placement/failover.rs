@@ -1,12 +1,12 @@
 //! Failover: the active's lease has ended. The service starts again on the same radiator if that is reachable and well,
 //! else on another. Heat decides which of the others, but no failover waits for heat.
 
+use super::feasible::feasible;
 use super::service::{ServiceCase, ServiceDecision};
 use super::view::within;
 use super::{FIRST_START_WAIT_MS, REPEATED_LOSS_MS, START_GRACE_MS, START_GUARD, UNREACHABLE_MAX_MS};
 use thermidor_model::command::ActivationReason;
 use thermidor_model::state::Phase;
-use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId};
 
 /// Decides for a service whose active has surely lost its lease. An empty sentence: the service is down.
@@ -44,11 +44,13 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision 
     }
 }
 
-/// When the whole home starts, each radiator first checks its containers. The quickest must not take all services.
+/// When the whole home starts, each radiator first checks its containers and replicas. The quickest must not take all
+/// services.
 fn is_getting_ready(case: &ServiceCase<'_>, active: NodeId) -> bool {
-    let readiness = case.view.report(active).and_then(|report| report.images.get(case.name));
-    case.view.observed.leading_ms < FIRST_START_WAIT_MS
-        && readiness.is_none_or(|it| matches!(it, Readiness::Preparing(_)))
+    let view = case.view;
+    view.observed.leading_ms < FIRST_START_WAIT_MS
+        && view.report(active).is_none_or(|report| report.engine_away_ms == 0)
+        && feasible(view, case.name, case.spec, active).is_err_and(|obstacle| obstacle.passing)
 }
 
 /// The active is reachable, but no guard there has killed what lost its lease. A container without a volume, or with a

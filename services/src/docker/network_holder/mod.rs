@@ -69,6 +69,8 @@ impl Engine {
         let stopped = self.inspect_alone(container).await?.filter(|found| !found.state.running);
         match stopped {
             None => Ok(()),
+            // The next try to start its container needs it.
+            Some(_) if !is_standby && self.holders.unanswered.lock().contains_key(holder) => Ok(()),
             Some(_) if !is_standby => self.kill_named(holder, "a network holder").await.map(drop),
             Some(container) if self.config.has_network_holders => {
                 self.freshen_holder(&container, holder).await

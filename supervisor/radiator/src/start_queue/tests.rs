@@ -37,7 +37,7 @@ impl Radiator {
 fn four_start_at_a_time_and_those_with_volumes_first() {
     let mut radiator = Radiator::new();
     assert_eq!(radiator.admit("a b busy c d e kill mail"), "a b busy c kill mail");
-    radiator.end("a kill", true);
+    radiator.end("a", true);
     assert_eq!(radiator.admit("d e"), "d");
     assert!(radiator.queue.is_busy());
     radiator.end("b c d mail", true);
@@ -68,6 +68,8 @@ fn starts_that_keep_failing_leave_room_for_other_services_and_for_holders() {
     let mut radiator = Radiator::new();
     radiator.admit("a b c d");
     radiator.wait(20.0);
+    radiator.admit("quick");
+    radiator.end("quick", true);
     radiator.end("a b c d", false);
     assert_eq!(radiator.admit("a b c d z"), "a b c z");
     radiator.end("z", true);

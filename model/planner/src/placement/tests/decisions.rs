@@ -286,6 +286,8 @@ fn when_the_whole_home_starts_the_radiator_that_is_ready_first_does_not_take_eve
     home.observed.leases.insert(mail(), LeaseState::Ended);
     home.observed.leading_ms = 500;
     assert_eq!(home.sentence(), "mail is starting on salon");
+    home.observed.reports.get_mut(&SALON).unwrap().engine_away_ms = 100;
+    assert!(home.sentence().starts_with("mail fails over"), "nobody waits for an engine that is away");
     home.observed.reports.remove(&SALON);
     assert_eq!(home.sentence(), "mail is starting on salon");
     home.observed.leading_ms = FIRST_START_WAIT_MS;
