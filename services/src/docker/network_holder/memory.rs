@@ -1,6 +1,5 @@
 //! What the client of the engine keeps in memory about network holders.
 
-use crate::docker::inspect::Inspected;
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -35,10 +34,10 @@ impl HolderMemory {
     }
 
     /// Counts a holder as unused if the engine has restarted it after the time limit. Another restart could be as slow.
-    pub(super) fn note_late_restart(&self, holder: &Inspected) {
-        let asked = self.unanswered.lock().remove(&holder.id);
-        if let Some((_, resolvers)) = asked.filter(|(before, _)| before.as_ref() != holder.started_at()) {
-            self.unused.lock().insert(holder.id.clone(), resolvers);
+    pub(super) fn note_late_restart(&self, id: &str, started_at: Option<&String>) {
+        let asked = self.unanswered.lock().remove(id);
+        if let Some((_, resolvers)) = asked.filter(|(before, _)| before.as_ref() != started_at) {
+            self.unused.lock().insert(id.to_owned(), resolvers);
         }
     }
 

@@ -103,7 +103,7 @@ impl Engine {
     async fn freshen_holder(&self, container: &Inspected, id: &str) -> Result<(), EngineError> {
         let holder = self.inspect_alone(id).await?;
         if let Some(running) = holder.as_ref().filter(|holder| holder.state.running) {
-            self.holders.note_late_restart(running);
+            self.holders.note_late_restart(id, running.started_at());
             if self.holders.is_fresh(id) {
                 return Ok(());
             }

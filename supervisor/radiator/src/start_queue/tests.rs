@@ -1,3 +1,5 @@
+//! The order of starts, and how long they wait behind slow ones.
+
 use super::*;
 use thermidor_model::testing::{home_with_mail_dns, serving_home};
 
