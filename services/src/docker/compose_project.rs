@@ -87,7 +87,8 @@ impl Engine {
         let (client, limit) = (self.client().await?, self.config.limits.act);
         let what = format!("describe the Compose project {name}");
         let options = ListContainersOptionsBuilder::default().all(true).build();
-        let listed = self.call(&what, limit, client.list_containers(Some(options))).await?;
+        let list = || client.list_containers(Some(options.clone()));
+        let listed = self.ask_about_containers(&what, limit, list).await?;
         let labelled = |label: &str, wanted: &Path| -> Vec<String> {
             let ids = listed.iter().filter_map(|container| {
                 let labels = container.labels.as_ref().filter(|labels| !labels.contains_key(LABEL_HOME))?;
@@ -102,10 +103,8 @@ impl Engine {
         }
         let mut project = ComposeProject::default();
         for id in ids {
-            match self
-                .call(&what, limit, client.inspect_container(&id, None::<InspectContainerOptions>))
-                .await
-            {
+            let inspect = || client.inspect_container(&id, None::<InspectContainerOptions>);
+            match self.ask_about_containers(&what, limit, inspect).await {
                 Err(e) if e.is_status(404) => {}
                 found => project.containers.push(described(id, found?)),
             }

@@ -88,6 +88,16 @@ impl EngineError {
         matches!(self, Self::Refused { status: 500, why, .. } if why.contains("can only kill running containers"))
     }
 
+    /// Podman 4.3 can't describe a container whose process ends while it reads that process's control group.
+    pub(super) fn is_podmans_ended_process(&self) -> bool {
+        matches!(self, Self::Refused { status: 500, why, .. } if why.contains("/cgroup: no such process"))
+    }
+
+    /// Docker says so with status 409, and Podman with 500.
+    pub(super) fn is_name_in_use(&self) -> bool {
+        matches!(self, Self::Refused { why, .. } if why.contains("is already in use"))
+    }
+
     pub(super) fn from_bollard(what: &str, error: bollard::errors::Error) -> Self {
         use bollard::errors::Error as B;
         let what = what.to_owned();

@@ -31,7 +31,7 @@ impl Engine {
     /// this machine. Returns its first process, unless that has ended already.
     pub async fn start_filler(&self, plan: &ContainerSpec) -> Result<Option<u32>, EngineError> {
         let name = self.filler_container(&plan.service);
-        self.remove_filler_container(&name).await?;
+        self.remove_named(&name, &name, true).await?;
         let network = self.ensure_network(&network_owner(&plan.service)).await?;
         let labels = HashMap::from([(LABEL_FILLER.to_owned(), self.config.home.clone())]);
         let mut body = body(plan, labels, &self.config)?;
@@ -64,7 +64,8 @@ impl Engine {
 
     /// Removes its container and its network, if they are there.
     pub async fn remove_filler(&self, filler: &ServiceName) -> Result<(), EngineError> {
-        self.remove_filler_container(&self.filler_container(filler)).await?;
+        let name = self.filler_container(filler);
+        self.remove_named(&name, &name, true).await?;
         let (client, network) = (self.client().await?, self.container(&network_owner(filler)));
         let what = format!("remove the network of {filler}");
         ignore_statuses(
@@ -78,9 +79,8 @@ impl Engine {
         let filters = HashMap::from([("label", vec![format!("{LABEL_FILLER}={}", self.config.home)])]);
         let (client, options) =
             (self.client().await?, ListContainersOptionsBuilder::default().all(true).filters(&filters));
-        let found = self
-            .call("list filler", self.config.limits.act, client.list_containers(Some(options.build())))
-            .await?;
+        let list = || client.list_containers(Some(options.clone().build()));
+        let found = self.ask_about_containers("list filler", self.config.limits.act, list).await?;
         let names = found.into_iter().flat_map(|container| container.names.unwrap_or_default());
         for filler in names.filter_map(|name| name.rsplit('.').next()?.parse().ok()).chain([boinc::name()]) {
             self.remove_filler(&filler).await?;
@@ -89,13 +89,5 @@ impl Engine {
             self.clear_lane(lane).await?;
         }
         Ok(())
-    }
-
-    async fn remove_filler_container(&self, name: &str) -> Result<(), EngineError> {
-        match self.remove_named(name, name, true).await {
-            // It has just ended, and the engine is removing it.
-            Err(e) if e.is_status(409) => self.wait_gone(name).await,
-            removed => removed,
-        }
     }
 }

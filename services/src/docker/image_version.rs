@@ -180,8 +180,8 @@ impl Engine {
         let (client, what) = (self.client().await?, format!("remove image {image}"));
         let filters = HashMap::from([("ancestor", vec![id.as_str()])]);
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
-        if !self.call(&what, self.config.limits.ask, client.list_containers(Some(options))).await?.is_empty()
-        {
+        let list = || client.list_containers(Some(options.clone()));
+        if !self.ask_about_containers(&what, self.config.limits.ask, list).await?.is_empty() {
             return Ok(());
         }
         // The engine refuses to remove an image with several tags by its id, and removes it with its last tag.

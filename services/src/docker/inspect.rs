@@ -1,6 +1,7 @@
 //! Inspects containers. Only the fields that are used here are parsed, because Docker's client library rejects a whole
 //! answer for one unknown word, such as Podman's state `stopped`.
 
+use super::retry::retry_while;
 use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, LABEL_PART, OwnVolume, cgroup_of};
 use crate::http_client::{self, HttpError};
 use bytes::Bytes;
@@ -303,7 +304,9 @@ impl Engine {
     pub(super) async fn get<T: DeserializeOwned>(&self, what: &str, path: &str) -> Result<T, EngineError> {
         let version = self.client().await?.client_version();
         let path = format!("/v{}.{}{path}", version.major_version, version.minor_version);
-        self.request(what, self.config.limits.ask, Request::get(path), Bytes::new()).await
+        let limit = self.config.limits.ask;
+        let request = || self.request(what, limit, Request::get(&path), Bytes::new());
+        retry_while(EngineError::is_podmans_ended_process, limit, request).await
     }
 
     /// Sends JSON to a path that begins with the version of its API.

@@ -236,7 +236,24 @@ impl Engine {
         let client = self.client().await?;
         let options = RemoveContainerOptionsBuilder::default().force(true).v(own_volumes).build();
         let removed = client.remove_container(name, Some(options));
-        ignore_statuses(self.call(&format!("remove {shown}"), self.config.limits.act, removed).await, &[404])
+        match self.call(&format!("remove {shown}"), self.config.limits.act, removed).await {
+            // The engine is removing it already: for an earlier try, for another process, or because it has ended.
+            Err(e) if e.is_status(409) => self.wait_gone(name).await,
+            removed => ignore_statuses(removed, &[404]),
+        }
+    }
+
+    /// Waits until the engine has removed a container.
+    async fn wait_gone(&self, id: &str) -> Result<(), EngineError> {
+        let limit = self.config.limits.act;
+        let gone = async {
+            while self.inspect_alone(id).await?.is_some() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            Ok(())
+        };
+        let slow = |_| EngineError::Slow { what: format!("remove the container {id}"), limit };
+        tokio::time::timeout(limit, gone).await.map_err(slow)?
     }
 
     /// All containers of this home, by service.

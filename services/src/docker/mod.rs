@@ -34,6 +34,7 @@ mod own_volume;
 mod populate_volume;
 mod previous_image;
 mod registries;
+mod retry;
 pub mod sandbox;
 mod stand_in;
 mod subpath;

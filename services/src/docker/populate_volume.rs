@@ -3,6 +3,7 @@
 
 use super::image_owners::ImageOwners;
 use super::inspect::Inspected;
+use super::retry::retry_while;
 use super::{BindMount, Engine, EngineError};
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{CreateContainerOptionsBuilder, DownloadFromContainerOptionsBuilder};
@@ -57,6 +58,18 @@ impl Engine {
 
     /// Creates a container from which the files of an image can be read.
     pub(super) async fn create_unstarted(
+        &self,
+        name: &str,
+        labels: HashMap<String, String>,
+        image: &str,
+        what: &str,
+    ) -> Result<(), EngineError> {
+        // A busy engine may still be creating the one of an earlier try, which has the name but can't be removed yet.
+        let create = || self.replace_unstarted(name, labels.clone(), image, what);
+        retry_while(EngineError::is_name_in_use, self.config.limits.act, create).await
+    }
+
+    async fn replace_unstarted(
         &self,
         name: &str,
         labels: HashMap<String, String>,

@@ -96,7 +96,8 @@ impl Engine {
         let (client, name, limit) = (self.client().await?, self.lane_name(lane), self.config.limits.act);
         let filters = HashMap::from([("label", vec![format!("{LABEL_SANDBOX}={name}")])]);
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
-        let found = self.call("list sandboxes", limit, client.list_containers(Some(options))).await?;
+        let list = || client.list_containers(Some(options.clone()));
+        let found = self.ask_about_containers("list sandboxes", limit, list).await?;
         for id in found.into_iter().filter_map(|container| container.id) {
             self.remove_named(&id, &name, true).await?;
         }
@@ -163,9 +164,9 @@ impl Engine {
 
     async fn sandbox_state(&self, name: &str) -> Result<bollard::models::ContainerState, EngineError> {
         let client = self.client().await?;
-        let inspected = client.inspect_container(name, None::<InspectContainerOptions>);
+        let inspect = || client.inspect_container(name, None::<InspectContainerOptions>);
         Ok(self
-            .call(&format!("inspect {name}"), self.config.limits.act, inspected)
+            .ask_about_containers(&format!("inspect {name}"), self.config.limits.act, inspect)
             .await?
             .state
             .unwrap_or_default())

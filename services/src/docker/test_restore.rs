@@ -3,15 +3,13 @@
 //! publishes it. It has no lease and no epoch.
 
 use super::create::body;
-use super::lifecycle::{ignore_statuses, planned_mounts};
+use super::lifecycle::planned_mounts;
 use super::{
     ContainerSpec, ContainerStatus, Engine, EngineError, LABEL_TEST_RESTORE, TRIAL_PREFIX, populate_volume,
     subpath,
 };
 use bollard::models::ContainerCreateBody;
-use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, LogsOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
-};
+use bollard::query_parameters::{CreateContainerOptionsBuilder, LogsOptionsBuilder, StartContainerOptions};
 use futures::StreamExt;
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
@@ -97,31 +95,10 @@ impl Engine {
     pub async fn remove_test_restores(&self) -> Result<usize, EngineError> {
         let left = self.labelled(LABEL_TEST_RESTORE).await?;
         self.for_test_restores().remove_tested_apps().await?;
-        let client = self.client().await?;
         for container in &left {
-            let options = RemoveContainerOptionsBuilder::default().force(true).v(true).build();
-            let removed = client.remove_container(&container.id, Some(options));
-            let what = format!("remove the test container {}", container.id);
-            // 409: another process is already removing it.
-            match self.call(&what, self.config.limits.act, removed).await {
-                Err(e) if e.is_status(409) => self.wait_gone(&container.id).await?,
-                removed => ignore_statuses(removed, &[404])?,
-            }
+            self.remove_named(&container.id, &format!("the test container {}", container.id), true).await?;
         }
         Ok(left.len())
-    }
-
-    /// Waits until another process has removed a container.
-    pub(super) async fn wait_gone(&self, id: &str) -> Result<(), EngineError> {
-        let limit = self.config.limits.act;
-        let gone = async {
-            while self.inspect_named(id).await?.is_some() {
-                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-            }
-            Ok(())
-        };
-        let slow = |_| EngineError::Slow { what: format!("remove the container {id}"), limit };
-        tokio::time::timeout(limit, gone).await.map_err(slow)?
     }
 
     /// The same engine with new connections, for a caller that outlives the current runtime.

@@ -72,6 +72,19 @@ async fn a_dockerfile_of_today_is_built_by_buildkit() {
     assert_eq!(stage.until(&name("today"), "its end", |found| !found.running).await.exit_code, Some(7));
 }
 
+#[tokio::test]
+async fn a_removal_waits_for_one_that_is_in_progress() {
+    let Some(stage) = set("a_removal_waits_for_one_that_is_in_progress").await else { return };
+    let (engine, notes) = (&stage.engine, name("notes"));
+    assert_eq!(engine.prepare(&script("notes", "sleep infinity")).await, Readiness::Ready);
+    engine.start(&notes, 1).await.unwrap();
+    let remove = async || {
+        engine.remove(&notes).await.unwrap();
+        assert_eq!(engine.find(&notes).await.unwrap(), None);
+    };
+    tokio::join!(remove(), remove());
+}
+
 /// An engine on the test's own socket, with short time limits.
 fn hasty(socket: &Path, dir: &Path) -> Engine {
     let limit = Duration::from_millis(300);

@@ -2,13 +2,10 @@
 
 use crate::engine::{TestEngine, name, script};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::process::Command;
 use thermidor_model::spec::PortSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{ContainerSpec, ContainerStatus, Engine, EngineConfig, Reach};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{UnixListener, UnixStream};
 
 fn plan() -> ContainerSpec {
     let ports = vec![PortSpec { published: 80, target: 80, proxy_protocol: false }];
@@ -151,38 +148,14 @@ async fn the_holders_of_standbys_wait_while_the_engine_is_busy() {
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
 }
 
-/// Passes requests on to the engine, but closes the connection at each restart.
-async fn drop_restarts(from: UnixListener, to: PathBuf) {
-    loop {
-        let (mut client, mut engine) =
-            (from.accept().await.unwrap().0, UnixStream::connect(&to).await.unwrap());
-        tokio::spawn(async move {
-            let ((mut requests, mut client), (mut answers, mut engine)) = (client.split(), engine.split());
-            let until_restart = async {
-                let mut bytes = vec![0; 1 << 16];
-                while let Ok(length @ 1..) = requests.read(&mut bytes).await
-                    && !String::from_utf8_lossy(&bytes[..length]).contains("/restart")
-                {
-                    engine.write_all(&bytes[..length]).await.unwrap();
-                }
-            };
-            tokio::select! {
-                _ = tokio::io::copy(&mut answers, &mut client) => {}
-                () = until_restart => {}
-            }
-        });
-    }
-}
-
 #[tokio::test]
 async fn a_holder_that_has_restarted_without_an_answer_serves_one_start() {
     let Some(stage) = TestEngine::set("a_holder_that_has_restarted_without_an_answer_serves_one_start").await
     else {
         return;
     };
-    let (socket, notes) = (stage.dir.path().join("proxy"), name("notes"));
-    tokio::spawn(drop_restarts(UnixListener::bind(&socket).unwrap(), stage.config.socket.clone()));
-    let engine = Engine::connect(EngineConfig { socket, ..stage.config.clone() }).await.unwrap();
+    let notes = name("notes");
+    let engine = stage.behind_proxy(|request| request.contains("/restart").then(String::new)).await;
     engine.allow_network_holders(true);
     assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
 

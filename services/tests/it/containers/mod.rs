@@ -5,6 +5,7 @@ mod apps;
 mod filler;
 mod networks;
 mod own_volumes;
+mod races;
 
 use super::{TELLS_OOM, set};
 use crate::engine;

@@ -3,6 +3,7 @@
 
 pub mod mail_fixture;
 pub mod podman;
+mod proxy;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
