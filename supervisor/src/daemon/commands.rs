@@ -143,7 +143,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             let command = friends::removal_command(node, paths, &state, home, delete_data).await?;
             reply.with(propose(command).await?)
         }
-        Request::Backups(reply) => reply.with(backups::list(node, &state).await?),
+        Request::Backups(reply) => reply.with(backups::list(node).await?),
         Request::RunBackup { subject, to, task, reply } => {
             reply.with(backups::start_backups(node, &state, subject, to, task.into()).await?)
         }

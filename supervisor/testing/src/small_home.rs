@@ -12,7 +12,7 @@ use thermidor_model::friends::{FriendIdentity, PublicKey};
 use thermidor_model::name::HomeName;
 use thermidor_model::testing::RADIATORS;
 use thermidor_model::{Command, Outcome, RadiatorName, State};
-use thermidor_raft::{InitOptions, Node, StartOptions};
+use thermidor_raft::{Handler, InitOptions, Node, StartOptions};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -25,6 +25,11 @@ pub struct SmallHome {
 
 impl SmallHome {
     pub async fn new() -> Self {
+        Self::with_handlers(BTreeMap::new()).await
+    }
+
+    /// Its radiator answers these calls between members.
+    pub async fn with_handlers(handlers: BTreeMap<&'static str, Handler>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().join("data"), run: dir.path().join("run") };
         paths.create().unwrap();
@@ -42,7 +47,7 @@ impl SmallHome {
             data: paths.data.clone(),
             listen,
             advertise: None,
-            handlers: BTreeMap::new(),
+            handlers,
             snapshot_every: None,
             feature_level: None,
         };

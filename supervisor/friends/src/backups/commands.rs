@@ -6,6 +6,7 @@ use super::queue::{BackupQueue, TaskEnd};
 use super::wanted::{backup_candidates, declared, records, wanted_backups};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::backups::{BackupLine, BackupList, ServiceBackupStatus, StartedTasks};
@@ -14,6 +15,7 @@ use thermidor_backup::job::{Forget, is_unfinished};
 use thermidor_backup::restic::Progress;
 use thermidor_backup::schedule::{JobKey, Task};
 use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::friends::NotLending;
@@ -81,6 +83,14 @@ pub struct BackupProgress {
     ended: Vec<(Subject, HomeName, TaskEnd)>,
 }
 
+impl BackupProgress {
+    /// The pairs for whose end a command may be waiting.
+    fn ended_lately(&self) -> impl Iterator<Item = (&Subject, &HomeName)> {
+        let lately = self.ended.iter().filter(|(_, _, (at, _))| at.abs_diff(self.now_ms) < ENDED_SHOWN_MS);
+        lately.map(|(subject, friend, _)| (subject, friend))
+    }
+}
+
 /// Answers a request of another member.
 pub fn answer(queue: &BackupQueue, asked: BackupRequest) -> Result<BackupProgress, ChangePending> {
     let mut inner = queue.lock();
@@ -131,21 +141,33 @@ pub(super) async fn running_elsewhere(
     running(node, state, &gone.iter().copied().chain([node.id()]).collect()).await
 }
 
+/// A state with the results of the tasks that these answers report as ended. A radiator records a result before it
+/// reports the end, but this member may apply it later.
+async fn state_after(node: &Node, answers: &[&BackupProgress]) -> Arc<State> {
+    if answers.iter().any(|doing| doing.ended_lately().next().is_some()) {
+        match node.current_state(within(ASK_MAX)).await {
+            Ok(state) => return state,
+            Err(e) => tracing::info!("the list of backups may lack the latest results: {e}"),
+        }
+    }
+    node.state().borrow()
+}
+
 /// The state of all backups: a [`BackupList`].
-pub async fn list(node: &Node, state: &State) -> Result<BackupList, CommandError> {
-    let (known, wishes) = (records(state), wanted_backups(state));
-    let answers = ask_all(node, state, &BTreeSet::new()).await;
+pub async fn list(node: &Node) -> Result<BackupList, CommandError> {
+    let answers = ask_all(node, &node.state().borrow(), &BTreeSet::new()).await;
+    let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
+    let state = state_after(node, &answered).await;
+    let (known, wishes) = (records(&state), wanted_backups(&state));
     // An empty record is what remains of deleted backups.
     let recorded = known.iter().filter(|(_, record)| **record != BackupRecord::default());
     let mut pairs: BTreeSet<JobKey> = recorded.map(|(pair, _)| pair.clone()).collect();
     for wish in &wishes {
         pairs.extend(wish.friends.iter().map(|friend| (wish.subject.clone(), friend.clone())));
     }
-    for doing in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
-        // A command may be waiting for these.
-        let lately = doing.ended.iter().filter(|(_, _, (at, _))| at.abs_diff(doing.now_ms) < ENDED_SHOWN_MS);
+    for doing in answered {
         let busy = doing.running.iter().map(|(subject, friend, ..)| (subject, friend));
-        let all = busy.chain(lately.map(|(subject, friend, _)| (subject, friend)));
+        let all = busy.chain(doing.ended_lately());
         let of_friends =
             all.filter(|(_, friend)| state.friends.contains_key(*friend) || state.is_spread(friend));
         pairs.extend(of_friends.map(|(subject, friend)| (subject.clone(), friend.clone())));
@@ -360,4 +382,31 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
     warnings.extend(overlent.map(|text| Problem::new(ProblemCode::Overlent, text)));
     warnings.dedup();
     (statuses, warnings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::OnceLock;
+    use thermidor_model::Command;
+    use thermidor_radiator::member_call::Handlers;
+    use thermidor_testing::small_home::SmallHome;
+
+    #[tokio::test]
+    async fn a_task_that_ends_while_the_radiators_are_asked_is_listed_with_its_result() {
+        let end_task = |home: Arc<SmallHome>, _, _: BackupRequest| async move {
+            let (subject, friend, now_ms) = (Subject::HomeItself, HomeName::new("alpes")?, unix_ms());
+            let ended = vec![(subject.clone(), friend.clone(), (now_ms, None))];
+            let record = Box::new(BackupRecord { drilled: Some(now_ms), ..BackupRecord::default() });
+            home.apply(Command::NoteBackup { subject, friend, was: Box::default(), record }).await;
+            anyhow::Ok(BackupProgress { now_ms, running: vec![], ended })
+        };
+        let parts = Arc::new(OnceLock::new());
+        let home = SmallHome::with_handlers(Handlers::new(parts.clone()).with(end_task).by_name()).await;
+        let home = parts.get_or_init(|| Arc::new(home));
+        home.pair("alpes", &crate::recovery_kit::ensure_kit(&home.node).await.unwrap()).await;
+
+        let line = list(&home.node).await.unwrap().items.remove(0);
+        assert_eq!(line.drilled_ms, Some(line.ended.unwrap().0));
+    }
 }
