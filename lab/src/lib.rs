@@ -145,14 +145,18 @@ impl Drop for Lab {
             eprintln!("can't keep the lab running: {error}");
         }
         let checked = self.ensure_no_panic();
-        if checked.is_ok() && !std::thread::panicking() {
+        let has_failed = checked.is_err() || std::thread::panicking();
+        // Only the runner learns that a test has returned an error, so it asks for the logs of every lab.
+        let asked = std::env::var_os("THERMIDOR_LAB_LOGS").map(PathBuf::from);
+        let Some(outer) = asked.or_else(|| has_failed.then(|| self.options.base.join("failed"))) else {
             return;
-        }
-        match self.keep_logs() {
-            Ok(folder) => eprintln!("the logs of the radiators are in {}", folder.display()),
+        };
+        match self.keep_logs(&outer) {
+            Ok(folder) if has_failed => eprintln!("the logs of the radiators are in {}", folder.display()),
+            Ok(_) => {}
             Err(error) => eprintln!("can't keep the logs of the radiators: {error}"),
         }
-        assert!(std::thread::panicking(), "a process of the product has panicked");
+        assert!(checked.is_ok() || std::thread::panicking(), "a process of the product has panicked");
     }
 }
 
@@ -171,8 +175,8 @@ impl Lab {
     }
 
     /// Copies the logs of all units to a folder that outlasts the lab.
-    fn keep_logs(&self) -> Result<PathBuf, LabError> {
-        let kept = self.options.base.join("failed").join(&self.name);
+    fn keep_logs(&self, outer: &Path) -> Result<PathBuf, LabError> {
+        let kept = outer.join(&self.name);
         std::fs::create_dir_all(&kept).map_err(command::at("make", &kept))?;
         for radiator in &self.radiators {
             let (from, to) = (radiator.dir().join("logs"), kept.join(radiator.name()));
