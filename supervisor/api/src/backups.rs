@@ -14,6 +14,28 @@ pub struct BackupList {
     pub items: Vec<BackupLine>,
     /// Radiators that did not report what they are doing, and why.
     pub silent: Vec<String>,
+    /// The last of each kind. A line's `ended` may be that of a later task. Earlier versions report none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ended_requests: Vec<EndedRequest>,
+}
+
+impl BackupList {
+    /// The end of the task that was requested for this line at `at_ms`.
+    pub fn ended_request(&self, line: &BackupLine, task: BackupTask, at_ms: UnixMs) -> Option<&EndedRequest> {
+        let of_line =
+            self.ended_requests.iter().filter(|it| it.subject == line.subject && it.friend == line.friend);
+        of_line.filter(|it| it.task == task && it.at_ms >= at_ms).max_by_key(|it| it.at_ms)
+    }
+}
+
+/// How a task of `backup run` or `backup check` has ended.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct EndedRequest {
+    pub subject: String,
+    pub friend: String,
+    pub task: BackupTask,
+    pub at_ms: UnixMs,
+    pub failure: Option<String>,
 }
 
 /// The backup of one service, or of the home itself, at one friend.
@@ -134,7 +156,7 @@ impl From<&TestRestore> for TestRestoreLine {
 }
 
 /// What `backup run` and `backup check` start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum BackupTask {
     Make,

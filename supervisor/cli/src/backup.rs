@@ -193,7 +193,7 @@ fn order(
     let mut failed = Vec::from_iter(unusable.iter().map(|(name, _)| format!("{name} at {spread}")));
     failed.dedup();
     for (subject, friend, at_ms) in &ordered.pairs {
-        match wait(paths, subject, friend, *at_ms, false)? {
+        match wait(paths, subject, friend, *at_ms, Some(task))? {
             (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
                 Some(test_restore) => println!("{subject} at {friend}: done: {}", test_restore.text),
                 None => println!("{subject} at {friend}: done"),
@@ -208,13 +208,14 @@ fn order(
 }
 
 /// Waits until the task for one subject and friend has ended. Returns their backup then, and why the task failed, if it
-/// did. `was_idle`: no other task was running at `at_ms`, so the first end is this task's, even if the next one runs.
+/// did. `task` is `None` for a deletion or a repair: no other task was running at `at_ms`, so the first end is its own,
+/// even if the next task runs.
 fn wait(
     paths: &Paths,
     subject: &str,
     friend: &str,
     at_ms: u64,
-    was_idle: bool,
+    task: Option<BackupTask>,
 ) -> Result<(BackupLine, Option<String>), CommandError> {
     let on_terminal = std::io::stderr().is_terminal();
     let mut seen = Instant::now();
@@ -225,9 +226,10 @@ fn wait(
         let ended = line
             .ended
             .as_ref()
-            .filter(|(ended, _)| *ended >= at_ms && (was_idle || line.state != BackupState::Runs));
+            .filter(|(ended, _)| *ended >= at_ms && (task.is_none() || line.state != BackupState::Runs));
         if let Some((_, why)) = ended {
-            return Ok((line.clone(), why.clone()));
+            let own = task.and_then(|task| list.ended_request(line, task, at_ms));
+            return Ok((line.clone(), own.map_or(why, |own| &own.failure).clone()));
         }
         if line.state == BackupState::Runs {
             seen = Instant::now();

@@ -239,7 +239,7 @@ fn cannot_start(home: &Home) -> Result<()> {
     let backed_up = back_up(home, "mail");
     in_mail(home, "cd /srv/mail; rm queue; mv queue.away queue; sync -f /srv/mail")?;
     backed_up?;
-    let (done, said) = run_test_restore(home, "mail")?;
+    let (done, said) = test_restore_before_other_tasks(home)?;
     ensure!(!done && said.contains("the restored mail exited with code 1"), "{said}");
     ensure!(said.contains("its last output: "), "{said}");
     nothing_is_left(home)?;
@@ -253,6 +253,23 @@ fn cannot_start(home: &Home) -> Result<()> {
     ensure!(told.iter().any(|text| text.starts_with(failed)), "{told:?}");
     ensure!(warns(home, "the last restore tried from alpes failed")?, "{:?}", home.status()?);
     again_well(home)
+}
+
+/// A backup and a check are requested while the test restore runs. Each command must report its own task.
+fn test_restore_before_other_tasks(home: &Home) -> Result<(bool, String)> {
+    let made_before = listed(home, "mail")?["made_ms"].clone();
+    std::thread::scope(|scope| {
+        let tested = scope.spawn(|| run_test_restore(home, "mail"));
+        until(PATIENCE, "the test restore to begin", || {
+            Ok((tested.is_finished() || left(home).is_ok_and(|(_, folder)| !folder.is_empty())).then_some(()))
+        })?;
+        let checked = scope.spawn(|| order(home, &["backup", "check", "mail"]));
+        back_up(home, "mail")?;
+        ensure!(listed(home, "mail")?["made_ms"] != made_before, "no backup was made");
+        let (done, said) = checked.join().unwrap()?;
+        ensure!(done, "{said}");
+        tested.join().unwrap()
+    })
 }
 
 /// After a complete backup and a successful test restore there is no warning left.

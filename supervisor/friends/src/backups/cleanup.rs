@@ -28,7 +28,8 @@ pub(super) fn delete_orphans(
     {
         let mut inner = queue.lock();
         let exists = |place: &HomeName| friends.contains(place) || state.is_spread(place);
-        inner.ordered.retain(|(_, place), _| exists(place));
+        inner.ordered.retain(|((_, place), _)| exists(place));
+        inner.ended_requests.retain(|((_, place), _), _| exists(place));
         inner.ended.retain(|(_, place), _| exists(place));
         inner.left.retain(|(_, place), _| exists(place));
     }

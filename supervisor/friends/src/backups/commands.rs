@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_api::backups::{BackupLine, BackupList, ServiceBackupStatus, StartedTasks};
+use thermidor_api::backups::{BackupLine, BackupList, EndedRequest, ServiceBackupStatus, StartedTasks};
 use thermidor_api::states::BackupState;
 use thermidor_backup::job::{Forget, is_unfinished};
 use thermidor_backup::restic::Progress;
@@ -81,6 +81,8 @@ pub struct BackupProgress {
     running: Vec<(Subject, HomeName, u64, u64)>,
     /// How the last task of each pair ended.
     ended: Vec<(Subject, HomeName, TaskEnd)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    ended_requests: Vec<EndedRequest>,
 }
 
 impl BackupProgress {
@@ -95,22 +97,24 @@ impl BackupProgress {
 pub fn answer(queue: &BackupQueue, asked: BackupRequest) -> Result<BackupProgress, ChangePending> {
     let mut inner = queue.lock();
     if let Some((pair, task)) = asked.order() {
-        if matches!(inner.ordered.get(&pair), Some(Task::Forget(_) | Task::Repair)) {
+        let is_change = |task| matches!(task, Task::Forget(_) | Task::Repair);
+        if is_change(task) && inner.next_request(&pair).is_some_and(is_change) {
             return Err(ChangePending(pair.0, pair.1));
         }
-        inner.ordered.insert(pair, task);
+        inner.request(pair, task);
         queue.wake.notify_one();
     }
     let running = inner.running.iter().map(|((subject, friend), running)| {
         let Progress { bytes_done, total_bytes, .. } = *running.progress.borrow();
         (subject.clone(), friend.clone(), bytes_done, total_bytes)
     });
-    let waiting = inner.ordered.keys().map(|(subject, friend)| (subject.clone(), friend.clone(), 0, 0));
+    let waiting = inner.ordered.iter().map(|((subject, friend), _)| (subject.clone(), friend.clone(), 0, 0));
     let ended = inner.ended.iter().map(|((subject, friend), e)| (subject.clone(), friend.clone(), e.clone()));
     Ok(BackupProgress {
         now_ms: unix_ms(),
         running: running.chain(waiting).collect(),
         ended: ended.collect(),
+        ended_requests: inner.ended_requests.values().cloned().collect(),
     })
 }
 
@@ -250,6 +254,7 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
     let find = |list: &mut BackupList, subject: &Subject, friend: &HomeName| {
         list.items.iter().position(|l| l.subject == subject.as_str() && l.friend == friend.as_str())
     };
+    list.ended_requests.extend(doing.ended_requests);
     for (subject, friend, done, total) in doing.running {
         if let Some(at) = find(list, &subject, &friend) {
             list.items[at].state = BackupState::Runs;
@@ -399,7 +404,7 @@ mod tests {
             let ended = vec![(subject.clone(), friend.clone(), (now_ms, None))];
             let record = Box::new(BackupRecord { drilled: Some(now_ms), ..BackupRecord::default() });
             home.apply(Command::NoteBackup { subject, friend, was: Box::default(), record }).await;
-            anyhow::Ok(BackupProgress { now_ms, running: vec![], ended })
+            anyhow::Ok(BackupProgress { now_ms, ended, ..BackupProgress::default() })
         };
         let parts = Arc::new(OnceLock::new());
         let home = SmallHome::with_handlers(Handlers::new(parts.clone()).with(end_task).by_name()).await;

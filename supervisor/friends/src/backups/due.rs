@@ -61,7 +61,7 @@ impl ScheduleInputs<'_> {
         let mut runs: Vec<Run> = Vec::new();
         for admitted in admit(self.waiting(), self.running()) {
             let Decision { subject, task, .. } = admitted.decision.clone();
-            let is_requested = self.queue.ordered.get(&pair_of(&admitted.decision)) == Some(&task);
+            let is_requested = self.queue.next_request(&pair_of(&admitted.decision)) == Some(task);
             match runs.iter_mut().find(|run| run.subject == subject && run.task == task) {
                 Some(run) => run.friends.push((admitted, is_requested)),
                 None => runs.push(Run { subject, task, friends: vec![(admitted, is_requested)] }),
@@ -91,7 +91,9 @@ impl ScheduleInputs<'_> {
         due.sort_by_key(|decision| self.queue.left.get(&pair_of(decision)).filter(|_| is_first(decision)));
         due.extend(self.unfinished_deletions(&wishes, &records));
         due.retain(|decision| !self.elsewhere.contains(&pair_of(decision)));
-        let requested = self.queue.ordered.iter().map(|((subject, friend), task)| {
+        let next =
+            self.queue.ordered.iter().filter(|(pair, task)| self.queue.next_request(pair) == Some(*task));
+        let requested = next.map(|((subject, friend), task)| {
             let why = "requested on the command line".into();
             (
                 Decision { subject: subject.clone(), friend: friend.clone(), task: *task, at: self.now, why },
@@ -245,7 +247,8 @@ mod tests {
             .running
             .insert(mail_at("carol"), RunningTask { task, place, begun: Instant::now(), folder, progress });
         assert_eq!(begun(&state, &queue, 1, &[]), ["Backup mail alice"]);
-        queue.ordered.insert(mail_at("alice"), Task::Prove);
+        queue.request(mail_at("alice"), Task::Prove);
+        queue.request(mail_at("alice"), Task::TestRestore);
         assert_eq!(begun(&state, &queue, 1, &[]), ["Prove mail alice"]);
     }
 
@@ -280,14 +283,14 @@ mod tests {
     fn backups_wait_only_while_a_restore_holds_the_service_and_deletions_until_its_end() {
         use thermidor_model::restore::{Restore, RestoreStage};
         let (mut state, mut queue) = (two_friends([2 * HOUR, 0]), QueueState::default());
-        queue.ordered.insert(mail_at("carol"), Task::Backup);
+        queue.request(mail_at("carol"), Task::Backup);
         let restore = Restore::new(1, Default::default(), true, NOW);
         state.restores.insert(mail(), restore.clone());
         assert_eq!(begun(&state, &queue, 1, &[]), [""; 0]);
         state.restores.insert(mail(), Restore { stage: RestoreStage::Swapped, ..restore });
         assert_ne!(begun(&state, &queue, 1, &[]), [""; 0]);
         state.restores.insert(mail(), Restore::new(1, Default::default(), false, NOW));
-        queue.ordered.insert(mail_at("carol"), Task::Repair);
+        queue.ordered = vec![(mail_at("carol"), Task::Repair)];
         assert_eq!(begun(&state, &queue, 1, &[]), ["Backup mail alice"]);
     }
 }

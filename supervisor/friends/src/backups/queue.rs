@@ -4,6 +4,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
+use thermidor_api::backups::{BackupTask, EndedRequest};
 use thermidor_backup::restic::{Progress, Restic, ResticError, ResticSettings};
 use thermidor_backup::schedule::{JobKey, Place, Task};
 use thermidor_host::paths::Paths;
@@ -22,8 +23,10 @@ pub struct BackupQueue {
 #[derive(Default)]
 pub struct QueueState {
     pub running: BTreeMap<JobKey, RunningTask>,
-    pub ordered: BTreeMap<JobKey, Task>,
+    /// The requests that wait, the oldest first.
+    pub ordered: Vec<(JobKey, Task)>,
     pub ended: BTreeMap<JobKey, TaskEnd>,
+    pub ended_requests: BTreeMap<(JobKey, BackupTask), EndedRequest>,
     /// When each pair last left its place, also if its task is not finished.
     pub left: BTreeMap<JobKey, Instant>,
     /// The names of the snapshots that running backups read.
@@ -32,6 +35,31 @@ pub struct QueueState {
     pub capturing: BTreeMap<ServiceName, Arc<tokio::sync::Mutex<()>>>,
     /// No test restore has left anything behind.
     pub swept: bool,
+}
+
+impl QueueState {
+    /// Adds a request, unless the same one is waiting.
+    pub(super) fn request(&mut self, pair: JobKey, task: Task) {
+        let request = (pair, task);
+        if !self.ordered.contains(&request) {
+            self.ordered.push(request);
+        }
+    }
+
+    /// The oldest request for a pair. The others wait for it.
+    pub(super) fn next_request(&self, pair: &JobKey) -> Option<Task> {
+        self.ordered.iter().find(|(other, _)| other == pair).map(|(_, task)| *task)
+    }
+
+    /// `requested` is the task that has ended, if a command has asked for it.
+    pub(super) fn note_end(&mut self, pair: JobKey, requested: Option<Task>, end: TaskEnd) {
+        self.ended.insert(pair.clone(), end.clone());
+        let kinds = [BackupTask::Make, BackupTask::Prove, BackupTask::Drill];
+        if let Some(task) = kinds.into_iter().find(|kind| requested == Some((*kind).into())) {
+            let (subject, friend, (at_ms, failure)) = (pair.0.to_string(), pair.1.to_string(), end);
+            self.ended_requests.insert((pair, task), EndedRequest { subject, friend, task, at_ms, failure });
+        }
+    }
 }
 
 pub(crate) struct RunningTask {

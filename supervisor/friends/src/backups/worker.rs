@@ -77,8 +77,8 @@ impl BackupJob {
             let running =
                 RunningTask { task, place, begun, folder: folder.into(), progress: progress.subscribe() };
             let mut inner = queue.lock();
-            if inner.ordered.get(&key) == Some(&task) {
-                inner.ordered.remove(&key);
+            if is_requested {
+                inner.ordered.retain(|(pair, requested)| (pair, *requested) != (&key, task));
             }
             inner.running.insert(key, running);
             let (subject, folder, queue) = (subject.clone(), folder.into(), queue.clone());
@@ -149,7 +149,7 @@ impl PairTask {
     async fn finish(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
         let why = came_to(self.task, was, &record).map(|failure| failure.why.clone());
         self.note(node, was, record).await;
-        self.queue.lock().ended.insert(self.key(), (unix_ms(), why));
+        self.queue.lock().note_end(self.key(), self.is_requested.then_some(self.task), (unix_ms(), why));
     }
 
     async fn note(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
@@ -254,7 +254,7 @@ impl JobContext<'_> {
                 tracing::info!(%subject, %friend, "{loss}; it goes on from a new one");
                 pair.note(node, &was, record).await;
                 if pair.is_requested {
-                    pair.queue.lock().ordered.entry(pair.key()).or_insert(task);
+                    pair.queue.lock().request(pair.key(), task);
                 }
                 return;
             }
