@@ -92,7 +92,7 @@ impl Engine {
                     }
                     return Ok(Readiness::Ready);
                 }
-                Err(e) if e.is_status(409) => {}
+                Err(e) if e.is_status(409) || e.is_name_in_use() => {}
                 Err(e) => return Err(e),
             }
         }

@@ -65,6 +65,7 @@ impl Engine {
         what: &str,
     ) -> Result<(), EngineError> {
         // A busy engine may still be creating the one of an earlier try, which has the name but can't be removed yet.
+        // After the limit that counts as a failed start, so that a service can leave an engine that stays stuck.
         let create = || self.replace_unstarted(name, labels.clone(), image, what);
         retry_while(EngineError::is_name_in_use, self.config.limits.act, create).await
     }

@@ -79,7 +79,7 @@ impl Engine {
             Err(e) if e.is_status(403) && plan.networks.values().any(|it| it.shared.is_some()) => {
                 Ok(Readiness::Preparing(e.to_string()))
             }
-            Err(e) if e.is_status(409) => Ok(Readiness::Preparing(e.to_string())),
+            Err(e) if e.is_status(409) || e.is_name_in_use() => Ok(Readiness::Preparing(e.to_string())),
             renewed => renewed.map(|()| Readiness::Ready),
         }
     }
