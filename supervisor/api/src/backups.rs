@@ -24,7 +24,7 @@ impl BackupList {
     pub fn ended_request(&self, line: &BackupLine, task: BackupTask, at_ms: UnixMs) -> Option<&EndedRequest> {
         let of_line =
             self.ended_requests.iter().filter(|it| it.subject == line.subject && it.friend == line.friend);
-        of_line.filter(|it| it.task == task && it.at_ms >= at_ms).max_by_key(|it| it.at_ms)
+        of_line.filter(|it| it.task == task && it.begun_ms >= at_ms).min_by_key(|it| it.begun_ms)
     }
 }
 
@@ -34,7 +34,7 @@ pub struct EndedRequest {
     pub subject: String,
     pub friend: String,
     pub task: BackupTask,
-    pub at_ms: UnixMs,
+    pub begun_ms: UnixMs,
     pub failure: Option<String>,
 }
 

@@ -193,7 +193,7 @@ fn order(
     let mut failed = Vec::from_iter(unusable.iter().map(|(name, _)| format!("{name} at {spread}")));
     failed.dedup();
     for (subject, friend, at_ms) in &ordered.pairs {
-        match wait(paths, subject, friend, *at_ms, Some(task))? {
+        match wait(|| client::ask(paths, request::Backups), subject, friend, *at_ms, Some(task))? {
             (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
                 Some(test_restore) => println!("{subject} at {friend}: done: {}", test_restore.text),
                 None => println!("{subject} at {friend}: done"),
@@ -211,7 +211,7 @@ fn order(
 /// did. `task` is `None` for a deletion or a repair: no other task was running at `at_ms`, so the first end is its own,
 /// even if the next task runs.
 fn wait(
-    paths: &Paths,
+    mut ask: impl FnMut() -> Result<BackupList, CommandError>,
     subject: &str,
     friend: &str,
     at_ms: u64,
@@ -219,17 +219,19 @@ fn wait(
 ) -> Result<(BackupLine, Option<String>), CommandError> {
     let on_terminal = std::io::stderr().is_terminal();
     let mut seen = Instant::now();
+    let mut own = None;
     loop {
-        let list: BackupList = client::ask(paths, request::Backups)?;
+        let list = ask()?;
         let line = list.items.iter().find(|l| l.subject == subject && l.friend == friend);
         let line = line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend")))?;
+        // Later tasks may replace the result. They are waited for, since `forget` and `repair` refuse to run beside them.
+        own = own.or_else(|| Some((line.clone(), list.ended_request(line, task?, at_ms)?.failure.clone())));
         let ended = line
             .ended
             .as_ref()
             .filter(|(ended, _)| *ended >= at_ms && (task.is_none() || line.state != BackupState::Runs));
         if let Some((_, why)) = ended {
-            let own = task.and_then(|task| list.ended_request(line, task, at_ms));
-            return Ok((line.clone(), own.map_or(why, |own| &own.failure).clone()));
+            return Ok(own.unwrap_or_else(|| (line.clone(), why.clone())));
         }
         if line.state == BackupState::Runs {
             seen = Instant::now();
@@ -238,7 +240,7 @@ fn wait(
                 "interrupted: the radiator that worked on it is off or was restarted; run the command again{}",
                 list.silent.iter().map(|silent| format!(" (no answer from {silent})")).collect::<String>()
             );
-            return Ok((line.clone(), Some(why)));
+            return Ok(own.unwrap_or_else(|| (line.clone(), Some(why))));
         }
         if let (Some((done, total)), true) = (line.progress, on_terminal) {
             eprint!("\r{subject} to {friend}: {} of {}   ", bytes(done), bytes(total));
@@ -246,5 +248,32 @@ fn wait(
             let _ = std::io::stderr().flush();
         }
         std::thread::sleep(LOOK);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_api::backups::EndedRequest;
+
+    #[test]
+    fn a_command_reports_its_own_task_among_several_of_its_kind() {
+        let task = BackupTask::Drill;
+        let after = |(begun_ms, why, state): (u64, Option<&str>, _)| {
+            let (line, failure) =
+                (BackupLine::of("mail", "alpes", &Default::default(), None), why.map(String::from));
+            let items =
+                vec![BackupLine { state, ended: Some((begun_ms + 10, failure.clone())), ..line.clone() }];
+            let ended = EndedRequest { subject: line.subject, friend: line.friend, task, begun_ms, failure };
+            Ok(BackupList { items, silent: vec![], ended_requests: vec![ended] })
+        };
+        let ends = [
+            (0, None, BackupState::Runs),
+            (10, Some("own"), BackupState::Runs),
+            (20, None, BackupState::Proved),
+        ];
+        let mut lists = ends.into_iter().map(after);
+        let (_, why) = wait(|| lists.next().unwrap(), "mail", "alpes", 5, Some(task)).unwrap();
+        assert_eq!((why.as_deref(), lists.len()), (Some("own"), 0));
     }
 }

@@ -74,7 +74,7 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
             "Started at {friend}. Ctrl-C does not stop it there; `thermidor backup ls` shows the progress."
         );
         for (_, _, at_ms) in started.pairs {
-            let (line, why) = wait(paths, name, friend, at_ms, None)?;
+            let (line, why) = wait(|| client::ask(paths, request::Backups), name, friend, at_ms, None)?;
             println!("{name} at {friend}: {}", why.as_deref().unwrap_or(outcome(request.change, &line)));
             failed.extend(why.map(|_| format!("{name} at {friend}")));
         }

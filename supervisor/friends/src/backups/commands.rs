@@ -101,6 +101,8 @@ pub fn answer(queue: &BackupQueue, asked: BackupRequest) -> Result<BackupProgres
         if is_change(task) && inner.next_request(&pair).is_some_and(is_change) {
             return Err(ChangePending(pair.0, pair.1));
         }
+        // After the clock was set back, an earlier result would pass for that of this request.
+        inner.ended_requests.retain(|_, ended| ended.begun_ms < unix_ms());
         inner.request(pair, task);
         queue.wake.notify_one();
     }

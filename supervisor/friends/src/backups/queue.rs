@@ -52,12 +52,13 @@ impl QueueState {
     }
 
     /// `requested` is the task that has ended, if a command has asked for it.
-    pub(super) fn note_end(&mut self, pair: JobKey, requested: Option<Task>, end: TaskEnd) {
+    pub(super) fn note_end(&mut self, pair: JobKey, requested: Option<Task>, begun_ms: u64, end: TaskEnd) {
         self.ended.insert(pair.clone(), end.clone());
         let kinds = [BackupTask::Make, BackupTask::Prove, BackupTask::Drill];
         if let Some(task) = kinds.into_iter().find(|kind| requested == Some((*kind).into())) {
-            let (subject, friend, (at_ms, failure)) = (pair.0.to_string(), pair.1.to_string(), end);
-            self.ended_requests.insert((pair, task), EndedRequest { subject, friend, task, at_ms, failure });
+            let (subject, friend, (_, failure)) = (pair.0.to_string(), pair.1.to_string(), end);
+            self.ended_requests
+                .insert((pair, task), EndedRequest { subject, friend, task, begun_ms, failure });
         }
     }
 }

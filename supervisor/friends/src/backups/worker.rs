@@ -51,6 +51,7 @@ struct PairTask {
     task: Task,
     is_requested: bool,
     begun: Instant,
+    begun_ms: UnixMs,
     progress: watch::Sender<Progress>,
     queue: BackupQueue,
 }
@@ -82,7 +83,17 @@ impl BackupJob {
             }
             inner.running.insert(key, running);
             let (subject, folder, queue) = (subject.clone(), folder.into(), queue.clone());
-            pairs.push(PairTask { subject, friend, folder, task, is_requested, begun, progress, queue });
+            pairs.push(PairTask {
+                subject,
+                friend,
+                folder,
+                task,
+                is_requested,
+                begun,
+                begun_ms: unix_ms(),
+                progress,
+                queue,
+            });
         }
         Self { subject, task, pairs }
     }
@@ -149,7 +160,8 @@ impl PairTask {
     async fn finish(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
         let why = came_to(self.task, was, &record).map(|failure| failure.why.clone());
         self.note(node, was, record).await;
-        self.queue.lock().note_end(self.key(), self.is_requested.then_some(self.task), (unix_ms(), why));
+        let requested = self.is_requested.then_some(self.task);
+        self.queue.lock().note_end(self.key(), requested, self.begun_ms, (unix_ms(), why));
     }
 
     async fn note(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
