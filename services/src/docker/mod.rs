@@ -59,6 +59,7 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;
 use network_holder::memory::HolderMemory;
 use registries::Registries;
+use retry::retry_while;
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
 use std::path::{Path, PathBuf};
@@ -278,5 +279,15 @@ impl Engine {
                 .map_err(|e| self.masked_error(EngineError::from_bollard(what, e)))
                 .inspect_err(|e| self.reset_client_after(e)),
         }
+    }
+
+    /// [`Self::call`] for a request that lists or inspects containers.
+    async fn ask_about_containers<T, F: Future<Output = Result<T, bollard::errors::Error>>>(
+        &self,
+        what: &str,
+        limit: Duration,
+        request: impl Fn() -> F,
+    ) -> Result<T, EngineError> {
+        retry_while(EngineError::is_podmans_ended_process, limit, || self.call(what, limit, request())).await
     }
 }

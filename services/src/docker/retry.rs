@@ -1,6 +1,6 @@
 //! Repeats a request that the engine has refused only because of what it was doing at that moment.
 
-use super::{Engine, EngineError};
+use super::error::EngineError;
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_millis(100);
@@ -18,17 +18,5 @@ pub(super) async fn retry_while<T, F: Future<Output = Result<T, EngineError>>>(
             answer => return answer,
         }
         tokio::time::sleep(PAUSE).await;
-    }
-}
-
-impl Engine {
-    /// [`Self::call`] for a request that lists or inspects containers.
-    pub(super) async fn ask_about_containers<T, F: Future<Output = Result<T, bollard::errors::Error>>>(
-        &self,
-        what: &str,
-        limit: Duration,
-        request: impl Fn() -> F,
-    ) -> Result<T, EngineError> {
-        retry_while(EngineError::is_podmans_ended_process, limit, || self.call(what, limit, request())).await
     }
 }
