@@ -38,7 +38,7 @@ expect demo 1 libserde.rlib
 expect lints 1 libserde.rlib
 expect 'test TIER=long' 1 libserde.rlib
 
-parts=$(for commit in $(seq -f 'f0000%02g' 0 29); do
+parts=$(for commit in $(printf 'f0000%02x ' {0..29}); do
   COMMIT=$commit FAILING=nothing CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/cache bash "$dir/tree/.ci/run"
 done | sed -n 's/^make test TIER=long of \([0-9/]*\):.*/\1/p' | sort -nu | xargs)
 if [ "$parts" != "$(seq -f "%g/${parts##*/}" "${parts##*/}" | xargs)" ]; then
