@@ -92,6 +92,8 @@ fn forgotten(help: &str) -> Vec<String> {
         let command: Vec<&str> = command.split_whitespace().collect();
         demand(&line(&command, &["--help"]), &[helped]);
         if let Some(names) = names_given(text) {
+            // Every release has refused `add` alone, although the usage of 9c9b6654 has its argument in brackets.
+            let names = names.max(usize::from(command == ["add"]));
             demand(&line(&command, &vec![NAME; names]), &[None, bad[0], bad[1]]);
         }
         for option in options(text) {

@@ -117,8 +117,14 @@ fn help(binary: &Path, command: &[&str]) -> Result<String> {
     let text = printed(Command::new(binary).args(command).arg("--help"))?;
     let words: String = command.iter().map(|word| format!(" {word}")).collect();
     let mut all = format!("$ thermidor{words} --help\n{}\n\n", text.trim_end());
-    let listed = text.lines().skip_while(|line| *line != "Commands:").skip(1);
-    for line in listed.take_while(|line| !line.is_empty()) {
+    // The commands may stand in several groups.
+    let lists_commands = |part: &&str| {
+        let title = part.lines().next().unwrap_or_default();
+        title.ends_with(':')
+            && !title.starts_with(' ')
+            && !["Arguments:", "Options:", "Examples:"].contains(&title)
+    };
+    for line in text.split("\n\n").filter(lists_commands).flat_map(str::lines) {
         // Continued lines are indented more.
         let name = line.strip_prefix("  ").filter(|rest| !rest.starts_with(' '));
         let Some(name) = name.and_then(|rest| rest.split(' ').next()).filter(|name| *name != "help") else {

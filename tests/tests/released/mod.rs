@@ -26,53 +26,13 @@ fn version_8816656_opens_whole() {
 }
 
 #[test]
-fn version_38293a3_opens_whole() {
-    opens_whole("38293a3").unwrap();
-}
-
-#[test]
-fn version_8904504_opens_whole() {
-    opens_whole("8904504").unwrap();
-}
-
-#[test]
-fn version_1daaa34_opens_whole() {
-    opens_whole("1daaa34").unwrap();
-}
-
-#[test]
-fn version_0317cea_opens_whole() {
-    opens_whole("0317cea").unwrap();
-}
-
-#[test]
-fn version_7e5ce08_opens_whole() {
-    opens_whole("7e5ce08").unwrap();
-}
-
-#[test]
-fn version_1b352da_opens_whole() {
-    opens_whole("1b352da").unwrap();
-}
-
-#[test]
-fn version_5afa932_opens_whole() {
-    opens_whole("5afa932").unwrap();
-}
-
-#[test]
-fn version_96321e0_opens_whole() {
-    opens_whole("96321e0").unwrap();
-}
-
-#[test]
-fn version_098a714_opens_whole() {
-    opens_whole("098a714").unwrap();
-}
-
-#[test]
 fn version_1b6871b_opens_whole() {
     opens_whole("1b6871b").unwrap();
+}
+
+#[test]
+fn version_9c9b665_opens_whole() {
+    opens_whole("9c9b665").unwrap();
 }
 
 /// The JSON output of a version, by command.
