@@ -21,13 +21,13 @@ pub(crate) fn config(home: &str, timing: &Timing, snapshot_every: u64) -> Result
         enable_leader_restore: Some(false),
         // Switched on once election_max_ms has passed since the start: see `Node::start`.
         enable_elect: false,
-        // `leadership::ticks` sends them.
+        // `leadership::heartbeats` sends them.
         enable_heartbeat: false,
         // `check_quorum` silences a leader without a quorum instead, and later than openraft would.
         quorum_loss_probe_interval: None,
         // A disk that was rolled back has lost a part of the log: the leader sends it again.
         allow_log_reversion: Some(true),
-        backoff: "50ms".to_string(),
+        backoff: Some("50ms".to_string()),
         ..Config::default()
     }
     .validate()

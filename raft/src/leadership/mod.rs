@@ -2,11 +2,11 @@
 
 pub(crate) mod awaited_members;
 pub(crate) mod check_quorum;
+pub(crate) mod heartbeats;
 pub(crate) mod last_append;
 pub(crate) mod linearizable;
 pub(crate) mod previous_leaders;
 pub(crate) mod rolled_back_disk;
-pub(crate) mod ticks;
 
 use crate::leadership::last_append::{LastAppend, LeaderTerm};
 use crate::type_config::{C, Raft};

@@ -7,7 +7,7 @@ use crate::identity::{Identity, key_rotation, vouching};
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::LastAppend;
 use crate::leadership::linearizable::ReadIndexRounds;
-use crate::leadership::{check_quorum, previous_leaders, rolled_back_disk, ticks};
+use crate::leadership::{check_quorum, heartbeats, previous_leaders, rolled_back_disk};
 use crate::membership::{bootstrap, feature_level, lan_discovery, learners, own_address, own_status, rescue};
 use crate::raft_config::{SNAPSHOT_EVERY, config};
 use crate::rpc::connection_pool::ConnectionPool;
@@ -116,7 +116,7 @@ impl Node {
         let handed = Arc::new(AtomicU64::new(0));
         let taken = Arc::new(LastAppend::since(started_ns));
         let muted = check_quorum::start(raft.clone(), &timing, thread.aside.clone(), stop.clone());
-        let ticking = ticks::follow(raft.clone(), timing, taken.clone(), muted.clone());
+        let beating = heartbeats::send(raft.clone(), timing, muted.clone());
         let node = Self(Arc::new(Inner {
             votes_from: Instant::now() + Duration::from_millis(timing.election_max_ms),
             state: state.clone(),
@@ -150,7 +150,7 @@ impl Node {
             stop: stop.clone(),
         }));
         members_file::follow(data, node.id(), addresses, credentials, state, stop.clone());
-        node.spawn(ticking);
+        node.spawn(beating);
         node.spawn(server::serve(listener, node.clone()));
         node.spawn_aside(own_address::follow(node.clone()));
         if !listen.ip().is_loopback() {

@@ -6,11 +6,13 @@ use crate::membership::{feature_level, identity_status, join, join_code, peer_ch
 use crate::node::{Node, decode, encode};
 use crate::rpc::call_error::CallError;
 use crate::rpc::connection::RequestError;
+use crate::rpc::raft_messages::{AppendAnswer, VoteMessage};
 use crate::rpc::witness_limits::{self, is_witness};
 use crate::type_config::C;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::alias::VoteOf;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use std::future::ready;
 use std::pin::pin;
@@ -160,7 +162,7 @@ async fn append(node: &Node, body: Bytes) -> Result<Bytes, RequestError> {
     node.note_append(&request.vote);
     let appending = pin!(node.raft().append_entries(request));
     let response = appending.await.map_err(|e| RequestError::Failed(e.to_string()))?;
-    encode(&response)
+    encode(&AppendAnswer::of(response))
 }
 
 async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Bytes, RequestError> {
@@ -174,8 +176,9 @@ async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Byte
     };
     match verb {
         "raft/vote" => {
-            let request: VoteRequest<C> = decode(&body)?;
-            may_vote(request.leadership_transfer)?;
+            let message: VoteMessage = decode(&body)?;
+            may_vote(message.leadership_transfer)?;
+            let request = message.into_request(raft.metrics().borrow_watched().vote);
             encode(&raft.vote(request).await.map_err(|e| failed(&e))?)
         }
         "raft/pre-vote" => {

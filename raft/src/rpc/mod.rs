@@ -12,6 +12,7 @@ pub(crate) mod frame;
 pub(crate) mod hedge;
 pub(crate) mod listener;
 pub(crate) mod member_calls;
+mod raft_messages;
 pub(crate) mod raft_network;
 pub(crate) mod server;
 pub(crate) mod snapshot_transfer;

@@ -5,6 +5,7 @@ use crate::codec;
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
+use crate::rpc::raft_messages::{AppendAnswer, VoteMessage};
 use crate::rpc::{commit_notices, snapshot_transfer};
 use crate::type_config::C;
 use bytes::Bytes;
@@ -14,8 +15,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::{Serialize, de::DeserializeOwned};
@@ -101,6 +102,10 @@ fn rpc_error(error: &RequestError) -> RPCError<C> {
 #[error("{0} has not answered yet how much of the log it has")]
 struct LogLengthUnknown(NodeId);
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0} reports a conflict before the first entry of the log")]
+struct ImpossibleConflict(NodeId);
+
 impl Peer {
     /// Whether the log may be sent to this member.
     fn may_send(&self) -> Result<(), Unreachable<C>> {
@@ -108,6 +113,23 @@ impl Peer {
             true => Err(Unreachable::new(&LogLengthUnknown(self.target))),
             false => Ok(()),
         }
+    }
+
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<C>,
+        option: RPCOption,
+    ) -> Result<AppendAnswer, RPCError<C>> {
+        self.may_send()?;
+        let time = if self.lane == Lane::Beat { option.hard_ttl() } else { slowness::stretched(APPEND_MAX) };
+        if !request.entries.iter().any(may_be_large) {
+            return self.ask(self.lane, "raft/append", &request, time).await;
+        }
+        // On the thread of consensus, encoding megabytes would hold up the heartbeats.
+        let encoded = tokio::task::spawn_blocking(move || codec::encode(&request)).await;
+        let encoded = encoded.map_err(|e| RPCError::from(Unreachable::new(&e)))?;
+        let body = encoded.map_err(|e| RPCError::from(Unreachable::new(&e)))?;
+        self.send(self.lane, "raft/append", body, time).await
     }
 
     async fn ask<Q: Serialize, A: DeserializeOwned>(
@@ -143,24 +165,19 @@ impl RaftNetworkV2<C> for Peer {
         &mut self,
         request: AppendEntriesRequest<C>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        self.may_send()?;
-        let time = if self.lane == Lane::Beat { option.hard_ttl() } else { slowness::stretched(APPEND_MAX) };
-        if !request.entries.iter().any(may_be_large) {
-            return self.ask(self.lane, "raft/append", &request, time).await;
-        }
-        // On the thread of consensus, encoding megabytes would hold up the heartbeats.
-        let encoded = tokio::task::spawn_blocking(move || codec::encode(&request)).await;
-        let encoded = encoded.map_err(|e| RPCError::from(Unreachable::new(&e)))?;
-        let body = encoded.map_err(|e| RPCError::from(Unreachable::new(&e)))?;
-        self.send(self.lane, "raft/append", body, time).await
+    ) -> Result<AppendResult<C>, RPCError<C>> {
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
+        let answer = self.append(request, option).await?;
+        answer
+            .into_result(previous, last)
+            .ok_or_else(|| Unreachable::new(&ImpossibleConflict(self.target)).into())
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>>
     where
         S: Stream<Item = AppendEntriesRequest<C>> + OptionalSend + Unpin + 'static,
     {
@@ -173,7 +190,7 @@ impl RaftNetworkV2<C> for Peer {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.ask(Lane::Beat, "raft/vote", &request, option.hard_ttl()).await
+        self.ask(Lane::Beat, "raft/vote", &VoteMessage::of(request), option.hard_ttl()).await
     }
 
     async fn pre_vote(
