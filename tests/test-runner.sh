@@ -26,7 +26,6 @@ mod long {
         }
         match std::env::var("FAILS").unwrap().as_str() {
             "wrong" => panic!("the answer is wrong"),
-            "skipped" => println!("SKIPPED: no engine"),
             "broken" => println!("BROKEN PROMISE: a line is lost"),
             "aborts" => {
                 println!("the cause");
@@ -51,7 +50,6 @@ expect() { # how the test fails, the exit status, the last line, a text of the o
 }
 expect right 0 '2 passed, 0 failed' b_second
 expect wrong 1 '1 passed, 1 failed' '| the answer is wrong'
-expect skipped 1 '1 passed, 1 failed' '| SKIPPED: no engine'
 expect aborts 1 '1 passed, 1 failed' '| the cause'
 # No further test starts.
 expect broken 1 '0 passed, 1 failed' 'the run ended at a broken promise'

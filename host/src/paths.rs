@@ -168,11 +168,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let paths = paths(dir.path());
         make(&paths.run, 0o700);
-        if let Err(e) = std::os::unix::fs::chown(&paths.run, Some(4711), None) {
-            return println!(
-                "SKIPPED a_folder_or_link_of_another_user_is_refused: only root can give files away: {e}"
-            );
-        }
+        std::os::unix::fs::chown(&paths.run, Some(4711), None).expect("only root can give files away");
         assert!(paths.create().unwrap_err().to_string().contains("run belongs to user 4711"));
         fs::remove_dir(&paths.run).unwrap();
         std::os::unix::fs::symlink(&paths.data, &paths.run).unwrap();

@@ -73,7 +73,7 @@ mod tests {
     fn a_process_that_shares_its_session_leaves_the_others_in_it_where_they_are() {
         // The kernel keeps the group's value when a member's own changes; a process that may not raise its priority
         // fails in the first step already.
-        let Ok(before) = fs::read_to_string(AUTOGROUP) else { return };
+        let before = fs::read_to_string(AUTOGROUP).expect("this test needs a kernel with autogroups");
         assert!(!leads_session(&fs::read_to_string(STAT).unwrap()), "a test is no session's leader");
         let _ = try_raise(getpriority_process(None).unwrap());
         assert_eq!(fs::read_to_string(AUTOGROUP).unwrap(), before);

@@ -62,6 +62,7 @@ fn nothing_acknowledged_is_lost_whatever_fails_under_load() {
                 let findings = &summary.findings;
                 ensure_kept(findings.is_empty(), || format!("{} findings: {findings:?}", findings.len()))
                     .unwrap();
+                assert!(summary.delivered_twice.is_empty(), "delivered twice: {:?}", summary.delivered_twice);
                 assert!(summary.checked > 0 && summary.acknowledged() > 100, "hardly anything was done");
             });
         }

@@ -458,10 +458,7 @@ fn run(program: &str, arguments: &[&OsStr]) {
 
 /// Runs this on a small mounted disk, then shows the disk's files as after a power failure at that moment.
 fn after_power_failure(work: impl FnOnce(&Path), look: impl FnOnce(&Path)) {
-    if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED: mounting a file takes root");
-        return;
-    }
+    assert!(rustix::process::geteuid().is_root(), "mounting a file takes root");
     let dir = tempfile::tempdir().unwrap();
     let [file, later] = ["disk", "later"].map(|name| dir.path().join(name));
     File::create(&file).unwrap().set_len(64 << 20).unwrap();

@@ -3,7 +3,7 @@
 
 use crate::fixture;
 use crate::fixture::{AUTHORIZATION, HttpReply, START_MS, V2, VaultFixture, home, random_bytes, terms};
-use crate::restic::{assert_same_files, mail, restic, restored, run, run_successfully, skip};
+use crate::restic::{assert_same_files, mail, restic, restored, run, run_successfully};
 use std::time::Duration;
 use thermidor_backup::vault::{
     Answer, BlobKind, BlobName, Challenge, DeletionList, Finding, Head, Outcome, SignedStatement, Signer,
@@ -116,9 +116,6 @@ async fn new_blobs_do_not_appear_in_the_past_if_the_clock_is_set_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_repository_can_be_restored_from_an_earlier_view() {
-    if skip("a_damaged_repository_can_be_restored_from_an_earlier_view") {
-        return;
-    }
     let stage = VaultFixture::with(agreed(), |_| {}).await;
     let dir = tempfile::tempdir().unwrap();
     let mail = mail(dir.path(), 6);

@@ -3,7 +3,6 @@
 
 use crate::fixture::{VaultFixture, home, listen, random_bytes};
 use crate::job::{Bob, NOW, ONE_A_DAY, clock, copy, why};
-use crate::restic::skip;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -59,9 +58,6 @@ fn name_of(pack: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_intact_vault_answers_challenges_about_every_pack() {
-    if skip("an_intact_vault_answers_challenges_about_every_pack") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.backed_up().await;
     let packs: BTreeSet<String> = bob.packs().iter().map(|p| name_of(p)).collect();
@@ -84,10 +80,6 @@ async fn an_intact_vault_answers_challenges_about_every_pack() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn challenges_detect_a_flipped_bit_until_the_pack_is_repaired() {
-    let name = "challenges_detect_a_flipped_bit_until_the_pack_is_repaired";
-    if skip(name) {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.backed_up().await;
     let old = bob.packs();
@@ -127,9 +119,6 @@ async fn challenges_detect_a_flipped_bit_until_the_pack_is_repaired() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn challenges_detect_a_missing_pack() {
-    if skip("challenges_detect_a_missing_pack") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.backed_up().await;
     for pack in bob.packs() {
@@ -144,9 +133,6 @@ async fn challenges_detect_a_missing_pack() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn challenges_detect_a_rolled_back_vault() {
-    if skip("challenges_detect_a_rolled_back_vault") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.backed_up().await;
     let earlier = bob.dir.path().join("earlier");
@@ -207,9 +193,6 @@ fn nonces(recorded: &Mutex<Vec<u8>>) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_challenge_is_sent_twice_despite_broken_connections_and_restarts() {
-    if skip("no_challenge_is_sent_twice_despite_broken_connections_and_restarts") {
-        return;
-    }
     let mut bob = Bob::new().await;
     for n in 0..12 {
         bob.message(100 + n);
@@ -259,10 +242,6 @@ async fn no_challenge_is_sent_twice_despite_broken_connections_and_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_radiator_sends_challenges_about_deleted_packs() {
-    let name = "no_radiator_sends_challenges_about_deleted_packs";
-    if skip(name) {
-        return;
-    }
     let bob = Bob::new().await;
     let record = bob.backed_up_thrice().await;
     // Another radiator's stored challenges, which miss what follows.
@@ -303,9 +282,6 @@ async fn no_radiator_sends_challenges_about_deleted_packs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_head_is_signed_for_a_vault_that_lists_less_than_it_accepted() {
-    if skip("no_head_is_signed_for_a_vault_that_lists_less_than_it_accepted") {
-        return;
-    }
     let mut bob = Bob::new().await;
     let first = bob.backed_up().await;
     let earlier = bob.packs();

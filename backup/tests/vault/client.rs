@@ -1,7 +1,7 @@
 //! A home at its friend's vault, over TLS with pinned keys on both sides; and a hostile vault.
 
 use crate::fixture::{PATIENCE, VaultFixture, home, random_bytes, statement, terms};
-use crate::restic::{mail, restic, run, run_successfully, skip};
+use crate::restic::{mail, restic, run, run_successfully};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
 };
@@ -226,9 +226,6 @@ async fn serve(vault: Vault, config: Arc<ServerConfig>, bob: CertificateDer<'sta
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_settings() {
-    if skip("tls_settings") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     stage.vault.lend(&home("carol"), terms()).unwrap();
     let dir = tempfile::tempdir().unwrap();

@@ -3,7 +3,6 @@
 
 use crate::fixture::home;
 use crate::job::{Bob, NOW, ONE_A_DAY, clock};
-use crate::restic::skip;
 use jiff::tz::TimeZone;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -53,9 +52,6 @@ fn a_backup_made_in_the_future_does_not_stop_the_next_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_head_signed_in_the_future_does_not_stop_other_services() {
-    if skip("a_head_signed_in_the_future_does_not_stop_other_services") {
-        return;
-    }
     let bob = Bob::new().await;
     let ahead = bob.back_up(&BackupRecord::default(), NOW + YEAR).await;
     assert_eq!(ahead.failure, None);
@@ -70,9 +66,6 @@ async fn a_head_signed_in_the_future_does_not_stop_other_services() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deletions_are_announced_although_another_service_sent_a_future_number() {
-    if skip("deletions_are_announced_although_another_service_sent_a_future_number") {
-        return;
-    }
     let bob = Bob::new().await;
     let record = bob.backed_up_thrice().await;
     let notes = notes(&bob);
@@ -92,9 +85,6 @@ async fn deletions_are_announced_although_another_service_sent_a_future_number()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confirm() {
-    if skip("nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confirm") {
-        return;
-    }
     let bob = Bob::new().await;
     let mut record = bob.backed_up_thrice().await;
     for ahead in [72 * HOUR, 3 * YEAR] {
@@ -115,9 +105,6 @@ async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_follows_those_in_the_vault_although_the_record_has_lost_them() {
     use thermidor_model::backup_order::BackupOrder;
-    if skip("a_backup_follows_those_in_the_vault_although_the_record_has_lost_them") {
-        return;
-    }
     let (bob, progress) = (Bob::new().await, tokio::sync::watch::Sender::default());
     let order = |number| Some(BackupOrder { generation: 1, number, restore: 0 });
     let back_up = async |number, was: &BackupRecord| {

@@ -3,7 +3,6 @@
 use crate::fixture::home;
 use crate::job::{Bob, clock, why};
 use crate::repair::{flip_a_bit, packs, repair};
-use crate::restic::skip;
 use std::net::SocketAddr;
 use thermidor_backup::job::{Forget, is_unfinished};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -41,9 +40,6 @@ async fn as_early_version(vault: SocketAddr) -> SocketAddr {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_early_vault_is_repaired_and_keeps_the_last_backup() {
-    if skip("an_early_vault_is_repaired_and_keeps_the_last_backup") {
-        return;
-    }
     let mut bob = Bob::new().await;
     bob.at = as_early_version(bob.at).await;
     let record = bob.with_films(3).await;

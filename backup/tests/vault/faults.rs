@@ -217,15 +217,12 @@ async fn simultaneous_uploads_cannot_exceed_the_quota() {
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    pub fn new(test: &str, at: &Path) -> Option<Self> {
-        if !rustix::process::geteuid().is_root() {
-            println!("SKIPPED {test}: mounting a small file system takes root");
-            return None;
-        }
+    pub fn new(at: &Path) -> Self {
+        assert!(rustix::process::geteuid().is_root(), "mounting a small file system takes root");
         let done =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "none"]).arg(at).output().unwrap();
         assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-        Some(Self(at.to_owned()))
+        Self(at.to_owned())
     }
 }
 
@@ -238,10 +235,7 @@ impl Drop for SmallDisk {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_is_reported_and_leaves_no_partial_files() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(_small) = SmallDisk::new("a_full_disk_is_reported_and_leaves_no_partial_files", dir.path())
-    else {
-        return;
-    };
+    let _small = SmallDisk::new(dir.path());
     let stage = VaultFixture::over(dir.path(), terms(), |_| {}).await;
     stage.create().await;
     let kept = stage.save("data", &random_bytes(1, 1_000_000)).await;

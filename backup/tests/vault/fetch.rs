@@ -4,7 +4,6 @@
 use crate::faults::SmallDisk;
 use crate::fixture::{VaultFixture, random_bytes, terms};
 use crate::lossy_link::LossyLink;
-use crate::restic::skip;
 use crate::restic_process::{backup, processes, program, repository, restic, settings, until};
 use rustix::fs::{CWD, FileType, Mode, RenameFlags, XattrFlags};
 use std::ffi::OsStr;
@@ -115,17 +114,12 @@ fn files_of_every_kind(root: &Path) {
     let acl: Vec<u8> =
         [2].iter().chain(entries.iter().flatten()).flat_map(|word| word.to_le_bytes()).collect();
     for (name, value) in [("user.note", &b"a\0b"[..]), ("system.posix_acl_access", &acl)] {
-        if let Err(error) = rustix::fs::setxattr(at("empty"), name, value, XattrFlags::empty()) {
-            println!("SKIPPED in part: {name}: {error}");
-        }
+        rustix::fs::setxattr(at("empty"), name, value, XattrFlags::empty()).unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_file_comes_back_and_links_and_holes_take_no_space() {
-    if skip("every_kind_of_file_comes_back_and_links_and_holes_take_no_space") {
-        return;
-    }
     let it = BackedUp::new(None, files_of_every_kind).await;
     let mut contents = it.open(it.vault.at, Duration::from_secs(5)).await;
     let listed = contents.size(it.all.trees[0], "").await.unwrap();
@@ -155,7 +149,8 @@ async fn every_kind_of_file_comes_back_and_links_and_holes_take_no_space() {
     contents.batch = 2;
     let small = it.dir.path().join("small");
     fs::create_dir(&small).unwrap();
-    if let Some(_mounted) = SmallDisk::new("a part of every_kind_of_file_comes_back", &small) {
+    {
+        let _mounted = SmallDisk::new(&small);
         let before = restore::free_for_restore(&small, "staging").unwrap();
         contents.fetch(&it.all, &small.join("staging"), &Arc::default()).await.unwrap();
         assert_eq!(fs::read(small.join("staging/image")).unwrap(), fs::read(at("image")).unwrap());
@@ -192,9 +187,6 @@ fn largest_file(dir: &Path) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_continues_after_breaks_restarts_and_a_new_address() {
-    if skip("a_restore_continues_after_breaks_restarts_and_a_new_address") {
-        return;
-    }
     // A blob has at most 8 MiB, so the large file has several.
     let total = 12 * MIB + 16 * (256 << 10);
     let fill = |root: &Path| {
@@ -273,9 +265,6 @@ fn swap_with_link(folder: &Path, outside: &Path, stop: &AtomicBool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_link_leads_a_restore_out_of_its_folder() {
-    if skip("no_link_leads_a_restore_out_of_its_folder") {
-        return;
-    }
     let fill =
         |root: &Path| (0..300).for_each(|n| fs::write(root.join(format!("d/{n}")), format!("{n}")).unwrap());
     let it = BackedUp::new(None, fill).await;

@@ -3,7 +3,6 @@
 
 use crate::fixture::{home, random_bytes};
 use crate::job::{Bob, ONE_A_DAY, clock, why};
-use crate::restic::skip;
 use std::time::Duration;
 use thermidor_backup::job::{Forget, FrozenFiles, is_unfinished};
 use thermidor_backup::restic::RetentionPolicy;
@@ -59,9 +58,6 @@ impl Bob {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_quota_is_relieved_of_what_has_expired_and_a_long_list_is_cut() {
-    if skip("a_full_quota_is_relieved_of_what_has_expired_and_a_long_list_is_cut") {
-        return;
-    }
     let bob = Bob::new().await;
     let record = bob.with_films(4).await;
     let quota = bob.usage().used;
@@ -85,9 +81,6 @@ async fn a_full_quota_is_relieved_of_what_has_expired_and_a_long_list_is_cut() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_deletes_the_older_backups_and_then_all_with_their_folder() {
-    if skip("a_person_deletes_the_older_backups_and_then_all_with_their_folder") {
-        return;
-    }
     let bob = Bob::new().await;
     let record = bob.with_films(2).await;
     bob.agree(|terms| terms.share_percent = 0);
@@ -118,9 +111,6 @@ async fn a_person_deletes_the_older_backups_and_then_all_with_their_folder() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_upload_beyond_the_quota_is_not_told_to_delete_old_backups() {
-    if skip("a_first_upload_beyond_the_quota_is_not_told_to_delete_old_backups") {
-        return;
-    }
     let bob = Bob::new().await;
     bob.agree(|terms| terms.quota = FILM / 2);
     bob.film(0);

@@ -2,7 +2,6 @@
 //! complete ones of a known time.
 
 use crate::job::{Bob, ONE_A_DAY, clock, why};
-use crate::restic::skip;
 use crate::restic_process::settings;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -21,22 +20,16 @@ if [ "$1" = backup ] && [ -e "$dir/time" ]; then set -- "$@" --time "$(cat "$dir
 exec setpriv --bounding-set=-dac_override,-dac_read_search restic "$@"
 "#;
 
-/// Bob with such a restic, at a vault whose clock is right; `None` without root's rights.
-async fn bob(test: &str) -> Option<Bob> {
-    if skip(test) {
-        return None;
-    }
-    if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED {test}: only root can give up rights");
-        return None;
-    }
+/// Bob with such a restic, at a vault whose clock is right.
+async fn bob() -> Bob {
+    assert!(rustix::process::geteuid().is_root(), "only root can give up rights");
     let mut bob = Bob::new().await;
     let program = bob.dir.path().join("wrapped");
     std::fs::write(&program, WRAPPED).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
     bob.restic = Restic::find(ResticSettings { program, ..settings(bob.dir.path()) }).await.unwrap();
     bob.stage.clock.store(clock(), Ordering::SeqCst);
-    Some(bob)
+    bob
 }
 
 /// Sets whether a message can be read.
@@ -70,9 +63,7 @@ fn write_time(dir: &Path, hours: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incomplete_snapshot_is_in_no_head_and_replaces_no_complete_one() {
-    let Some(bob) = bob("an_incomplete_snapshot_is_in_no_head_and_replaces_no_complete_one").await else {
-        return;
-    };
+    let bob = bob().await;
     let whole = bob.back_up(&BackupRecord::default(), clock()).await;
     assert_eq!(whole.failure, None);
     bob.message(5);
@@ -102,7 +93,7 @@ async fn an_incomplete_snapshot_is_in_no_head_and_replaces_no_complete_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incomplete_first_snapshot_is_recognized_by_its_head() {
-    let Some(bob) = bob("an_incomplete_first_snapshot_is_recognized_by_its_head").await else { return };
+    let bob = bob().await;
     readable(&bob, 1, false);
     let half = bob.back_up(&BackupRecord::default(), clock()).await;
     assert!(half.failure.is_some() && half.made.is_none(), "{half:?}");
@@ -116,9 +107,7 @@ async fn an_incomplete_first_snapshot_is_recognized_by_its_head() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() {
-    let Some(bob) = bob("a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones").await else {
-        return;
-    };
+    let bob = bob().await;
     // Newer versions of restic keep the oldest snapshot too, so the one that must go is the second.
     let oldest = bob.back_up(&BackupRecord::default(), clock()).await;
     let others = async || {
@@ -158,9 +147,7 @@ async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_whose_wrong_time_has_come_does_not_replace_the_last_one() {
-    let Some(bob) = bob("a_snapshot_whose_wrong_time_has_come_does_not_replace_the_last_one").await else {
-        return;
-    };
+    let bob = bob().await;
     // Both were made ten days ago, the first one by a clock that was ahead.
     let mut record = BackupRecord::default();
     for hours in [-2, -240] {

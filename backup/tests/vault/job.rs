@@ -3,7 +3,6 @@
 
 use crate::faults::SmallDisk;
 use crate::fixture::{VaultFixture, home, listen, random_bytes, terms};
-use crate::restic::skip;
 use crate::restic_process::{processes, restic};
 use std::path::{Path, PathBuf};
 use thermidor_backup::job::{FrozenFiles, VaultJob};
@@ -137,9 +136,6 @@ pub fn copy(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_job_creates_proves_and_signs_and_the_next_one_verifies_it() {
-    if skip("a_backup_job_creates_proves_and_signs_and_the_next_one_verifies_it") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     assert_eq!((first.made, first.proven, first.by), (Some(NOW - 5), Some(NOW - 5), Some(2)));
@@ -185,10 +181,6 @@ async fn a_backup_job_creates_proves_and_signs_and_the_next_one_verifies_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_vault_is_detected_before_a_backup_is_sent() {
-    let name = "a_rolled_back_vault_is_detected_before_a_backup_is_sent";
-    if skip(name) {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     let earlier = bob.dir.path().join("earlier");
@@ -231,9 +223,6 @@ async fn a_rolled_back_vault_is_detected_before_a_backup_is_sent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_that_was_never_recorded_is_continued_and_is_no_loss() {
-    if skip("a_backup_that_was_never_recorded_is_continued_and_is_no_loss") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     bob.message(4);
@@ -261,9 +250,6 @@ async fn a_backup_that_was_never_recorded_is_continued_and_is_no_loss() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_left_by_a_power_cut_does_not_block_backups() {
-    if skip("a_lock_left_by_a_power_cut_does_not_block_backups") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     let locks = || std::fs::read_dir(bob.kept().join("locks")).unwrap().count();
@@ -295,12 +281,8 @@ async fn a_lock_left_by_a_power_cut_does_not_block_backups() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_vault_reports_whether_quota_or_disk_is_the_limit() {
-    let name = "a_full_vault_reports_whether_quota_or_disk_is_the_limit";
     let dir = tempfile::tempdir().unwrap();
-    if skip(name) {
-        return;
-    }
-    let Some(_small) = SmallDisk::new(name, dir.path()) else { return };
+    let _small = SmallDisk::new(dir.path());
     let bob = Bob::at(Some(dir.path())).await;
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     assert_eq!(first.failure, None);
@@ -333,9 +315,6 @@ async fn a_full_vault_reports_whether_quota_or_disk_is_the_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flipped_bit_fails_the_proof_and_the_snapshot_does_not_count_as_proved() {
-    if skip("a_flipped_bit_fails_the_proof_and_the_snapshot_does_not_count_as_proved") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     let mut packs = Vec::new();
@@ -359,9 +338,6 @@ async fn a_flipped_bit_fails_the_proof_and_the_snapshot_does_not_count_as_proved
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreachable_friend_is_a_temporary_failure_and_a_wrong_kit_needs_a_person() {
-    if skip("an_unreachable_friend_is_a_temporary_failure_and_a_wrong_kit_needs_a_person") {
-        return;
-    }
     let mut bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     let there = bob.at;
@@ -381,9 +357,6 @@ async fn an_unreachable_friend_is_a_temporary_failure_and_a_wrong_kit_needs_a_pe
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_or_unrecorded_deletion_list_is_sent_again() {
-    if skip("a_lost_or_unrecorded_deletion_list_is_sent_again") {
-        return;
-    }
     let bob = Bob::new().await;
     let record = bob.backed_up_thrice().await;
     let (keep, now) = (ONE_A_DAY, clock());
@@ -409,9 +382,6 @@ async fn a_lost_or_unrecorded_deletion_list_is_sent_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_snapshots_are_deleted_by_a_signed_list_without_a_reported_loss() {
-    if skip("old_snapshots_are_deleted_by_a_signed_list_without_a_reported_loss") {
-        return;
-    }
     let bob = Bob::new().await;
     let record = bob.backed_up_thrice().await;
     let (keep, now) = (ONE_A_DAY, clock());
@@ -433,9 +403,6 @@ async fn old_snapshots_are_deleted_by_a_signed_list_without_a_reported_loss() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_test_restore_beyond_its_budget_restores_some_of_the_files() {
-    if skip("a_test_restore_beyond_its_budget_restores_some_of_the_files") {
-        return;
-    }
     let bob = Bob::new().await;
     let record = bob.back_up(&BackupRecord::default(), NOW).await;
     let (whole, space) =

@@ -49,14 +49,6 @@ impl Drop for Mounted {
     }
 }
 
-fn skip(test: &str) -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root || !Path::new("/dev/loop-control").exists() {
-        println!("SKIPPED {test}: a loop device takes root and a kernel that has them");
-    }
-    !is_root || !Path::new("/dev/loop-control").exists()
-}
-
 /// A vault on the disk after a power failure.
 async fn after(disk: &Mounted) -> VaultFixture {
     let mut terms = terms();
@@ -75,9 +67,6 @@ async fn send_statement(stage: &VaultFixture, number: u64, says: StatementBody) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_uploads_survive_a_power_cut() {
-    if skip("acknowledged_uploads_survive_a_power_cut") {
-        return;
-    }
     let dir: TempDir = tempfile::tempdir().unwrap();
     let disk = Mounted::fresh(dir.path());
     let stage = after(&disk).await;
@@ -126,9 +115,6 @@ async fn acknowledged_uploads_survive_a_power_cut() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_upload_is_acknowledged_only_once_durable() {
-    if skip("a_repeated_upload_is_acknowledged_only_once_durable") {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let disk = Mounted::fresh(dir.path());
     let stage = after(&disk).await;

@@ -2,7 +2,7 @@
 //! Kept snapshots can be restored at any moment, and deleted ones until the end.
 
 use crate::fixture::{PASSWORD, VaultFixture, home, random_bytes, statement, terms};
-use crate::restic::{mail, restic as stock, run_successfully, skip};
+use crate::restic::{mail, restic as stock, run_successfully};
 use crate::restic_process::{backup, repository, restic};
 use jiff::{SignedDuration, Timestamp};
 use std::path::Path;
@@ -29,9 +29,6 @@ async fn client(stage: &VaultFixture) -> VaultClient {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pruning_deletes_only_what_a_signed_list_names() {
-    if skip("pruning_deletes_only_what_a_signed_list_names") {
-        return;
-    }
     let signer = Signer::from_seed(&[7; 32]).unwrap();
     let mut agreed = terms();
     agreed.key = Some(signer.public());
@@ -117,9 +114,6 @@ async fn pruning_deletes_only_what_a_signed_list_names() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_from_the_future_replaces_no_other() {
-    if skip("a_snapshot_from_the_future_replaces_no_other") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));

@@ -3,7 +3,6 @@
 
 use crate::fixture::{PATIENCE, START_MS, home, statement};
 use crate::job::{Bob, NOW, copy, why};
-use crate::restic::skip;
 use crate::restic_process::processes;
 use rustix::process::{Pid, Signal, kill_process};
 use std::time::Duration;
@@ -41,10 +40,6 @@ fn keys(bob: &Bob) -> Vec<BlobName> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_kits_open_a_repository_until_the_friend_accepts_the_new_one() {
-    let name = "both_kits_open_a_repository_until_the_friend_accepts_the_new_one";
-    if skip(name) {
-        return;
-    }
     let (mut bob, new) = (Bob::new().await, Kit::generate().unwrap());
     assert!(!by(&bob, &new).add_password(&bob.kit).await.unwrap(), "there is no repository yet");
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
@@ -100,9 +95,6 @@ async fn both_kits_open_a_repository_until_the_friend_accepts_the_new_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lock_of_a_job_that_the_confirmation_has_cut_off_does_not_hold_the_new_kit_up() {
-    if skip("the_lock_of_a_job_that_the_confirmation_has_cut_off_does_not_hold_the_new_kit_up") {
-        return;
-    }
     let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     let send = |signal| {
@@ -134,9 +126,6 @@ async fn the_lock_of_a_job_that_the_confirmation_has_cut_off_does_not_hold_the_n
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_vault_is_detected_during_a_kit_rotation() {
-    if skip("a_rolled_back_vault_is_detected_during_a_kit_rotation") {
-        return;
-    }
     let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     assert!(by(&bob, &new).add_password(&bob.kit).await.unwrap());
@@ -161,10 +150,6 @@ async fn a_rolled_back_vault_is_detected_during_a_kit_rotation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_keys_are_deleted_later_if_refused_and_never_the_last_one() {
-    let name = "old_keys_are_deleted_later_if_refused_and_never_the_last_one";
-    if skip(name) {
-        return;
-    }
     let (bob, new) = (Bob::new().await, Kit::generate().unwrap());
     let first = bob.back_up(&BackupRecord::default(), NOW).await;
     assert!(by(&bob, &new).add_password(&bob.kit).await.unwrap());

@@ -2,7 +2,6 @@
 
 use crate::fixture::random_bytes;
 use crate::job::{Bob, clock, why};
-use crate::restic::skip;
 use std::path::{Path, PathBuf};
 use thermidor_backup::job::{FrozenFiles, Repaired};
 use thermidor_backup::restic::Restore;
@@ -37,9 +36,6 @@ pub fn flip_a_bit(file: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_rotten_packs_only_the_snapshot_that_cannot_be_healed_is_lost() {
-    if skip("after_rotten_packs_only_the_snapshot_that_cannot_be_healed_is_lost") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), clock()).await;
     let draft = bob.mail.join("volumes/mail/draft");
@@ -70,9 +66,6 @@ async fn after_rotten_packs_only_the_snapshot_that_cannot_be_healed_is_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_go_on_after_lost_trees_a_rotten_index_and_a_rotten_snapshot() {
-    if skip("backups_go_on_after_lost_trees_a_rotten_index_and_a_rotten_snapshot") {
-        return;
-    }
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), clock()).await;
     std::fs::remove_file(&packs(&bob)[0]).unwrap();

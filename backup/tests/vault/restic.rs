@@ -56,14 +56,6 @@ pub async fn start(orders: &ServerSettings) -> Child {
     child
 }
 
-pub fn skip(test: &str) -> bool {
-    let found = std::process::Command::new("restic").arg("version").output().is_ok();
-    if !found {
-        println!("SKIPPED {test}: there is no restic: scripts/setup installs it");
-    }
-    !found
-}
-
 /// restic on one of bob's repositories, with a cache of its own below `dir`.
 pub fn restic(dir: &Path, at: SocketAddr, below: &str, args: &[&str]) -> Command {
     // restic 0.14 accepts credentials only in the repository's address. It is in a file, not on the command line.
@@ -125,9 +117,6 @@ pub fn restored(to: &Path, folder: &Path) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn init_backup_check_restore_and_a_refused_prune() {
-    if skip("init_backup_check_restore_and_a_refused_prune") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let mail = mail(dir.path(), 12);
@@ -189,9 +178,6 @@ fn packs(root: &Path) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_continues_after_the_vault_was_killed() {
-    if skip("a_backup_continues_after_the_vault_was_killed") {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("vault");
     let at = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -248,9 +234,6 @@ async fn a_backup_continues_after_the_vault_was_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_reached_in_the_middle_of_a_backup() {
-    if skip("a_quota_reached_in_the_middle_of_a_backup") {
-        return;
-    }
     let mut small = terms();
     small.quota = 20 << 20;
     let stage = VaultFixture::with(small, |_| {}).await;

@@ -3,7 +3,7 @@
 
 use crate::fixture::{PASSWORD, PATIENCE, VaultFixture, home, random_bytes, terms};
 use crate::lossy_link::LossyLink;
-use crate::restic::{mail, skip};
+use crate::restic::mail;
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -108,9 +108,6 @@ fn blame(done: Result<impl std::fmt::Debug, ResticError>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_files_equal_the_backed_up_ones() {
-    if skip("restored_files_equal_the_backed_up_ones") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
@@ -170,9 +167,6 @@ async fn restored_files_equal_the_backed_up_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restic_errors_are_explained() {
-    if skip("restic_errors_are_explained") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
@@ -212,9 +206,6 @@ async fn restic_errors_are_explained() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_vault_ends_a_backup_at_once() {
-    if skip("a_full_vault_ends_a_backup_at_once") {
-        return;
-    }
     let mut small = terms();
     small.quota = 10 << 20;
     let stage = VaultFixture::with(small, |_| {}).await;
@@ -234,9 +225,6 @@ async fn a_full_vault_ends_a_backup_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vault_outside_of_its_hours_reports_that() {
-    if skip("a_vault_outside_of_its_hours_reports_that") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
@@ -252,9 +240,6 @@ async fn a_vault_outside_of_its_hours_reports_that() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_survives_a_broken_connection() {
-    if skip("a_backup_survives_a_broken_connection") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
@@ -293,9 +278,6 @@ async fn a_backup_survives_a_broken_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_server_causes_a_timeout_and_leaves_no_processes() {
-    if skip("a_dead_server_causes_a_timeout_and_leaves_no_processes") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
@@ -318,9 +300,6 @@ async fn a_dead_server_causes_a_timeout_and_leaves_no_processes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_continues_after_restic_was_killed_or_cancelled() {
-    if skip("a_backup_continues_after_restic_was_killed_or_cancelled") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
@@ -360,9 +339,6 @@ async fn a_backup_continues_after_restic_was_killed_or_cancelled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_of_running_processes_are_respected_and_stale_ones_removed() {
-    if skip("locks_of_running_processes_are_respected_and_stale_ones_removed") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
@@ -402,9 +378,6 @@ impl std::io::Write for Log {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_secret_appears_in_command_lines_logs_or_errors() {
-    if skip("no_secret_appears_in_command_lines_logs_or_errors") {
-        return;
-    }
     let log = Log::default();
     let kept = log.clone();
     let subscriber = tracing_subscriber::fmt()
@@ -508,10 +481,6 @@ async fn misbehaving_child_processes_are_ended_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_local_disk_is_distinguished_from_a_full_vault() {
-    let test = "a_full_local_disk_is_distinguished_from_a_full_vault";
-    if skip(test) {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
@@ -520,7 +489,7 @@ async fn a_full_local_disk_is_distinguished_from_a_full_vault() {
     let made = backup(&restic, &bobs, &mail).await.unwrap();
     let small = dir.path().join("small");
     std::fs::create_dir(&small).unwrap();
-    let Some(_small) = crate::faults::SmallDisk::new(test, &small) else { return };
+    let _small = crate::faults::SmallDisk::new(&small);
     let done = restic.restore(&bobs, &restore(&made.snapshot, &small.join("out"))).await;
     assert!(matches!(done, Err(ResticError::DiskFull)), "{done:?}");
     std::fs::remove_dir_all(small.join("out")).unwrap();
@@ -534,9 +503,6 @@ async fn a_full_local_disk_is_distinguished_from_a_full_vault() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cache_beyond_its_limit_is_not_fetched_again_by_the_next_backup_and_check() {
-    if skip("a_cache_beyond_its_limit_is_not_fetched_again_by_the_next_backup_and_check") {
-        return;
-    }
     let stage = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let mut small = settings(dir.path());

@@ -3,7 +3,6 @@
 
 use crate::fixture::{home, random_bytes};
 use crate::job::{Bob, clock, why};
-use crate::restic::skip;
 use crate::restic_process::settings;
 use std::os::unix::fs::PermissionsExt;
 use thermidor_backup::restic::{Restic, ResticSettings};
@@ -28,9 +27,6 @@ exec restic "$@"
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_vanishes_is_no_failure_and_a_restores_folders_are_left_out_only_at_the_root() {
-    if skip("a_file_that_vanishes_is_no_failure_and_a_restores_folders_are_left_out_only_at_the_root") {
-        return;
-    }
     // Now and then restic is faster than the script.
     for _ in 0..10 {
         if !back_up_while_a_file_vanishes().await.contains("busy/z") {
@@ -66,13 +62,7 @@ async fn back_up_while_a_file_vanishes() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_upload_whose_source_ends_again_and_again_sends_each_file_once_and_is_complete() {
-    let name = "a_first_upload_whose_source_ends_again_and_again_sends_each_file_once_and_is_complete";
-    if skip(name) {
-        return;
-    }
-    if !rustix::process::geteuid().is_root() {
-        return println!("SKIPPED {name}: only root can give up rights");
-    }
+    assert!(rustix::process::geteuid().is_root(), "only root can give up rights");
     let mut bob = Bob::new().await;
     wrap(&mut bob, "#!/bin/sh\nexec setpriv --bounding-set=-dac_override,-dac_read_search restic \"$@\"\n")
         .await;

@@ -4,7 +4,6 @@ use crate::fixture::random_bytes;
 use crate::job::{Bob, NOW, ONE_A_DAY, why};
 use crate::lossy_link::LossyLink;
 use crate::repair::{flip_a_bit, packs};
-use crate::restic::skip;
 use thermidor_backup::job::FrozenFiles;
 use thermidor_model::backup::BackupRecord;
 use tokio::sync::watch;
@@ -24,9 +23,6 @@ async fn scheduled(bob: &Bob, was: &BackupRecord, hour: u64) -> BackupRecord {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unchanged_backup_downloads_little_but_reads_a_sample_before_pruning() {
-    if skip("an_unchanged_backup_downloads_little_but_reads_a_sample_before_pruning") {
-        return;
-    }
     let mut bob = Bob::new().await;
     let link = LossyLink::for_downloads_from(bob.at).await;
     bob.at = link.at;

@@ -11,13 +11,10 @@ struct Group {
 }
 
 impl Group {
-    fn new(under: &str, name: &str) -> Option<Self> {
+    fn new(under: &str, name: &str) -> Self {
         let path = Path::new(under).join(format!("ingress-{name}-{}", std::process::id()));
-        if let Err(e) = std::fs::create_dir(&path) {
-            println!("SKIPPED {name}: no cgroup can be made under {under}: {e}");
-            return None;
-        }
-        Some(Self { path, children: vec![] })
+        std::fs::create_dir(&path).unwrap();
+        Self { path, children: vec![] }
     }
 
     fn spawn(&mut self, below: &str) {
@@ -42,8 +39,16 @@ impl Drop for Group {
     }
 }
 
+/// The hierarchies that this machine has: that of a controller of version 1, and that of version 2.
+fn roots(version_1: &'static str) -> Vec<&'static str> {
+    let mut roots = vec![version_1, "/sys/fs/cgroup/unified", "/sys/fs/cgroup"];
+    roots.retain(|root| Path::new(root).join("cgroup.procs").exists());
+    assert!(!roots.is_empty(), "no control groups are mounted");
+    roots
+}
+
 fn everything_dies(under: &str, name: &str) {
-    let Some(mut group) = Group::new(under, name) else { return };
+    let mut group = Group::new(under, name);
     group.spawn("");
     group.spawn("");
     group.spawn("below");
@@ -61,19 +66,8 @@ fn everything_dies(under: &str, name: &str) {
 }
 
 #[test]
-fn a_version_1_cgroup_is_emptied_with_all_below_it() {
-    everything_dies("/sys/fs/cgroup/pids", "fence-v1");
-}
-
-#[test]
-fn a_version_2_cgroup_is_emptied_with_all_below_it() {
-    let root = ["/sys/fs/cgroup/unified", "/sys/fs/cgroup"]
-        .into_iter()
-        .find(|root| Path::new(root).join("cgroup.controllers").exists());
-    match root {
-        Some(root) => everything_dies(root, "fence-v2"),
-        None => println!("SKIPPED fence-v2: no cgroup version 2 is mounted"),
-    }
+fn a_cgroup_is_emptied_with_all_below_it() {
+    roots("/sys/fs/cgroup/pids").into_iter().for_each(|root| everything_dies(root, "fence-all"));
 }
 
 #[test]
@@ -101,9 +95,8 @@ fn an_unreadable_cgroup_does_not_count_as_empty() {
 
 #[tokio::test]
 async fn the_first_process_gets_sigterm_and_all_others_are_killed_after_the_grace_period() {
-    let roots = ["/sys/fs/cgroup/pids", "/sys/fs/cgroup"];
-    let root = roots.into_iter().find(|root| Path::new(root).is_dir()).unwrap_or(roots[0]);
-    let Some(mut group) = Group::new(root, "fence-stop") else { return };
+    let root = roots("/sys/fs/cgroup/pids")[0];
+    let mut group = Group::new(root, "fence-stop");
     group.spawn("");
     group.spawn("");
     let mut children = std::mem::take(&mut group.children);
@@ -123,11 +116,8 @@ async fn the_first_process_gets_sigterm_and_all_others_are_killed_after_the_grac
 
 #[tokio::test]
 async fn every_part_of_an_app_is_stopped_or_killed_but_not_podmans_monitor() {
-    let roots = ["/sys/fs/cgroup/pids", "/sys/fs/cgroup/unified", "/sys/fs/cgroup"];
-    for root in roots.into_iter().filter(|root| Path::new(root).join("cgroup.procs").exists()) {
-        let Some(mut group) = Group::new(root, &format!("thermidor.app.{}", "a".repeat(64))) else {
-            continue;
-        };
+    for root in roots("/sys/fs/cgroup/pids") {
+        let mut group = Group::new(root, &format!("thermidor.app.{}", "a".repeat(64)));
         group.spawn("conmon");
         for signal in [15, 9] {
             group.spawn("below");
@@ -150,19 +140,20 @@ async fn every_part_of_an_app_is_stopped_or_killed_but_not_podmans_monitor() {
 
 #[test]
 fn processes_that_survive_a_kill_are_reported() {
-    let Some(group) = Group::new("/sys/fs/cgroup/pids", "fence-alive") else { return };
-    let mut group = group;
-    group.spawn("");
-    // Within zero time the kernel has not reaped it, and the test has not waited for it.
-    let told = kill(&group.path, Duration::ZERO);
+    // Its list of processes stays as it is, like that of a group whose process waits for a disk.
+    let (group, mut survivor) =
+        (tempfile::tempdir().unwrap(), Command::new("sleep").arg("600").spawn().unwrap());
+    std::fs::write(group.path().join("cgroup.procs"), survivor.id().to_string()).unwrap();
+    let told = kill(group.path(), Duration::ZERO);
+    survivor.kill().unwrap();
+    survivor.wait().unwrap();
     assert!(matches!(told, Err(FenceError::Alive { left: 1, .. })), "{told:?}");
 }
 
 #[tokio::test]
 async fn a_pause_ends_with_its_owner_or_its_limit_and_does_not_keep_a_container_from_being_killed() {
-    let roots = ["/sys/fs/cgroup/freezer", "/sys/fs/cgroup/unified", "/sys/fs/cgroup"];
-    for root in roots.into_iter().filter(|root| Path::new(root).join("cgroup.procs").exists()) {
-        let Some(mut group) = Group::new(root, "fence-pause") else { continue };
+    for root in roots("/sys/fs/cgroup/freezer") {
+        let mut group = Group::new(root, "fence-pause");
         group.spawn("");
         let path = group.path.clone();
         let read = |file| std::fs::read_to_string(path.join(file)).unwrap_or_default();

@@ -16,18 +16,12 @@ fn ip(args: &str) -> String {
 }
 
 /// Runs a test in a new namespace with the LAN 10.99.0.0/24 on `ing0`, whose other end is `ing1`.
-fn in_a_namespace(name: &str, test: impl AsyncFnOnce() + Send) {
-    if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED {name}: making a network namespace takes root");
-        return;
-    }
+fn in_a_namespace(test: impl AsyncFnOnce() + Send) {
+    assert!(rustix::process::geteuid().is_root(), "making a network namespace takes root");
     std::thread::scope(|scope| {
         let body = scope.spawn(|| {
             #[allow(deprecated)] // a thread of our own, which shares no network with what it does
-            if let Err(e) = rustix::thread::unshare(UnshareFlags::NEWNET) {
-                println!("SKIPPED {name}: no network namespace to be had: {e}");
-                return;
-            }
+            rustix::thread::unshare(UnshareFlags::NEWNET).unwrap();
             ip("link add ing0 type veth peer name ing1");
             ip("addr add 10.99.0.2/24 dev ing0");
             ip("addr add 2001:db8::2/64 dev ing0 nodad");
@@ -66,7 +60,7 @@ async fn gone(address: &str) {
 
 #[test]
 fn the_address_is_assigned_and_announced_only_while_held() {
-    in_a_namespace("address-held", async || {
+    in_a_namespace(async || {
         let mut all = socket2::Socket::new(socket2::Domain::PACKET, socket2::Type::RAW, None).unwrap();
         // ETH_P_ARP, in network order.
         let arp = socket2::Protocol::from(i32::from(0x0806u16.to_be()));
@@ -101,7 +95,7 @@ fn the_address_is_assigned_and_announced_only_while_held() {
 
 #[test]
 fn an_address_left_by_a_dead_guard_is_removed_by_the_next() {
-    in_a_namespace("address-left", async || {
+    in_a_namespace(async || {
         let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();
         becomes(&mut keeper, AddressStatus::There).await;
         drop(keeper);
@@ -117,7 +111,7 @@ fn an_address_left_by_a_dead_guard_is_removed_by_the_next() {
 
 #[test]
 fn a_new_address_replaces_the_first_and_ipv6_is_usable_at_once() {
-    in_a_namespace("address-changed", async || {
+    in_a_namespace(async || {
         let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();
         becomes(&mut keeper, AddressStatus::There).await;
         keeper.set_address(floating("2001:db8::50", 64));
@@ -134,7 +128,7 @@ fn a_new_address_replaces_the_first_and_ipv6_is_usable_at_once() {
 
 #[test]
 fn invalid_addresses_are_reported_and_the_radiators_own_one_is_never_removed() {
-    in_a_namespace("address-refused", async || {
+    in_a_namespace(async || {
         // As a router gives them.
         ip("addr add 10.99.0.3/24 dev ing0 valid_lft 3600 preferred_lft 3600");
         ip("addr add 2001:db8::3/128 dev ing0 nodad valid_lft 3600 preferred_lft 3600");

@@ -29,9 +29,7 @@ async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
 
 #[tokio::test]
 async fn boinc_computes_for_its_project_until_its_lease_ends() {
-    let Some(stage) = TestEngine::set("boinc_computes_for_its_project_until_its_lease_ends").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let (folders, pid) = start(&stage, "sesame").await;
     let cgroup = cgroup_of(pid).unwrap();
     until("a task runs", async || folders.data.join("beats").exists()).await;
@@ -47,7 +45,7 @@ async fn boinc_computes_for_its_project_until_its_lease_ends() {
 
 #[tokio::test]
 async fn a_projects_refusal_is_found_in_boincs_log() {
-    let Some(stage) = TestEngine::set("a_projects_refusal_is_found_in_boincs_log").await else { return };
+    let stage = TestEngine::set().await;
     start(&stage, "wrong").await;
     until("the refusal is the last message", async || {
         let log = stage.engine.filler_logs(&boinc::name(), 40).await.unwrap();

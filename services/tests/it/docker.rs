@@ -18,15 +18,13 @@ use tokio::net::UnixListener;
 /// Whether the engine always reports that a container was killed because memory ran out.
 const TELLS_OOM: bool = true;
 
-async fn set(test: &str) -> Option<TestEngine> {
-    TestEngine::set(test).await
+async fn set() -> TestEngine {
+    TestEngine::set().await
 }
 
 #[tokio::test]
 async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
-    let Some(mut stage) = set("an_image_that_is_built_again_takes_no_step_from_the_cache").await else {
-        return;
-    };
+    let mut stage = set().await;
     // Without a base image no registry is asked.
     let dockerfile =
         Asset { path: "Dockerfile", bytes: b"FROM scratch\nCOPY Dockerfile /\n", executable: false };
@@ -47,7 +45,7 @@ async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
 
 #[tokio::test]
 async fn a_dockerfile_of_today_is_built_by_buildkit() {
-    let Some(mut stage) = set("a_dockerfile_of_today_is_built_by_buildkit").await else { return };
+    let mut stage = set().await;
     let script_of_programs = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program");
     let found = std::process::Command::new(script_of_programs).arg("docker-buildx").output().unwrap();
     assert!(found.status.success(), "{found:?}");
@@ -74,7 +72,7 @@ async fn a_dockerfile_of_today_is_built_by_buildkit() {
 
 #[tokio::test]
 async fn a_removal_waits_for_one_that_is_in_progress() {
-    let Some(stage) = set("a_removal_waits_for_one_that_is_in_progress").await else { return };
+    let stage = set().await;
     let (engine, notes) = (&stage.engine, name("notes"));
     assert_eq!(engine.prepare(&script("notes", "sleep infinity")).await, Readiness::Ready);
     engine.start(&notes, 1).await.unwrap();

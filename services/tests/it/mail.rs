@@ -17,10 +17,7 @@ use thermidor_services::recipe::mail::{MailConfig, write_config};
 
 #[tokio::test]
 async fn mail_sent_by_smtp_arrives_by_imap_also_with_alias_and_detail() {
-    let Some(stage) = TestEngine::set("mail_sent_by_smtp_arrives_by_imap_also_with_alias_and_detail").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     for (to, user, password) in [
@@ -43,10 +40,7 @@ async fn mail_sent_by_smtp_arrives_by_imap_also_with_alias_and_detail() {
 
 #[tokio::test]
 async fn imap_and_maildir_message_counts_agree_for_all_folder_names() {
-    let Some(stage) = TestEngine::set("imap_and_maildir_message_counts_agree_for_all_folder_names").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let mut sender = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
@@ -70,7 +64,7 @@ async fn imap_and_maildir_message_counts_agree_for_all_folder_names() {
 
 #[tokio::test]
 async fn relaying_needs_a_password_from_every_address() {
-    let Some(stage) = TestEngine::set("relaying_needs_a_password_from_every_address").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let abroad = "victim@elsewhere.example";
@@ -126,7 +120,7 @@ async fn relaying_needs_a_password_from_every_address() {
 
 #[tokio::test]
 async fn smtp_smuggling_is_refused() {
-    let Some(stage) = TestEngine::set("smtp_smuggling_is_refused").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let mut sender =
@@ -150,11 +144,7 @@ async fn smtp_smuggling_is_refused() {
 
 #[tokio::test]
 async fn only_deliverable_mail_is_accepted_and_without_delivery_receipts() {
-    let Some(stage) =
-        TestEngine::set("only_deliverable_mail_is_accepted_and_without_delivery_receipts").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let mut sender = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
@@ -175,9 +165,7 @@ async fn only_deliverable_mail_is_accepted_and_without_delivery_receipts() {
 
 #[tokio::test]
 async fn users_can_send_only_from_their_own_addresses() {
-    let Some(stage) = TestEngine::set("users_can_send_only_from_their_own_addresses").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     const MARIE: &str = "AG1hcmllAHNlc2FtZQ==";
@@ -206,9 +194,7 @@ async fn users_can_send_only_from_their_own_addresses() {
 
 #[tokio::test]
 async fn one_address_can_have_thirty_imap_sessions() {
-    let Some(stage) = TestEngine::set("one_address_can_have_thirty_imap_sessions").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let mut held = vec![];
@@ -220,7 +206,7 @@ async fn one_address_can_have_thirty_imap_sessions() {
 
 #[tokio::test]
 async fn one_host_can_use_only_half_of_the_connections() {
-    let Some(stage) = TestEngine::set("one_host_can_use_only_half_of_the_connections").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let smtp_address = SocketAddr::new(ip, 10025);
@@ -239,10 +225,7 @@ async fn one_host_can_use_only_half_of_the_connections() {
 
 #[tokio::test]
 async fn the_mail_server_reads_the_clients_address_from_the_ingress() {
-    let Some(stage) = TestEngine::set("the_mail_server_reads_the_clients_address_from_the_ingress").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let proxied = SocketAddr::new(ip, 10025);
@@ -256,9 +239,7 @@ async fn the_mail_server_reads_the_clients_address_from_the_ingress() {
 
 #[tokio::test]
 async fn an_ipv6_client_sends_and_reads_mail_through_the_ingress() {
-    let Some(stage) = TestEngine::set("an_ipv6_client_sends_and_reads_mail_through_the_ingress").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let client = header("2001:db8::55".parse::<IpAddr>().unwrap());
@@ -282,9 +263,7 @@ async fn an_ipv6_client_sends_and_reads_mail_through_the_ingress() {
 
 #[tokio::test]
 async fn the_mail_probe_sends_reads_and_deletes_a_message() {
-    let Some(stage) = TestEngine::set("the_mail_probe_sends_reads_and_deletes_a_message").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let mail = name("mail");
@@ -328,9 +307,7 @@ async fn took(stage: &TestEngine, times: usize) -> bool {
 
 #[tokio::test]
 async fn locks_of_a_killed_instance_do_not_block_the_next() {
-    let Some(stage) = TestEngine::set("locks_of_a_killed_instance_do_not_block_the_next").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let mut sender = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
@@ -363,9 +340,7 @@ async fn locks_of_a_killed_instance_do_not_block_the_next() {
 
 #[tokio::test]
 async fn changed_mail_accounts_apply_without_a_restart() {
-    let Some(stage) = TestEngine::set("changed_mail_accounts_apply_without_a_restart").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let mut before = household(&paper);
     before.accounts.insert("anne".into(), account("the same", &[]));
@@ -449,7 +424,7 @@ fn is_written(below: &Path, words: &str) -> bool {
 
 #[tokio::test]
 async fn no_password_is_written_anywhere_when_the_volume_is_full() {
-    let Some(stage) = TestEngine::set("no_password_is_written_anywhere").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     write_config(&config_folder(&stage), &household(&paper)).unwrap();
     // Postfix believes that the volume is full.
@@ -472,9 +447,7 @@ async fn no_password_is_written_anywhere_when_the_volume_is_full() {
 
 #[tokio::test]
 async fn accepted_mail_survives_a_kill_and_a_new_container() {
-    let Some(stage) = TestEngine::set("accepted_mail_survives_a_kill_and_a_new_container").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let mut sender = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
@@ -502,9 +475,7 @@ async fn accepted_mail_survives_a_kill_and_a_new_container() {
 
 #[tokio::test]
 async fn the_container_ends_when_one_of_its_daemons_does_and_without_a_configuration() {
-    let Some(stage) = TestEngine::set("the_container_ends_when_one_of_its_daemons_does").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let mail = name("mail");
     serve(&stage, &household(&paper)).await;
@@ -531,7 +502,7 @@ async fn the_container_ends_when_one_of_its_daemons_does_and_without_a_configura
 
 #[tokio::test]
 async fn a_message_over_the_limit_is_refused_and_the_limit_follows_the_configuration() {
-    let Some(stage) = TestEngine::set("a_message_over_the_limit_is_refused").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &MailConfig { message_max_bytes: 5000, ..household(&paper) }).await;
     let mut sender = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
@@ -542,11 +513,7 @@ async fn a_message_over_the_limit_is_refused_and_the_limit_follows_the_configura
 
 #[tokio::test]
 async fn a_renewed_certificate_is_used_for_new_sessions_without_ending_others() {
-    let Some(stage) =
-        TestEngine::set("a_renewed_certificate_is_used_for_new_sessions_without_ending_others").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let (old, new) = (paper(), paper());
     let before = household(&old);
     let ip = serve(&stage, &before).await;

@@ -45,9 +45,7 @@ async fn stand_by(engine: &Engine) {
 
 #[tokio::test]
 async fn each_start_joins_a_network_that_is_ready_and_unused() {
-    let Some(stage) = TestEngine::set("each_start_joins_a_network_that_is_ready_and_unused").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let (engine, notes) = (&stage.engine, name("notes"));
     stand_by(engine).await;
     let first = holder_pid(&stage);
@@ -75,10 +73,7 @@ async fn each_start_joins_a_network_that_is_ready_and_unused() {
 
 #[tokio::test]
 async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
-    let Some(stage) = TestEngine::set("a_service_recovers_from_what_a_person_does_to_its_holder").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let (engine, notes) = (&stage.engine, name("notes"));
     stand_by(engine).await;
     for (epoch, verb) in [(1, "restart"), (2, "stop")] {
@@ -111,10 +106,7 @@ async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
 
 #[tokio::test]
 async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
-    let Some(stage) = TestEngine::set("a_container_that_starts_before_it_gains_a_holder_is_kept").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let (engine, notes) = (&stage.engine, name("notes"));
     let plan = ContainerSpec { read_only_root: false, ..plan() };
     engine.allow_network_holders(false);
@@ -134,9 +126,7 @@ async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
 
 #[tokio::test]
 async fn the_holders_of_standbys_wait_while_the_engine_is_busy() {
-    let Some(stage) = TestEngine::set("the_holders_of_standbys_wait_while_the_engine_is_busy").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let engine = &stage.engine;
     engine.allow_network_holders(true);
     assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
@@ -150,10 +140,7 @@ async fn the_holders_of_standbys_wait_while_the_engine_is_busy() {
 
 #[tokio::test]
 async fn a_holder_that_has_restarted_without_an_answer_serves_one_start() {
-    let Some(stage) = TestEngine::set("a_holder_that_has_restarted_without_an_answer_serves_one_start").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let notes = name("notes");
     let engine = stage.behind_proxy(|request| request.contains("/restart").then(String::new)).await;
     engine.allow_network_holders(true);

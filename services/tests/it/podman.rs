@@ -10,7 +10,7 @@ use crate::engine::{TestEngine, podman};
 /// but Podman looks elsewhere.
 const TELLS_OOM: bool = false;
 
-async fn set(test: &str) -> Option<TestEngine> {
-    let socket = podman::socket(test).await?;
-    Some(TestEngine::on(socket, Some(podman::cgroup_parent())).await)
+async fn set() -> TestEngine {
+    let socket = podman::socket().await;
+    TestEngine::on(socket, Some(podman::cgroup_parent())).await
 }

@@ -59,9 +59,7 @@ async fn start(stage: &TestEngine, epoch: u64) -> IpAddr {
 
 #[tokio::test]
 async fn yacy_keeps_its_data_after_a_slow_stop_and_a_kill() {
-    let Some(stage) = TestEngine::set("yacy_keeps_its_data_after_a_slow_stop_and_a_kill").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let search = name("search");
     let plan = plan(&stage, 12, None);
     assert_eq!(plan.stop_grace_s, 60);
@@ -94,9 +92,7 @@ async fn lets_in(ip: IpAddr, password: &str) -> bool {
 
 #[tokio::test]
 async fn yacy_accepts_only_its_own_password_and_not_the_default() {
-    let Some(stage) = TestEngine::set("yacy_accepts_only_its_own_password_and_not_the_default").await else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     const KNOWN: &str = "yacy";
     const OWN: &str = "o'hara & \\1/%s";
     let search = name("search");
@@ -125,11 +121,7 @@ async fn yacy_accepts_only_its_own_password_and_not_the_default() {
 
 #[tokio::test]
 async fn what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise() {
-    let Some(stage) =
-        TestEngine::set("what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let (search, mut epoch) = (name("search"), 0);
     let mut serve = async |settings: YacySpec| {
         epoch += 1;

@@ -112,10 +112,7 @@ mod tests {
 
     #[test]
     fn a_folder_is_hidden_from_a_container_from_its_start_or_later_and_not_from_the_machine() {
-        if !rustix::process::geteuid().is_root() {
-            println!("SKIPPED: mounting takes root");
-            return;
-        }
+        assert!(rustix::process::geteuid().is_root(), "mounting takes root");
         let dir = tempfile::tempdir().unwrap();
         let [volume, inside] = ["volume", "inside"].map(|name| dir.path().join(name));
         let [early, late] = ["early", "late"].map(|name| volume.join(name));

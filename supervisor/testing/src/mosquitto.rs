@@ -2,7 +2,6 @@
 
 use anyhow::{Context as _, Result, ensure};
 use std::fs;
-use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -28,15 +27,10 @@ pub struct Mosquitto {
 }
 
 impl Mosquitto {
-    /// On a free port of 127.0.0.1. If it is not installed, this prints SKIPPED, at which `make test` fails.
-    pub fn on_loopback(user: Option<(&str, &str)>) -> Result<Option<Self>> {
-        if !fs::exists(PROGRAM)? {
-            // The test runner would hide what `println!` says in a test that passes.
-            std::io::stderr().write_all(b"SKIPPED: it takes Debian's mosquitto and mosquitto-clients\n")?;
-            return Ok(None);
-        }
+    /// On a free port of 127.0.0.1.
+    pub fn on_loopback(user: Option<(&str, &str)>) -> Result<Self> {
         let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-        Self::start(address, user, Box::new(|program: &str| Command::new(program))).map(Some)
+        Self::start(address, user, Box::new(|program: &str| Command::new(program)))
     }
 
     /// For a lab, `launch` enters the network that has this address.

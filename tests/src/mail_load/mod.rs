@@ -64,7 +64,8 @@ pub struct Summary {
     pub findings: Vec<(u64, Finding)>,
     /// Message-IDs that existed more often than they should.
     pub twice: BTreeSet<String>,
-    delivered_twice: BTreeSet<String>,
+    /// No client sends a message again, so the home has made these duplicates.
+    pub delivered_twice: BTreeSet<String>,
     longest_heal: Duration,
     /// How often all replicas were checked and found equal and clean.
     pub checked: u64,

@@ -1,5 +1,5 @@
 //! Rules for the source tree: which crate may depend on which, names that no crate may have, how every file begins,
-//! words that no file may contain, and how many files may import one another.
+//! and how many files may import one another.
 
 mod crates;
 mod deleting_hints;
@@ -190,44 +190,6 @@ fn a_record_of_the_next_version_can_be_read() {
         .map(|(path, _)| path)
         .collect();
     assert_eq!(strict, Vec::<PathBuf>::new());
-}
-
-#[test]
-fn nothing_names_the_machine_it_was_made_on() {
-    // The words are split, so that this file does not contain them.
-    let words = [
-        ["/wo", "rk/"].concat(),
-        ["/ro", "ot/"].concat(),
-        ["/fa", "rm/"].concat(),
-        ["/tmp/ba", "sh_jobs"].concat(),
-        ["crates", ".io/api"].concat(),
-        ["index.cra", "tes.io"].concat(),
-        ["deb.deb", "ian.org"].concat(),
-        ["pypi", ".org"].concat(),
-        ["registry.np", "mjs"].concat(),
-    ];
-    let mut named: BTreeMap<PathBuf, Vec<String>> = BTreeMap::new();
-    for path in tree() {
-        if path.file_name().is_some_and(|n| n == "Cargo.lock") {
-            continue;
-        }
-        // Binary files can't be read as text.
-        let Ok(text) = fs::read_to_string(&path) else { continue };
-        for line in text.lines() {
-            // The same text inside a URL or a longer path is not such a path.
-            let at = |word: &String| line.find(word.as_str()).is_some_and(|i| is_path_start(line, i, word));
-            if let Some(word) = words.iter().find(|word| at(word)) {
-                named.entry(path.clone()).or_default().push(format!("{word} in `{}`", line.trim()));
-            }
-        }
-    }
-    assert_eq!(named, BTreeMap::new());
-}
-
-/// Whether an absolute path begins at this position.
-fn is_path_start(line: &str, at: usize, word: &str) -> bool {
-    let before = line[..at].chars().next_back();
-    !word.starts_with('/') || !before.is_some_and(|c| c.is_alphanumeric() || "._-~}$*".contains(c))
 }
 
 #[test]

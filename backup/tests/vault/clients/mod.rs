@@ -53,7 +53,7 @@ macro_rules! points {
 
 client!(restic_0_14, "restic-0.14");
 client!(restic_0_18, "restic-0.18");
-client!(restic_0_19, "restic-0.19", ignore = "no stable Debian has it: make test TIER=newest-restic");
+client!(restic_newest, "restic-newest", ignore = "no stable Debian has it: make test TIER=newest-restic");
 client!(rustic, "rustic", ignore = "it is built from source: make test TIER=rustic");
 
 /// That there was an answer, and each had this status.

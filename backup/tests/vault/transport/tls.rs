@@ -246,11 +246,7 @@ async fn a_forwarder_tries_the_last_working_address_first() {
 
 #[tokio::test]
 async fn a_forwarder_serves_no_other_user_of_the_machine() {
-    if !rustix::process::geteuid().is_root() {
-        return println!(
-            "SKIPPED a_forwarder_serves_no_other_user_of_the_machine: only root can be another user"
-        );
-    }
+    assert!(rustix::process::geteuid().is_root(), "only root can be another user");
     let alice = Alice::start(PATIENCE).await;
     let pin = Pin::Key(key(1).public());
     let forwarder = Forwarder::open(alice.addresses(), own(2, 1), pin, PATIENCE).await.unwrap();

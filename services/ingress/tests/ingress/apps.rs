@@ -105,11 +105,8 @@ impl Machine {
 }
 
 /// Runs a test on a radiator with the rules in force. It gets a part, and a neighbour in the LAN.
-fn on_a_radiator(name: &str, test: impl AsyncFnOnce(Machine, Machine) + Send) {
-    if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED {name}: making a network namespace takes root");
-        return;
-    }
+fn on_a_radiator(test: impl AsyncFnOnce(Machine, Machine) + Send) {
+    assert!(rustix::process::geteuid().is_root(), "making a network namespace takes root");
     let body = move || {
         leave_the_network();
         for (setting, value) in
@@ -183,7 +180,7 @@ async fn home_of(part: &Machine, ports: &[u16], listen: [&[&str]; 3]) -> Home {
 
 #[test]
 fn an_app_sees_its_clients_and_serves_them_also_without_the_rules() {
-    on_a_radiator("apps-see-clients", async |part, neighbour| {
+    on_a_radiator(async |part, neighbour| {
         part.serve(at("[::]:80")).await;
         part.serve(at("0.0.0.0:81")).await;
         let home =
@@ -224,7 +221,7 @@ fn an_app_sees_its_clients_and_serves_them_also_without_the_rules() {
 
 #[test]
 fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only() {
-    on_a_radiator("port-53", async |part, neighbour| {
+    on_a_radiator(async |part, neighbour| {
         let _resolved = (
             TcpListener::bind("127.0.0.53:53").await.unwrap(),
             UdpSocket::bind("127.0.0.53:53").await.unwrap(),
@@ -266,7 +263,7 @@ fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only(
 
 #[test]
 fn only_the_web_server_gets_through_an_inner_port() {
-    on_a_radiator("inner-port", async |web, neighbour| {
+    on_a_radiator(async |web, neighbour| {
         let (site, _) = echo("site").await;
         let mut home = Home::new(site, false);
         let inner = [(INNER_PORT, site.port())].into();
@@ -289,7 +286,7 @@ fn only_the_web_server_gets_through_an_inner_port() {
 
 #[test]
 fn a_loopback_port_answers_on_a_radiator_and_not_on_the_lan() {
-    on_a_radiator("loopback-port", async |_, neighbour| {
+    on_a_radiator(async |_, neighbour| {
         let (site, _) = echo("site").await;
         let mut home = Home::new(site, false);
         let loopback = [(8080, site.port())].into();
@@ -307,7 +304,7 @@ fn a_loopback_port_answers_on_a_radiator_and_not_on_the_lan() {
 
 #[test]
 fn parts_reach_one_another_on_their_own_network_only() {
-    on_a_radiator("networks-of-apps", async |part, neighbour| {
+    on_a_radiator(async |part, neighbour| {
         part.serve(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 80))).await;
         neighbour.serve(at("0.0.0.0:80")).await;
         let to_part = SocketAddr::new(IpAddr::V4(PART), 80);

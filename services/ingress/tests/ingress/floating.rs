@@ -43,11 +43,8 @@ pub fn leave_the_network() {
 }
 
 /// Runs a test on a machine with one neighbour.
-fn on_a_lan(name: &str, test: impl AsyncFnOnce(Neighbour) + Send) {
-    if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED {name}: making a network namespace takes root");
-        return;
-    }
+fn on_a_lan(test: impl AsyncFnOnce(Neighbour) + Send) {
+    assert!(rustix::process::geteuid().is_root(), "making a network namespace takes root");
     let (to, receiver) = mpsc::channel::<SocketAddr>();
     let (connects, connected) = mpsc::channel();
     let (is, thread) = mpsc::channel();
@@ -85,7 +82,7 @@ fn on_a_lan(name: &str, test: impl AsyncFnOnce(Neighbour) + Send) {
 
 #[test]
 fn connections_end_when_the_floating_address_moves_away() {
-    on_a_lan("floating-address", async |neighbour| {
+    on_a_lan(async |neighbour| {
         let (backend, _) = echo("hello").await;
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut home = Home::new(backend, false);
@@ -160,7 +157,7 @@ async fn becomes(keeper: &mut AddressController, wanted: AddressStatus) {
 
 #[test]
 fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
-    on_a_lan("short-absence", async |neighbour| {
+    on_a_lan(async |neighbour| {
         let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut home = Home::new(service.local_addr().unwrap(), false);
         listen_everywhere(&mut home).await;
@@ -186,7 +183,7 @@ fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
 /// Otherwise an old command could undo what its client has done since.
 #[test]
 fn what_a_cut_off_client_has_sent_does_not_arrive_when_the_network_returns() {
-    on_a_lan("late-command", async |neighbour| {
+    on_a_lan(async |neighbour| {
         let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut home = Home::new(service.local_addr().unwrap(), false);
         home.table.services[0].active = Some(2);
@@ -216,7 +213,7 @@ fn what_a_cut_off_client_has_sent_does_not_arrive_when_the_network_returns() {
 
 #[test]
 fn an_address_that_is_leaving_serves_its_waiting_clients_and_holds_new_ones_back() {
-    on_a_lan("address-drain", async |neighbour| {
+    on_a_lan(async |neighbour| {
         for (address, prefix, own) in [("10.99.0.50", 24, "10.99.0.2"), ("2001:db8::50", 64, "2001:db8::2")] {
             let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let mut home = Home::new(service.local_addr().unwrap(), false);
@@ -256,7 +253,7 @@ fn an_address_that_is_leaving_serves_its_waiting_clients_and_holds_new_ones_back
 #[test]
 fn the_next_holder_resets_the_silent_clients_of_one_that_has_lost_its_power() {
     const CLIENTS: usize = 8;
-    on_a_lan("tickle", async |neighbour| {
+    on_a_lan(async |neighbour| {
         for (address, prefix, heir) in [("10.99.0.50", 24, 1), ("2001:db8::50", 64, 1), ("10.99.0.51", 24, 0)]
         {
             let (backend, _) = echo("hello").await;

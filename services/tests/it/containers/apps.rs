@@ -107,7 +107,7 @@ fn looks_for_db() -> String {
 
 #[tokio::test]
 async fn parts_with_network_holders_keep_their_networks_and_names() {
-    let Some(stage) = set("parts_with_network_holders_keep_their_networks_and_names").await else { return };
+    let stage = set().await;
     stage.engine.allow_network_holders(true);
     let mut app = app(&[("db", FOREVER), ("web", looks_for_db().as_str())]);
     app.networks.insert("rear".into(), AppNetwork::default());
@@ -138,7 +138,7 @@ async fn parts_with_network_holders_keep_their_networks_and_names() {
 
 #[tokio::test]
 async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
-    let Some(stage) = set("an_app_is_one_container_to_the_daemon_and_the_guard").await else { return };
+    let stage = set().await;
     let (plan, standby) = prepared(&stage, &app(&[("db", FOREVER), ("web", looks_for_db().as_str())])).await;
     let (diary, place) = (&plan.service, FenceTarget::Container(standby.id.clone()));
     assert!(!standby.running && standby.epoch == 0 && place.is_empty().unwrap());
@@ -172,7 +172,7 @@ async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
 
 #[tokio::test]
 async fn a_command_has_the_mounts_and_networks_of_its_part() {
-    let Some(stage) = set("a_command_has_the_mounts_and_networks_of_its_part").await else { return };
+    let stage = set().await;
     let (plan, _) = prepared(&stage, &app(&[("db", FOREVER), ("web", FOREVER)])).await;
     let words = shell("in=$(cat); echo $in > /data/in; sleep 0.2; getent hosts db >&2 && echo $in; exit 3");
     let (engine, command) = (&stage.engine, UserCommand { words, ..UserCommand::default() });
@@ -205,9 +205,7 @@ async fn a_command_has_the_mounts_and_networks_of_its_part() {
 
 #[tokio::test]
 async fn only_changed_parts_and_those_on_their_network_are_created_again() {
-    let Some(stage) = set("only_changed_parts_and_those_on_their_network_are_created_again").await else {
-        return;
-    };
+    let stage = set().await;
     let mut app = app(&[("db", FOREVER), ("old", FOREVER), ("torrent", FOREVER), ("vpn", FOREVER)]);
     part(&mut app, "old").network = PartNetwork::Off;
     part(&mut app, "torrent").network = PartNetwork::OfPart("vpn".into());
@@ -231,7 +229,7 @@ async fn only_changed_parts_and_those_on_their_network_are_created_again() {
 
 #[tokio::test]
 async fn hooks_and_health_tests_run_and_parts_stop_in_their_order() {
-    let Some(stage) = set("hooks_and_health_tests_run_and_parts_stop_in_their_order").await else { return };
+    let stage = set().await;
     let script = |name: &str, signal: &str, pause: &str| {
         let end = format!("sleep {pause}; echo {name} >> /data/log; exit");
         format!("trap '{end}' {signal}; echo > /data/{name}; while :; do sleep 0.1; done")
@@ -267,10 +265,7 @@ async fn hooks_and_health_tests_run_and_parts_stop_in_their_order() {
 
 #[tokio::test]
 async fn files_nested_folders_and_the_images_own_volumes_are_in_the_apps_volume() {
-    let Some(mut stage) = set("files_nested_folders_and_the_images_own_volumes_are_in_the_apps_volume").await
-    else {
-        return;
-    };
+    let mut stage = set().await;
     let image = built("mkdir /kept && echo from-image > /kept/file && chown -R 1234 /kept");
     stage.engine.ensure_image(&image).await.unwrap();
     stage.images.push(image.reference());
@@ -312,7 +307,7 @@ async fn files_nested_folders_and_the_images_own_volumes_are_in_the_apps_volume(
 
 #[tokio::test]
 async fn an_app_is_ready_only_while_the_radiator_has_what_it_needs() {
-    let Some(stage) = set("an_app_is_ready_only_while_the_radiator_has_what_it_needs").await else { return };
+    let stage = set().await;
     let mut app = app(&[("hub", FOREVER)]);
     let films = stage.folder("films");
     let source = MountSource::Host { path: films.display().to_string(), propagation: None };
@@ -343,9 +338,7 @@ async fn an_app_is_ready_only_while_the_radiator_has_what_it_needs() {
 
 #[tokio::test]
 async fn parts_join_several_networks_and_a_restore_test_runs_beside_them() {
-    let Some(stage) = set("parts_join_several_networks_and_a_restore_test_runs_beside_them").await else {
-        return;
-    };
+    let stage = set().await;
     let mut app = app(&[("db", FOREVER), ("web", looks_for_db().as_str())]);
     let subnets = vec![AppSubnet { subnet: "10.229.7.0/24".into(), ..AppSubnet::default() }];
     app.networks.insert("back".into(), AppNetwork { internal: true, subnets, ..AppNetwork::default() });
@@ -384,9 +377,7 @@ async fn parts_join_several_networks_and_a_restore_test_runs_beside_them() {
 
 #[tokio::test]
 async fn a_network_that_was_pruned_is_created_again_with_all_its_parts() {
-    let Some(stage) = set("a_network_that_was_pruned_is_created_again_with_all_its_parts").await else {
-        return;
-    };
+    let stage = set().await;
     let app = app(&[("db", FOREVER), ("web", FOREVER)]);
     let (plan, _) = prepared(&stage, &app).await;
     let socket = stage.config.socket.to_string_lossy();
@@ -404,7 +395,7 @@ async fn a_network_that_was_pruned_is_created_again_with_all_its_parts() {
 
 #[tokio::test]
 async fn parts_see_their_options_from_inside() {
-    let Some(stage) = set("parts_see_their_options_from_inside").await else { return };
+    let stage = set().await;
     let probes = [
         ("sysctls", "cat /proc/sys/net/ipv4/tcp_keepalive_time", "1234"),
         ("ulimits", "echo $(ulimit -Sn) $(ulimit -Hn)", "500 600"),
@@ -453,7 +444,7 @@ async fn parts_see_their_options_from_inside() {
 
 #[tokio::test]
 async fn a_part_is_paused_while_a_folder_within_its_own_is_mounted() {
-    let Some(stage) = set("a_part_is_paused_while_a_folder_within_its_own_is_mounted").await else { return };
+    let stage = set().await;
     let mut app = app(&[("outer", FOREVER), ("inner", "echo mounted > /data/file")]);
     part(&mut app, "inner").mounts = vec![mount("folder/sub", "/data")];
     let (plan, _) = prepared(&stage, &app).await;
@@ -471,9 +462,7 @@ async fn a_part_is_paused_while_a_folder_within_its_own_is_mounted() {
 
 #[tokio::test]
 async fn a_taken_name_or_a_failing_log_driver_keeps_no_part_from_running() {
-    let Some(stage) = set("a_taken_name_or_a_failing_log_driver_keeps_no_part_from_running").await else {
-        return;
-    };
+    let stage = set().await;
     let (engine, script) = (&stage.engine, format!("echo hello; {FOREVER}"));
     let mut app = app(&[("db", FOREVER), ("web", script.as_str())]);
     let socket = stage.folder("log").join("s");

@@ -16,10 +16,7 @@ fn quota(group: &CpuGroup) -> Option<String> {
 
 #[tokio::test]
 async fn a_quota_slows_a_container_without_changing_it_and_is_lifted_for_its_stop() {
-    let Some(stage) = set("a_quota_slows_a_container_without_changing_it_and_is_lifted_for_its_stop").await
-    else {
-        return;
-    };
+    let stage = set().await;
     let batch = name("batch");
     let plan = ContainerSpec { cpus_max: Some(0.5), ..script("batch", "trap : TERM; while :; do :; done") };
     assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);

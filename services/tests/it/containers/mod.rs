@@ -39,7 +39,7 @@ fn bind(host: &Path, path: &str) -> BindMount {
 
 #[tokio::test]
 async fn a_prepared_container_is_started_adopted_and_stopped() {
-    let Some(stage) = set("a_prepared_container_is_started_adopted_and_stopped").await else { return };
+    let stage = set().await;
     let notes = name("notes");
     let plan = script("notes", FOREVER);
     let unprepared = stage.engine.start(&notes, 1).await.unwrap_err();
@@ -78,7 +78,7 @@ async fn a_prepared_container_is_started_adopted_and_stopped() {
 
 #[tokio::test]
 async fn a_changed_plan_recreates_only_a_stopped_container() {
-    let Some(stage) = set("a_changed_plan_recreates_only_a_stopped_container").await else { return };
+    let stage = set().await;
     let notes = name("notes");
     let old = script("notes", FOREVER);
     let new = ContainerSpec { environment: BTreeMap::from([("A".into(), "b".into())]), ..old.clone() };
@@ -104,9 +104,7 @@ exec perl -MIO::Socket::INET -e '
 
 #[tokio::test]
 async fn a_test_restore_is_isolated_and_removed_after_its_daemon_was_killed() {
-    let Some(stage) = set("a_restore_test_is_isolated_and_removed_after_its_daemon_was_killed").await else {
-        return;
-    };
+    let stage = set().await;
     let notes = name("notes");
     stage.engine.prepare(&script("notes", FOREVER)).await;
     let serving = stage.engine.start(&notes, 7).await.unwrap();
@@ -144,10 +142,7 @@ async fn a_test_restore_is_isolated_and_removed_after_its_daemon_was_killed() {
 
 #[tokio::test]
 async fn a_test_restore_that_ends_at_once_is_reported_with_exit_code_and_output() {
-    let Some(stage) = set("a_restore_test_that_ends_at_once_is_reported_with_exit_code_and_output").await
-    else {
-        return;
-    };
+    let stage = set().await;
     let notes = name("notes");
     let text = "echo first; echo 'no such folder' >&2; exit 3";
     stage.engine.start_test_restore(&script("notes", text)).await.unwrap();
@@ -169,7 +164,7 @@ async fn a_test_restore_that_ends_at_once_is_reported_with_exit_code_and_output(
 
 #[tokio::test]
 async fn a_stop_waits_for_the_grace_period_and_no_longer() {
-    let Some(stage) = set("a_stop_waits_for_the_grace_period_and_no_longer").await else { return };
+    let stage = set().await;
     let data = stage.folder("data");
     let slow =
         "trap 'sleep 3; echo saved > /data/saved; exit 0' TERM; echo > /data/up; while :; do sleep 0.1; done";
@@ -192,7 +187,7 @@ async fn a_stop_waits_for_the_grace_period_and_no_longer() {
 
 #[tokio::test]
 async fn a_program_stops_promptly_with_and_without_an_init() {
-    let Some(stage) = set("a_program_stops_promptly_with_and_without_an_init").await else { return };
+    let stage = set().await;
     let data = stage.folder("data");
     let service = name("own");
     // Like images whose own init must be the first process; after `exec` no process handles SIGTERM.
@@ -222,9 +217,7 @@ async fn a_program_stops_promptly_with_and_without_an_init() {
 
 #[tokio::test]
 async fn a_control_group_is_killed_and_measured_without_docker() {
-    let Some(stage) = set("a_control_group_is_killed_and_measured_without_docker").await else {
-        return;
-    };
+    let stage = set().await;
     let busy = name("busy");
     let many = "for i in 1 2 3 4; do (trap '' TERM; while :; do :; done) & done; wait";
     stage.engine.prepare(&ContainerSpec { cpus_max: Some(0.5), ..script("busy", many) }).await;
@@ -243,9 +236,7 @@ async fn a_control_group_is_killed_and_measured_without_docker() {
 
 #[tokio::test]
 async fn a_container_is_killed_by_its_id_without_knowing_its_control_group() {
-    let Some(stage) = set("a_container_is_killed_by_its_id_without_knowing_its_control_group").await else {
-        return;
-    };
+    let stage = set().await;
     let busy = name("busy");
     stage.engine.prepare(&script("busy", "trap '' TERM; while :; do sleep 0.1; done")).await;
     let standby = stage.engine.find(&busy).await.unwrap().unwrap();
@@ -264,7 +255,7 @@ async fn a_container_is_killed_by_its_id_without_knowing_its_control_group() {
 
 #[tokio::test]
 async fn limits_of_memory_and_processes_are_in_force_and_nothing_is_restarted_by_the_engine() {
-    let Some(stage) = set("limits_of_memory_and_processes_are_in_force").await else { return };
+    let stage = set().await;
     let many = "my $n = 0; for (1..100) { my $p = fork; last unless defined $p; if (!$p) { sleep 5; exit } $n++ } \
                 print $n < 100 ? 'refused' : 'forked', qq(\\n); kill 9, -1";
     let perl = |text: &str| Some(["perl", "-e", text].map(String::from).to_vec());
@@ -290,7 +281,7 @@ async fn limits_of_memory_and_processes_are_in_force_and_nothing_is_restarted_by
 
 #[tokio::test]
 async fn a_container_without_its_volume_is_not_started() {
-    let Some(stage) = set("a_container_without_its_volume_is_not_started").await else { return };
+    let stage = set().await;
     let data = stage.folder("data");
     let mount = BindMount { mountpoint: Some(data.clone()), ..bind(&data, "/data") };
     stage.engine.prepare(&ContainerSpec { mounts: vec![mount], ..script("notes", FOREVER) }).await;
@@ -301,10 +292,7 @@ async fn a_container_without_its_volume_is_not_started() {
 
 #[tokio::test]
 async fn a_container_that_dies_at_once_is_reported_with_exit_code_output_and_event() {
-    let Some(stage) = set("a_container_that_dies_at_once_is_reported_with_exit_code_output_and_event").await
-    else {
-        return;
-    };
+    let stage = set().await;
     let mut events = Box::pin(stage.engine.events(0).await.unwrap());
     let script = script("frail", "echo to out; echo to err >&2; sleep 0.2; exit 3");
     stage.engine.prepare(&script).await;
@@ -351,11 +339,7 @@ fn built(line: &str) -> ImageSource {
 
 #[tokio::test]
 async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_output() {
-    let Some(mut stage) =
-        set("an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_output").await
-    else {
-        return;
-    };
+    let mut stage = set().await;
     let broken = ContainerSpec { image: built("echo so far; exit 9"), ..script("notes", "true") };
     let failed = stage.engine.prepare(&broken).await;
     let Readiness::Failed(why) = failed else { panic!("{failed:?}") };
@@ -387,7 +371,7 @@ async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_ou
 
 #[tokio::test]
 async fn an_unavailable_image_is_reported() {
-    let Some(stage) = set("an_unavailable_image_is_reported").await else { return };
+    let stage = set().await;
     let image = ImageSource::pull("localhost:1/never/there:1");
     let failed = stage.engine.prepare(&ContainerSpec { image, ..script("notes", "true") }).await;
     assert!(matches!(&failed, Readiness::Failed(why) if why.contains("localhost:1")), "{failed:?}");
@@ -396,7 +380,7 @@ async fn an_unavailable_image_is_reported() {
 
 #[tokio::test]
 async fn a_container_has_few_privileges_and_cannot_gain_more() {
-    let Some(stage) = set("a_container_has_few_privileges_and_cannot_gain_more").await else { return };
+    let stage = set().await;
     let text = "grep -E '^(CapBnd|NoNewPrivs)' /proc/self/status; touch /x || echo read-only; hostname";
     stage.engine.prepare(&ContainerSpec { read_only_root: true, ..script("notes", text) }).await;
     stage.engine.start(&name("notes"), 1).await.unwrap();
@@ -428,9 +412,7 @@ fn bridge(from: &Path, to: &Path) -> tokio::task::JoinHandle<()> {
 
 #[tokio::test]
 async fn after_a_restart_docker_is_used_again_and_its_containers_are_found() {
-    let Some(stage) = set("after_a_restart_docker_is_used_again_and_its_containers_are_found").await else {
-        return;
-    };
+    let stage = set().await;
     let socket = stage.dir.path().join("bridge");
     let up = bridge(&socket, &stage.config.socket);
     let engine = Engine::new(EngineConfig { socket: socket.clone(), ..stage.config.clone() }).unwrap();
@@ -472,7 +454,7 @@ impl Drop for Shared {
 /// that must no longer happen are made to fail instead.
 #[tokio::test]
 async fn a_running_container_keeps_a_volume_that_is_unmounted() {
-    let Some(stage) = set("a_running_container_keeps_a_volume_that_is_unmounted").await else { return };
+    let stage = set().await;
     let shared = Shared::new(stage.folder("shared"));
     let volume = stage.folder("shared/volume");
     let mount = BindMount { mountpoint: Some(volume.clone()), ..bind(&volume, "/data") };
@@ -498,7 +480,7 @@ async fn a_running_container_keeps_a_volume_that_is_unmounted() {
 
 #[tokio::test]
 async fn two_folders_of_a_volume_are_two_in_the_container() {
-    let Some(stage) = set("two_folders_of_a_volume_are_two_in_the_container").await else { return };
+    let stage = set().await;
     let shared = Shared::new(stage.folder("shared"));
     let volume = stage.folder("shared/volume");
     let below = |subpath: &str, path: &str| BindMount {

@@ -14,7 +14,7 @@ fn plan(service: &str) -> ContainerSpec {
 
 #[tokio::test]
 async fn each_service_has_a_network_for_as_long_as_it_needs_one() {
-    let Some(stage) = set("each_service_has_a_network_for_as_long_as_it_needs_one").await else { return };
+    let stage = set().await;
     let (engine, notes, wiki) = (&stage.engine, name("notes"), name("wiki"));
     let mut subnets = BTreeSet::new();
     for service in [&notes, &wiki] {

@@ -30,7 +30,7 @@ async fn run(stage: &TestEngine, plan: &ContainerSpec) -> i64 {
 
 #[tokio::test]
 async fn an_images_own_volume_is_kept_when_the_plan_changes() {
-    let Some(mut stage) = set("an_images_own_volume_is_kept_when_the_plan_changes").await else { return };
+    let mut stage = set().await;
     let plan = counter(&mut stage);
     assert_eq!(run(&stage, &plan).await, 1);
     let first = stage.engine.find(&name("notes")).await.unwrap().unwrap();
@@ -42,9 +42,7 @@ async fn an_images_own_volume_is_kept_when_the_plan_changes() {
 
 #[tokio::test]
 async fn an_own_volume_passes_through_a_container_that_never_starts() {
-    let Some(mut stage) = set("an_own_volume_passes_through_a_container_that_never_starts").await else {
-        return;
-    };
+    let mut stage = set().await;
     let plan = counter(&mut stage);
     assert_eq!(run(&stage, &plan).await, 1);
     assert_eq!(stage.engine.prepare(&changed(&plan, "b")).await, Readiness::Ready);
@@ -53,7 +51,7 @@ async fn an_own_volume_passes_through_a_container_that_never_starts() {
 
 #[tokio::test]
 async fn a_removed_service_finds_its_own_volume_again() {
-    let Some(mut stage) = set("a_removed_service_finds_its_own_volume_again").await else { return };
+    let mut stage = set().await;
     let plan = counter(&mut stage);
     assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
     stage.engine.remove_unless_it_has_data(&name("notes")).await.unwrap();
@@ -65,9 +63,7 @@ async fn a_removed_service_finds_its_own_volume_again() {
 
 #[tokio::test]
 async fn an_own_volume_outlasts_a_container_that_cannot_be_created() {
-    let Some(mut stage) = set("an_own_volume_outlasts_a_container_that_cannot_be_created").await else {
-        return;
-    };
+    let mut stage = set().await;
     let plan = counter(&mut stage);
     assert_eq!(run(&stage, &plan).await, 1);
     let mounts = vec![bind(stage.dir.path(), "not/absolute")];
@@ -78,9 +74,7 @@ async fn an_own_volume_outlasts_a_container_that_cannot_be_created() {
 
 #[tokio::test]
 async fn an_interrupted_replacement_is_finished_with_the_own_volume() {
-    let Some(mut stage) = set("an_interrupted_replacement_is_finished_with_the_own_volume").await else {
-        return;
-    };
+    let mut stage = set().await;
     let plan = counter(&mut stage);
     assert_eq!(run(&stage, &plan).await, 1);
     // The old container is gone, and the new one does not have its name yet.
@@ -95,10 +89,7 @@ async fn an_interrupted_replacement_is_finished_with_the_own_volume() {
 
 #[tokio::test]
 async fn an_own_volume_can_be_copied_into_the_volume_that_takes_its_place() {
-    let Some(mut stage) = set("an_own_volume_can_be_copied_into_the_volume_that_takes_its_place").await
-    else {
-        return;
-    };
+    let mut stage = set().await;
     let plan = counter(&mut stage);
     assert_eq!((run(&stage, &plan).await, run(&stage, &plan).await), (1, 2));
     let mounts = vec![BindMount { seed: true, ..bind(&stage.folder("data"), "/kept") }];

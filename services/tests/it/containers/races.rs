@@ -10,10 +10,7 @@ use thermidor_services::docker::{BindMount, ContainerSpec};
 
 #[tokio::test]
 async fn a_volume_is_filled_although_an_earlier_try_creates_its_container_late() {
-    let Some(stage) = set("a_volume_is_filled_although_an_earlier_try_creates_its_container_late").await
-    else {
-        return;
-    };
+    let stage = set().await;
     let (notes, tries) = (name("notes"), Arc::new(AtomicU32::new(0)));
     let (temporary, counted) = (format!("{}_seed", stage.engine.container(&notes)), tries.clone());
     let host = format!("--host=unix://{}", stage.config.socket.display());
@@ -36,10 +33,7 @@ async fn a_volume_is_filled_although_an_earlier_try_creates_its_container_late()
 
 #[tokio::test]
 async fn a_container_is_described_although_a_process_ends_while_podman_reads_it() {
-    let Some(stage) = set("a_container_is_described_although_a_process_ends_while_podman_reads_it").await
-    else {
-        return;
-    };
+    let stage = set().await;
     assert_eq!(stage.engine.prepare(&script("notes", FOREVER)).await, Readiness::Ready);
     let questions = AtomicU32::new(0);
     let refuse_every_other = move |request: &str| {

@@ -29,14 +29,15 @@ pub struct TestEngine {
     pub images: Vec<String>,
 }
 
+/// Outside of a machine of the lab the tests would change this computer's own network.
+fn docker_socket() -> PathBuf {
+    std::env::var_os("THERMIDOR_TEST_DOCKER").expect("run this test by `make test TIER=engine`").into()
+}
+
 impl TestEngine {
-    /// Creates the environment; without Docker it prints that the test is skipped and returns `None`.
-    pub async fn set(test: &str) -> Option<Self> {
-        let Some(socket) = std::env::var_os("THERMIDOR_TEST_DOCKER") else {
-            println!("SKIPPED {test}: THERMIDOR_TEST_DOCKER names no Docker socket");
-            return None;
-        };
-        Some(Self::on(PathBuf::from(socket), None).await)
+    /// Creates the environment on the Docker of a machine of the lab.
+    pub async fn set() -> Self {
+        Self::on(docker_socket(), None).await
     }
 
     /// Creates the environment on the engine at this socket, with its containers below this control group.

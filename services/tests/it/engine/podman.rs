@@ -12,25 +12,15 @@ const FOLDER: &str = "/run/podman-test";
 /// How long the service may take to start listening.
 const SERVICE_START: Duration = Duration::from_secs(30);
 
-/// Returns the socket of this machine's Podman service, with the base image in its store. Outside a machine of the
-/// lab it prints that the test is skipped, because Podman would change this computer's own network.
-pub async fn socket(test: &str) -> Option<PathBuf> {
-    let Some(docker) = std::env::var_os("THERMIDOR_TEST_DOCKER") else {
-        println!(
-            "SKIPPED {test}: THERMIDOR_TEST_DOCKER names no Docker socket: run it by `thermidor lab-run`"
-        );
-        return None;
-    };
-    if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED {test}: Podman as radiators use it needs root");
-        return None;
-    }
+/// Returns the socket of this machine's Podman service, with the base image in its store.
+pub async fn socket() -> PathBuf {
+    let docker = super::docker_socket();
     // The tests run one at a time, and the first one starts the service.
     let socket = Path::new(FOLDER).join("podman.sock");
     if !socket.exists() {
-        begin(Path::new(&docker), &socket).await;
+        begin(&docker, &socket).await;
     }
-    Some(socket)
+    socket
 }
 
 /// The parent of its containers' control groups, below this machine's own, with which they end.

@@ -37,10 +37,7 @@ async fn wait_for(ip: IpAddr, method: &str, path: &str, status: &str) -> String 
 
 #[tokio::test]
 async fn an_account_has_its_own_calendar_which_outlasts_a_restart() {
-    let Some(stage) = TestEngine::set("an_account_has_its_own_calendar_which_outlasts_a_restart").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let mut config = household(&paper());
     let ip = serve(&stage, &config).await;
     assert_eq!(ask(ip, MARIE, "PROPFIND", "/", &[]).await, "000");
@@ -80,7 +77,7 @@ async fn changes(ip: IpAddr, token: &str) -> (String, String) {
 /// A token is a hash of the items' histories, so nothing has to be done when they go back in time.
 #[tokio::test]
 async fn after_a_restore_no_sync_token_hides_a_change() {
-    let Some(stage) = TestEngine::set("after_a_restore_no_sync_token_hides_a_change").await else { return };
+    let stage = TestEngine::set().await;
     let mut config = household(&paper());
     config.files.insert("calendars".into(), String::new());
     let ip = serve(&stage, &config).await;

@@ -22,7 +22,7 @@ async fn send_to_zoe(ip: IpAddr) {
 
 #[tokio::test]
 async fn after_a_kill_only_those_get_a_message_who_do_not_have_it() {
-    let Some(stage) = TestEngine::set("after_a_kill_only_those_get_a_message").await else { return };
+    let stage = TestEngine::set().await;
     let mut config = household(&paper());
     config.accounts.insert("zoe".into(), account("forwards", &[]));
     let ip = serve(&stage, &config).await;
@@ -65,7 +65,7 @@ async fn after_a_kill_only_those_get_a_message_who_do_not_have_it() {
 
 #[tokio::test]
 async fn a_forwarded_copy_does_not_prove_that_the_inbox_has_the_message() {
-    let Some(stage) = TestEngine::set("a_forwarded_copy_does_not_prove").await else { return };
+    let stage = TestEngine::set().await;
     let mut config = household(&paper());
     config.accounts.insert("zoe".into(), account("forwards", &[]));
     let ip = serve(&stage, &config).await;

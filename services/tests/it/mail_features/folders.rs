@@ -10,7 +10,7 @@ use thermidor_services::recipe::mail::write_config;
 
 #[tokio::test]
 async fn folders_rules_and_imports_survive_a_change_of_the_separator() {
-    let Some(stage) = TestEngine::set("folders_rules_and_imports").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let mut config = household(&paper);
     config.files.insert("managesieve".into(), String::new());

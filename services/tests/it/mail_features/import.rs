@@ -66,8 +66,8 @@ async fn put(imap: &mut ImapSession, folder_and_flags: &str, text: &str) {
 
 #[tokio::test]
 async fn old_mail_comes_along_once() {
-    let Some(old) = TestEngine::set("old_mail_comes_along_once").await else { return };
-    let new = TestEngine::set("old_mail_comes_along_once").await.unwrap();
+    let old = TestEngine::set().await;
+    let new = TestEngine::set().await;
     let paper = paper();
     let mut config = household(&paper);
     let old_ip = serve(&old, &config).await;

@@ -65,7 +65,7 @@ pub async fn until(stage: &TestEngine, what: &str, mut is_so: impl AsyncFnMut() 
 
 #[tokio::test]
 async fn addresses_quotas_and_filters_work_together() {
-    let Some(stage) = TestEngine::set("addresses_quotas_and_filters_work_together").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &MailConfig { files: people().files().unwrap(), ..household(&paper) }).await;
     let mut marie = inbox(ip, &paper, "marie", "tablet").await.unwrap();
@@ -143,7 +143,7 @@ async fn addresses_quotas_and_filters_work_together() {
 
 #[tokio::test]
 async fn what_is_removed_loses_its_sessions_but_no_accepted_mail() {
-    let Some(stage) = TestEngine::set("what_is_removed_loses_its_sessions").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let mut config = MailConfig { files: people().files().unwrap(), ..household(&paper) };
     let ip = serve(&stage, &config).await;

@@ -97,11 +97,7 @@ async fn until(stage: &TestEngine, line: &str) {
 /// One server is first the friend's, and then also the home's: it hands over to itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
-    let Some(stage) =
-        TestEngine::set("mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once").await
-    else {
-        return;
-    };
+    let stage = TestEngine::set().await;
     let (paper, mut own) = (paper(), settings("alpes.example"));
     own.features.relays.push(RelaySpec {
         host: "127.0.0.1".into(),

@@ -13,7 +13,7 @@ const SCRIPTS: [(&str, &str); 3] = [
 
 #[tokio::test]
 async fn a_search_finds_exactly_the_messages_that_contain_its_text() {
-    let Some(stage) = TestEngine::set("a_search_finds_exactly").await else { return };
+    let stage = TestEngine::set().await;
     serve(&stage, &household(&paper())).await;
     for (file, text) in SCRIPTS {
         std::fs::write(config_folder(&stage).join(file), text).unwrap();

@@ -61,7 +61,7 @@ async fn send(sender: &mut Sender, others: usize) -> String {
 
 #[tokio::test]
 async fn an_account_sends_up_to_its_limit_and_only_with_its_present_password() {
-    let Some(stage) = TestEngine::set("an_account_sends_up_to_its_limit").await else { return };
+    let stage = TestEngine::set().await;
     let (paper, volume) = (paper(), stage.folder("volume"));
     let people =
         PeopleConfig { send_limit: 5, send_limits: [("paul".to_owned(), 0)].into(), ..Default::default() };
@@ -110,7 +110,7 @@ async fn an_account_sends_up_to_its_limit_and_only_with_its_present_password() {
 
 #[tokio::test]
 async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
-    let Some(stage) = TestEngine::set("a_sieve_script_forwards_up_to_the_limit").await else { return };
+    let stage = TestEngine::set().await;
     let (paper, volume) = (paper(), stage.folder("volume"));
     let mut config = household(&paper);
     let people = PeopleConfig { send_limit: 2, ..Default::default() };
@@ -151,7 +151,7 @@ async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
 
 #[tokio::test]
 async fn only_submitted_mail_gets_a_date_and_a_message_id() {
-    let Some(stage) = TestEngine::set("only_submitted_mail_gets_a_date").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     assert_eq!(send(&mut log_in(ip, &paper, MARIE).await, 0).await, TAKEN);
@@ -169,7 +169,7 @@ async fn only_submitted_mail_gets_a_date_and_a_message_id() {
 
 #[tokio::test]
 async fn a_client_waits_until_dovecot_listens_and_needs_no_socket_that_a_reload_removes() {
-    let Some(stage) = TestEngine::set("a_client_waits_until_dovecot_listens").await else { return };
+    let stage = TestEngine::set().await;
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let hide = "cd /run/dovecot; until [ -e master.pid ]; do sleep 0.1; done; rm auth-client && mv master.pid master.late";

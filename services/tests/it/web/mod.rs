@@ -84,8 +84,8 @@ fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
 }
 
 impl WebServer {
-    async fn start(test: &str) -> Option<Self> {
-        let stage = TestEngine::set(test).await?;
+    async fn start() -> Self {
+        let stage = TestEngine::set().await;
         let authority = WebAuthority::create("maison", &BTreeSet::from(["nas".to_owned()])).unwrap();
         let empty = home(&[], "", "");
         web_config::write(&stage.folder("config"), &empty, Some(&authority), &Default::default(), None, 0)
@@ -105,7 +105,7 @@ impl WebServer {
         let ip = stage.engine.start(&name("web"), 1).await.unwrap().address.unwrap();
         let roots = stage.dir.path().join("roots.crt");
         fs::write(&roots, &authority.root.pem).unwrap();
-        Some(Self { stage, authority, ip, roots })
+        Self { stage, authority, ip, roots }
     }
 
     fn configure(&self, home: &HomeSpec) {
@@ -224,10 +224,7 @@ impl WebServer {
 
 #[tokio::test]
 async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
-    let Some(mut web) = WebServer::start("names_of_the_lan_pass_everything_and_change_without_a_cut").await
-    else {
-        return;
-    };
+    let mut web = WebServer::start().await;
     let own_certificate = web.stage.dir.path().join("app.pem");
     fs::write(&own_certificate, web.authority.to_secret()).unwrap();
     let ((_plain, port), (_secure, tls_port)) = (web.app(&[]), web.app(&[own_certificate.to_str().unwrap()]));
@@ -286,9 +283,7 @@ async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
 #[tokio::test]
 async fn a_public_name_gets_a_certificate_and_keeps_it() {
     const SITE: &str = "cloud.example.org";
-    let Some(mut web) = WebServer::start("a_public_name_gets_a_certificate_and_keeps_it").await else {
-        return;
-    };
+    let mut web = WebServer::start().await;
     let (_app, port) = web.app(&[]);
     let (directory, root) = web.start_acme(SITE).await;
     fs::write(&web.roots, &root).unwrap();
@@ -307,9 +302,7 @@ async fn a_public_name_gets_a_certificate_and_keeps_it() {
 
 #[tokio::test]
 async fn mail_has_its_pages_and_its_form_reaches_the_daemon() {
-    let Some(web) = WebServer::start("mail_has_its_pages_and_its_form_reaches_the_daemon").await else {
-        return;
-    };
+    let web = WebServer::start().await;
     let text = "home: maison\nradiators: { salon: { heats: room, power: 100 } }\nvolumes: { mail: { size: 1g } }\n\
                 services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
                 settings: { domain: maison.lan, pages: true, calendars: true, webmail: true } } }\n";

@@ -17,8 +17,9 @@ fn volume() -> VolumeName {
     VolumeName::new("mail").unwrap()
 }
 
+/// In memory, where no snapshot is a reflink.
 fn made() -> (tempfile::TempDir, Image) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     let image = Image::create(&dir.path().join("image"), &volume(), ReplicaId(1), SIZE).unwrap();
     (dir, image)
 }
@@ -126,10 +127,7 @@ fn a_snapshot_is_exact_after_every_step_of_a_copy() {
     let mut dice = Dice(3);
     (0..20).for_each(|_| dice.change(&image));
     let (snapshot, then) = (taken(dir.path(), &image, "s"), device(&image));
-    let Bytes::Kept { kept, image: file } = &snapshot.bytes else {
-        eprintln!("SKIPPED: {} has reflinks", dir.path().display());
-        return;
-    };
+    let Bytes::Kept { kept, image: file } = &snapshot.bytes else { panic!("it is a reflink") };
     // The data is copied, but the bitmap has not changed yet.
     let mut piece = vec![0; PIECE_BYTES as usize];
     image.read(&mut piece, PIECE_BYTES).unwrap();
@@ -150,10 +148,7 @@ fn a_snapshot_is_exact_after_every_step_of_a_copy() {
 fn a_copy_on_write_snapshot_ends_with_a_reboot_or_its_image() {
     let (dir, image) = made();
     let snapshot = taken(dir.path(), &image, "s");
-    if snapshot.about.way == SnapshotMethod::Reflink {
-        eprintln!("SKIPPED: {} has reflinks", dir.path().display());
-        return;
-    }
+    assert_ne!(snapshot.about.way, SnapshotMethod::Reflink);
     drop(image);
     SnapshotMetadata { boot: "another".into(), ..snapshot.about.clone() }.write(&snapshot.dir).unwrap();
     let image = opened(dir.path());

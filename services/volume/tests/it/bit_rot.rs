@@ -1,7 +1,7 @@
 //! Bit rot under real volume processes: bytes of an image change behind its process's back. The comparison of replicas
 //! finds the change and repairs it, or reports that it cannot be repaired. Needs root; otherwise the tests are skipped.
 
-use crate::home::{Home, skip};
+use crate::home::Home;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
@@ -80,9 +80,6 @@ fn all_alike(home: &Home) {
 
 #[test]
 fn a_bit_that_flips_on_a_standby_is_found_and_repaired() {
-    if skip("a_bit_that_flips_on_a_standby_is_found_and_repaired") {
-        return;
-    }
     let home = Home::at_pace(131, 3, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -100,9 +97,6 @@ fn a_bit_that_flips_on_a_standby_is_found_and_repaired() {
 
 #[test]
 fn a_bit_that_flips_under_the_active_is_repaired_from_another_replica() {
-    if skip("a_bit_that_flips_under_the_active_is_repaired_from_another_replica") {
-        return;
-    }
     let home = Home::at_pace(132, 3, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -119,9 +113,6 @@ fn a_bit_that_flips_under_the_active_is_repaired_from_another_replica() {
 
 #[test]
 fn of_two_different_replicas_a_checksum_decides_and_without_one_it_is_only_reported() {
-    if skip("of_two_different_replicas_a_checksum_decides_and_without_one_it_is_only_reported") {
-        return;
-    }
     let home = Home::at_pace(133, 2, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -152,9 +143,6 @@ fn of_two_different_replicas_a_checksum_decides_and_without_one_it_is_only_repor
 
 #[test]
 fn comparing_replicas_during_writes_causes_no_false_alarm() {
-    if skip("comparing_replicas_during_writes_causes_no_false_alarm") {
-        return;
-    }
     let home = Home::at_pace(134, 3, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -194,9 +182,6 @@ fn comparing_replicas_during_writes_causes_no_false_alarm() {
 
 #[test]
 fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
-    if skip("the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it") {
-        return;
-    }
     let home = Home::at_pace(135, 3, SIZE, &[], Some((1 << 40, 50)));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);

@@ -1,8 +1,8 @@
 //! Disks that changed while the volume process was not running: an image that was lost, reset to an older state,
 //! damaged in its first block, or full for a while. Needs root; otherwise the tests are skipped.
 
+use crate::home::Home;
 use crate::home::letters::{deliver, has_all};
-use crate::home::{Home, skip};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -47,9 +47,6 @@ fn holds_the_mails(home: &Home, node: NodeId) {
 
 #[test]
 fn a_replica_without_its_image_is_fully_copied_before_it_is_in_sync() {
-    if skip("a_replica_without_its_image_is_fully_copied_before_it_is_in_sync") {
-        return;
-    }
     let mut home = Home::new(161, 3, 64 * MIB);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -71,9 +68,6 @@ fn a_replica_without_its_image_is_fully_copied_before_it_is_in_sync() {
 
 #[test]
 fn a_rolled_back_replica_is_resynced_before_it_is_in_sync() {
-    if skip("a_rolled_back_replica_is_resynced_before_it_is_in_sync") {
-        return;
-    }
     let mut home = Home::new(163, 3, 64 * MIB);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -99,9 +93,6 @@ fn a_rolled_back_replica_is_resynced_before_it_is_in_sync() {
 /// them serves.
 #[test]
 fn a_rolled_back_replica_does_not_serve_old_data() {
-    if skip("a_rolled_back_replica_does_not_serve_old_data") {
-        return;
-    }
     let mut home = Home::new(165, 2, 64 * MIB);
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -137,9 +128,6 @@ fn a_rolled_back_replica_does_not_serve_old_data() {
 
 #[test]
 fn a_damaged_volume_is_never_formatted_at_a_failover() {
-    if skip("a_damaged_volume_is_never_formatted_at_a_failover") {
-        return;
-    }
     let mut home = Home::new(164, 2, 64 * MIB);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -158,9 +146,6 @@ fn a_damaged_volume_is_never_formatted_at_a_failover() {
 
 #[test]
 fn the_last_copy_is_used_again_once_its_disk_has_room() {
-    if skip("the_last_copy_is_used_again_once_its_disk_has_room") {
-        return;
-    }
     is_used_again(&Home::on_disks(162, 1, 64 * MIB, &[(1, 100)]));
 }
 
@@ -177,15 +162,6 @@ fn btrfs(root: &Path, disk: &Path) -> bool {
 
 #[test]
 fn the_last_copy_is_used_again_once_its_disk_with_btrfs_has_room() {
-    if skip("the_last_copy_is_used_again_once_its_disk_with_btrfs_has_room") {
-        return;
-    }
-    if Command::new("mkfs.btrfs").arg("--version").output().is_err() {
-        eprintln!(
-            "SKIPPED the_last_copy_is_used_again_once_its_disk_with_btrfs_has_room: there is no mkfs.btrfs"
-        );
-        return;
-    }
     is_used_again(&Home::over(169, 1, 64 * MIB, |_, root, disk| btrfs(root, disk)));
 }
 

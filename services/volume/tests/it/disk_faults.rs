@@ -3,8 +3,8 @@
 //! acknowledged write is lost. Needs root; otherwise the tests are skipped.
 
 use crate::check::check_failed;
+use crate::home::Home;
 use crate::home::letters::{self, has_all};
-use crate::home::{Home, skip};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -44,9 +44,6 @@ type Harm = (u8, fn(&Path), &'static str);
 
 #[test]
 fn a_standby_reports_a_truncated_or_deleted_image() {
-    if skip("a_standby_reports_a_truncated_or_deleted_image") {
-        return;
-    }
     let harms: [Harm; 2] = [
         (
             141,
@@ -76,9 +73,6 @@ fn a_standby_reports_a_truncated_or_deleted_image() {
 
 #[test]
 fn an_image_truncated_under_the_active_moves_the_service_without_data_loss() {
-    if skip("an_image_truncated_under_the_active_moves_the_service_without_data_loss") {
-        return;
-    }
     let home = Home::new(143, 2, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -94,9 +88,6 @@ fn an_image_truncated_under_the_active_moves_the_service_without_data_loss() {
 
 #[test]
 fn a_frozen_replica_is_dropped_after_its_timeout() {
-    if skip("a_frozen_replica_is_dropped_after_its_timeout") {
-        return;
-    }
     let home = Home::new(144, 3, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -113,9 +104,6 @@ fn a_frozen_replica_is_dropped_after_its_timeout() {
 
 #[test]
 fn a_replica_whose_port_is_taken_says_so_and_follows_once_it_is_free() {
-    if skip("a_replica_whose_port_is_taken_says_so_and_follows_once_it_is_free") {
-        return;
-    }
     let mut home = Home::new(208, 2, SIZE);
     home.quit(2);
     let other = TcpListener::bind((home.radiators[&2].ip, home.record().port)).unwrap();
@@ -162,9 +150,6 @@ impl Mortal {
 
 #[test]
 fn a_disk_with_io_errors_fails_permanently_without_data_loss() {
-    if skip("a_disk_with_io_errors_fails_permanently_without_data_loss") {
-        return;
-    }
     let bad = Mortal::new(148);
     let home = Home::over(149, 3, SIZE, |node, _, disk| node == 1 && bad.mount(disk));
     let mount = home.attach(1).unwrap();
@@ -197,9 +182,6 @@ fn a_disk_with_io_errors_fails_permanently_without_data_loss() {
 
 #[test]
 fn the_last_copy_on_a_disk_that_was_away_for_a_moment_is_used_again_after_a_check() {
-    if skip("the_last_copy_on_a_disk_that_was_away_for_a_moment_is_used_again_after_a_check") {
-        return;
-    }
     let bad = Mortal::new(182);
     let home = Home::over(183, 1, SIZE, |_, _, disk| bad.mount(disk));
     let mount = home.attach(1).unwrap();
@@ -225,9 +207,6 @@ fn the_last_copy_on_a_disk_that_was_away_for_a_moment_is_used_again_after_a_chec
 
 #[test]
 fn a_standby_with_io_errors_is_dropped_and_reported_and_rarely_retried() {
-    if skip("a_standby_with_io_errors_is_dropped_and_reported_and_rarely_retried") {
-        return;
-    }
     let bad = Mortal::new(151);
     let home = Home::over(152, 3, SIZE, |node, _, disk| node == 3 && bad.mount(disk));
     let mount = home.attach(1).unwrap();
@@ -280,9 +259,6 @@ impl Drop for Hanging<'_> {
 
 #[test]
 fn a_replica_whose_disk_hangs_is_dropped_and_resyncs_once_it_answers() {
-    if skip("a_replica_whose_disk_hangs_is_dropped_and_resyncs_once_it_answers") {
-        return;
-    }
     let home = Home::over(150, 3, SIZE, |node, root, disk| node == 2 && own_disk(root, disk));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -300,9 +276,6 @@ fn a_replica_whose_disk_hangs_is_dropped_and_resyncs_once_it_answers() {
 
 #[test]
 fn repeated_reboots_lose_no_data() {
-    if skip("repeated_reboots_lose_no_data") {
-        return;
-    }
     let mut home = Home::new(146, 3, SIZE);
     let mut mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -334,9 +307,6 @@ fn repeated_reboots_lose_no_data() {
 
 #[test]
 fn a_volume_process_is_protected_from_memory_shortage_and_terminal_signals() {
-    if skip("a_volume_process_is_protected_from_memory_shortage_and_terminal_signals") {
-        return;
-    }
     let home = Home::new(147, 1, SIZE);
     let pid = home.pid(1).as_raw_nonzero().get();
     let about = |what: &str| std::fs::read_to_string(format!("/proc/{pid}/{what}")).unwrap();
@@ -397,9 +367,6 @@ fn far_away(listen: Ipv4Addr, to: Ipv4Addr, port: u16, late: Duration) {
 
 #[test]
 fn a_replica_with_300_ms_latency_stays_in_sync_and_delays_flushes_only_by_that() {
-    if skip("a_replica_with_300_ms_latency_stays_in_sync_and_delays_flushes_only_by_that") {
-        return;
-    }
     let mut home = Home::new(145, 2, SIZE);
     let (proxy, real) = (Ipv4Addr::new(127, 0, 145, 102), Ipv4Addr::new(127, 0, 145, 2));
     far_away(proxy, real, home.record().port, Duration::from_millis(150));

@@ -1,8 +1,8 @@
 //! Snapshots of real volume processes while mail is written: they are exact on the primary and on a secondary, in spite
 //! of kills, full disks and failovers. Needs root; otherwise the tests are skipped.
 
+use crate::home::Home;
 use crate::home::letters::text;
-use crate::home::{Home, skip};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -207,23 +207,12 @@ fn both_are_exact(home: &Home, way: SnapshotMethod) {
 
 #[test]
 fn copy_on_write_snapshots_work_on_the_active_and_on_a_replica() {
-    if skip("copy_on_write_snapshots_work_on_the_active_and_on_a_replica") {
-        return;
-    }
     // Memory file systems have no reflinks, whatever the machine's disk supports.
     both_are_exact(&Home::on_disks(141, 2, SIZE, &[(1, 300), (2, 300)]), SnapshotMethod::CopyOnWrite);
 }
 
 #[test]
 fn snapshots_share_blocks_if_the_disk_supports_it() {
-    let test = "snapshots_share_blocks_if_the_disk_supports_it";
-    if skip(test) {
-        return;
-    }
-    if Command::new("mkfs.xfs").arg("-V").output().is_err() {
-        eprintln!("SKIPPED {test}: there is no mkfs.xfs");
-        return;
-    }
     let home = Home::over(142, 2, SIZE, |node, root, disk| {
         let file = root.join(format!("{node}.xfs"));
         File::create(&file).unwrap().set_len(512 * MIB).unwrap();
@@ -238,9 +227,6 @@ fn snapshots_share_blocks_if_the_disk_supports_it() {
 
 #[test]
 fn a_snapshot_survives_a_killed_volume_process() {
-    if skip("a_snapshot_survives_a_killed_volume_process") {
-        return;
-    }
     let mut home = Home::on_disks(143, 1, SIZE, &[(1, 300)]);
     let (mut taken, mut delivered): (Option<Taken>, u32) = (None, 0);
     for round in 0..3 {
@@ -272,9 +258,6 @@ fn a_snapshot_survives_a_killed_volume_process() {
 
 #[test]
 fn a_snapshot_survives_a_failover() {
-    if skip("a_snapshot_survives_a_failover") {
-        return;
-    }
     let mut home = Home::on_disks(144, 2, SIZE, &[(1, 300), (2, 300)]);
     let at = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -306,9 +289,6 @@ fn a_snapshot_survives_a_failover() {
 
 #[test]
 fn a_disk_that_fills_up_drops_the_snapshot_and_not_the_volume() {
-    if skip("a_disk_that_fills_up_drops_the_snapshot_and_not_the_volume") {
-        return;
-    }
     let mut home = Home::on_disks(145, 1, SIZE, &[(1, 64)]);
     let at = home.attach(1).unwrap();
     let noise = |from: u32| -> Vec<u8> {
@@ -366,9 +346,6 @@ fn a_disk_that_fills_up_drops_the_snapshot_and_not_the_volume() {
 
 #[test]
 fn invalid_snapshot_requests_are_refused_with_the_reason() {
-    if skip("invalid_snapshot_requests_are_refused_with_the_reason") {
-        return;
-    }
     let home = Home::on_disks(146, 1, SIZE, &[(1, 300)]);
     let control = control(&home, 1);
     let refused = |outcome: Result<(), thermidor_volume::control::ControlError>, words: &str| {
@@ -446,9 +423,6 @@ fn is_refused_after_unflushed_write(home: &Home, file: &Path) -> bool {
 
 #[test]
 fn a_snapshot_on_a_replica_has_only_flushed_data() {
-    if skip("a_snapshot_on_a_replica_has_only_flushed_data") {
-        return;
-    }
     let home = Home::with_real_timeout(147, 2, SIZE, &[(1, 300), (2, 300)]);
     let at = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -468,9 +442,6 @@ fn a_snapshot_on_a_replica_has_only_flushed_data() {
 
 #[test]
 fn a_snapshot_of_an_idle_volume_waits_for_no_flush() {
-    if skip("a_snapshot_of_an_idle_volume_waits_for_no_flush") {
-        return;
-    }
     let home = Home::with_real_timeout(148, 2, SIZE, &[(1, 300), (2, 300)]);
     let at = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -490,9 +461,6 @@ fn a_snapshot_of_an_idle_volume_waits_for_no_flush() {
 
 #[test]
 fn files_that_nobody_fsynced_are_in_every_snapshot_once_they_were_written_back() {
-    if skip("files_that_nobody_fsynced_are_in_every_snapshot_once_they_were_written_back") {
-        return;
-    }
     let home = Home::on_disks(207, 2, SIZE, &[(1, 300), (2, 300)]);
     let at = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);

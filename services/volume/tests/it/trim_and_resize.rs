@@ -5,8 +5,8 @@
 //! device grows, the process reports why the file system did not, and the new part of the device is written and
 //! compared directly. `tests/machine/home.sh` tests the last step wherever it runs.
 
+use crate::home::Home;
 use crate::home::letters::{deliver, has_all};
-use crate::home::{Home, skip};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -185,9 +185,6 @@ fn all_alike(home: &Home) {
 
 #[test]
 fn trimming_frees_deleted_blocks_on_every_radiator() {
-    if skip("trimming_frees_deleted_blocks_on_every_radiator") {
-        return;
-    }
     let home = Home::new(151, 2, 256 * MIB);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -214,9 +211,6 @@ fn trimming_frees_deleted_blocks_on_every_radiator() {
 
 #[test]
 fn deleted_blocks_are_trimmed_periodically() {
-    if skip("deleted_blocks_are_trimmed_periodically") {
-        return;
-    }
     let mut home = Home::new(152, 1, 256 * MIB);
     home.quit(1);
     home.trim_every_ms = 300;
@@ -236,9 +230,6 @@ fn deleted_blocks_are_trimmed_periodically() {
 
 #[test]
 fn a_running_trim_does_not_block_detaching() {
-    if skip("a_running_trim_does_not_block_detaching") {
-        return;
-    }
     let tools = tempfile::tempdir().unwrap();
     tool(tools.path(), "fstrim", "exec 3<\"$2\"\necho begun >\"$2/begun\"\nexec sleep 1000");
     let mut home = Home::new(153, 1, SIZE);
@@ -263,9 +254,6 @@ fn a_running_trim_does_not_block_detaching() {
 
 #[test]
 fn a_volume_grows_during_writes_and_on_replicas_that_were_away() {
-    if skip("a_volume_grows_during_writes_and_on_replicas_that_were_away") {
-        return;
-    }
     let mut home = Home::new(154, 3, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -319,9 +307,6 @@ fn killers(dir: &Path) -> Vec<(&'static str, PathBuf)> {
 
 #[test]
 fn interrupted_growing_is_finished_at_the_next_attach() {
-    if skip("interrupted_growing_is_finished_at_the_next_attach") {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let mut home = Home::new(155, 2, SIZE);
     let (mut letters, mut size) = (0, SIZE);
@@ -367,9 +352,6 @@ fn remount(disk: &Path, mib: u64) {
 
 #[test]
 fn a_replica_without_space_to_grow_is_reported_and_dropped() {
-    if skip("a_replica_without_space_to_grow_is_reported_and_dropped") {
-        return;
-    }
     let home = Home::on_disks(156, 2, SIZE, &[(2, 100)]);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -394,9 +376,6 @@ fn a_replica_without_space_to_grow_is_reported_and_dropped() {
 
 #[test]
 fn an_active_without_space_keeps_its_size_until_there_is_some() {
-    if skip("an_active_without_space_keeps_its_size_until_there_is_some") {
-        return;
-    }
     let home = Home::on_disks(157, 2, SIZE, &[(1, 100)]);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -421,9 +400,6 @@ fn an_active_without_space_keeps_its_size_until_there_is_some() {
 
 #[test]
 fn an_empty_tebibyte_uses_a_few_mebibytes() {
-    if skip("an_empty_tebibyte_uses_a_few_mebibytes") {
-        return;
-    }
     let home = Home::new(158, 1, 1 << 40);
     let began = Instant::now();
     let mount = home.attach(1).unwrap();
@@ -440,9 +416,6 @@ fn an_empty_tebibyte_uses_a_few_mebibytes() {
 
 #[test]
 fn when_a_volume_grows_snapshots_keep_their_size_and_scrubs_reach_the_new_end() {
-    if skip("when_a_volume_grows_snapshots_keep_their_size_and_scrubs_reach_the_new_end") {
-        return;
-    }
     // Not a multiple of an extent, so that the last piece of the shorter device grows too.
     let size = SIZE - 3 * MIB / 4;
     let home = Home::new(159, 2, size);

@@ -2,8 +2,8 @@
 //! lost. Needs root; otherwise the tests are skipped.
 
 use crate::check::check_failed;
+use crate::home::Home;
 use crate::home::letters::{self, has_all};
-use crate::home::{Home, skip};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
@@ -188,9 +188,6 @@ fn costs_one_place(home: &Home, film: &Path) {
 
 #[test]
 fn an_unreadable_sector_of_the_last_copy_affects_one_file_and_the_rest_is_replicated() {
-    if skip("an_unreadable_sector_of_the_last_copy_affects_one_file_and_the_rest_is_replicated") {
-        return;
-    }
     let ageing = Ageing::new();
     let mut home = Home::over(153, 2, SIZE, |node, _, disk| node == 1 && ageing.mount(disk));
     home.kill(2);
@@ -220,9 +217,6 @@ fn an_unreadable_sector_of_the_last_copy_affects_one_file_and_the_rest_is_replic
 
 #[test]
 fn a_returning_replica_keeps_data_that_the_last_copy_cannot_read() {
-    if skip("a_returning_replica_keeps_data_that_the_last_copy_cannot_read") {
-        return;
-    }
     let ageing = Ageing::new();
     let mut home = Home::over(154, 2, SIZE, |node, _, disk| node == 1 && ageing.mount(disk));
     let mount = home.attach(1).unwrap();
@@ -259,9 +253,6 @@ fn a_returning_replica_keeps_data_that_the_last_copy_cannot_read() {
 
 #[test]
 fn a_failed_image_is_used_again_if_no_other_replica_has_the_data() {
-    if skip("a_failed_image_is_used_again_if_no_other_replica_has_the_data") {
-        return;
-    }
     let mut home = Home::new(155, 2, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -288,9 +279,6 @@ fn a_failed_image_is_used_again_if_no_other_replica_has_the_data() {
 
 #[test]
 fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss() {
-    if skip("the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss") {
-        return;
-    }
     let ageing = Ageing::new();
     let home = Home::over(181, 1, SIZE, |_, _, disk| ageing.mount(disk));
     let mount = home.attach(1).unwrap();
@@ -343,9 +331,6 @@ fn with_an_image(check: impl FnOnce(Image, &Path, &Ageing)) {
 
 #[test]
 fn a_flush_reports_a_lost_write_that_another_call_has_met_first() {
-    if skip("a_flush_reports_a_lost_write_that_another_call_has_met_first") {
-        return;
-    }
     with_an_image(|image, _, ageing| {
         image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
         ageing.refuse_writes_over(&film()[..32]);
@@ -356,9 +341,6 @@ fn a_flush_reports_a_lost_write_that_another_call_has_met_first() {
 
 #[test]
 fn the_next_process_does_not_read_what_the_disk_has_refused() {
-    if skip("the_next_process_does_not_read_what_the_disk_has_refused") {
-        return;
-    }
     with_an_image(|image, dir, ageing| {
         image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
         ageing.refuse_writes_over(&film()[..32]);
@@ -374,9 +356,6 @@ fn the_next_process_does_not_read_what_the_disk_has_refused() {
 
 #[test]
 fn a_snapshot_whose_data_the_disk_has_refused_is_given_up() {
-    if skip("a_snapshot_whose_data_the_disk_has_refused_is_given_up") {
-        return;
-    }
     with_an_image(|image, dir, ageing| {
         let snapshot =
             image.snapshots().begin(&SnapshotName::new("backup").unwrap(), &image.origin(dir)).unwrap();

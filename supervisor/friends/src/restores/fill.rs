@@ -238,10 +238,7 @@ mod tests {
         assert!(stays && words == "box: this radiator's disk is full", "{words}");
         let (stays, words) = after(dir.path(), ResticError::NoSnapshot).await;
         assert!(stays && words.starts_with("box: "), "{words}");
-        if !rustix::process::geteuid().is_root() {
-            println!("SKIPPED in part: mounting a small file system takes root");
-            return;
-        }
+        assert!(rustix::process::geteuid().is_root(), "mounting a small file system takes root");
         let root = dir.path().join("mnt");
         std::fs::create_dir(&root).unwrap();
         let mounted =

@@ -31,6 +31,13 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     waited.await.unwrap_or_else(|_| panic!("{what}: never"));
 }
 
+/// A path in the hierarchy of this controller of version 1, or else in that of version 2.
+fn own_cgroup(controller: &str, name: &str) -> PathBuf {
+    let root = Path::new("/sys/fs/cgroup");
+    let root = if root.join(controller).is_dir() { root.join(controller) } else { root.to_owned() };
+    root.join(format!("ingress-{name}-{}", std::process::id()))
+}
+
 /// A "container": a process in a cgroup of its own.
 struct Container {
     cgroup: PathBuf,
@@ -38,17 +45,13 @@ struct Container {
 }
 
 impl Container {
-    fn new(name: &str) -> Option<Self> {
-        let cgroup = PathBuf::from(format!("/sys/fs/cgroup/pids/ingress-{name}-{}", std::process::id()));
-        Self::at(name, cgroup)
+    fn new(name: &str) -> Self {
+        Self::at(own_cgroup("pids", name))
     }
 
-    fn at(name: &str, cgroup: PathBuf) -> Option<Self> {
-        if let Err(e) = std::fs::create_dir(&cgroup) {
-            println!("SKIPPED {name}: no cgroup can be made: {e}");
-            return None;
-        }
-        Some(Self { child: Self::start(&cgroup), cgroup })
+    fn at(cgroup: PathBuf) -> Self {
+        std::fs::create_dir(&cgroup).unwrap();
+        Self { child: Self::start(&cgroup), cgroup }
     }
 
     fn start(cgroup: &Path) -> Child {
@@ -250,7 +253,7 @@ async fn a_guard_asks_at_once_when_it_is_notified() {
 
 #[tokio::test]
 async fn a_lost_lease_ends_on_the_page_then_the_container_dies_then_it_is_given_back() {
-    let Some(mut container) = Container::new("order") else { return };
+    let mut container = Container::new("order");
     let mut guard = Guarded::new(Timing::default()).await;
     guard.script.lock().empty_when_returned = Some(container.cgroup.clone());
     guard.grants(Some(4));
@@ -293,15 +296,10 @@ struct Engine {
 }
 
 impl Engine {
-    fn new(name: &str) -> Option<Self> {
-        let freezer = Path::new("/sys/fs/cgroup/freezer");
-        let root = if freezer.is_dir() { freezer } else { Path::new("/sys/fs/cgroup") };
-        let parent = root.join(format!("ingress-{name}-{}", std::process::id()));
-        if let Err(e) = std::fs::create_dir(&parent) {
-            println!("SKIPPED {name}: no cgroup can be made: {e}");
-            return None;
-        }
-        Some(Self { parent, id: format!("{:064x}", u128::from(std::process::id()) << 64 | 0xfeed) })
+    fn new(name: &str) -> Self {
+        let parent = own_cgroup("freezer", name);
+        std::fs::create_dir(&parent).unwrap();
+        Self { parent, id: format!("{:064x}", u128::from(std::process::id()) << 64 | 0xfeed) }
     }
 
     fn starting(&self, epoch: u64) -> Call {
@@ -309,10 +307,10 @@ impl Engine {
     }
 
     /// The container, and a monitor process like Podman's, which must not be killed with it.
-    fn start(&self) -> Option<(Container, Container)> {
-        let container = Container::at("container", self.parent.join(format!("libpod-{}.scope", self.id)))?;
-        let monitor = Container::at("monitor", self.parent.join(format!("libpod-conmon-{}.scope", self.id)))?;
-        Some((container, monitor))
+    fn start(&self) -> (Container, Container) {
+        let container = Container::at(self.parent.join(format!("libpod-{}.scope", self.id)));
+        let monitor = Container::at(self.parent.join(format!("libpod-conmon-{}.scope", self.id)));
+        (container, monitor)
     }
 }
 
@@ -324,7 +322,7 @@ impl Drop for Engine {
 
 #[tokio::test]
 async fn a_container_whose_lease_is_lost_before_it_is_registered_is_killed_all_the_same() {
-    let Some(engine) = Engine::new("starting") else { return };
+    let engine = Engine::new("starting");
     let mut guard = Guarded::new(Timing::default()).await;
     assert!(guard.refused(engine.starting(4)).await.contains("may not run it now"), "not to be started");
     guard.grants(Some(4));
@@ -332,7 +330,7 @@ async fn a_container_whose_lease_is_lost_before_it_is_registered_is_killed_all_t
     let nonsense = Call::Starting { service: mail(), epoch: 4, container: "mail".into() };
     assert!(guard.refused(nonsense).await.contains("not a container id"));
     guard.ok(engine.starting(4)).await;
-    let Some((mut container, mut monitor)) = engine.start() else { return };
+    let (mut container, mut monitor) = engine.start();
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(container.runs(), "under its lease it is let be, registered or not");
     // The daemon never registers its control group.
@@ -366,12 +364,12 @@ async fn a_container_whose_lease_is_lost_before_it_is_registered_is_killed_all_t
 
 #[tokio::test]
 async fn an_announced_container_is_registered_where_it_runs_and_any_other_is_refused() {
-    let Some(engine) = Engine::new("told") else { return };
+    let engine = Engine::new("told");
     let mut guard = Guarded::new(Timing::default()).await;
     guard.grants(Some(4));
     guard.holds(4).await;
     guard.ok(engine.starting(4)).await;
-    let Some((mut container, monitor)) = engine.start() else { return };
+    let (mut container, monitor) = engine.start();
     let elsewhere = Call::Register { service: mail(), epoch: 4, cgroup: monitor.cgroup.clone(), pid: None };
     assert!(guard.refused(elsewhere).await.contains("still runs in container"));
     guard.ok(container.register(4)).await;
@@ -385,7 +383,7 @@ async fn an_announced_container_is_registered_where_it_runs_and_any_other_is_ref
 
 #[tokio::test]
 async fn a_service_stopped_in_good_order_is_given_back_at_once_but_not_while_it_runs() {
-    let Some(mut container) = Container::new("release") else { return };
+    let mut container = Container::new("release");
     let mut guard = Guarded::new(Timing::default()).await;
     guard.grants(Some(4));
     guard.holds(4).await;
@@ -439,7 +437,7 @@ async fn without_a_daemon_the_lease_ends_and_with_it_again_the_next_epoch_is_tak
 
 #[tokio::test]
 async fn a_guard_that_is_restarted_takes_up_its_leases() {
-    let Some(mut container) = Container::new("restart") else { return };
+    let mut container = Container::new("restart");
     let mut guard = Guarded::new(Timing::default()).await;
     guard.grants(Some(4));
     guard.holds(4).await;
@@ -499,7 +497,7 @@ impl Drop for Process {
 
 #[tokio::test]
 async fn a_frozen_or_killed_guard() {
-    let Some(mut container) = Container::new("frozen") else { return };
+    let mut container = Container::new("frozen");
     let dir = tempfile::tempdir().unwrap();
     let guard = Process::new(dir.path());
     let mut client = connected(dir.path()).await;

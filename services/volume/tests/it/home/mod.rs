@@ -41,21 +41,6 @@ pub fn volume() -> VolumeName {
     VolumeName::new("mail").unwrap()
 }
 
-/// Prints why a test cannot run here.
-pub fn skip(test: &str) -> bool {
-    let why = if !rustix::process::geteuid().is_root() {
-        "it needs root"
-    } else if !Path::new("/dev/fuse").exists() {
-        "there is no /dev/fuse"
-    } else if !Path::new("/dev/loop-control").exists() {
-        "there are no loop devices"
-    } else {
-        return false;
-    };
-    eprintln!("SKIPPED {test}: {why}");
-    true
-}
-
 /// A Raft with a single state.
 struct Raft {
     state: Mutex<State>,

@@ -1,7 +1,7 @@
 //! A replica that has nothing to do.
 
 use super::SIZE;
-use crate::home::{Home, skip};
+use crate::home::Home;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,9 +24,6 @@ fn sleeps(pid: rustix::process::Pid) -> BTreeMap<PathBuf, u64> {
 #[test]
 fn an_idle_secondary_sleeps_and_still_reports_the_loss_of_its_primary() {
     const PING_EVERY: Duration = Duration::from_millis(100);
-    if skip("an_idle_secondary_sleeps_and_still_reports_the_loss_of_its_primary") {
-        return;
-    }
     let home = Home::with_real_timeout(123, 2, SIZE, &[]);
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);

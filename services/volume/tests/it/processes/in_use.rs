@@ -2,17 +2,14 @@
 //! anything once the volume is attached elsewhere.
 
 use super::{SIZE, all_alike};
+use crate::home::Home;
 use crate::home::letters::{deliver, has_all, read, text};
-use crate::home::{Home, skip};
 use rustix::mount::UnmountFlags;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 
 #[test]
 fn a_volume_in_use_is_detached_completely_at_the_second_request() {
-    if skip("a_volume_in_use_is_detached_completely_at_the_second_request") {
-        return;
-    }
     let home = Home::new(138, 2, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -45,9 +42,6 @@ fn a_volume_in_use_is_detached_completely_at_the_second_request() {
 
 #[test]
 fn a_copy_of_the_mount_blocks_detaching_only_until_the_second_request() {
-    if skip("a_copy_of_the_mount_blocks_detaching_only_until_the_second_request") {
-        return;
-    }
     let home = Home::new(139, 2, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);

@@ -6,7 +6,7 @@ mod in_use;
 mod resync;
 
 use crate::home::letters::{deliver, has_all, read, write_synced};
-use crate::home::{Home, PATIENCE, skip};
+use crate::home::{Home, PATIENCE};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -39,9 +39,6 @@ fn all_alike(home: &Home) {
 
 #[test]
 fn one_replica_stores_files_and_cleans_up_after_detaching() {
-    if skip("one_replica_stores_files_and_cleans_up_after_detaching") {
-        return;
-    }
     let mut home = Home::new(101, 1, SIZE);
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..3).unwrap();
@@ -59,9 +56,6 @@ fn one_replica_stores_files_and_cleans_up_after_detaching() {
 
 #[test]
 fn a_crashed_active_needs_a_new_epoch() {
-    if skip("a_crashed_active_needs_a_new_epoch") {
-        return;
-    }
     let mut home = Home::new(102, 1, SIZE);
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..3).unwrap();
@@ -76,9 +70,6 @@ fn a_crashed_active_needs_a_new_epoch() {
 
 #[test]
 fn a_volume_is_attached_only_while_the_lease_is_valid() {
-    if skip("a_volume_is_attached_only_while_the_lease_is_valid") {
-        return;
-    }
     let home = Home::new(103, 1, SIZE);
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..2).unwrap();
@@ -99,9 +90,6 @@ fn a_volume_is_attached_only_while_the_lease_is_valid() {
 
 #[test]
 fn three_replicas_are_identical_after_a_move() {
-    if skip("three_replicas_are_identical_after_a_move") {
-        return;
-    }
     let home = Home::new(104, 3, SIZE);
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..5).unwrap();
@@ -127,9 +115,6 @@ fn three_replicas_are_identical_after_a_move() {
 
 #[test]
 fn a_killed_replica_is_dropped_and_resynced() {
-    if skip("a_killed_replica_is_dropped_and_resynced") {
-        return;
-    }
     let mut home = Home::new(105, 3, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -156,9 +141,6 @@ fn own_memory_kib(pid: rustix::process::Pid) -> u64 {
 
 #[test]
 fn repeated_attaching_does_not_leak_memory() {
-    if skip("repeated_attaching_does_not_leak_memory") {
-        return;
-    }
     let home = Home::new(121, 2, SIZE);
     let mut seen = Vec::new();
     for round in 0..16 {
@@ -175,9 +157,6 @@ fn repeated_attaching_does_not_leak_memory() {
 
 #[test]
 fn a_session_ends_when_its_member_is_refused() {
-    if skip("a_session_ends_when_its_member_is_refused") {
-        return;
-    }
     let home = Home::new(191, 3, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -195,9 +174,6 @@ fn a_session_ends_when_its_member_is_refused() {
 
 #[test]
 fn a_change_of_the_in_sync_set_during_an_attach_applies_at_once() {
-    if skip("a_change_of_the_in_sync_set_during_an_attach_applies_at_once") {
-        return;
-    }
     let mut home = Home::new(119, 3, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -216,9 +192,6 @@ fn a_change_of_the_in_sync_set_during_an_attach_applies_at_once() {
 
 #[test]
 fn a_late_record_does_not_replace_a_newer_one() {
-    if skip("a_late_record_does_not_replace_a_newer_one") {
-        return;
-    }
     let home = Home::new(122, 2, SIZE);
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -237,9 +210,6 @@ fn first_locks(mount: &std::path::Path) -> ServiceVolumes {
 
 #[test]
 fn synced_data_survives_a_killed_active() {
-    if skip("synced_data_survives_a_killed_active") {
-        return;
-    }
     let mut home = Home::new(106, 3, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -262,9 +232,6 @@ fn synced_data_survives_a_killed_active() {
 
 #[test]
 fn a_frozen_active_gets_nothing_acknowledged_after_its_lease() {
-    if skip("a_frozen_active_gets_nothing_acknowledged_after_its_lease") {
-        return;
-    }
     let home = Home::new(107, 2, SIZE);
     let old = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -296,9 +263,6 @@ fn a_frozen_active_gets_nothing_acknowledged_after_its_lease() {
 
 #[test]
 fn missing_foreign_and_truncated_images_are_unchanged_and_not_in_sync() {
-    if skip("missing_foreign_and_truncated_images_are_unchanged_and_not_in_sync") {
-        return;
-    }
     let mut home = Home::new(108, 2, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -332,9 +296,6 @@ fn missing_foreign_and_truncated_images_are_unchanged_and_not_in_sync() {
 
 #[test]
 fn a_full_disk_ends_the_active_and_loses_nothing() {
-    if skip("a_full_disk_ends_the_active_and_loses_nothing") {
-        return;
-    }
     let home = Home::on_disks(109, 2, SIZE, &[(1, 16)]);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -362,9 +323,6 @@ fn a_full_disk_ends_the_active_and_loses_nothing() {
 
 #[test]
 fn a_replica_with_a_full_disk_is_dropped() {
-    if skip("a_replica_with_a_full_disk_is_dropped") {
-        return;
-    }
     let home = Home::on_disks(110, 2, SIZE, &[(2, 16)]);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -395,9 +353,6 @@ fn sit(propagation: &str) -> std::process::Child {
 
 #[test]
 fn a_copy_of_the_mount_in_another_namespace_blocks_detaching_and_is_reported() {
-    if skip("a_copy_of_the_mount_in_another_namespace_blocks_detaching_and_is_reported") {
-        return;
-    }
     let home = Home::new(111, 1, SIZE);
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..2).unwrap();
@@ -421,9 +376,6 @@ fn a_copy_of_the_mount_in_another_namespace_blocks_detaching_and_is_reported() {
 
 #[test]
 fn a_volume_in_use_stays_attached_until_force_is_used() {
-    if skip("a_volume_in_use_stays_attached_until_force_is_used") {
-        return;
-    }
     let home = Home::new(112, 1, SIZE);
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..2).unwrap();
@@ -472,14 +424,7 @@ impl Drop for Squeezed {
 
 #[test]
 fn a_writer_short_of_memory_is_slow_but_does_not_hang() {
-    let name = "a_writer_short_of_memory_is_slow_but_does_not_hang";
-    if skip(name) {
-        return;
-    }
-    let Some(group) = Squeezed::new(16 * MIB) else {
-        eprintln!("SKIPPED {name}: there is no memory cgroup to make");
-        return;
-    };
+    let group = Squeezed::new(16 * MIB).expect("a memory cgroup");
     let home = Home::new(113, 2, 256 * MIB);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -496,9 +441,6 @@ fn a_writer_short_of_memory_is_slow_but_does_not_hang() {
 
 #[test]
 fn invalid_input_at_port_and_socket_changes_nothing() {
-    if skip("invalid_input_at_port_and_socket_changes_nothing") {
-        return;
-    }
     let home = Home::new(114, 2, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -522,9 +464,6 @@ fn invalid_input_at_port_and_socket_changes_nothing() {
 
 #[test]
 fn a_volume_process_survives_its_daemon_and_ends_on_request() {
-    if skip("a_volume_process_survives_its_daemon_and_ends_on_request") {
-        return;
-    }
     let mut home = Home::new(115, 1, SIZE);
     home.quit(1);
     let log = home.radiators[&1].places.dir.join("log");

@@ -1,7 +1,7 @@
 //! A replica that was away resyncs with the dirty-extent map: only the changes since then are copied.
 
 use super::{MIB, all_alike};
-use crate::home::{Home, skip};
+use crate::home::Home;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
@@ -34,9 +34,6 @@ fn resync_progress(home: &Home, active: u64, replica: u64) -> ResyncProgress {
 
 #[test]
 fn a_long_missing_replica_gets_only_the_extents_written_meanwhile() {
-    if skip("a_long_missing_replica_gets_only_the_extents_written_meanwhile") {
-        return;
-    }
     let mut home = Home::new(117, 3, LARGE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
@@ -59,9 +56,6 @@ fn a_long_missing_replica_gets_only_the_extents_written_meanwhile() {
 
 #[test]
 fn the_next_primary_after_a_kill_knows_what_a_missing_replica_lacks() {
-    if skip("the_next_primary_after_a_kill_knows_what_a_missing_replica_lacks") {
-        return;
-    }
     let mut home = Home::new(118, 3, LARGE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
