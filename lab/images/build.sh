@@ -29,13 +29,21 @@ make_base() { # suite archive
   mv "$cache/base.tar.part" "$2"
 }
 
+# The machine's own Docker must notice nothing. So this engine has its own containerd, and its own network: in the
+# machine's it would delete the bridge docker0.
+mkdir -p /run/containerd
+mount -t tmpfs tmpfs /run/containerd
+printf 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n' >"$run/containerd.toml"
+containerd --config "$run/containerd.toml" --root "$run/containerd" >>"$cache/builder.log" 2>&1 &
+runtime=$!
 echo '{}' >"$run/daemon.json"
-dockerd --config-file "$run/daemon.json" --data-root "$cache/store" --exec-root "$run/exec" --pidfile "$run/pid" \
-  --host "$DOCKER_HOST" --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "$group" \
+unshare --net dockerd --config-file "$run/daemon.json" --data-root "$cache/store" \
+  --exec-root "$run/exec" --pidfile "$run/pid" --host "$DOCKER_HOST" --exec-opt native.cgroupdriver=cgroupfs \
+  --cgroup-parent "$group" --containerd /run/containerd/containerd.sock --storage-driver overlay2 \
   --iptables=false --ip-masq=false --bridge=none >>"$cache/builder.log" 2>&1 &
 engine=$!
 # The store is complete only after a clean stop.
-trap 'kill "$engine" && wait "$engine"' EXIT
+trap 'kill "$engine" && wait "$engine"; kill "$runtime" && wait "$runtime"' EXIT
 SECONDS=0
 until docker version >/dev/null 2>&1; do
   if [ "$SECONDS" -gt 120 ] || ! kill -0 "$engine"; then
@@ -50,6 +58,11 @@ have_base() { # suite archive
   docker image inspect "debian:$1-slim" >/dev/null 2>&1 || docker import "$2" "debian:$1-slim"
 }
 have_base trixie "$cache/base-trixie.tar"
+# Builds need the machine's network. The engine's first container makes it create this file, which names the host's.
+if [ "$#" -gt 0 ]; then
+  docker run --rm --network=host debian:trixie-slim true
+  [ ! -e "$run/exec/netns/default" ] || mount --bind "/proc/$$/ns/net" "$run/exec/netns/default"
+fi
 while [ "$#" -gt 0 ]; do
   if grep -rqa '^FROM debian:bookworm-slim' "$2"; then have_base bookworm "$cache/base.tar"; fi
   if [ -d "$2" ]; then

@@ -20,13 +20,6 @@ pub(crate) fn client_script() -> String {
     format!("mount -t tmpfs -o mode=755 tmpfs /run\n{}", name_server_script())
 }
 
-/// The lab's engines do not masquerade their containers, as others do.
 pub(crate) fn radiator_script(router: Ipv4Addr) -> String {
-    format!(
-        "{}\n\
-         ip route add default via {router}\n\
-         nft 'add table ip lab; add chain ip lab out {{ type nat hook postrouting priority 100; }}; \
-         add rule ip lab out oifname eth0 ip saddr 172.16.0.0/12 masquerade'",
-        name_server_script()
-    )
+    format!("{}\nip route add default via {router}", name_server_script())
 }

@@ -218,15 +218,25 @@ impl Lab {
 
     /// Adds a radiator. It has power, and its engine is starting.
     pub fn add(&mut self, name: &str) -> Result<&Radiator, LabError> {
-        self.add_with(name, self.options.engine)
+        self.add_with(name, self.options.engine, None)
     }
 
     /// Adds a machine without an engine, for a witness.
     pub fn add_witness(&mut self, name: &str) -> Result<&Radiator, LabError> {
-        self.add_with(name, false)
+        self.add_with(name, false, None)
     }
 
-    fn add_with(&mut self, name: &str, engine: bool) -> Result<&Radiator, LabError> {
+    /// Adds a radiator without images. Its Docker is the one in the folder `usr`, and keeps its images in containerd.
+    pub fn add_with_newer_engine(&mut self, name: &str, usr: &Path) -> Result<&Radiator, LabError> {
+        self.add_with(name, true, Some(usr.to_owned()))
+    }
+
+    fn add_with(
+        &mut self,
+        name: &str,
+        engine: bool,
+        newer_engine: Option<PathBuf>,
+    ) -> Result<&Radiator, LabError> {
         let refused = |why: &str| LabError::Refused { name: name.to_owned(), why: why.to_owned() };
         if thermidor_model::RadiatorName::new(name).is_err() || ["switch", "client"].contains(&name) {
             return Err(refused("the name is invalid or reserved"));
@@ -241,8 +251,9 @@ impl Lab {
             dir: self.dir.join(name),
             group: self.group.child(name),
             binary: self.options.binary.clone(),
-            seed: self.options.seed.clone().filter(|_| engine),
+            seed: self.options.seed.clone().filter(|_| engine && newer_engine.is_none()),
             engine,
+            newer_engine,
             disk_mib: self.options.disk_mib,
             clock: self.clock.clone(),
             routed: self.options.routed,

@@ -29,6 +29,7 @@ const ENGINE_SOCKET: &str = "/run/docker.sock";
 const DOCKER_SETTINGS: &str = "docker-settings";
 /// The folder for the sockets of its processes.
 const RUN: &str = "/run/thermidor";
+const SYSTEM_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 /// How long an engine may take to start.
 const ENGINE_START: Duration = Duration::from_secs(60);
 
@@ -45,6 +46,8 @@ pub(super) struct RadiatorSettings {
     pub binary: PathBuf,
     pub seed: Option<Seed>,
     pub engine: bool,
+    /// The folder `usr` of another Docker than this computer's, which keeps its images in containerd.
+    pub newer_engine: Option<PathBuf>,
     /// Size of a separate disk for its data, MiB.
     pub disk_mib: Option<u64>,
     /// The library that gives it its own wall clock.
@@ -123,7 +126,14 @@ impl Parts {
             "--cgroup-parent",
             containers.below_root(),
         ]);
-        command.args(["--iptables=false", "--ip-masq=false", "--userland-proxy=false"]);
+        match &self.plan.newer_engine {
+            // The seed is in the classic store, which Docker 29 would not choose.
+            None => command.args(["--storage-driver", "overlay2"]),
+            Some(programs) => command
+                .env("PATH", format!("{0}/sbin:{0}/bin:{0}/libexec/docker:{SYSTEM_PATH}", programs.display()))
+                .env("DOCKER_MIN_API_VERSION", "1.44")
+                .args(["--feature", "containerd-snapshotter=true"]),
+        };
         command.args(["--bip", &format!("172.30.{}.1/24", self.plan.port)]);
         Ok(command)
     }
@@ -388,8 +398,10 @@ impl Radiator {
             None => format!("mount --bind {outside}/data {inside}/data"),
             Some(mib) => disk::mount_script(&plan.dir.join("disk"), mib, &self.parts.inside().join("data")),
         };
+        // An engine that has to switch forwarding on denies it by default, as on a real machine.
         machine.script(&format!(
             "mount -t tmpfs -o mode=755 tmpfs /run\n\
+             echo 0 >/proc/sys/net/ipv4/ip_forward\n\
              mkdir -p {inside}/data {inside}/docker {RUN} /run/lock\n\
              {data}\n\
              mount --bind {outside}/docker {inside}/docker\n\

@@ -285,7 +285,9 @@ impl Demo {
         self.home.lab.add_witness(WITNESS)?;
         self.home.join(WITNESS, &["--witness"])?;
         self.home.start_units(WITNESS, false)?;
-        self.home.wait(60, "the witness to be a member", |s| s.member(WITNESS).is_some())?;
+        self.home.wait(60, "the witness to answer", |s| {
+            s.member(WITNESS).and_then(|member| member.silent_ms).is_some_and(|ms| ms < 1_000)
+        })?;
         let status = self.home.wait(30, "mail to run", |s| s.runs_on(SERVICE).is_some())?;
         let active = status.runs_on(SERVICE).context("mail runs")?.to_owned();
         let off = self.other_radiator(&active)?;

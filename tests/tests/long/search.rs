@@ -46,9 +46,6 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     let home = Home::new(thermidor_tests::lab("search", &["salon"], &home_images())?, "salon");
     home.form()?;
     let (salon, site) = (home.lab.radiator("salon")?, format!("http://{}/", site(&home)?));
-    // The lab's engines do not masquerade.
-    let route = ["route", "add", "172.16.0.0/12", "via", &salon.address().to_string()];
-    ensure!(home.lab.client("ip").args(route).status()?.success());
     let file = salon.dir().join("home.yaml");
     std::fs::write(
         &file,
