@@ -26,6 +26,7 @@ for file in \
   lib/systemd/system/thermidor{,-guard,-ingress}.service; do
   has "$file"
 done
+grep -x /etc/needrestart/conf.d/thermidor.conf "$folder/root/DEBIAN/conffiles" >&2
 for file in README.md docs/*/*.md examples/*.yaml examples/apps/guestbook/src/index.php; do has "share/doc/thermidor/$file"; done
 
 build() { # name, version

@@ -11,6 +11,13 @@ pub const FILES_MIN: u64 = 16;
 /// With room for fewer files than this a disk is nearly full.
 pub const FILES_LOW: u64 = 1000;
 
+/// A member needs this much for its log and the log's reserve, bytes.
+const ROOM_MIN_BYTES: u64 = 64 << 20;
+
+/// A disk is nearly full if less than a twentieth of it and less than this many bytes are free.
+const LOW_SHARE: u64 = 20;
+const LOW_MAX_BYTES: u64 = 1 << 30;
+
 /// Space on a file system, as `df` shows it: what is reserved for the file system or for root is not free,
 /// because even root cannot use all of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +41,10 @@ impl DiskSpace {
     /// In the file system of an open file.
     pub fn of_file(file: &File) -> io::Result<Self> {
         Ok(Self::from_statvfs(&fstatvfs(file)?))
+    }
+
+    pub fn is_nearly_full(&self) -> bool {
+        self.free < (self.size / LOW_SHARE).clamp(ROOM_MIN_BYTES, LOW_MAX_BYTES)
     }
 
     /// How full it is, as `df` prints that.

@@ -104,7 +104,9 @@ pub fn why_unavailable() -> Option<String> {
     };
     let Some(memory) = bases.iter().find(|base| base.has_memory().unwrap_or(false)) else {
         return Some(
-            "the kernel does not limit memory by control group (boot it with cgroup_enable=memory)".into(),
+            "the kernel does not limit memory by control group (boot it with cgroup_enable=memory; on a Raspberry Pi, \
+             add that to the line in /boot/firmware/cmdline.txt)"
+                .into(),
         );
     };
     let writable = rustix::fs::access(&memory.path, rustix::fs::Access::WRITE_OK);

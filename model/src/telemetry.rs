@@ -48,6 +48,9 @@ pub struct Report {
     /// The id of each service's image here, unless that is built, or the home has agreed on its version.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unagreed_images: BTreeMap<ServiceName, String>,
+    /// For those images, a hash of their contents: engines with different stores give one image different ids.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub image_identities: BTreeMap<ServiceName, String>,
     /// Services that keep an older container here, because their new image has not arrived.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited_images: BTreeSet<ServiceName>,

@@ -64,6 +64,12 @@ crate::open_enum! {
         DiskRolledBack = "disk-rolled-back",
         DiskFull = "disk-full",
         Engine = "engine",
+        /// The disk with the engine's images is nearly full.
+        EngineDiskFull = "engine-disk-full",
+        /// The engine's firewall rules are missing, so containers can't reach the internet.
+        EngineRules = "engine-rules",
+        /// The radiator's own firewall closes a port that the home needs.
+        Firewall = "firewall",
         Guard = "guard",
         /// No ingress runs, or it hangs.
         Ingress = "ingress",
@@ -153,6 +159,8 @@ impl ProblemCode {
             | DeviceMissing
             | AddressMissing
             | Engine
+            | EngineRules
+            | Firewall
             | Guard
             | Ingress
             | PortBlocked

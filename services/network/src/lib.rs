@@ -7,6 +7,7 @@
 mod dns_addresses;
 mod firewall;
 pub mod floating_address;
+mod host_firewall;
 mod lan_prefixes;
 mod part_entrance;
 mod port_holder;
@@ -18,6 +19,7 @@ mod subnet;
 
 pub use dns_addresses::{DNS_PORT, dns_addresses};
 pub use firewall::{Firewall, FirewallError, RefusedTarget, remove_rules};
+pub use host_firewall::{Arrival, Frontend, HostFirewall, Protocol};
 pub use lan_prefixes::{LanPrefix, lan_prefixes};
 pub use part_entrance::{Ipv6Backend, PROBE_PORT, answering_address, give_ipv6};
 pub use port_holder::PortHolder;

@@ -50,6 +50,10 @@ impl Subnet {
         (self.first..self.first | !mask(self.prefix)).skip(1).map(Ipv4Addr::from)
     }
 
+    pub(super) fn contains(self, address: Ipv4Addr) -> bool {
+        self.overlaps(Self::new(address.octets(), 32))
+    }
+
     pub fn overlaps(self, other: Self) -> bool {
         (self.first ^ other.first) & mask(self.prefix.min(other.prefix)) == 0
     }

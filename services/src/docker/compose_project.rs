@@ -110,9 +110,12 @@ impl Engine {
             }
         }
         for container in &mut project.containers {
-            let image = self.find_image(&container.image_id).await?;
-            let declared = image.and_then(|(_, image)| image.config?.volumes).unwrap_or_default();
-            container.image_volumes = declared.into_iter().map(|path| Path::new("/").join(path)).collect();
+            let image = match self.image_facts(&container.image_id).await {
+                Err(e) if e.is_status(404) => continue,
+                image => image?,
+            };
+            let declared = image.config["Volumes"].as_object().into_iter().flatten();
+            container.image_volumes = declared.map(|(path, _)| Path::new("/").join(path)).collect();
         }
         project.containers.sort_by(|a, b| a.name.cmp(&b.name));
         for mount in project.containers.iter().flat_map(|container| container.mounts.values()) {
@@ -144,7 +147,7 @@ impl Engine {
     ) -> Result<Option<RanImage>, EngineError> {
         let mut declared_id = None;
         if let Some(source) = declared {
-            declared_id = self.find_image(&source.reference()).await?.and_then(|(_, image)| image.id);
+            declared_id = self.find_image(&source.reference()).await?.map(|(_, image)| image.id);
         }
         let of_container = container.map(|it| (it.image.clone(), it.image_id.clone()));
         let Some((name, id)) = of_container.or(declared.map(ImageSource::name).zip(declared_id.clone()))

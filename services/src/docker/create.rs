@@ -279,8 +279,13 @@ pub fn memory_of_machine() -> Option<u64> {
     if memory_cgroup::why_unavailable().is_some() {
         return None;
     }
+    Some(total_memory())
+}
+
+/// The machine's memory, bytes.
+pub fn total_memory() -> u64 {
     let machine = rustix::system::sysinfo();
-    u64::try_from(i64::try_from(machine.totalram).ok()? * i64::from(machine.mem_unit)).ok()
+    u64::try_from(u128::from(machine.totalram) * u128::from(machine.mem_unit)).unwrap_or(u64::MAX)
 }
 
 fn mount(bind: &BindMount) -> Result<Mount, EngineError> {

@@ -4,8 +4,9 @@
 use super::image_build::BuildOrder;
 use super::image_supply::{Fetching, ImageSupply, WantedImage};
 use super::image_version::tag_for_digest;
+use super::inspected_image::InspectedImage;
 use super::{Engine, EngineError, ImageSource, PREVIOUS_IMAGE};
-use bollard::models::{BuildInfo, CreateImageInfo, ImageInspect};
+use bollard::models::{BuildInfo, CreateImageInfo};
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures::{Stream, StreamExt};
 use std::collections::VecDeque;
@@ -43,8 +44,16 @@ impl Engine {
         self.registries.supply.get_or_init(|| supply);
     }
 
-    /// Whether an image is on this machine.
+    /// Whether an image is on this machine, and for its processor.
     pub async fn has_image(&self, image: &ImageSource) -> Result<bool, EngineError> {
+        let Some((_, found)) = self.find_image(&image.reference()).await? else { return Ok(false) };
+        match self.check_processor(&found.id, image).await {
+            Err(EngineError::Unfit(_)) => Ok(false),
+            checked => checked.map(|()| true),
+        }
+    }
+
+    async fn is_here(&self, image: &ImageSource) -> Result<bool, EngineError> {
         Ok(self.find_image(&image.reference()).await?.is_some())
     }
 
@@ -73,12 +82,12 @@ impl Engine {
     }
 
     /// An image by a name or its id, with the name that it has here: one that was handed on has a tag for its digest.
-    pub(super) async fn find_image(&self, name: &str) -> Result<Option<(String, ImageInspect)>, EngineError> {
-        let client = self.client().await?;
+    pub(super) async fn find_image(
+        &self,
+        name: &str,
+    ) -> Result<Option<(String, InspectedImage)>, EngineError> {
         for name in [Some(name.to_owned()), tag_for_digest(name)].into_iter().flatten() {
-            let what = format!("inspect image {name}");
-            let found = self.call(&what, self.config.limits.ask, client.inspect_image(&name)).await;
-            match found {
+            match self.inspect_image(&name).await {
                 Ok(found) => return Ok(Some((name, found))),
                 Err(e) if e.is_status(404) => {}
                 Err(e) => return Err(e),
@@ -99,9 +108,14 @@ impl Engine {
     }
 
     /// Gets an image unless it is on this machine: from another radiator, else by a pull or a build. Images take turns,
-    /// but that of a service that is down does not wait.
+    /// but that of a service that is down does not wait. Fails if this machine can't run it.
     pub async fn ensure_image(&self, image: &ImageSource) -> Result<(), EngineError> {
-        if self.has_image(image).await? {
+        self.get_if_missing(image).await?;
+        self.check_processor(&self.local_name(image).await?, image).await
+    }
+
+    async fn get_if_missing(&self, image: &ImageSource) -> Result<(), EngineError> {
+        if self.is_here(image).await? {
             return Ok(());
         }
         let name = image.reference();
@@ -110,7 +124,7 @@ impl Engine {
         }
         let _only_caller = self.lock_of_image(&name).lock_owned().await;
         let _turn = self.turn_of_image(&name).await;
-        if self.has_image(image).await? {
+        if self.is_here(image).await? {
             return Ok(());
         }
         match image {
@@ -129,7 +143,7 @@ impl Engine {
                 self.fetch(&wanted, Box::pin(self.build_image(&order))).await?;
             }
         }
-        if self.has_image(image).await? {
+        if self.is_here(image).await? {
             return Ok(());
         }
         Err(EngineError::Image {

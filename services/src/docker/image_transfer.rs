@@ -13,11 +13,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 impl Engine {
-    /// Describes an image for another radiator; `None`: it is not here.
+    /// Describes an image for another radiator; `None`: it is not here, or the engine can't export its files.
     pub async fn offer_image(&self, wanted: &WantedImage) -> Result<Option<OfferedImage>, EngineError> {
         let Some((_, found)) = self.find_image(&wanted.name).await? else { return Ok(None) };
-        let Some(id) = found.id else { return Ok(None) };
-        let layers = found.root_fs.and_then(|root| root.layers).unwrap_or_default();
+        let (layers, id) = (found.layers(), found.id);
+        if layers.is_empty() {
+            return Ok(None);
+        }
         let digests = digests_in(&self.names_with_digests(&id).await?, &wanted.name);
         Ok(Some(OfferedImage { id, layers, digests }))
     }
@@ -55,7 +57,7 @@ impl Engine {
         let said = self.follow(&wanted.name, self.config.limits.image, progress).await?;
         let id = loaded_id(&said).unwrap_or(offered.id.as_str());
         let found = self.find_image(id).await?;
-        let layers = found.and_then(|(_, found)| found.root_fs?.layers);
+        let layers = found.map(|(_, found)| found.layers()).filter(|layers| !layers.is_empty());
         // Engines that keep images in containerd have other ids for them than the others.
         if layers.is_none_or(|layers| id != offered.id && layers != offered.layers) {
             let why = format!("{id} was handed on instead of {}", offered.id);

@@ -24,6 +24,12 @@ impl Engine {
         if found.plan_hash != plan.hash() {
             return false;
         }
+        // Earlier versions created containers of images that this processor can't run.
+        if !found.running
+            && matches!(self.check_processor(&found.image, &plan.image).await, Err(EngineError::Unfit(_)))
+        {
+            return false;
+        }
         match (&plan.image, plan.image.version()) {
             (_, None) => found.image_version != PREVIOUS_IMAGE,
             (_, Some(version)) if found.image_version == version => true,
@@ -58,9 +64,7 @@ impl Engine {
 
     /// Names of an image such as `nextcloud@sha256:...`. The image is given by its name or its id.
     pub(super) async fn names_with_digests(&self, image: &str) -> Result<Vec<String>, EngineError> {
-        let client = self.client().await?;
-        let what = format!("inspect image {image}");
-        let found = self.call(&what, self.config.limits.ask, client.inspect_image(image)).await?;
+        let found = self.inspect_image(image).await?;
         let tags = found.repo_tags.unwrap_or_default().into_iter().filter(|tag| tag.contains(DIGEST_TAG));
         let handed_on = tags.map(|tag| tag.replace(DIGEST_TAG, "@sha256:"));
         Ok(found.repo_digests.unwrap_or_default().into_iter().chain(handed_on).collect())
@@ -176,7 +180,7 @@ impl Engine {
     /// Removes an image, given by a name or its id, unless a container has it.
     pub async fn remove_unused_image(&self, image: &str) -> Result<(), EngineError> {
         let Some((_, found)) = self.find_image(image).await? else { return Ok(()) };
-        let Some(id) = found.id else { return Ok(()) };
+        let id = found.id;
         let (client, what) = (self.client().await?, format!("remove image {image}"));
         let filters = HashMap::from([("ancestor", vec![id.as_str()])]);
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();

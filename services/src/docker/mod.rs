@@ -18,12 +18,14 @@ mod error;
 mod filler;
 mod image;
 mod image_build;
+mod image_facts;
 mod image_file;
 mod image_owners;
 mod image_supply;
 mod image_transfer;
 mod image_version;
 mod inspect;
+mod inspected_image;
 mod lifecycle;
 mod listed_network;
 mod logs_and_stats;
@@ -45,7 +47,7 @@ pub use app::{attached, trust};
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
 pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};
-pub use create::memory_of_machine;
+pub use create::{memory_of_machine, total_memory};
 pub use engine_socket::{podman_socket, usual_socket};
 pub use error::{EngineError, ExecError};
 pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
@@ -180,6 +182,8 @@ pub struct Engine {
     registries: Arc<Registries>,
     /// Digests that images on this machine are known to have, by the images' ids.
     digests: Arc<parking_lot::Mutex<HashMap<String, String>>>,
+    /// By the images' ids.
+    images: Arc<parking_lot::Mutex<HashMap<String, Arc<inspected_image::ImageFacts>>>>,
     apps: Arc<AppMemory>,
     /// Whether its apps are those of restore tests.
     is_trial: bool,
@@ -202,6 +206,7 @@ impl Engine {
             holders: Arc::default(),
             registries,
             digests: Arc::default(),
+            images: Arc::default(),
             apps: Arc::default(),
             is_trial: false,
             mask: Arc::new(Arc::default),

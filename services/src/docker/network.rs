@@ -147,7 +147,7 @@ impl Engine {
         }
     }
 
-    pub(super) async fn is_podman(&self) -> Result<bool, EngineError> {
+    pub async fn is_podman(&self) -> Result<bool, EngineError> {
         let version: Value = self.get("ask for the engine's version", "/version").await?;
         Ok(version["Components"].as_array().into_iter().flatten().any(|part| part["Name"] == "Podman Engine"))
     }

@@ -109,7 +109,9 @@ impl Engine {
     pub async fn start_sandbox(&self, spec: &SandboxSpec<'_>) -> Result<Sandbox, EngineError> {
         let (client, lane, limit) = (self.client().await?, self.lane_name(spec.lane), self.config.limits.act);
         let (name, id) = (format!("{lane}.{}", spec.number), blake3::hash(lane.as_bytes()).to_hex());
-        let memory = i64::try_from(spec.memory_bytes.saturating_add(OWN_MEMORY)).ok();
+        // The home's own tasks run without a limit where the kernel can't set one.
+        let is_limited = spec.is_strangers || super::memory_of_machine().is_some();
+        let memory = i64::try_from(spec.memory_bytes.saturating_add(OWN_MEMORY)).ok().filter(|_| is_limited);
         let work = Mount {
             typ: Some(MountType::BIND),
             source: Some(spec.work.to_string_lossy().into_owned()),

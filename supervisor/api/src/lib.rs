@@ -19,6 +19,7 @@ pub mod mail;
 pub mod notify;
 pub mod page;
 pub mod peers;
+pub mod ports;
 pub mod recovery;
 pub mod refusal;
 pub mod request;

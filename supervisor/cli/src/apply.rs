@@ -10,7 +10,7 @@ mod side_by_side;
 mod sources_tests;
 mod volume_sizes;
 
-use super::checks::is_witness;
+use super::checks::{firewall, is_witness};
 use super::{certificates, text_file};
 use crate::outcome::{self, Wait};
 use crate::output::confirmed;
@@ -23,6 +23,7 @@ use reader::{HomeReader, ParsedHome};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use thermidor_api::ports::NeededPorts;
 use thermidor_api::sources::SourceFiles;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
@@ -100,6 +101,7 @@ pub fn carry_out(
     applied: impl FnOnce() -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     proposal.show(&[]);
+    proposal.warn_of_firewall(paths);
     let updates = proposal.changed_images(images)?;
     if consent.dry_run {
         return proposal.ensure_not_refused();
@@ -293,6 +295,13 @@ impl Proposal {
         self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
         self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
         self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
+    }
+
+    /// `status` shows the closed ports of all radiators later.
+    pub fn warn_of_firewall(&self, paths: &Paths) {
+        if !is_witness(paths) {
+            firewall::warn_of_closed(paths, &NeededPorts::of_services(self.spec.services.values()));
+        }
     }
 
     /// Says what happens to the services whose images it changes.

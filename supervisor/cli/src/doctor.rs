@@ -1,12 +1,13 @@
 //! `thermidor doctor`: what this machine lacks, and the command that fixes it.
 
-use super::checks::{self, Finding, app_ports, clock, firewall};
+use super::checks::{self, Finding, clock, firewall};
 use super::listen_address::saved_address;
 use crate::output::Format;
 use crate::status_screen;
 use crate::terminal::Terminal;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use thermidor_api::ports::NeededPorts;
 use thermidor_api::verdict::Verdict;
 use thermidor_api::{CommandError, client, request, status};
 use thermidor_host::clock::unix_ms;
@@ -57,20 +58,24 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
     }
 }
 
-/// The checks of this machine as a member. Rules of a firewall count only for ports that no other member can try.
+/// The checks of this machine as a member.
 fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     let port = saved_address(paths).map_or(HOME_PORT, |address| address.port());
-    let mut tried = firewall::member_ports(port, is_witness);
-    // The system has chosen one.
-    tried.retain(|port| *port != 0);
-    let peers = checks::ask_peers(paths, &tried).unwrap_or_default().peers;
+    let needed = match client::ask(paths, request::State) {
+        Ok(state) => NeededPorts::of_member(&state, port, is_witness),
+        // Why it can't be had is among the findings.
+        Err(_) => NeededPorts::default(),
+    };
+    let peers = checks::ask_peers(paths, &needed.to_try()).unwrap_or_default().peers;
     let mut findings = vec![
         Finding::new("this radiator", home(paths)),
         Finding::new("run folder", run_folder(paths)),
         Finding::new("ports", ports(paths, port)),
         clock::check(&peers),
     ];
-    findings.extend(firewall::tried(&peers));
+    findings.extend(
+        firewall::own_address(paths).into_iter().flat_map(|own| firewall::check(&needed, own, &peers)),
+    );
     match Routes::read(&paths.run).filter(|_| !is_witness) {
         Some(Ok(table)) if table.has_ports() => {
             let ingress = running_process(paths, "ingress");
@@ -79,7 +84,6 @@ fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
             let silent = beat.is_some_and(LastBeat::is_overdue).then_some(SILENT_INGRESS);
             findings
                 .push(Finding::new("ingress", (!runs).then_some(NO_INGRESS).or(silent).map(str::to_owned)));
-            findings.extend(app_ports::read_from_rules(&table));
         }
         Some(Err(e)) => {
             findings.push(Finding::new("ingress", Some(format!("{e}; run `systemctl restart thermidor`"))))

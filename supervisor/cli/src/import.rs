@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_api::format::bytes;
+use thermidor_api::ports::NeededPorts;
 use thermidor_api::updates::Prepared;
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::copy::DataCopy;
@@ -94,6 +95,8 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     for words in &first.unlike {
         say(&format!("warning: {name} may open its data with another version: {words}\n"));
     }
+    let declared = state.spec().and_then(|spec| spec.services.get(name));
+    crate::checks::firewall::warn_of_closed(paths, &NeededPorts::of_services(declared));
     let question = match (undeclared.is_empty(), first.unlike.is_empty()) {
         (true, true) => "Import?",
         (true, false) => "Import with these images?",

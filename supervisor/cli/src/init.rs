@@ -8,6 +8,7 @@ use crate::{checks, join_code};
 use clap::Args;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
+use thermidor_api::ports::NeededPorts;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::RadiatorName;
@@ -66,7 +67,8 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
     clock::check(&[]).print();
     print_ports(listen, false);
     if !listen.ip().is_loopback() {
-        firewall::read_from_rules(&firewall::member_ports(listen.port(), false)).print();
+        let needed = NeededPorts::of_new_member(listen.port(), false);
+        firewall::check(&needed, listen.ip(), &[]).iter().for_each(checks::Finding::print);
     }
     let home = args.home;
     let awaited = take_identity(paths, listen, earlier.is_some(), |data| {

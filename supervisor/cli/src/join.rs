@@ -8,6 +8,7 @@ use crate::{checks, join_code};
 use clap::Args;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
+use thermidor_api::ports::NeededPorts;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::state::Role;
@@ -171,10 +172,13 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
         }
     };
     let address = arrived.as_ref().map_or(listen, |(_, address)| *address);
-    let peers =
-        checks::ask_peers(paths, &firewall::member_ports(address.port(), witness)).unwrap_or_default().peers;
+    let needed = match &arrived {
+        Some((state, _)) => NeededPorts::of_member(state, address.port(), witness),
+        None => NeededPorts::of_new_member(address.port(), witness),
+    };
+    let peers = checks::ask_peers(paths, &needed.to_try()).unwrap_or_default().peers;
     clock::check(&peers).print();
-    firewall::tried(&peers).iter().for_each(checks::Finding::print);
+    firewall::check(&needed, address.ip(), &peers).iter().for_each(checks::Finding::print);
     let next = match &arrived {
         Some((state, _)) if !witness => to_declare(state, radiator),
         _ => "see `thermidor status`".into(),

@@ -358,7 +358,7 @@ enum CliCommand {
     Start(service_control::ServiceArgs),
     /// Stop a service and start it again.
     Restart(service_control::ServiceArgs),
-    /// Print the program's version.
+    /// Print the program's version and commit.
     Version,
     #[command(flatten)]
     Process(ProcessCommand),
@@ -430,13 +430,10 @@ enum SecretCommand {
     },
 }
 
-/// Runs the command; the error holds the exit code.
-pub fn main(cli: Cli, run_process: RunProcess) -> Result<(), CommandError> {
-    run(&Paths::of(&cli.data), cli.verb, run_process)
-}
-
-fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), CommandError> {
-    match verb {
+/// Runs the command; the error holds the exit code. `commit` is the one from which the program was built.
+pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), CommandError> {
+    let paths = &Paths::of(&cli.data);
+    match cli.verb {
         CliCommand::Lab(command) => Err(command.hand_over()),
         CliCommand::Doctor(output) => doctor::main(paths, output.format),
         CliCommand::System { verb } => system::main(paths, &verb),
@@ -467,7 +464,7 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         CliCommand::Page(args) => page::main(paths, args),
         CliCommand::PageDeed => page_deed::main(paths, |words| {
             let parsed = Cli::try_parse_from(words).map_err(page_deed::wrong_usage)?;
-            run(paths, parsed.verb, run_process)
+            main(Cli { data: cli.data, ..parsed }, run_process, commit)
         }),
         CliCommand::Explain { service, output } => show::explain(paths, service, output.format),
         CliCommand::Radiator { verb: RadiatorCommand::Ls(output) } => {
@@ -529,7 +526,7 @@ fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), C
         }
         CliCommand::Man { verb } => help::manual(&verb),
         CliCommand::Version => {
-            print!("{}", Cli::command().render_version());
+            println!("{} (commit {commit})", Cli::command().render_version().trim_end());
             Ok(())
         }
     }

@@ -40,10 +40,12 @@ pub fn off(
     let until_ms = until.map(moment_ms).transpose()?;
     let home = show::home(paths)?;
     if power_off && ends_failover(&home, radiator.as_str()) {
-        eprintln!(
-            "warning: there is no failover while {radiator} has no power. A witness that stays on keeps it: run \
-             `thermidor invite --witness` for a router or a Raspberry Pi"
-        );
+        let advice = match home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it)) {
+            Some(witness) => format!("The witness {} keeps it once it answers", witness.name),
+            None => "A witness that stays on keeps it: run `thermidor invite --witness` for a router or a Raspberry Pi"
+                .to_owned(),
+        };
+        eprintln!("warning: there is no failover while {radiator} has no power. {advice}");
         if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("Switch {radiator} off anyway?"))? {
             return Err(CommandError::new("nothing was changed"));
         }

@@ -22,6 +22,10 @@ const UNITS: [(&str, &str); 3] = [
     ("thermidor-guard.service", include_str!("../../systemd/thermidor-guard.service")),
 ];
 
+/// Ubuntu's needrestart would restart all units at once after each upgrade of a library. The package has the same file.
+const NEEDRESTART: (&str, &str) =
+    ("etc/needrestart/conf.d/thermidor-local.conf", include_str!("../../systemd/needrestart.conf"));
+
 /// Folders of a system, below its root.
 const UNIT_DIR: &str = "etc/systemd/system";
 const PACKAGED_UNIT_DIR: &str = "usr/lib/systemd/system";
@@ -247,6 +251,7 @@ fn install(root: &Path, program: &Path, replace: bool) -> Result<bool, CommandEr
     for (name, _) in UNITS {
         link(root, name, UNIT_DIR)?;
     }
+    put(&root.join(NEEDRESTART.0), NEEDRESTART.1.as_bytes(), 0o644)?;
     Ok(changed)
 }
 
@@ -267,6 +272,7 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
             false => remove_if_there(&root.join(WANTS_DIR).join(name)).map(drop)?,
         }
     }
+    remove_if_there(&root.join(NEEDRESTART.0))?;
     let program = root.join(PROGRAM);
     for program in [program.with_file_name(lab::PROGRAM), program] {
         if remove_if_there(&program)? {
@@ -367,7 +373,7 @@ mod tests {
         let (_dir, root, program) = system();
         assert_eq!(install(&root, &program, false), Ok(true));
         let installed = tree(&root);
-        assert_eq!(installed.len(), 1 + 2 * UNITS.len(), "{installed:?}");
+        assert_eq!(installed.len(), 2 + 2 * UNITS.len(), "{installed:?}");
         assert_eq!(installed[&root.join(PROGRAM)], "program");
         assert_eq!(fs::metadata(root.join(PROGRAM)).unwrap().permissions().mode() & 0o777, 0o755);
         for (name, text) in UNITS {

@@ -275,6 +275,7 @@ impl Containers {
                 current.insert(found.service.clone());
             }
         }
+        let identities = self.image_identities(&listed).await;
         let mut seen: BTreeMap<ServiceName, ObservedContainer> = listed
             .into_iter()
             .map(|found| {
@@ -302,6 +303,7 @@ impl Containers {
         }
         found.readiness.extend(lacking);
         found.stand_ins = stand_ins;
+        found.image_identities = identities;
         let told = |s: &BTreeMap<ServiceName, ObservedContainer>| {
             let told = |(n, s): (&ServiceName, &ObservedContainer)| {
                 let is = (s.current, s.awaits_image);
@@ -320,6 +322,17 @@ impl Containers {
             self.announce_change();
         }
         ListingEnd::Answered
+    }
+
+    async fn image_identities(&self, listed: &[ContainerStatus]) -> BTreeMap<String, String> {
+        let mut identities = BTreeMap::new();
+        for found in listed.iter().filter(|found| found.parts.is_empty()) {
+            match self.engine.image_identity(&found.image).await {
+                Ok(identity) => identities.extend(identity.map(|identity| (found.image.clone(), identity))),
+                Err(e) => debug!(service = %found.service, "only the id of its image is compared: {e}"),
+            }
+        }
+        identities
     }
 
     /// Stores what the engine has answered to a start, so that clients get through before other containers have started.

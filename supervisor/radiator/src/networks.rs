@@ -67,7 +67,7 @@ pub async fn keep_rules(containers: Containers) {
     }
 }
 
-async fn next_change(changes: &mut Option<RulesetChanges>) {
+pub(crate) async fn next_change(changes: &mut Option<RulesetChanges>) {
     let Some(open) = changes.as_ref() else { return std::future::pending().await };
     if let Err(e) = open.changed().await {
         warn_of_no_changes(&e);

@@ -73,6 +73,8 @@ pub struct Observed {
     pub stand_ins: BTreeSet<ServiceName>,
     /// When the packages in the built images of recipes were installed, by the image's id, Unix ms.
     pub packages_installed_ms: BTreeMap<String, u64>,
+    /// A hash of the contents of each service's image, by the image's id.
+    pub image_identities: BTreeMap<String, String>,
     /// What is in those folders of apps that the home does not know yet.
     pub host_folders: BTreeMap<ServiceName, BTreeMap<String, Option<FolderLook>>>,
     pub devices: BTreeMap<VolumeName, Device>,

@@ -86,6 +86,8 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         own_volumes::warnings(found, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
     );
     problems.extend(climate.troubles.into_iter().map(|text| own(ProblemCode::Heat, text)));
+    let unagreed_images: BTreeMap<ServiceName, String> =
+        declared().filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?))).collect();
     Report {
         node,
         demand_w: climate.demand_w,
@@ -101,9 +103,11 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         disk_free_files: found.disk.and_then(|space| space.free_files),
         reusable_bytes: found.reusable_bytes.clone(),
         images,
-        unagreed_images: declared()
-            .filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?)))
+        image_identities: unagreed_images
+            .iter()
+            .filter_map(|(s, id)| Some((s.clone(), found.image_identities.get(id)?.clone())))
             .collect(),
+        unagreed_images,
         awaited_images: declared()
             .filter(|s| found.containers.get(*s).is_some_and(|seen| seen.awaits_image))
             .cloned()

@@ -468,6 +468,7 @@ mod tests {
             disk_free_files: None,
             reusable_bytes: BTreeMap::new(),
             unagreed_images: BTreeMap::new(),
+            image_identities: BTreeMap::new(),
             awaited_images: Default::default(),
             image_age_days: BTreeMap::new(),
             images: BTreeMap::new(),

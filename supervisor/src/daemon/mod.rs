@@ -37,8 +37,8 @@ use thermidor_machine::{filler_floors, systemd};
 use thermidor_model::state::Role;
 use thermidor_radiator::member_call::Handlers;
 use thermidor_radiator::{
-    app_files, container_names, containers, disk_space, host_folders, image_age, image_versions, networks,
-    notifier, reconciler, reporter, routes, volumes, web_config,
+    app_files, container_names, containers, disk_space, engine_disk, firewall_watch, host_folders, image_age,
+    image_versions, networks, notifier, reconciler, reporter, routes, volumes, web_config,
 };
 use thermidor_raft::{Handler, Node, StartOptions};
 use tokio::task::JoinSet;
@@ -125,6 +125,8 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(containers::run(containers.clone()));
     tasks.spawn(networks::keep_rules(containers.clone()));
     tasks.spawn(networks::remove_unused(containers.clone()));
+    tasks.spawn(firewall_watch::run(containers.clone()));
+    tasks.spawn(engine_disk::run(containers.clone()));
     tasks.spawn(auto_update::run(containers.clone()));
     tasks.spawn(host_folders::run(containers.clone()));
     tasks.spawn(image_age::run(containers.clone()));

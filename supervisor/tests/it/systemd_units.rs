@@ -8,6 +8,7 @@ use std::process::Command;
 fn units() -> Vec<(String, String)> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("systemd");
     let files = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap());
+    let files = files.filter(|file| file.path().extension().is_some_and(|it| it == "service"));
     files.map(|f| (f.file_name().into_string().unwrap(), fs::read_to_string(f.path()).unwrap())).collect()
 }
 
@@ -76,13 +77,36 @@ fn what_the_daemon_handed_on_is_taken_back_when_it_has_ended() {
     assert!(!handed_on.exists());
 }
 
-/// systemd's own check, where it is installed: it reports each key that it does not know and each program that it can't
+#[test]
+fn a_unit_is_restarted_at_once_unless_it_keeps_failing() {
+    for (name, unit) in units() {
+        let line = unit.lines().find(|line| line.contains("SERVICE_RESULT")).expect(&name);
+        let script =
+            line.strip_prefix("ExecStopPost=-/bin/sh -c '").and_then(|s| s.strip_suffix('\'')).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let [failures, uptime] = ["failures", "uptime"].map(|name| dir.path().join(name));
+        let script = script
+            .replace("$$", "$")
+            .replace("/run/%N.failures", failures.to_str().unwrap())
+            .replace("/proc/uptime", uptime.to_str().unwrap())
+            .replace("sleep", "echo");
+        let pause = |result: &str, uptime_s: u32| {
+            fs::write(&uptime, format!("{uptime_s}.09 1.00\n")).unwrap();
+            let done =
+                Command::new("/bin/sh").args(["-c", &script]).env("SERVICE_RESULT", result).output().unwrap();
+            assert!(done.status.success() && done.stderr.is_empty(), "{done:?}");
+            String::from_utf8(done.stdout).unwrap().trim().parse().unwrap_or(0)
+        };
+        let pauses: Vec<u32> = (1..=9).map(|round| pause("exit-code", 12 * round)).collect();
+        assert_eq!(pauses, [0, 0, 0, 1, 2, 4, 8, 10, 10]);
+        assert_eq!([pause("success", 110), pause("signal", 200)], [0, 0]);
+    }
+}
+
+/// systemd's own check: it reports each key that it does not know and each program that it can't
 /// find.
 #[test]
 fn systemd_understands_the_units() {
-    if !Path::new("/usr/bin/systemd-analyze").exists() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let bin = dir.path().join("thermidor");
     fs::copy("/bin/true", &bin).unwrap();

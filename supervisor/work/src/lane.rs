@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use thermidor_api::jobs::{JobOffer, JobsRequest};
 use thermidor_heat::shared::Lane;
 use thermidor_host::disk_space::DiskSpace;
-use thermidor_host::durable_file;
+use thermidor_host::{durable_file, memory_cgroup};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::LendingTerms;
 use thermidor_model::{ProblemCode, State};
-use thermidor_services::docker::memory_of_machine;
 use thermidor_services::docker::sandbox::{LANES, OWN_MEMORY};
+use thermidor_services::docker::total_memory;
 use tracing::{debug, info, warn};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -128,6 +128,9 @@ impl LaneState<'_> {
             self.clear().await?;
         }
         if is_declared && self.lane == Lane::Friends {
+            if let Some(why) = memory_cgroup::why_unavailable() {
+                anyhow::bail!("their tasks need a memory limit, but {why}");
+            }
             lending::ensure_gvisor(&self.parts.engine).await?;
         }
         let is_paused = self.parts.heat.lock().lanes[self.lane as usize].is_paused();
@@ -193,7 +196,7 @@ impl LaneState<'_> {
         // The disk stays below the mark at which the home warns.
         let space = DiskSpace::of(&self.parts.paths.data)?;
         let disk = space.free.saturating_sub((space.free + space.used) / 8);
-        let here = Room { memory: memory_of_machine().unwrap_or(0) / 3, disk };
+        let here = Room { memory: total_memory() / 3, disk };
         let mut owners = vec![(JobOwner(None), here)];
         if self.lane == Lane::Friends {
             let friends = lending::friends_in_turn(self.parts, state).await.into_iter();

@@ -8,10 +8,8 @@ use super::rust;
 const SENTENCES: &str = "model/src/sentences/";
 
 /// Files that read what other programs write.
-const FOREIGN_OUTPUT: [&str; 10] = [
+const FOREIGN_OUTPUT: [&str; 8] = [
     "model/src/auto_update.rs",
-    "supervisor/cli/src/checks/app_ports.rs",
-    "supervisor/cli/src/checks/firewall.rs",
     "supervisor/heat/src/sensor/power.rs",
     "supervisor/machine/src/replaced_program.rs",
     "supervisor/machine/src/upgrade/dpkg.rs",

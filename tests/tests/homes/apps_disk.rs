@@ -87,7 +87,7 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
 }
 
 #[test]
-#[ignore = "THERMIDOR_RELEASED must name a released program that knows apps"]
+#[ignore = "needs 1b6871b6, which knows apps but not their disks: make test TIER=upgrade FROM=1b6871b6"]
 fn an_upgraded_home_learns_the_disk_from_the_running_app() -> Result<()> {
     let mut options = options_with_stand_ins()?;
     let released = std::env::var_os("THERMIDOR_RELEASED").context("THERMIDOR_RELEASED is not set")?;

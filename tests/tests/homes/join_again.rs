@@ -87,7 +87,7 @@ fn a_radiator_that_left_joins_again_by_one_command_and_gets_only_the_differences
         radiator.run("nft", &["delete table inet wall"])?;
         let said = String::from_utf8_lossy(&joined.stderr);
         println!("{said}");
-        ensure!(joined.status.success() && said.contains("can't reach this machine on TCP 7471;"), "{said}");
+        ensure!(joined.status.success() && said.contains("the firewall closes TCP 7471;"), "{said}");
         let tried = format!("✓ the home reaches {leaves} at {}", home.home.listener(leaves)?);
         ensure!(said.lines().last() == Some(&tried), "{said}");
 

@@ -1,18 +1,19 @@
-//! What a container reaches: the internet and published ports, and the radiator and the LAN only with `lan: true`.
+//! What a container reaches: the internet and published ports, and the radiator and the LAN only with `lan: true`. What
+//! the home says when the machine's own firewall is in the way.
 
 use anyhow::Result;
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 use thermidor_lab::Radiator;
 use thermidor_lab::command::until;
-use thermidor_lab::home::Status;
+use thermidor_lab::home::{Home, Status};
+use thermidor_lab::images::record;
+use thermidor_lab::radiator::ENGINE;
 use thermidor_tests::homes::three_radiators::RecordHome;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// A second address of the lab's client, which stands for the internet (RFC 5737).
 const PUBLIC: &str = "198.51.100.1";
-/// Where the subnets of services are. The lab's engines do not masquerade, so answers need a route.
-const SUBNETS: &str = "172.16.240.0/20";
 
 /// Two services on salon. `shop` listens on port 7000, which it publishes as 7001.
 fn services(more_of_guest: &str) -> String {
@@ -43,14 +44,47 @@ fn wait(what: &str, is_so: impl Fn() -> bool) -> Result<()> {
     Ok(until(PATIENCE, what, || Ok(is_so().then_some(())))?)
 }
 
+/// The command that `status` suggests for a radiator's problem with these words.
+fn advice(status: &Status, radiator: &str, words: &str) -> Option<String> {
+    let problem = status.member(radiator)?.troubles.iter().find(|problem| problem.contains(words))?;
+    Some(problem.split('`').nth(1)?.to_owned())
+}
+
+#[test]
+fn a_port_that_a_firewall_closes_is_a_problem_until_the_advice_is_followed() -> Result<()> {
+    let home = Home::new(thermidor_tests::lab("firewall", &["salon"], &[record()])?, "salon");
+    home.form()?;
+    let salon = home.lab.radiator("salon")?;
+    let rules = "add table inet filter; add chain inet filter input { type filter hook input priority 0; policy drop; }; \
+                 add rule inet filter input ct state established,related accept; add rule inet filter input iif lo accept";
+    salon.run("nft", &[rules])?;
+    let file = salon.dir().join("home.yaml");
+    let radiators = "radiators: { salon: { heats: room, power: 250 } }";
+    std::fs::write(&file, format!("home: maison\n{radiators}\nservices:\n{}", services("")))?;
+    let applied = salon.thermidor(&["apply", "--yes", &file.to_string_lossy()], 60)?;
+    let closed = "the firewall closes TCP 7001;";
+    assert!(
+        applied.status.success() && String::from_utf8_lossy(&applied.stderr).contains(closed),
+        "{applied:?}"
+    );
+
+    let is_told = |s: &Status| s.runs_on("shop").is_some() && advice(s, "salon", closed).is_some();
+    let status = home.wait(60, "status to name the port", is_told)?;
+    let is_reached = || home.lab.as_client(|| is_open(&format!("{}:7001", salon.address()))).unwrap();
+    let is_green = || home.run_here(&["status"]).is_ok_and(|screen| screen.starts_with('✓'));
+    assert!(!is_reached() && !is_green());
+    assert!(home.expect_refusal_on("salon", &["doctor"])?.contains(closed));
+
+    salon.run("sh", &["-c", &advice(&status, "salon", closed).unwrap()])?;
+    wait("a client to get through, and status to agree", || is_reached() && is_green())
+}
+
 #[test]
 fn a_container_reaches_only_what_is_declared() -> Result<()> {
     let home = RecordHome::form_patient("networks")?;
     let (lab, salon, bureau) = (&home.home.lab, home.radiator("salon")?, home.radiator("bureau")?);
     let client = thermidor_lab::switch::address(thermidor_lab::CLIENT);
-    let routes = format!("ip addr add {PUBLIC}/32 dev eth0; ip route add {SUBNETS} via {}", salon.address());
-    assert!(lab.client("sh").args(["-ec", &routes]).status()?.success());
-    bureau.run("ip", &["route", "add", SUBNETS, "via", &salon.address().to_string()])?;
+    assert!(lab.client("ip").args(["address", "add", PUBLIC, "dev", "eth0"]).status()?.success());
     salon.run("ip", &["route", "add", PUBLIC, "via", &client.to_string()])?;
     let _listeners = [
         lab.as_client(|| TcpListener::bind("0.0.0.0:9000"))??,
@@ -83,6 +117,13 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
 
     salon.run("nft", &["flush ruleset"])?;
     wait("the rules to return", || is_refused(salon, &private[0]))?;
+    assert_ne!(connect(salon, &format!("{PUBLIC}:9000")), "open", "Docker's rules are gone too");
+    let lacks_rules = |s: &Status| advice(s, "salon", "Docker's firewall rules are missing");
+    let status = home.home.wait(60, "status to say so", |s| lacks_rules(s).is_some())?;
+    assert_eq!(lacks_rules(&status).unwrap(), "systemctl restart docker");
+    salon.unit(ENGINE, |unit| unit.down().map(|()| unit.up()))??;
+    wait("the way out to return", || connect(salon, &format!("{PUBLIC}:9000")) == "open")?;
+    home.home.wait(60, "that problem to end", |s| s.quorum && lacks_rules(s).is_none())?;
 
     home.declare(&services(", lan: true"))?;
     for open in &private {

@@ -20,6 +20,7 @@ mod mail_many;
 mod mail_steering;
 mod mail_tls;
 pub mod mail_upkeep;
+mod mixed_engines;
 mod new_image;
 mod one_off_commands;
 mod openapi;

@@ -48,6 +48,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         reusable_bytes: BTreeMap::new(),
         images: declared.map(|name| (name.clone(), Readiness::Ready)).collect(),
         unagreed_images: BTreeMap::new(),
+        image_identities: BTreeMap::new(),
         awaited_images: Default::default(),
         image_age_days: BTreeMap::new(),
         instances: actives.map(|(name, service)| (name.clone(), instance(service))).collect(),

@@ -34,6 +34,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         engine_away_ms: 0,
         reusable_bytes: Default::default(),
         unagreed_images: Default::default(),
+        image_identities: Default::default(),
         awaited_images: Default::default(),
         image_age_days: Default::default(),
         disk_free_files: None,

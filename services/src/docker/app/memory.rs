@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 use thermidor_host::cgroup::app_group;
@@ -19,6 +20,9 @@ pub(in crate::docker) struct EngineFacts {
     pub cgroup_driver: String,
     pub default_runtime: String,
     pub runtimes: Option<HashMap<String, IgnoredAny>>,
+    pub docker_root_dir: PathBuf,
+    /// Pairs of a name and a value.
+    pub driver_status: Option<Vec<Vec<String>>>,
     #[serde(skip)]
     pub is_podman: bool,
 }

@@ -150,10 +150,9 @@ impl Engine {
         // The weight of a restore test only counts beside other containers.
         let cgroup_parent = if self.is_trial { configured.map(String::from) } else { Some(group) };
         let image = self.local_name(&part.container.image).await?;
-        let inspected: Value =
-            self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
+        let config = self.image_facts(&image).await?.config.clone();
         let image = self.name_with_tag(&part.container.image, image).await?;
-        let image = LocalImage { name: image, config: inspected["Config"].clone() };
+        let image = LocalImage { name: image, config };
         let mut binds = part.container.mounts.clone();
         let mut lent = Vec::new();
         for (lender, _) in &part.spec.volumes_from {

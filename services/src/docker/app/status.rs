@@ -51,9 +51,8 @@ impl Engine {
         let Some(found) = self.container_of_part(service, part).await? else {
             return Ok(Vec::new());
         };
-        let image: serde_json::Value =
-            self.get("inspect an image", &format!("/images/{}/json", found.image)).await?;
-        let ports = image["Config"]["ExposedPorts"].as_object().into_iter().flatten();
+        let image = self.image_facts(&found.image).await?;
+        let ports = image.config["ExposedPorts"].as_object().into_iter().flatten();
         Ok(ports.filter_map(|(port, _)| port.trim_end_matches("/tcp").parse().ok()).collect())
     }
 

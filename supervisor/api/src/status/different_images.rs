@@ -10,8 +10,12 @@ const ID_DIGITS: usize = 12;
 
 pub(super) fn warning(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
     let mut holders: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut first_ids = BTreeMap::new();
     for (node, report) in &leader.reports {
         if let Some(id) = report.unagreed_images.get(service) {
+            // One image has other ids in containerd's store than in the classic one.
+            let identity = report.image_identities.get(service);
+            let id = identity.map_or(id, |identity| *first_ids.entry(identity).or_insert(id));
             holders.entry(id.trim_start_matches("sha256:")).or_default().push(state.name_of(*node));
         }
     }

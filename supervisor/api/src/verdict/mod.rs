@@ -251,7 +251,7 @@ fn meaning(code: &ProblemCode) -> Option<&'static str> {
         ProblemCode::VolumeFull => "A service with a full volume can store nothing more.",
         ProblemCode::DiskFull => "A radiator with a full disk can't keep its copies up to date.",
         ProblemCode::Engine | ProblemCode::Guard => "No service can start on this radiator.",
-        ProblemCode::Ingress | ProblemCode::PortBlocked => {
+        ProblemCode::Ingress | ProblemCode::PortBlocked | ProblemCode::Firewall => {
             "Clients that connect to this radiator may get no answer."
         }
         ProblemCode::FloatingAddressMissing => "Clients that use this address get no answer.",

@@ -2,10 +2,10 @@
 
 use crate::checks;
 use crate::checks::{clock, firewall, print_obstacle, print_step};
+use thermidor_api::ports::NeededPorts;
 use thermidor_api::status::HomeStatus;
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::ServiceSpec;
-use thermidor_services::recipe;
 
 /// The radiators' daemons look at engines and disks, because the service may run on any of them.
 pub fn print(paths: &Paths, home: &HomeStatus, service: Option<&ServiceSpec>) {
@@ -16,9 +16,10 @@ pub fn print(paths: &Paths, home: &HomeStatus, service: Option<&ServiceSpec>) {
     if troubles.is_empty() {
         print_step("no radiator reports a problem with its container engine or its disk");
     }
-    let ports: Vec<u16> = service.into_iter().flat_map(recipe::ports).map(|port| port.published).collect();
-    if let Some(report) = checks::ask_peers(paths, &ports) {
+    let needed = NeededPorts::of_services(service);
+    if let Some((report, own)) = checks::ask_peers(paths, &needed.to_try()).zip(firewall::own_address(paths))
+    {
         clock::check(&report.peers).print();
-        firewall::tried(&report.peers).unwrap_or_else(|| firewall::read_from_rules(&ports)).print();
+        firewall::check(&needed, own, &report.peers).iter().for_each(checks::Finding::print);
     }
 }

@@ -179,9 +179,10 @@ impl NewApp {
         }))
     }
 
-    pub fn show(&self, proposal: &Proposal) {
+    pub fn show(&self, paths: &Paths, proposal: &Proposal) {
         println!("home.yaml gets under `apps:`\n\n  {}\n", self.lines.join("\n  "));
         proposal.show(&Vec::from_iter(self.project.secrets.keys().map(String::as_str)));
+        proposal.warn_of_firewall(paths);
         self.project.notes.iter().for_each(|note| eprintln!("{note}"));
     }
 

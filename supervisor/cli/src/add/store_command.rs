@@ -139,7 +139,7 @@ impl StoreFlags {
         // The folder is gone again during the question, so Ctrl-C leaves nothing behind.
         let (_, shown) = propose()?;
         home_file.warn_if_old(&state, &shown);
-        app.show(&shown);
+        app.show(paths, &shown);
         if consent.dry_run {
             return shown.ensure_not_refused();
         }

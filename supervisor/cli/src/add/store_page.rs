@@ -101,7 +101,7 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     if proposal.revision() != state.declared.as_ref().map_or(0, |declared| declared.revision) {
         return Err(changed("home.yaml"));
     }
-    app.show(&proposal);
+    app.show(paths, &proposal);
     if !is_final {
         return proposal.ensure_not_refused();
     }

@@ -22,6 +22,8 @@ struct EngineInfo {
     /// Such as `name=seccomp,profile=builtin`.
     #[serde(default)]
     security_options: Option<Vec<String>>,
+    #[serde(default)]
+    docker_root_dir: PathBuf,
 }
 
 /// Why the container engine at this socket can't be used. `podman` is Podman's socket, if there is one.
@@ -39,7 +41,7 @@ pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Optio
             Err(e) => return Some(not_running(socket, podman, &e)),
         };
         match info(stream).await {
-            Ok(info) => unsuitable(&info.security_options.unwrap_or_default()),
+            Ok(info) => unsuitable(info),
             Err(e) => Some(format!("{at} gives no usable answer: {e}; {restart}")),
         }
     };
@@ -63,18 +65,28 @@ fn not_running(socket: &Path, podman: Option<PathBuf>, error: &io::Error) -> Str
     let deaf = format!("can't connect to {}: {error}", socket.display());
     match podman.filter(|podman| podman != socket) {
         Some(podman) => format!(
-            "{deaf}; run `systemctl start docker`, or use Podman by setting THERMIDOR_DOCKER=unix://{} for the daemon",
+            "{deaf}; run `systemctl enable --now docker`, or use Podman by setting THERMIDOR_DOCKER=unix://{} for the daemon",
             podman.display()
         ),
         None => format!(
-            "{deaf}; run `apt-get install docker.io && systemctl start docker`, \
+            "{deaf}; run `apt-get install docker.io && systemctl enable --now docker`, \
              or `apt-get install podman catatonit && systemctl enable --now podman.socket`"
         ),
     }
 }
 
 /// Containers whose root is another user can't read their configuration, and their volumes get the wrong owners.
-fn unsuitable(options: &[String]) -> Option<String> {
+fn unsuitable(info: EngineInfo) -> Option<String> {
+    // Its AppArmor profile starts no container with `no-new-privileges`.
+    if info.docker_root_dir.starts_with("/var/snap") {
+        return Some(
+            "it is Docker from a snap, which can't start the containers of services; run `snap disable docker`, which \
+             stops its containers and keeps their data, and then `apt-get install docker.io && systemctl enable docker \
+             && systemctl restart docker.socket docker`"
+                .into(),
+        );
+    }
+    let options = info.security_options.unwrap_or_default();
     let has = |name: &str| options.iter().any(|option| option.split(',').any(|part| part == name));
     if has("name=rootless") {
         return Some(
@@ -133,6 +145,11 @@ mod tests {
         assert_eq!(with("null"), None);
         assert!(with(r#"["name=apparmor","name=userns"]"#).unwrap().contains("userns-remap"));
         assert!(with(r#"["name=rootless"]"#).unwrap().contains("without root"));
+        assert!(
+            with(r#"null,"DockerRootDir":"/var/snap/docker/common/var-lib-docker""#)
+                .unwrap()
+                .contains("snap")
+        );
         assert!(problem_with("HTTP/1.0 500 Internal Server Error\r\n\r\n").unwrap().contains("500 Internal"));
     }
 }

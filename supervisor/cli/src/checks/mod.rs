@@ -1,7 +1,6 @@
 //! What may be in a radiator's way, and the command that fixes it. `doctor` lists these checks; `init`, `join` and
 //! `add` show them as their steps.
 
-pub mod app_ports;
 pub mod clock;
 mod engine;
 pub mod firewall;
@@ -19,13 +18,6 @@ use thermidor_model::state::Role;
 use thermidor_network::PortHolder;
 use thermidor_raft::Identity;
 use thermidor_services::docker::podman_socket;
-
-/// A member needs this much for its log and the log's reserve, bytes.
-const ROOM_MIN_BYTES: u64 = 64 << 20;
-
-/// A disk is nearly full if less than a twentieth of it and less than this many bytes are free.
-const LOW_SHARE: u64 = 20;
-const LOW_MAX_BYTES: u64 = 1 << 30;
 
 /// The result of one check.
 #[derive(Debug, Serialize)]
@@ -114,7 +106,7 @@ fn needs_of_services(engine: &Path) -> Vec<Finding> {
         Finding::new(
             "memory control groups",
             memory_cgroup::why_unavailable()
-                .map(|why| format!("{why}; a service that runs out of memory may block its volume")),
+                .map(|why| format!("{why}; a service that runs out of memory may block its volume, and friends' jobs can't run")),
         ),
         Finding::new(
             "restic",
@@ -145,7 +137,7 @@ fn disk(data: &Path) -> Finding {
 
 fn too_little_room(space: DiskSpace, dir: &Path) -> Option<String> {
     let dir = dir.display();
-    if space.free < (space.size / LOW_SHARE).clamp(ROOM_MIN_BYTES, LOW_MAX_BYTES) {
+    if space.is_nearly_full() {
         return Some(format!(
             "only {} are free under {dir}; make room on that disk (`du -xh --max-depth=2 /` shows what fills it), or \
              mount a larger one there",

@@ -209,7 +209,7 @@ async fn subscribed(server: &Mosquitto) -> (Broker, mpsc::Receiver<Message>) {
 
 #[tokio::test]
 async fn mosquitto_s_plug_follows_after_an_outage_and_goes_off_by_the_will() {
-    let Some(mut server) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let mut server = Mosquitto::on_loopback(None).unwrap();
     let (plug, mut commands) = subscribed(&server).await;
     let spec =
         declared(SwitchSpec::Mqtt { topic: "cmnd/plug/POWER".into(), on: "ON".into(), off: "OFF".into() });
@@ -233,7 +233,7 @@ async fn mosquitto_s_plug_follows_after_an_outage_and_goes_off_by_the_will() {
 
 #[tokio::test]
 async fn mosquitto_s_foreign_plug_gets_off_also_if_it_connects_late_but_not_after_an_on() {
-    let Some(server) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let server = Mosquitto::on_loopback(None).unwrap();
     let (topic, login) = ("cmnd/plug/POWER", crate::mqtt::Login::at(&server));
     let switch = Switch::Mqtt { login, topic: topic.into(), on: "ON".into(), off: "OFF".into() };
     let repeating = tokio::spawn(ForeignPlug::switch_off(switch).await.unwrap().repeat_if_unconfirmed());

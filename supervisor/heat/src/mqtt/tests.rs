@@ -29,7 +29,7 @@ async fn listening(tls: bool) -> (TcpListener, Login) {
 
 #[tokio::test]
 async fn mosquitto_killed_and_back_gets_the_subscriptions_again_and_no_old_message() {
-    let Some(mut server) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let mut server = Mosquitto::on_loopback(None).unwrap();
     let broker = Broker::connect(Login::at(&server), "test", None);
     let mut messages = broker.subscribe("été/+");
     let _invalid = broker.subscribe("a/#/b");
@@ -50,7 +50,7 @@ async fn mosquitto_killed_and_back_gets_the_subscriptions_again_and_no_old_messa
 
 #[tokio::test]
 async fn mosquitto_s_oversized_retained_message_costs_no_connection() {
-    let Some(server) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let server = Mosquitto::on_loopback(None).unwrap();
     server.publish("camera", &"x".repeat(3 * MESSAGE_MAX), true).unwrap();
     server.publish("salon", "20", true).unwrap();
     let broker = Broker::connect(Login::at(&server), "test", None);
@@ -63,7 +63,7 @@ async fn mosquitto_s_oversized_retained_message_costs_no_connection() {
 
 #[tokio::test]
 async fn mosquitto_gets_the_last_messages_and_publishes_the_will_when_the_last_clone_goes() {
-    let Some(server) = Mosquitto::on_loopback(Some(("ada", "right"))).unwrap() else { return };
+    let server = Mosquitto::on_loopback(Some(("ada", "right"))).unwrap();
     let wrong = Broker::connect(Login { password: Some("wrong".into()), ..Login::at(&server) }, "test", None);
     let why = trouble(&wrong).await;
     assert!(why.contains("refuses the login") && !why.contains("wrong"), "{why}");
@@ -117,7 +117,7 @@ async fn mosquitto_with_a_trusted_certificate_carries_login_messages_and_will() 
     if let Ok(login) = std::env::var(LOGIN) {
         return talk(serde_json::from_str(&login).unwrap()).await;
     }
-    let Some(mut server) = Mosquitto::on_loopback(Some(("ada", "right"))).unwrap() else { return };
+    let mut server = Mosquitto::on_loopback(Some(("ada", "right"))).unwrap();
     let own = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
     server.encrypt(&own.cert.pem(), &own.signing_key.serialize_pem()).unwrap();
     let authority = tempfile::NamedTempFile::new().unwrap();

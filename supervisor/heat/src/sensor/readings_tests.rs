@@ -254,7 +254,7 @@ async fn the_battery_is_watched_from_the_first_heat_until_it_allows_heat_again()
 
 #[tokio::test]
 async fn mosquitto_s_topics_survive_a_wrong_password_garbage_and_its_death() {
-    let Some(mut broker) = Mosquitto::on_loopback(Some(("thermidor", "right"))).unwrap() else { return };
+    let mut broker = Mosquitto::on_loopback(Some(("thermidor", "right"))).unwrap();
     broker.publish("salon", "\u{1}garbage", true).unwrap();
     broker.publish("outdoor", &"9".repeat(2 * MESSAGE_MAX), true).unwrap();
     broker.publish("case", r#"{"temperature":20,"last_seen":"2021-01-01T00:00:00Z"}"#, true).unwrap();
@@ -291,7 +291,7 @@ async fn mosquitto_s_topics_survive_a_wrong_password_garbage_and_its_death() {
 
 #[tokio::test]
 async fn mosquitto_s_retained_message_does_not_become_fresh_with_a_new_connection() {
-    let Some(mut broker) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let mut broker = Mosquitto::on_loopback(None).unwrap();
     broker.publish("salon", "19.5", true).unwrap();
     let mut radiator = SensedRadiator::new(Some(topic("salon", 2)));
     radiator.home.mqtt = Some(broker.spec());
@@ -309,7 +309,7 @@ async fn mosquitto_s_retained_message_does_not_become_fresh_with_a_new_connectio
 
 #[tokio::test]
 async fn mosquitto_s_silent_topic_is_awaited_until_its_stale_has_passed() {
-    let Some(broker) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let broker = Mosquitto::on_loopback(None).unwrap();
     broker.publish("case", r#"{"battery":90}"#, true).unwrap();
     let mut radiator = SensedRadiator::new(Some(topic("salon", 7200)));
     radiator.home.mqtt = Some(broker.spec());
@@ -327,7 +327,7 @@ async fn mosquitto_s_silent_topic_is_awaited_until_its_stale_has_passed() {
 
 #[tokio::test]
 async fn mosquitto_s_topic_with_two_thermometers_is_refused_and_an_absurd_case_counts_as_hot() {
-    let Some(broker) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let broker = Mosquitto::on_loopback(None).unwrap();
     let of_device = |id: &str| format!(r#"{{"ZbReceived":{{"{id}":{{"Temperature":19.5}}}}}}"#);
     broker.publish("bridge", &of_device("0x1"), true).unwrap();
     broker.publish("case", "30", true).unwrap();

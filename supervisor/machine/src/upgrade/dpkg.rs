@@ -39,6 +39,8 @@ pub struct PackageFile {
 fn run(command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     command.env("LC_ALL", "C").env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
+    // The version that is put back may have no exception from needrestart.
+    command.env("NEEDRESTART_SUSPEND", "1");
     let done = command.output().with_context(|| format!("can't run {program}"))?;
     let (output, errors) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
     if !done.status.success() {

@@ -1,0 +1,74 @@
+//! The commands that open ports in each kind of firewall.
+
+use super::chains::Protocol;
+use crate::port_ranges::port_range_texts;
+use crate::rules::BRIDGES;
+use std::collections::BTreeSet;
+
+/// One rule of iptables, and so of ufw, takes 15 ports, and a range counts as two.
+const RANGES_PER_RULE: usize = 7;
+
+/// The program with which a person changes the rules.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Frontend {
+    Ufw,
+    Firewalld,
+    Iptables,
+    /// `chain` is `FAMILY TABLE CHAIN`.
+    Nftables {
+        chain: String,
+    },
+}
+
+impl Frontend {
+    /// What to do to open these ports.
+    pub fn opening(&self, protocol: Protocol, ports: &BTreeSet<u16>) -> String {
+        let (protocol, listed) = (protocol.name(), port_range_texts(ports, "-"));
+        let for_each_rule = |command: &dyn Fn(String) -> String| {
+            let ranges = port_range_texts(ports, ":");
+            ranges
+                .chunks(RANGES_PER_RULE)
+                .map(|some| command(some.join(",")))
+                .collect::<Vec<_>>()
+                .join(" && ")
+        };
+        self.advice(match self {
+            Self::Ufw => for_each_rule(&|ports| format!("ufw allow {ports}/{protocol}")),
+            Self::Firewalld => {
+                let flags: Vec<_> =
+                    listed.iter().map(|port| format!("--add-port={port}/{protocol}")).collect();
+                format!("firewall-cmd --permanent {} && firewall-cmd --reload", flags.join(" "))
+            }
+            Self::Iptables => for_each_rule(&|ports| {
+                format!("iptables -I INPUT -p {protocol} -m multiport --dports {ports} -j ACCEPT")
+            }),
+            Self::Nftables { chain } => {
+                format!("nft 'insert rule {chain} {protocol} dport {{ {} }} accept'", listed.join(", "))
+            }
+        })
+    }
+
+    /// What to do to let the containers of services reach this machine.
+    pub fn opening_for_containers(&self) -> Option<String> {
+        Some(self.advice(match self {
+            Self::Ufw => format!("ufw allow in on {BRIDGES}+"),
+            // Docker and Podman put their bridges into a zone that accepts everything.
+            Self::Firewalld => return None,
+            Self::Iptables => format!("iptables -I INPUT -i {BRIDGES}+ -j ACCEPT"),
+            Self::Nftables { chain } => format!("nft 'insert rule {chain} iifname \"{BRIDGES}*\" accept'"),
+        }))
+    }
+
+    /// No advice loads a file of rules again, since that would remove those of the container engine.
+    fn advice(&self, command: String) -> String {
+        match self {
+            Self::Ufw | Self::Firewalld => format!("run `{command}`"),
+            Self::Iptables => {
+                format!("run `{command}`, and add the same to the rules that are loaded at boot")
+            }
+            Self::Nftables { .. } => {
+                format!("run `{command}`, and add the same rule to /etc/nftables.conf for the next boot")
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Follows the first packet of a connection through a firewall's chains, as the kernel would.
+
+use super::advice::Frontend;
+use crate::rules::BRIDGES;
+use crate::subnet::Subnet;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    Tcp,
+    Udp,
+}
+
+impl Protocol {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+        }
+    }
+}
+
+/// A new connection to this machine.
+#[derive(Debug, Clone, Copy)]
+pub struct Arrival<'a> {
+    pub protocol: Protocol,
+    pub port: u16,
+    /// [`BRIDGES`] stands for any bridge of a service; `None`: unknown.
+    pub interface: Option<&'a str>,
+    pub from: Ipv4Addr,
+}
+
+/// The lowest of a rule's conditions counts for the rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Applies {
+    No,
+    Maybe,
+    Yes,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Condition {
+    Protocols(Vec<String>),
+    Ports(Vec<RangeInclusive<u16>>),
+    /// A name that ends in `*` or `+` is a prefix.
+    Interfaces(Vec<String>),
+    Sources(Vec<Subnet>),
+    Not(Box<Condition>),
+    /// The same for every new connection.
+    Constant(bool),
+    /// The packet has a mark, as VPNs set it.
+    Marked,
+    Unknown,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Action {
+    Accept,
+    Drop,
+    Return,
+    Jump(String),
+    Goto(String),
+    Masquerade,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Rule {
+    pub conditions: Vec<Condition>,
+    pub action: Action,
+}
+
+/// A chain that every packet for this machine passes.
+#[derive(Debug)]
+pub(super) struct InputChain {
+    pub name: String,
+    pub drops_by_default: bool,
+    pub frontend: Frontend,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub chains: BTreeMap<String, Vec<Rule>>,
+    pub inputs: Vec<InputChain>,
+}
+
+/// The best that can happen to a packet in a chain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fate {
+    Dropped,
+    Returned,
+    Accepted,
+}
+
+impl Condition {
+    pub(super) fn negated_if(self, is_negated: bool) -> Self {
+        if is_negated { Self::Not(Box::new(self)) } else { self }
+    }
+
+    /// `None`: it depends on something that is unknown here.
+    fn holds(&self, arrival: &Arrival<'_>) -> Option<bool> {
+        Some(match self {
+            Self::Protocols(names) => names.iter().any(|name| name == arrival.protocol.name()),
+            Self::Ports(ranges) => ranges.iter().any(|range| range.contains(&arrival.port)),
+            Self::Interfaces(names) => {
+                let interface = arrival.interface?;
+                names.iter().any(|name| is_interface(name, interface))
+            }
+            Self::Sources(subnets) => subnets.iter().any(|subnet| subnet.contains(arrival.from)),
+            Self::Not(condition) => !condition.holds(arrival)?,
+            Self::Constant(holds) => *holds,
+            Self::Marked | Self::Unknown => return None,
+        })
+    }
+}
+
+fn is_interface(pattern: &str, interface: &str) -> bool {
+    let is_prefix = pattern.strip_suffix(['*', '+']).is_some_and(|prefix| interface.starts_with(prefix));
+    is_prefix || pattern == interface || (interface == BRIDGES && pattern.starts_with(BRIDGES))
+}
+
+impl Rule {
+    fn applies(&self, arrival: &Arrival<'_>) -> Applies {
+        // Whoever has opened a port for some machines only has done so on purpose.
+        let names_ports = self.conditions.iter().any(|condition| matches!(condition, Condition::Ports(_)));
+        let of = |condition: &Condition| match condition.holds(arrival) {
+            Some(true) => Applies::Yes,
+            Some(false) if names_ports && matches!(condition, Condition::Sources(_)) => Applies::Maybe,
+            Some(false) => Applies::No,
+            None => Applies::Maybe,
+        };
+        self.conditions.iter().map(of).min().unwrap_or(Applies::Yes)
+    }
+}
+
+impl Table {
+    pub(super) fn closed_by(&self, arrival: &Arrival<'_>) -> Option<&Frontend> {
+        let closes = |input: &&InputChain| match self.fate(&input.name, arrival) {
+            Fate::Dropped => true,
+            Fate::Returned => input.drops_by_default,
+            Fate::Accepted => false,
+        };
+        self.inputs.iter().find(closes).map(|input| &input.frontend)
+    }
+
+    /// The kernel refuses chains that jump in a circle.
+    fn fate(&self, chain: &str, arrival: &Arrival<'_>) -> Fate {
+        let mut best = Fate::Dropped;
+        for rule in self.chains.get(chain).into_iter().flatten() {
+            let applies = rule.applies(arrival);
+            let fate = match &rule.action {
+                _ if applies == Applies::No => continue,
+                Action::Masquerade => continue,
+                Action::Accept => Fate::Accepted,
+                Action::Drop => Fate::Dropped,
+                Action::Return => Fate::Returned,
+                Action::Goto(other) => self.fate(other, arrival),
+                Action::Jump(other) => match self.fate(other, arrival) {
+                    Fate::Returned => continue,
+                    fate => fate,
+                },
+            };
+            best = best.max(fate);
+            if applies == Applies::Yes {
+                return best;
+            }
+        }
+        best.max(Fate::Returned)
+    }
+
+    pub(super) fn masquerades(&self, from: Ipv4Addr) -> bool {
+        let is_for_it = |condition: &Condition| match condition {
+            Condition::Sources(subnets) => subnets.iter().any(|subnet| subnet.contains(from)),
+            Condition::Marked => false,
+            _ => true,
+        };
+        let mut rules = self.chains.values().flatten();
+        rules.any(|rule| matches!(rule.action, Action::Masquerade) && rule.conditions.iter().all(is_for_it))
+    }
+}

@@ -1,0 +1,72 @@
+//! Reads the rules of iptables, which ufw and Docker write. `nft` can't show most of their conditions.
+
+use super::advice::Frontend;
+use super::chains::{Action, Condition, InputChain, Rule, Table};
+use super::output;
+use crate::subnet::Subnet;
+use std::io;
+use std::ops::RangeInclusive;
+
+pub(super) const INPUT: &str = "INPUT";
+
+pub(super) fn read() -> io::Result<Vec<Table>> {
+    let list = |table: &str| output("iptables", &["--wait", "5", "--table", table, "--list-rules"]);
+    ["filter", "nat"].into_iter().map(|name| Ok(table(&String::from_utf8_lossy(&list(name)?)))).collect()
+}
+
+fn table(listing: &str) -> Table {
+    let (mut table, mut drops_by_default) = (Table::default(), false);
+    for line in listing.lines() {
+        // No text between quotes matters: comments, and prefixes for the log.
+        let line = line.replace("\\\"", "").split('"').step_by(2).collect::<Vec<_>>().join("text");
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["-P", INPUT, policy] => drops_by_default = policy == "DROP",
+            ["-A", chain, ref words @ ..] => {
+                table.chains.entry(chain.into()).or_default().extend(rule(words))
+            }
+            _ => {}
+        }
+    }
+    let is_ufw = table.chains.contains_key("ufw-before-input");
+    let frontend = if is_ufw { Frontend::Ufw } else { Frontend::Iptables };
+    table.inputs.push(InputChain { name: INPUT.into(), drops_by_default, frontend });
+    table
+}
+
+/// `None` for a rule that only counts.
+fn rule(words: &[&str]) -> Option<Rule> {
+    let target = words.iter().position(|word| ["-j", "-g"].contains(word))?;
+    let action = match (words[target], *words.get(target + 1)?) {
+        (_, "ACCEPT" | "NFQUEUE") => Action::Accept,
+        (_, "DROP" | "REJECT") => Action::Drop,
+        (_, "RETURN") => Action::Return,
+        (_, "MASQUERADE" | "SNAT") => Action::Masquerade,
+        ("-g", chain) => Action::Goto(chain.into()),
+        // A target such as LOG works like an empty chain.
+        (_, chain) => Action::Jump(chain.into()),
+    };
+    let options = (0..target).filter(|at| words[*at].starts_with('-'));
+    let of = |at: usize| condition(words[at], words[at + 1]).negated_if(words[..at].last() == Some(&"!"));
+    Some(Rule { conditions: options.map(of).collect(), action })
+}
+
+fn condition(option: &str, value: &str) -> Condition {
+    let values = || value.split(',');
+    let known = match option {
+        "-m" | "--comment" => Some(Condition::Constant(true)),
+        "-p" => Some(Condition::Protocols(vec![value.into()])),
+        "-i" => Some(Condition::Interfaces(vec![value.into()])),
+        "-s" => Subnet::parse(value).map(|subnet| Condition::Sources(vec![subnet])),
+        "--dport" | "--dports" => values().map(ports).collect::<Option<_>>().map(Condition::Ports),
+        "--ctstate" | "--state" => Some(Condition::Constant(values().any(|state| state == "NEW"))),
+        "--dst-type" => Some(Condition::Constant(values().any(|kind| kind == "LOCAL"))),
+        "--mark" => Some(Condition::Marked),
+        _ => None,
+    };
+    known.unwrap_or(Condition::Unknown)
+}
+
+fn ports(text: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = text.split_once(':').unwrap_or((text, text));
+    Some(first.parse().ok()?..=last.parse().ok()?)
+}

@@ -1,0 +1,114 @@
+//! Inspects images, and decides whether this machine can run one.
+
+use super::inspected_image::{ImageFacts, InspectedImage};
+use super::{Engine, EngineError, ImageSource};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Most images that are remembered.
+const REMEMBERED_MAX: usize = 256;
+
+/// Where the kernel lists the emulators that it starts for programs of other processors.
+const EMULATORS: &str = "/proc/sys/fs/binfmt_misc";
+
+/// What Docker calls its driver if containerd keeps the images, and that program's usual folder.
+const CONTAINERD_STORE: &str = "io.containerd.snapshotter.v1";
+const CONTAINERD_ROOT: &str = "/var/lib/containerd";
+
+impl Engine {
+    /// `image` is a name or an id.
+    pub(super) async fn inspect_image(&self, image: &str) -> Result<InspectedImage, EngineError> {
+        self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await
+    }
+
+    /// `image` is a name or an id. For an id the engine is asked only once.
+    pub(super) async fn image_facts(&self, image: &str) -> Result<Arc<ImageFacts>, EngineError> {
+        if let Some(known) = self.images.lock().get(image) {
+            return Ok(known.clone());
+        }
+        let found = self.inspect_image(image).await?;
+        let (identity, InspectedImage { id, architecture, config, root, .. }) = (found.identity(), found);
+        let facts = Arc::new(match root == json!({}) {
+            true => self.facts_from_container(&id).await?,
+            false => ImageFacts { architecture, config, identity },
+        });
+        let mut known = self.images.lock();
+        if known.len() >= REMEMBERED_MAX {
+            known.clear();
+        }
+        known.insert(id, facts.clone());
+        Ok(facts)
+    }
+
+    /// A container gets the settings that the engine leaves out of its answer about the image. Without them, data in the
+    /// image's own volumes would not be replicated.
+    async fn facts_from_container(&self, id: &str) -> Result<ImageFacts, EngineError> {
+        let what = format!("read the settings of image {id}");
+        let body = json!({ "Image": id, "Entrypoint": ["none"], "HostConfig": { "NetworkMode": "none" } });
+        let made: Value = self.post(&what, "/containers/create", &body).await?;
+        let container = made["Id"].as_str().unwrap_or_default();
+        let found: Result<Value, _> = self.get(&what, &format!("/containers/{container}/json")).await;
+        self.remove_named(container, container, true).await?;
+        let mut found = found?;
+        let architecture = found["ImageManifestDescriptor"]["platform"]["architecture"].as_str();
+        let architecture = architecture.unwrap_or_default().to_owned();
+        Ok(ImageFacts { architecture, config: found["Config"].take(), identity: None })
+    }
+
+    /// The folders in which the engine keeps images and containers.
+    pub async fn image_folders(&self) -> Result<Vec<PathBuf>, EngineError> {
+        let facts = self.facts().await?;
+        let uses_containerd = facts.driver_status.iter().flatten().flatten().any(|it| it == CONTAINERD_STORE);
+        let of_containerd = uses_containerd.then(|| CONTAINERD_ROOT.into());
+        Ok([facts.docker_root_dir.clone()].into_iter().chain(of_containerd).collect())
+    }
+
+    /// What radiators compare to find out whether they have the same image; `None`: the engine does not say.
+    pub async fn image_identity(&self, id: &str) -> Result<Option<String>, EngineError> {
+        Ok(self.image_facts(id).await?.identity.clone())
+    }
+
+    /// Fails with [`EngineError::Unfit`] if the image with this name or id is for another processor. An engine downloads
+    /// such an image and creates its container, which then ends at each start.
+    pub(super) async fn check_processor(&self, image: &str, source: &ImageSource) -> Result<(), EngineError> {
+        // What is built here is for this processor, and `platform:` asks for another one on purpose.
+        let ImageSource::Pull { reference, platform: None, .. } = source else { return Ok(()) };
+        let architecture = &self.image_facts(image).await?.architecture;
+        if can_run(architecture, std::env::consts::ARCH, Path::new(EMULATORS)) {
+            return Ok(());
+        }
+        Err(EngineError::Unfit(format!(
+            "the image {reference} is for {architecture}, and this radiator has another processor. Use an image for \
+             both, or name this radiator under `place: {{ never: [ … ] }}`"
+        )))
+    }
+}
+
+/// `own` is Rust's name for this machine's processor, which is also that of qemu.
+fn can_run(architecture: &str, own: &str, emulators: &Path) -> bool {
+    let needed = match architecture {
+        "amd64" => "x86_64",
+        "arm64" => "aarch64",
+        "386" => "i386",
+        other => other,
+    };
+    let is_native = needed == own || matches!((needed, own), ("i386", "x86_64") | ("arm", "aarch64"));
+    let is_emulated =
+        || ["rosetta".to_owned(), format!("qemu-{needed}")].iter().any(|it| emulators.join(it).exists());
+    is_native || ["", "unknown"].contains(&architecture) || is_emulated()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_of_another_processor_runs_only_with_an_emulator() {
+        let emulators = tempfile::tempdir().unwrap();
+        let on_a_pi = |architecture| can_run(architecture, "aarch64", emulators.path());
+        assert_eq!(["arm64", "arm", "", "amd64"].map(on_a_pi), [true, true, true, false]);
+        std::fs::write(emulators.path().join("qemu-x86_64"), "enabled").unwrap();
+        assert!(on_a_pi("amd64"));
+    }
+}

@@ -1,0 +1,179 @@
+//! The ports that a member's firewall must let in, and those of them that it closes. `status` and all commands that check
+//! the firewall use this one list.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use std::ops::RangeInclusive;
+use thermidor_host::ip_routes::IpRoute;
+use thermidor_host::paths::TUNNEL_PORT;
+use thermidor_model::gateway::OUTGOING_PORT;
+use thermidor_model::spec::ServiceSpec;
+use thermidor_model::{Problem, ProblemCode, State};
+use thermidor_network::{Arrival, BRIDGES, Frontend, HostFirewall, Protocol, port_range_texts};
+use thermidor_services::recipe::publications::{PortKind, publications};
+
+/// Volumes get their ports from here on. The first stands for all of them, and a household needs no more than these.
+const VOLUME_PORTS: RangeInclusive<u16> = 7500..=7599;
+
+/// An address from the first subnet that services get.
+const CONTAINER: Ipv4Addr = Ipv4Addr::new(172, 16, 240, 2);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NeededPorts {
+    /// TCP ports for the other members.
+    members: BTreeSet<u16>,
+    /// The addresses of those members; empty: any machine in the LAN may become one.
+    peers: Vec<Ipv4Addr>,
+    /// TCP ports for clients: published ones, and that of the web page.
+    tcp: BTreeSet<u16>,
+    udp: BTreeSet<u16>,
+    /// TCP ports at which the web server reaches its sites, and mail its gateway.
+    containers: BTreeSet<u16>,
+}
+
+impl NeededPorts {
+    /// Those of a member whose home has no services yet.
+    pub fn of_new_member(home_port: u16, is_witness: bool) -> Self {
+        let more = [TUNNEL_PORT, *VOLUME_PORTS.start()].into_iter().filter(|_| !is_witness);
+        // With port 0 the system has chosen one.
+        Self { members: more.chain([home_port]).filter(|port| *port != 0).collect(), ..Self::default() }
+    }
+
+    pub fn of_services<'a>(services: impl IntoIterator<Item = &'a ServiceSpec>) -> Self {
+        let mut needed = Self::default();
+        for port in services.into_iter().flat_map(publications) {
+            match port.kind {
+                PortKind::Tcp => needed.tcp.insert(port.published),
+                PortKind::Udp => needed.udp.insert(port.published),
+                PortKind::Inner => needed.containers.insert(port.published),
+            };
+        }
+        needed
+    }
+
+    /// All that a member of this home needs now. The only member needs none for others.
+    pub fn of_member(state: &State, home_port: u16, is_witness: bool) -> Self {
+        let mut needed = Self::default();
+        if !is_witness {
+            needed = Self::of_services(state.spec().into_iter().flat_map(|spec| spec.services.values()));
+            needed.tcp.extend(state.page_port());
+            needed.containers.extend(state.senders_through_gateway().first().map(|_| OUTGOING_PORT));
+        }
+        if state.members.len() > 1 {
+            needed.members = Self::of_new_member(home_port, is_witness).members;
+            needed.peers = state.members.values().filter_map(|member| ipv4(member.address.ip())).collect();
+        }
+        needed
+    }
+
+    /// The ports that other members can try, their own first.
+    pub fn to_try(&self) -> Vec<u16> {
+        self.members.iter().chain(&self.tcp).copied().collect()
+    }
+
+    /// Whether there are ports that no other member can try.
+    pub fn has_ports_for_apps(&self) -> bool {
+        !self.udp.is_empty() || !self.containers.is_empty()
+    }
+
+    /// The TCP ports that the rules close on the member with this address.
+    pub fn closed_tcp(&self, firewall: &HostFirewall, own: IpAddr) -> Option<Problem> {
+        let lan = Lan::of(own)?;
+        let mut senders: Vec<Ipv4Addr> = self.peers.iter().copied().filter(|peer| *peer != lan.own).collect();
+        senders.extend(senders.is_empty().then_some(lan.own));
+        let of_members = senders.iter().flat_map(|from| self.members.iter().map(|port| (*port, *from)));
+        let all = of_members.chain(self.tcp.iter().map(|port| (*port, lan.own)));
+        closed(firewall, all.map(|(port, from)| Arrival { from, ..lan.arrival(Protocol::Tcp, port) }))
+    }
+
+    /// The same for the ports that no other member can try.
+    pub fn closed_for_apps(&self, firewall: &HostFirewall, own: IpAddr) -> Vec<Problem> {
+        let by_udp = Lan::of(own)
+            .and_then(|lan| closed(firewall, self.udp.iter().map(|port| lan.arrival(Protocol::Udp, *port))));
+        let of_container = |port: &u16| Arrival {
+            protocol: Protocol::Tcp,
+            port: *port,
+            interface: Some(BRIDGES),
+            from: CONTAINER,
+        };
+        let frontend = self.containers.iter().find_map(|port| firewall.closed_by(&of_container(port)));
+        let for_containers = frontend.and_then(Frontend::opening_for_containers).map(|advice| {
+            let text = "the firewall keeps the web server from its sites, or mail from its gateway";
+            Problem::new(ProblemCode::Firewall, text).advise("; ", advice)
+        });
+        by_udp.into_iter().chain(for_containers).collect()
+    }
+
+    pub fn all_closed(&self, firewall: &HostFirewall, own: IpAddr) -> Vec<Problem> {
+        self.closed_tcp(firewall, own).into_iter().chain(self.closed_for_apps(firewall, own)).collect()
+    }
+}
+
+/// These TCP ports, with all ports of volumes in place of the first.
+pub fn with_volume_ports(mut ports: BTreeSet<u16>) -> BTreeSet<u16> {
+    if ports.contains(VOLUME_PORTS.start()) {
+        ports.extend(VOLUME_PORTS);
+    }
+    ports
+}
+
+fn ipv4(ip: IpAddr) -> Option<Ipv4Addr> {
+    match ip {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
+    }
+}
+
+/// The network in which a member has its address. That address also stands for the clients in this network.
+struct Lan {
+    own: Ipv4Addr,
+    interface: Option<String>,
+}
+
+impl Lan {
+    fn of(own: IpAddr) -> Option<Self> {
+        let own = ipv4(own)?;
+        let routes = IpRoute::all().inspect_err(|e| tracing::debug!("can't read the routes: {e}"));
+        let routes =
+            routes.into_iter().flatten().filter(|it| it.on_link && it.prefix() > 0 && it.leads_to(own));
+        Some(Self { own, interface: routes.min_by_key(|route| !route.prefix()).map(|route| route.interface) })
+    }
+
+    fn arrival(&self, protocol: Protocol, port: u16) -> Arrival<'_> {
+        Arrival { protocol, port, interface: self.interface.as_deref(), from: self.own }
+    }
+}
+
+/// All arrivals have the same protocol.
+fn closed<'a>(firewall: &HostFirewall, arrivals: impl Iterator<Item = Arrival<'a>>) -> Option<Problem> {
+    let closed: Vec<_> =
+        arrivals.filter_map(|arrival| Some((arrival, firewall.closed_by(&arrival)?))).collect();
+    let (Arrival { protocol, .. }, frontend) = *closed.first()?;
+    let ports = closed.iter().map(|(arrival, _)| arrival.port).collect();
+    let ports = if protocol == Protocol::Tcp { with_volume_ports(ports) } else { ports };
+    let (name, listed) = (protocol.name().to_uppercase(), port_range_texts(&ports, "-").join(", "));
+    let problem = Problem::new(ProblemCode::Firewall, format!("the firewall closes {name} {listed}"));
+    Some(problem.advise("; ", frontend.opening(protocol, &ports)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::spec::PortSpec;
+    use thermidor_model::testing::{declare, done, home_spec, joined, mail};
+
+    #[test]
+    fn a_member_needs_published_ports_and_those_for_members_once_there_are_others() {
+        let needed = |members, is_witness| {
+            let (mut state, mut spec) = (joined(members), home_spec(members));
+            let published = PortSpec { published: 2525, target: 25, proxy_protocol: false };
+            spec.services.get_mut(&mail()).unwrap().ports = vec![published];
+            let declared = declare(&state, spec);
+            done(&mut state, declared);
+            NeededPorts::of_member(&state, 7470, is_witness).to_try()
+        };
+        assert_eq!(needed(1, false), [2525]);
+        assert_eq!(needed(3, false), [7470, 7471, 7500, 2525]);
+        assert_eq!(needed(3, true), [7470]);
+    }
+}

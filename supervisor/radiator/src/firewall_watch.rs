@@ -1,0 +1,94 @@
+//! Reports what the machine's own firewall breaks: ports that it closes, and containers that can't reach the internet.
+
+use crate::containers::Containers;
+use crate::networks::next_change;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+use thermidor_api::ports::NeededPorts;
+use thermidor_host::ip_routes::IpRoute;
+use thermidor_host::threads::blocking;
+use thermidor_model::{Problem, ProblemCode, State};
+use thermidor_network::{BRIDGES, HostFirewall, RulesetChanges};
+use tokio::time::sleep;
+use tracing::warn;
+
+/// Least time between two readings of the rules. A problem is reported once two in a row have found it, since a firewall
+/// or an engine that starts loads its rules in several steps.
+const READ_INTERVAL_MIN: Duration = Duration::from_secs(2);
+
+/// The old backend of iptables announces no changes, so the rules are also read this often.
+const READ_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Runs for as long as the daemon lives.
+pub async fn run(containers: Containers) {
+    let mut changes = RulesetChanges::open().inspect_err(|e| warn!("can't follow the firewall: {e}")).ok();
+    let mut states = containers.node.state();
+    let needed_in = |state: &State| NeededPorts::of_member(state, containers.node.address().port(), false);
+    let (mut last, mut reported) = (Vec::new(), Vec::new());
+    loop {
+        let state = states.borrow_and_update();
+        let needed = needed_in(&state);
+        let found = problems(&containers, &state, &needed).await;
+        drop(state);
+        if found != reported && (found == last || found.is_empty()) {
+            found.iter().for_each(|problem| warn!("{problem}"));
+            containers.shared.lock().set_problems(ProblemCode::Firewall, found.clone());
+            containers.shared.report_now.notify_one();
+            reported.clone_from(&found);
+        }
+        last = found;
+        sleep(READ_INTERVAL_MIN).await;
+        let ports_change = async {
+            while states.changed().await.is_ok() && needed_in(&states.borrow_and_update()) == needed {
+                sleep(READ_INTERVAL_MIN).await;
+            }
+        };
+        if last == reported {
+            tokio::select! {
+                () = next_change(&mut changes) => {}
+                () = ports_change => {}
+                () = sleep(READ_INTERVAL) => {}
+            }
+        }
+    }
+}
+
+async fn problems(containers: &Containers, state: &State, needed: &NeededPorts) -> Vec<Problem> {
+    let Some(me) = state.members.get(&containers.node.id()) else { return Vec::new() };
+    let firewall = blocking(HostFirewall::read).await;
+    let mut problems = needed.all_closed(&firewall, me.address.ip());
+    let subnets = container_subnets(containers, state);
+    if !subnets.is_empty() && subnets.iter().all(|subnet| firewall.lacks_masquerade(*subnet)) {
+        // An engine that does not answer is a problem of its own.
+        problems.extend(containers.engine.is_podman().await.ok().map(engine_rules_missing));
+    }
+    problems
+}
+
+/// An address in each network on this radiator from which the home's containers should reach the internet.
+fn container_subnets(containers: &Containers, state: &State) -> Vec<Ipv4Addr> {
+    let mut internal = Vec::new();
+    for name in state.services.keys() {
+        let networks = state.declared_app(name).into_iter().flat_map(|app| &app.networks);
+        let keys = networks.filter(|(_, network)| network.internal).map(|(key, it)| it.bridge_key(name, key));
+        internal.extend(keys.map(|key| containers.engine.bridge(&key)));
+    }
+    let is_used = |route: &IpRoute| match route.interface.as_str() {
+        "docker0" => !state.services.is_empty(),
+        name => name.starts_with(BRIDGES) && !internal.contains(&route.interface),
+    };
+    let routes = IpRoute::all().inspect_err(|e| warn!("can't read the table of routes: {e}"));
+    routes.into_iter().flatten().filter(is_used).map(|route| route.network).collect()
+}
+
+fn engine_rules_missing(is_podman: bool) -> Problem {
+    let (engine, command) = if is_podman {
+        ("Podman", "podman network reload --all")
+    } else {
+        ("Docker", "systemctl restart docker")
+    };
+    let text = format!("containers can't reach the internet, because {engine}'s firewall rules are missing");
+    let meaning = "Mail can't be sent from this radiator. Loading the firewall's rules again removes those of the engine.";
+    Problem { meaning: Some(meaning.into()), ..Problem::new(ProblemCode::EngineRules, text) }
+        .advise("; ", format!("run `{command}`"))
+}
