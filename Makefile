@@ -1,6 +1,14 @@
 # The commands for people; CONTRIBUTING.md explains them. All output is in target/, which `make clean` deletes.
 
 export PATH := $(HOME)/.cargo/bin:$(PATH):/usr/sbin:/sbin
+# Under sudo, the Rust of the person who has called it serves if root has none.
+ifneq ($(SUDO_USER),)
+CALLER := $(shell getent passwd $(SUDO_USER) | cut -d: -f6)
+ifeq ($(wildcard $(HOME)/.rustup/toolchains/* $(CALLER)/.rustup),$(CALLER)/.rustup)
+export PATH := $(CALLER)/.cargo/bin:$(PATH)
+export RUSTUP_HOME ?= $(CALLER)/.rustup
+endif
+endif
 TIER ?=
 BENCH ?=
 MINUTES ?= 60
@@ -9,7 +17,7 @@ KILLS ?= 200
 ARCH =
 NEXTEST = "$$(scripts/program cargo-nextest)" nextest run -p thermidor-libraries --status-level fail
 
-.PHONY: all check lints fix demo test t faults soak mutants bench package apt-repository clean
+.PHONY: all check lints fix demo test test-all release-check t faults soak mutants bench package apt-repository clean
 
 # tests/libraries says why it is selected too.
 all:
@@ -31,13 +39,21 @@ fix:
 # A home of three radiators on this machine. ARGS=--keep leaves a home running and prints links to its web page;
 # ARGS="--keep --skip-story" starts only that home.
 demo:
-	scripts/setup
+	@scripts/setup --demo
 	scripts/with-images "mail jobs" $(MAKE) all
 	scripts/with-locked-program target/debug/thermidor demo $(ARGS)
 
-# All tests; TIER=unit runs one tier.
+# What to run before each commit; TIER=long runs one tier instead.
 test:
 	scripts/test $(TIER)
+
+# That, and all other tests but the longest. `make test test-all` runs no test twice.
+test-all: test
+	scripts/test rest
+
+# Whether this commit can be released: every tier, for many hours. ONLY="faults long-3" runs these parts, ONLY=table none.
+release-check:
+	scripts/release-check $(ONLY)
 
 # The short loop: the tests of one crate, as CRATE=mail, or those with real radiators, as CRATE=homes FILTER=partitions.
 t:
@@ -48,8 +64,7 @@ else
 	$(NEXTEST) -p thermidor$(if $(filter-out supervisor,$(CRATE)),-$(subst _,-,$(CRATE))) $(FILTER)
 endif
 
-# Real radiators are cut off, frozen, killed and filled up, and up to three at a time under mail load (SEED=n draws
-# other faults).
+# Real radiators are cut off, frozen, killed and filled up under mail load (SEED=n draws other faults).
 faults:
 	scripts/test faults
 

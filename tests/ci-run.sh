@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs .ci/run with stand-ins for `make`, `git` and `rustc`: on a machine that has kept nothing, on one that has, and with tests,
-# a demo, lints or long tests that fail. Commits must take turns in the long tests.
+# a demo, lints or long tests that fail. The parts of the long tests must take turns.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dir=$(mktemp -d)
@@ -18,7 +18,7 @@ END
 printf '#!/bin/sh\necho rustc\n' >"$dir/cargo/bin/rustc"
 cat >"$dir/cargo/bin/git" <<'END'
 #!/bin/sh
-echo "${COMMIT:-abc1234}"
+echo "${COMMITS:-7}"
 END
 chmod +x "$dir"/cargo/bin/*
 
@@ -26,22 +26,25 @@ expect() { # the target that fails, the exit status, what `make test` finds buil
   local said status=0
   rm -rf "$dir/tree/target"
   said=$(PART='' FAILING=$1 CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/cache bash "$dir/tree/.ci/run" 2>&1) || status=$?
-  if [ "$status" -ne "$2" ] || ! grep -qx "make test: $3" <<<"$said" || ! grep -q '^make demo' <<<"$said"; then
+  if [ "$status" -ne "$2" ] || ! grep -qx "make test test-all: $3" <<<"$said" || ! grep -q '^make demo' <<<"$said"; then
     echo ".ci/run exited with $status where $1 fails, and printed: $said"
     exit 1
   fi
 }
 expect nothing 0 ''
 expect nothing 0 libserde.rlib
-expect test 1 libserde.rlib
+expect 'test test-all' 1 libserde.rlib
 expect demo 1 libserde.rlib
 expect lints 1 libserde.rlib
 expect 'test TIER=long' 1 libserde.rlib
 
-parts=$(for commit in $(printf 'f0000%02x ' {0..29}); do
-  COMMIT=$commit FAILING=nothing CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/cache bash "$dir/tree/.ci/run"
-done | sed -n 's/^make test TIER=long of \([0-9/]*\):.*/\1/p' | sort -nu | xargs)
-if [ "$parts" != "$(seq -f "%g/${parts##*/}" "${parts##*/}" | xargs)" ]; then
-  echo "thirty commits ran only these parts of the long tests: $parts"
-  exit 1
-fi
+part() { # the count of commits, the machine's cache, the target that fails
+  { COMMITS=$1 FAILING=${3:-nothing} CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/$2 bash "$dir/tree/.ci/run" || true; } |
+    sed -n 's/^make test TIER=long of \([0-9]*\).*/\1/p'
+}
+is() { # what, the parts that ran, the expected ones
+  [ "$(xargs <<<"$2")" = "$3" ] || { echo "$1 ran the parts $(xargs <<<"$2") instead of $3"; exit 1; }
+}
+is "new machines" "$(for commits in 18 19 20; do part $commits "new-$commits"; done)" "19 20 1"
+is "one machine" "$(for run in {1..22}; do part $((run > 20 ? 11 : 0)) one; done)" "$(seq -s ' ' 20) 1 2"
+is "a failing part" "$(part 5 one 'test TIER=long'; part 6 one; part 7 one)" "3 3 4"

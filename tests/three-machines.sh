@@ -16,4 +16,4 @@ done
 # shellcheck disable=SC2016
 "$program" lab-run -- sh -c 'docker save --output "$1" $(docker images --format "{{.Repository}}:{{.Tag}}" "*/mail" | head -1)' \
   sh "$files/mail.tar"
-LIMIT=3000 scripts/machine three tests/machine/three.sh "$files/packages" "$files/mail.tar" | tee "$files/three.log"
+LIMIT=2600 scripts/machine three tests/machine/three.sh "$files/packages" "$files/mail.tar" | tee "$files/three.log"

@@ -368,6 +368,8 @@ version_is() { [ "$(dpkg-query --show --showformat='${Version} ${db:Status-Statu
 put_back_after_a_power_cut() {
   soon grep 'it runs 1.0 again' /var/lib/thermidor/upgrade/log
   version_is 1.0
+  # Without a backoff systemd restarts the broken program hundreds of times, and starves the installer.
+  [ "$(journalctl --boot --unit thermidor-guard | grep -c 'Scheduled restart')" -lt 60 ]
   is_whole
   [ -z "$(find /etc/systemd /var/lib/thermidor/upgrade -name 'thermidor-installer*' -o -name '*.deb' -o -name thermidor)" ]
 }

@@ -1,4 +1,4 @@
-//! Other projects' programs in the exact versions of `scripts/program`.
+//! Other projects' programs in the versions of `scripts/program`.
 
 use anyhow::{Context, Result, ensure};
 use std::path::PathBuf;
