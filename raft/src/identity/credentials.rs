@@ -65,7 +65,7 @@ struct TrustStore {
 pub struct Credentials {
     own: RwLock<Arc<CertifiedKey>>,
     trust_store: RwLock<Arc<TrustStore>>,
-    /// Keys of new members that a known member has vouched for, until the state contains them.
+    /// Keys of new members that a known member has vouched for, until the state contains these keys.
     vouched: Mutex<BTreeMap<NodeId, String>>,
     /// The last refused certificate whose member number is not in use in our state yet.
     newcomer: watch::Sender<Option<(NodeId, String)>>,
@@ -119,9 +119,10 @@ impl Credentials {
         if self.trust_store().known == known {
             return Ok(());
         }
-        let next = known.next_node;
-        *self.trust_store.write() = trust_store(known)?;
-        self.vouched.lock().retain(|node, _| *node >= next);
+        let next = trust_store(known)?;
+        *self.trust_store.write() = next.clone();
+        // The log has a new member some entries before its key, and only that member may be able to send the rest.
+        self.vouched.lock().retain(|node, _| !next.known.keys.contains_key(node));
         self.changed.send_replace(());
         Ok(())
     }
@@ -177,11 +178,11 @@ impl Credentials {
             return if *pinned == key { Ok(()) } else { Err(refused()) };
         }
         let never_given = node >= known.next_node;
-        if never_given && self.is_vouched(node, &key) {
-            return Ok(());
-        }
         if !never_given && !gone_too && !known.members.contains(&node) {
             return Err(refused());
+        }
+        if self.is_vouched(node, &key) {
+            return Ok(());
         }
         let judged = verify_signer(&trust_store, certificate, now);
         if judged.is_err() && never_given {

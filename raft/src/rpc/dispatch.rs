@@ -60,7 +60,7 @@ fn admit(asker: &Requester, verb: &str, ours: u64, state: &State, credentials: &
         Some(pinned) => *pinned == shown.key,
         None => {
             let signed = shown.under.as_ref() == Some(&credentials.authority());
-            signed || (never_given && credentials.is_vouched(member, &shown.key))
+            signed || credentials.is_vouched(member, &shown.key)
         }
     };
     match shown.generation {
@@ -214,7 +214,7 @@ mod tests {
     fn only_members_of_this_generation_are_admitted() {
         let authority = Authority::generate(&"maison".parse().unwrap()).unwrap();
         let known = TrustedKeys { authority_pem: authority.pem().to_string(), ..TrustedKeys::default() };
-        let credentials = Credentials::new(own(&authority), known).unwrap();
+        let credentials = Credentials::new(own(&authority), known.clone()).unwrap();
         let mut state = State { next_node: 4, ..State::default() };
         for (id, name) in [(1, "salon"), (3, "bureau")] {
             let name = RadiatorName::new(name).unwrap();
@@ -243,6 +243,13 @@ mod tests {
         }
         credentials.vouch(4, "x".into());
         assert_eq!(shown(4, 2, "x", None), Admission::Member(4), "another member vouches for it");
+        credentials.vouch(3, "y".into());
+        credentials.set_trusted(TrustedKeys { next_node: 4, members: [1, 3].into(), ..known }).unwrap();
+        assert_eq!(
+            shown(3, 2, "y", None),
+            Admission::Member(3),
+            "the log has brought it, but not its key yet"
+        );
         let ask = |member, generation| shown(member, generation, "salon's", signed());
         assert_eq!(ask(1, 2), Admission::Member(1));
         assert_eq!(ask(2, 2), Admission::Left);
