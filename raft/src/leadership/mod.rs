@@ -5,6 +5,7 @@ pub(crate) mod check_quorum;
 pub(crate) mod heartbeats;
 pub(crate) mod last_append;
 pub(crate) mod linearizable;
+pub(crate) mod only_voter;
 pub(crate) mod previous_leaders;
 pub(crate) mod rolled_back_disk;
 

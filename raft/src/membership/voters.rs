@@ -142,7 +142,7 @@ impl Node {
                 Err(_) => return Err(MembershipError::Late),
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                    ChangeMembershipError::InProgress(_),
+                    ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
                 )))) if Instant::now() + LOOK_AGAIN < deadline => sleep(LOOK_AGAIN).await,
                 // This member still leads, but the answers of the voters are late. The change may be half made.
                 Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))))

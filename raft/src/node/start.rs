@@ -7,7 +7,7 @@ use crate::identity::{Identity, key_rotation, vouching};
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::LastAppend;
 use crate::leadership::linearizable::ReadIndexRounds;
-use crate::leadership::{check_quorum, heartbeats, previous_leaders, rolled_back_disk};
+use crate::leadership::{check_quorum, heartbeats, only_voter, previous_leaders, rolled_back_disk};
 use crate::membership::{bootstrap, feature_level, lan_discovery, learners, own_address, own_status, rescue};
 use crate::raft_config::{SNAPSHOT_EVERY, config};
 use crate::rpc::connection_pool::ConnectionPool;
@@ -171,6 +171,7 @@ impl Node {
             tokio::time::sleep_until(electing.0.votes_from).await;
             rolled_back_disk::wait_until_electable(&electing).await;
             electing.raft().runtime_config().elect(true);
+            electing.spawn(only_voter::take_over(electing.raft().clone()));
             rolled_back_disk::follow(electing.clone()).await;
             rolled_back_disk::watch_voter(electing).await;
         });
