@@ -47,7 +47,7 @@ impl FenceTarget {
 
     /// For each target, whether a process may run there. One walk finds all containers.
     pub fn occupied(targets: &[&Self]) -> Vec<bool> {
-        occupied(targets, |ids| search(&hierarchy(Path::new(ROOT)), ids))
+        occupied(targets, |ids| search_this_machine(&hierarchy(Path::new(ROOT)), ids))
     }
 
     /// Kills everything there and returns once nothing is left. After `within` it returns an error. Blocks.
@@ -73,7 +73,7 @@ impl FenceTarget {
             Self::Cgroup(path) => Ok(vec![path.clone()]),
             Self::Container(id) => {
                 let root = hierarchy(Path::new(ROOT));
-                search(&root, &[id]).map_err(|source| FenceError::Kernel { path: root, source })
+                search_this_machine(&root, &[id]).map_err(|source| FenceError::Kernel { path: root, source })
             }
         }
     }
@@ -137,6 +137,19 @@ fn names(part: &str, id: &str) -> bool {
 fn hierarchy(root: &Path) -> PathBuf {
     let freezer = root.join("freezer");
     if freezer.is_dir() { freezer } else { root.to_owned() }
+}
+
+fn search_this_machine(root: &Path, ids: &[&str]) -> io::Result<Vec<PathBuf>> {
+    let parent = std::env::var("THERMIDOR_CGROUP_PARENT").unwrap_or_default();
+    Ok(prefer_below(&root.join(parent.trim_start_matches('/')), &search(root, ids)?))
+}
+
+/// An app has the same id on all radiators. Where several share a kernel, each has its own group below its `parent`.
+fn prefer_below(parent: &Path, found: &[PathBuf]) -> Vec<PathBuf> {
+    let is_own = |group: &PathBuf| group.starts_with(parent);
+    let has_own_namesake =
+        |group: &PathBuf| found.iter().any(|other| is_own(other) && other.file_name() == group.file_name());
+    found.iter().filter(|group| is_own(group) || !has_own_namesake(group)).cloned().collect()
 }
 
 /// The topmost cgroups of these containers. Cgroups that disappear meanwhile are skipped.
@@ -209,6 +222,15 @@ mod tests {
                 assert!(!known.is_same(&FenceTarget::Container("f".repeat(64))));
             }
         }
+    }
+
+    #[test]
+    fn the_group_that_an_app_has_on_another_radiator_is_left_alone() {
+        let found =
+            ["/lab/salon/thermidor.app.a", "/lab/bureau/thermidor.app.a", "/docker/b"].map(PathBuf::from);
+        assert_eq!(prefer_below(Path::new("/lab/bureau"), &found), found[1..]);
+        assert_eq!(prefer_below(Path::new("/"), &found), found);
+        assert_eq!(prefer_below(Path::new("/lab.slice"), &found), found);
     }
 
     #[test]

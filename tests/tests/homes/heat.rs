@@ -346,6 +346,16 @@ fn elastic_app_follows(chambre: &Heater<'_>) {
 }
 
 fn elastic_service_follows(salon: &Heater<'_>) {
+    // The daemon is frozen below. If it led, the lease could end during the election, and the guard would kill the service.
+    if salon.home.wait(PATIENCE_S, "a leader", |s| s.leader.is_some()).unwrap().leader.unwrap() == "salon" {
+        salon.radiator.unit("run", |unit| unit.down()).unwrap().unwrap();
+        salon.radiator.unit("run", |unit| unit.up()).unwrap();
+    }
+    let leads_elsewhere = |leader: &String| leader != "salon";
+    salon
+        .home
+        .wait(PATIENCE_S, "another leader", |s| s.leader.as_ref().is_some_and(leads_elsewhere))
+        .unwrap();
     let group = CpuGroup::of_container(&groups_of(salon, "batch", "infinity")[0]);
     quota_follows_the_room(salon, &group);
 
