@@ -26,14 +26,15 @@ expect() { # the target that fails, the exit status, what `make test` finds buil
   local said status=0
   rm -rf "$dir/tree/target"
   said=$(PART='' FAILING=$1 CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/cache bash "$dir/tree/.ci/run" 2>&1) || status=$?
-  if [ "$status" -ne "$2" ] || ! grep -qx "make test test-all: $3" <<<"$said" || ! grep -q '^make demo' <<<"$said"; then
+  if [ "$status" -ne "$2" ] || ! grep -qx "make test: $3" <<<"$said" || ! grep -q '^make demo' <<<"$said"; then
     echo ".ci/run exited with $status where $1 fails, and printed: $said"
     exit 1
   fi
 }
 expect nothing 0 ''
 expect nothing 0 libserde.rlib
-expect 'test test-all' 1 libserde.rlib
+expect test 1 libserde.rlib
+expect '--assume-old=test test-all' 1 libserde.rlib
 expect demo 1 libserde.rlib
 expect lints 1 libserde.rlib
 expect 'test TIER=long' 1 libserde.rlib

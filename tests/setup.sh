@@ -11,7 +11,6 @@ if [ $# -eq 0 ]; then
   exit
 fi
 dir=$1
-newest=$(scripts/program dockerd-newest)
 mount -t tmpfs tmpfs "$dir"
 for folder in etc usr var; do
   mkdir "$dir/$folder" "$dir/$folder.work"
@@ -43,11 +42,11 @@ before=$(enabled)
 scripts/setup --only tinyproxy:tinyproxy | grep 'stay disabled:.* tinyproxy.service'
 [ "$(enabled)" = "$before" ] || fail "a server is enabled: $(enabled | comm -13 <(echo "$before") -)"
 
-# The person's Docker is the newest one, and has its bridge and its containerd.
+# The person's Docker has its bridge and its containerd.
 mount -t tmpfs tmpfs /run
 mkdir "$dir/cache" "$dir/run"
 tar -C /bin -cf "$dir/cache/base-trixie.tar" true
-PATH=${newest%/*}:${newest%/*/*}/bin:$PATH unshare --net bash -euc '
+unshare --net bash -euc '
   ip link add docker0 type bridge
   containerd --root "$0/own" >/dev/null 2>&1 &
   trap "kill $!; wait" EXIT

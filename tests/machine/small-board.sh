@@ -79,8 +79,8 @@ grep -x 'done' result/1/result
 holds a_job_runs_without_a_memory_limit
 
 nft flush ruleset
-soon problem engine-rules
-sh -c "$(advice engine-rules)"
+soon problem no-way-out
+sh -c "$(advice no-way-out)"
 soon is_green
 iptables --table nat --list-rules | grep 'br-thm.* MASQUERADE'
 holds missing_rules_of_docker_are_a_problem_until_the_advice_is_followed

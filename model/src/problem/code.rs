@@ -66,8 +66,8 @@ crate::open_enum! {
         Engine = "engine",
         /// The disk with the engine's images is nearly full.
         EngineDiskFull = "engine-disk-full",
-        /// The engine's firewall rules are missing, so containers can't reach the internet.
-        EngineRules = "engine-rules",
+        /// Containers can't reach the internet: the engine's firewall rules are missing, or others are in the way.
+        NoWayOut = "no-way-out",
         /// The radiator's own firewall closes a port that the home needs.
         Firewall = "firewall",
         Guard = "guard",
@@ -159,7 +159,7 @@ impl ProblemCode {
             | DeviceMissing
             | AddressMissing
             | Engine
-            | EngineRules
+            | NoWayOut
             | Firewall
             | Guard
             | Ingress

@@ -115,11 +115,12 @@ fn a_port_that_is_open_for_some_machines_or_by_an_unknown_rule_is_not_called_clo
             type filter hook input priority filter; policy drop
             ip saddr 10.99.0.9 tcp dport 22 accept; ip saddr @friends tcp dport 25 accept
             meta hour \"09:00\"-\"17:00\" tcp dport 80 accept
+            iifname tailscale0 tcp dport 53 accept; iifname docker0 tcp dport 8080 accept
         }";
     with_rules(&nftables(table), || {
         let firewall = HostFirewall::read();
-        let is_closed = [22, 25, 80, 8080].map(|port| firewall.closed_by(&arrival(port)).is_some());
-        assert_eq!(is_closed, [false, false, false, true]);
+        let is_closed = [22, 25, 53, 80, 8080].map(|port| firewall.closed_by(&arrival(port)).is_some());
+        assert_eq!(is_closed, [false, false, false, false, true]);
     });
 }
 
@@ -156,4 +157,21 @@ fn the_masquerade_of_a_vpn_is_none_for_containers() {
             assert!(!lacks_it());
         });
     }
+}
+
+#[test]
+fn a_table_of_iptables_that_only_nft_can_list_is_read() {
+    let table = "chain INPUT { type filter hook input priority 0; policy drop; ct state established accept; tcp dport { 22, 53, 80, 8005 } accept; }";
+    closes(&nftables(table).replace("inet wall", "ip filter"), &[25, 8080]);
+}
+
+#[test]
+fn a_forward_chain_that_drops_closes_the_way_out_unless_the_engine_has_its_rules() {
+    let closed_by =
+        || HostFirewall::read().way_out_closed_by("br-thm1", Ipv4Addr::new(172, 16, 240, 2)).cloned();
+    with_rules("iptables -P FORWARD DROP; iptables -A FORWARD -i docker0 -j ACCEPT", || {
+        assert_eq!(closed_by(), Some(Frontend::Iptables));
+        shell("iptables -A FORWARD -i br-thm1 ! -o br-thm1 -j ACCEPT", []);
+        assert_eq!(closed_by(), None);
+    });
 }

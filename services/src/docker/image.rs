@@ -153,7 +153,7 @@ impl Engine {
     }
 
     /// The lock that keeps two callers from getting the same image at once.
-    fn lock_of_image(&self, name: &str) -> Arc<Mutex<()>> {
+    pub(super) fn lock_of_image(&self, name: &str) -> Arc<Mutex<()>> {
         let mut locks = self.image_locks.lock();
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         locks.entry(name.to_owned()).or_default().clone()

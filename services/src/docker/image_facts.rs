@@ -46,10 +46,13 @@ impl Engine {
     async fn facts_from_container(&self, id: &str) -> Result<ImageFacts, EngineError> {
         let what = format!("read the settings of image {id}");
         let body = json!({ "Image": id, "Entrypoint": ["none"], "HostConfig": { "NetworkMode": "none" } });
-        let made: Value = self.post(&what, "/containers/create", &body).await?;
-        let container = made["Id"].as_str().unwrap_or_default();
-        let found: Result<Value, _> = self.get(&what, &format!("/containers/{container}/json")).await;
-        self.remove_named(container, container, true).await?;
+        let name = format!("thermidor-inspect.{}", id.trim_start_matches("sha256:"));
+        let _only_caller = self.lock_of_image(&name).lock_owned().await;
+        // An interrupted try may have left it.
+        self.remove_named(&name, &name, true).await?;
+        self.post::<Value>(&what, &format!("/containers/create?name={name}"), &body).await?;
+        let found: Result<Value, _> = self.get(&what, &format!("/containers/{name}/json")).await;
+        self.remove_named(&name, &name, true).await?;
         let mut found = found?;
         let architecture = found["ImageManifestDescriptor"]["platform"]["architecture"].as_str();
         let architecture = architecture.unwrap_or_default().to_owned();

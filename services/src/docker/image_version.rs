@@ -24,9 +24,11 @@ impl Engine {
         if found.plan_hash != plan.hash() {
             return false;
         }
-        // Earlier versions created containers of images that this processor can't run.
+        // Earlier versions created containers of images that this processor can't run. Their installers would put
+        // them back if a radiator were no longer ready for such a service.
         if !found.running
             && matches!(self.check_processor(&found.image, &plan.image).await, Err(EngineError::Unfit(_)))
+            && !self.config.upgrade_marker.as_ref().is_some_and(|marker| marker.exists())
         {
             return false;
         }
@@ -339,6 +341,27 @@ mod tests {
         assert!(!engine.is_current(&found, &first).await, "the home has gone back");
         assert!(engine.is_current(&ContainerStatus { image_version: String::new(), ..found }, &first).await);
         assert_eq!(first.image.reference(), mail_image().reference());
+    }
+
+    #[tokio::test]
+    async fn a_container_for_another_processor_is_not_current_once_an_upgrade_is_over() {
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, _) = stand_in(dir.path(), |requests| match requests {
+            all if asks(all, "/version") => API,
+            _ => (200, r#"{"Id":"sha256:1","Architecture":"unheard-of"}"#),
+        });
+        let marker = dir.path().join("upgrade");
+        let config = EngineConfig { upgrade_marker: Some(marker.clone()), ..(*engine.config).clone() };
+        let (engine, plan) =
+            (Engine::new(config).unwrap(), ContainerSpec { image: ImageSource::pull("notes:1"), ..plan() });
+        let found = ContainerStatus {
+            plan_hash: plan.hash(),
+            image: "sha256:1".into(),
+            ..engine.container_status(plan.service.clone(), &Inspected::default())
+        };
+        assert!(!engine.is_current(&found, &plan).await);
+        std::fs::write(marker, "10").unwrap();
+        assert!(engine.is_current(&found, &plan).await);
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! The ports that a member's firewall must let in, and those of them that it closes. `status` and all commands that check
 //! the firewall use this one list.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
@@ -8,6 +9,7 @@ use thermidor_host::ip_routes::IpRoute;
 use thermidor_host::paths::TUNNEL_PORT;
 use thermidor_model::gateway::OUTGOING_PORT;
 use thermidor_model::spec::ServiceSpec;
+use thermidor_model::state::Role;
 use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_network::{Arrival, BRIDGES, Frontend, HostFirewall, Protocol, port_range_texts};
 use thermidor_services::recipe::publications::{PortKind, publications};
@@ -22,8 +24,8 @@ const CONTAINER: Ipv4Addr = Ipv4Addr::new(172, 16, 240, 2);
 pub struct NeededPorts {
     /// TCP ports for the other members.
     members: BTreeSet<u16>,
-    /// The addresses of those members; empty: any machine in the LAN may become one.
-    peers: Vec<Ipv4Addr>,
+    /// Each member's address with each port that it uses; empty: any machine in the LAN may become one.
+    peers: Vec<(Ipv4Addr, u16)>,
     /// TCP ports for clients: published ones, and that of the web page.
     tcp: BTreeSet<u16>,
     udp: BTreeSet<u16>,
@@ -61,7 +63,11 @@ impl NeededPorts {
         }
         if state.members.len() > 1 {
             needed.members = Self::of_new_member(home_port, is_witness).members;
-            needed.peers = state.members.values().filter_map(|member| ipv4(member.address.ip())).collect();
+            for member in state.members.values() {
+                let used =
+                    needed.members.iter().filter(|port| member.role == Role::Radiator || **port == home_port);
+                needed.peers.extend(used.filter_map(|port| Some((ipv4(member.address.ip())?, *port))));
+            }
         }
         needed
     }
@@ -76,20 +82,21 @@ impl NeededPorts {
         !self.udp.is_empty() || !self.containers.is_empty()
     }
 
-    /// The TCP ports that the rules close on the member with this address.
+    /// The TCP ports that the rules close on the member with this address, which also stands for the clients in its network.
     pub fn closed_tcp(&self, firewall: &HostFirewall, own: IpAddr) -> Option<Problem> {
-        let lan = Lan::of(own)?;
-        let mut senders: Vec<Ipv4Addr> = self.peers.iter().copied().filter(|peer| *peer != lan.own).collect();
-        senders.extend(senders.is_empty().then_some(lan.own));
-        let of_members = senders.iter().flat_map(|from| self.members.iter().map(|port| (*port, *from)));
-        let all = of_members.chain(self.tcp.iter().map(|port| (*port, lan.own)));
-        closed(firewall, all.map(|(port, from)| Arrival { from, ..lan.arrival(Protocol::Tcp, port) }))
+        let (own, routes) = (ipv4(own)?, Routes::read());
+        let of_any = self.members.iter().filter(|_| self.peers.is_empty());
+        let from_lan = of_any.chain(&self.tcp).map(|port| (own, *port));
+        let all = self.peers.iter().copied().filter(|(peer, _)| *peer != own).chain(from_lan);
+        closed(firewall, all.map(|(from, port)| routes.arrival(from, Protocol::Tcp, port)))
     }
 
     /// The same for the ports that no other member can try.
     pub fn closed_for_apps(&self, firewall: &HostFirewall, own: IpAddr) -> Vec<Problem> {
-        let by_udp = Lan::of(own)
-            .and_then(|lan| closed(firewall, self.udp.iter().map(|port| lan.arrival(Protocol::Udp, *port))));
+        let routes = Routes::read();
+        let by_udp = ipv4(own).and_then(|own| {
+            closed(firewall, self.udp.iter().map(|port| routes.arrival(own, Protocol::Udp, *port)))
+        });
         let of_container = |port: &u16| Arrival {
             protocol: Protocol::Tcp,
             port: *port,
@@ -124,23 +131,21 @@ fn ipv4(ip: IpAddr) -> Option<Ipv4Addr> {
     }
 }
 
-/// The network in which a member has its address. That address also stands for the clients in this network.
-struct Lan {
-    own: Ipv4Addr,
-    interface: Option<String>,
-}
+struct Routes(Vec<IpRoute>);
 
-impl Lan {
-    fn of(own: IpAddr) -> Option<Self> {
-        let own = ipv4(own)?;
-        let routes = IpRoute::all().inspect_err(|e| tracing::debug!("can't read the routes: {e}"));
-        let routes =
-            routes.into_iter().flatten().filter(|it| it.on_link && it.prefix() > 0 && it.leads_to(own));
-        Some(Self { own, interface: routes.min_by_key(|route| !route.prefix()).map(|route| route.interface) })
+impl Routes {
+    fn read() -> Self {
+        Self(
+            IpRoute::all().inspect_err(|e| tracing::debug!("can't read the routes: {e}")).unwrap_or_default(),
+        )
     }
 
-    fn arrival(&self, protocol: Protocol, port: u16) -> Arrival<'_> {
-        Arrival { protocol, port, interface: self.interface.as_deref(), from: self.own }
+    /// Its interface is unknown if only the default route leads back: a VPN may have routes in a table of its own.
+    fn arrival(&self, from: Ipv4Addr, protocol: Protocol, port: u16) -> Arrival<'_> {
+        let back = self.0.iter().filter(|route| route.prefix() > 0 && route.leads_to(from));
+        let interface =
+            back.min_by_key(|route| Reverse(route.prefix())).map(|route| route.interface.as_str());
+        Arrival { protocol, port, interface, from }
     }
 }
 

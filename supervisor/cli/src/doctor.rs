@@ -61,21 +61,20 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
 /// The checks of this machine as a member.
 fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     let port = saved_address(paths).map_or(HOME_PORT, |address| address.port());
-    let needed = match client::ask(paths, request::State) {
-        Ok(state) => NeededPorts::of_member(&state, port, is_witness),
-        // Why it can't be had is among the findings.
-        Err(_) => NeededPorts::default(),
-    };
-    let peers = checks::ask_peers(paths, &needed.to_try()).unwrap_or_default().peers;
+    // Why the state can't be had is among the findings.
+    let needed =
+        client::ask(paths, request::State).ok().map(|state| NeededPorts::of_member(&state, port, is_witness));
+    let peers =
+        needed.as_ref().and_then(|it| checks::ask_peers(paths, &it.to_try())).unwrap_or_default().peers;
     let mut findings = vec![
         Finding::new("this radiator", home(paths)),
         Finding::new("run folder", run_folder(paths)),
         Finding::new("ports", ports(paths, port)),
         clock::check(&peers),
     ];
-    findings.extend(
-        firewall::own_address(paths).into_iter().flat_map(|own| firewall::check(&needed, own, &peers)),
-    );
+    if let Some((needed, own)) = needed.zip(firewall::own_address(paths)) {
+        findings.extend(firewall::check(&needed, own, &peers));
+    }
     match Routes::read(&paths.run).filter(|_| !is_witness) {
         Some(Ok(table)) if table.has_ports() => {
             let ingress = running_process(paths, "ingress");

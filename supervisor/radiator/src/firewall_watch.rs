@@ -2,7 +2,6 @@
 
 use crate::containers::Containers;
 use crate::networks::next_change;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 use thermidor_api::ports::NeededPorts;
 use thermidor_host::ip_routes::IpRoute;
@@ -10,14 +9,16 @@ use thermidor_host::threads::blocking;
 use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_network::{BRIDGES, HostFirewall, RulesetChanges};
 use tokio::time::sleep;
-use tracing::warn;
+use tracing::{debug, warn};
 
-/// Least time between two readings of the rules. A problem is reported once two in a row have found it, since a firewall
+/// Least time between two readings of the rules. A problem begins or ends once two in a row agree, since a firewall
 /// or an engine that starts loads its rules in several steps.
 const READ_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// The old backend of iptables announces no changes, so the rules are also read this often.
 const READ_INTERVAL: Duration = Duration::from_secs(60);
+
+const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 
 /// Runs for as long as the daemon lives.
 pub async fn run(containers: Containers) {
@@ -30,7 +31,7 @@ pub async fn run(containers: Containers) {
         let needed = needed_in(&state);
         let found = problems(&containers, &state, &needed).await;
         drop(state);
-        if found != reported && (found == last || found.is_empty()) {
+        if found != reported && found == last {
             found.iter().for_each(|problem| warn!("{problem}"));
             containers.shared.lock().set_problems(ProblemCode::Firewall, found.clone());
             containers.shared.report_now.notify_one();
@@ -56,17 +57,42 @@ pub async fn run(containers: Containers) {
 async fn problems(containers: &Containers, state: &State, needed: &NeededPorts) -> Vec<Problem> {
     let Some(me) = state.members.get(&containers.node.id()) else { return Vec::new() };
     let firewall = blocking(HostFirewall::read).await;
+    // `networks` reports that nft does not work.
+    firewall.failure().inspect(|why| debug!("{why}"));
     let mut problems = needed.all_closed(&firewall, me.address.ip());
-    let subnets = container_subnets(containers, state);
-    if !subnets.is_empty() && subnets.iter().all(|subnet| firewall.lacks_masquerade(*subnet)) {
-        // An engine that does not answer is a problem of its own.
-        problems.extend(containers.engine.is_podman().await.ok().map(engine_rules_missing));
-    }
+    problems.extend(way_out(containers, &firewall, &container_networks(containers, state)).await);
     problems
 }
 
-/// An address in each network on this radiator from which the home's containers should reach the internet.
-fn container_subnets(containers: &Containers, state: &State) -> Vec<Ipv4Addr> {
+/// Why the containers in these networks can't reach the internet.
+async fn way_out(containers: &Containers, firewall: &HostFirewall, networks: &[IpRoute]) -> Option<Problem> {
+    networks.first()?;
+    let lacks_masquerade = networks.iter().all(|route| firewall.lacks_masquerade(route.network));
+    let forwards = !std::fs::read_to_string(FORWARDING).is_ok_and(|setting| setting.trim() == "0");
+    if forwards && !lacks_masquerade {
+        let own = networks.iter().filter(|route| route.interface.starts_with(BRIDGES));
+        let closed: Option<Vec<_>> =
+            own.map(|it| firewall.way_out_closed_by(&it.interface, it.network)).collect();
+        if let Some(advice) = closed?.first()?.opening_way_out() {
+            return Some(no_way_out("the firewall keeps containers from the internet".into(), advice));
+        }
+    }
+    // An engine that does not answer is a problem of its own.
+    let (engine, command) = match containers.engine.is_podman().await.ok()? {
+        true => ("Podman", "podman network reload --all"),
+        false => ("Docker", "systemctl restart docker"),
+    };
+    let text = format!("containers can't reach the internet, because {engine}'s firewall rules are missing");
+    Some(no_way_out(text, format!("run `{command}`")))
+}
+
+fn no_way_out(text: String, advice: String) -> Problem {
+    let meaning = Some("Mail can't be sent from this radiator.".into());
+    Problem { meaning, ..Problem::new(ProblemCode::NoWayOut, text) }.advise("; ", advice)
+}
+
+/// The networks on this radiator from which the home's containers should reach the internet.
+fn container_networks(containers: &Containers, state: &State) -> Vec<IpRoute> {
     let mut internal = Vec::new();
     for name in state.services.keys() {
         let networks = state.declared_app(name).into_iter().flat_map(|app| &app.networks);
@@ -78,17 +104,5 @@ fn container_subnets(containers: &Containers, state: &State) -> Vec<Ipv4Addr> {
         name => name.starts_with(BRIDGES) && !internal.contains(&route.interface),
     };
     let routes = IpRoute::all().inspect_err(|e| warn!("can't read the table of routes: {e}"));
-    routes.into_iter().flatten().filter(is_used).map(|route| route.network).collect()
-}
-
-fn engine_rules_missing(is_podman: bool) -> Problem {
-    let (engine, command) = if is_podman {
-        ("Podman", "podman network reload --all")
-    } else {
-        ("Docker", "systemctl restart docker")
-    };
-    let text = format!("containers can't reach the internet, because {engine}'s firewall rules are missing");
-    let meaning = "Mail can't be sent from this radiator. Loading the firewall's rules again removes those of the engine.";
-    Problem { meaning: Some(meaning.into()), ..Problem::new(ProblemCode::EngineRules, text) }
-        .advise("; ", format!("run `{command}`"))
+    routes.into_iter().flatten().filter(is_used).collect()
 }

@@ -125,6 +125,13 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
     wait("the way out to return", || connect(salon, &format!("{PUBLIC}:9000")) == "open")?;
     home.home.wait(60, "that problem to end", |s| s.quorum && lacks_rules(s).is_none())?;
 
+    salon.run("nft", &["add table inet wall; add chain inet wall out { type filter hook forward priority 0; policy drop; }"])?;
+    let keeps_them_in = |s: &Status| advice(s, "salon", "the firewall keeps containers from the internet");
+    let status = home.home.wait(60, "status to name the firewall", |s| keeps_them_in(s).is_some())?;
+    salon.run("sh", &["-c", &keeps_them_in(&status).unwrap()])?;
+    assert_eq!(connect(salon, &format!("{PUBLIC}:9000")), "open");
+    home.home.wait(60, "that problem to end", |s| s.quorum && keeps_them_in(s).is_none())?;
+
     home.declare(&services(", lan: true"))?;
     for open in &private {
         wait(&format!("{open} to be open"), || connect(salon, open) == "open")?;

@@ -11,7 +11,10 @@ const RANGES_PER_RULE: usize = 7;
 /// The program with which a person changes the rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frontend {
-    Ufw,
+    /// A rule that denies a port goes before a later one that allows it.
+    Ufw {
+        has_denials: bool,
+    },
     Firewalld,
     Iptables,
     /// `chain` is `FAMILY TABLE CHAIN`.
@@ -33,11 +36,11 @@ impl Frontend {
                 .join(" && ")
         };
         self.advice(match self {
-            Self::Ufw => for_each_rule(&|ports| format!("ufw allow {ports}/{protocol}")),
+            Self::Ufw { .. } => for_each_rule(&|ports| format!("ufw allow {ports}/{protocol}")),
             Self::Firewalld => {
                 let flags: Vec<_> =
                     listed.iter().map(|port| format!("--add-port={port}/{protocol}")).collect();
-                format!("firewall-cmd --permanent {} && firewall-cmd --reload", flags.join(" "))
+                format!("firewall-cmd {0} && firewall-cmd --permanent {0}", flags.join(" "))
             }
             Self::Iptables => for_each_rule(&|ports| {
                 format!("iptables -I INPUT -p {protocol} -m multiport --dports {ports} -j ACCEPT")
@@ -51,7 +54,7 @@ impl Frontend {
     /// What to do to let the containers of services reach this machine.
     pub fn opening_for_containers(&self) -> Option<String> {
         Some(self.advice(match self {
-            Self::Ufw => format!("ufw allow in on {BRIDGES}+"),
+            Self::Ufw { .. } => format!("ufw allow in on {BRIDGES}+"),
             // Docker and Podman put their bridges into a zone that accepts everything.
             Self::Firewalld => return None,
             Self::Iptables => format!("iptables -I INPUT -i {BRIDGES}+ -j ACCEPT"),
@@ -59,15 +62,32 @@ impl Frontend {
         }))
     }
 
+    /// What to do to let those containers reach the internet; `None`: the container engine has to add its rules.
+    pub fn opening_way_out(&self) -> Option<String> {
+        Some(self.advice(match self {
+            Self::Ufw { .. } => format!("ufw route allow in on {BRIDGES}+"),
+            Self::Firewalld | Self::Iptables => return None,
+            Self::Nftables { chain } => format!(
+                "nft 'insert rule {chain} iifname \"{BRIDGES}*\" accept; insert rule {chain} oifname \"{BRIDGES}*\" accept'"
+            ),
+        }))
+    }
+
     /// No advice loads a file of rules again, since that would remove those of the container engine.
     fn advice(&self, command: String) -> String {
         match self {
-            Self::Ufw | Self::Firewalld => format!("run `{command}`"),
+            Self::Ufw { has_denials: false } => format!("run `{command}`"),
+            Self::Ufw { .. } => format!(
+                "run `{command}`, and delete any rule that denies it (`ufw status numbered` lists them)"
+            ),
+            Self::Firewalld => {
+                format!("run `{command}`, with `--zone` if the LAN is not in the default zone")
+            }
             Self::Iptables => {
                 format!("run `{command}`, and add the same to the rules that are loaded at boot")
             }
             Self::Nftables { .. } => {
-                format!("run `{command}`, and add the same rule to /etc/nftables.conf for the next boot")
+                format!("run `{command}`, and add the same to /etc/nftables.conf for the next boot")
             }
         }
     }

@@ -22,7 +22,7 @@ impl Protocol {
     }
 }
 
-/// A new connection to this machine.
+/// A new connection to this machine, or through it.
 #[derive(Debug, Clone, Copy)]
 pub struct Arrival<'a> {
     pub protocol: Protocol,
@@ -71,10 +71,18 @@ pub(super) struct Rule {
     pub action: Action,
 }
 
-/// A chain that every packet for this machine passes.
+/// Where a packet is going: to this machine, or through it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hook {
+    Input,
+    Forward,
+}
+
+/// A chain that every packet at its hook passes.
 #[derive(Debug)]
-pub(super) struct InputChain {
+pub(super) struct BaseChain {
     pub name: String,
+    pub hook: Hook,
     pub drops_by_default: bool,
     pub frontend: Frontend,
 }
@@ -82,7 +90,7 @@ pub(super) struct InputChain {
 #[derive(Debug, Default)]
 pub(super) struct Table {
     pub chains: BTreeMap<String, Vec<Rule>>,
-    pub inputs: Vec<InputChain>,
+    pub bases: Vec<BaseChain>,
 }
 
 /// The best that can happen to a packet in a chain.
@@ -96,6 +104,16 @@ enum Fate {
 impl Condition {
     pub(super) fn negated_if(self, is_negated: bool) -> Self {
         if is_negated { Self::Not(Box::new(self)) } else { self }
+    }
+
+    fn chooses_clients(&self) -> bool {
+        let is_local =
+            |name: &String| ["lo", "docker", "podman", "br-"].iter().any(|own| name.starts_with(own));
+        match self {
+            Self::Sources(_) => true,
+            Self::Interfaces(names) => !names.iter().all(is_local),
+            _ => false,
+        }
     }
 
     /// `None`: it depends on something that is unknown here.
@@ -121,12 +139,15 @@ fn is_interface(pattern: &str, interface: &str) -> bool {
 }
 
 impl Rule {
+    pub(super) fn names_ports(&self) -> bool {
+        self.conditions.iter().any(|condition| matches!(condition, Condition::Ports(_)))
+    }
+
     fn applies(&self, arrival: &Arrival<'_>) -> Applies {
-        // Whoever has opened a port for some machines only has done so on purpose.
-        let names_ports = self.conditions.iter().any(|condition| matches!(condition, Condition::Ports(_)));
+        // Whoever has opened a port for some machines or for a VPN only has done so on purpose.
         let of = |condition: &Condition| match condition.holds(arrival) {
             Some(true) => Applies::Yes,
-            Some(false) if names_ports && matches!(condition, Condition::Sources(_)) => Applies::Maybe,
+            Some(false) if self.names_ports() && condition.chooses_clients() => Applies::Maybe,
             Some(false) => Applies::No,
             None => Applies::Maybe,
         };
@@ -135,13 +156,13 @@ impl Rule {
 }
 
 impl Table {
-    pub(super) fn closed_by(&self, arrival: &Arrival<'_>) -> Option<&Frontend> {
-        let closes = |input: &&InputChain| match self.fate(&input.name, arrival) {
+    pub(super) fn closed_by(&self, hook: Hook, arrival: &Arrival<'_>) -> Option<&Frontend> {
+        let closes = |base: &&BaseChain| match self.fate(&base.name, arrival) {
             Fate::Dropped => true,
-            Fate::Returned => input.drops_by_default,
+            Fate::Returned => base.drops_by_default,
             Fate::Accepted => false,
         };
-        self.inputs.iter().find(closes).map(|input| &input.frontend)
+        self.bases.iter().filter(|base| base.hook == hook).find(closes).map(|base| &base.frontend)
     }
 
     /// The kernel refuses chains that jump in a circle.

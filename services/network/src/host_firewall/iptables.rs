@@ -1,36 +1,39 @@
 //! Reads the rules of iptables, which ufw and Docker write. `nft` can't show most of their conditions.
 
 use super::advice::Frontend;
-use super::chains::{Action, Condition, InputChain, Rule, Table};
+use super::chains::{Action, BaseChain, Condition, Hook, Rule, Table};
 use super::output;
 use crate::subnet::Subnet;
 use std::io;
 use std::ops::RangeInclusive;
 
-pub(super) const INPUT: &str = "INPUT";
-
-pub(super) fn read() -> io::Result<Vec<Table>> {
-    let list = |table: &str| output("iptables", &["--wait", "5", "--table", table, "--list-rules"]);
-    ["filter", "nat"].into_iter().map(|name| Ok(table(&String::from_utf8_lossy(&list(name)?)))).collect()
-}
-
-fn table(listing: &str) -> Table {
-    let (mut table, mut drops_by_default) = (Table::default(), false);
-    for line in listing.lines() {
+/// The table `filter` or `nat`.
+pub(super) fn read(name: &str) -> io::Result<Table> {
+    let listing = output("iptables", &["--wait", "5", "--table", name, "--list-rules"])?;
+    let (mut table, mut policies) = (Table::default(), Vec::new());
+    for line in String::from_utf8_lossy(&listing).lines() {
         // No text between quotes matters: comments, and prefixes for the log.
         let line = line.replace("\\\"", "").split('"').step_by(2).collect::<Vec<_>>().join("text");
         match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["-P", INPUT, policy] => drops_by_default = policy == "DROP",
+            ["-P", "INPUT", policy] => policies.push(("INPUT", Hook::Input, policy == "DROP")),
+            ["-P", "FORWARD", policy] => policies.push(("FORWARD", Hook::Forward, policy == "DROP")),
             ["-A", chain, ref words @ ..] => {
                 table.chains.entry(chain.into()).or_default().extend(rule(words))
             }
             _ => {}
         }
     }
-    let is_ufw = table.chains.contains_key("ufw-before-input");
-    let frontend = if is_ufw { Frontend::Ufw } else { Frontend::Iptables };
-    table.inputs.push(InputChain { name: INPUT.into(), drops_by_default, frontend });
-    table
+    let denies_ports = |rule: &Rule| matches!(rule.action, Action::Drop) && rule.names_ports();
+    let frontend = match table.chains.contains_key("ufw-before-input") {
+        true => Frontend::Ufw {
+            has_denials: table.chains.get("ufw-user-input").into_iter().flatten().any(denies_ports),
+        },
+        false => Frontend::Iptables,
+    };
+    for (name, hook, drops_by_default) in policies {
+        table.bases.push(BaseChain { name: name.into(), hook, drops_by_default, frontend: frontend.clone() });
+    }
+    Ok(table)
 }
 
 /// `None` for a rule that only counts.

@@ -8,7 +8,7 @@ mod nftables;
 pub use advice::Frontend;
 pub use chains::{Arrival, Protocol};
 
-use chains::Table;
+use chains::{Hook, Table};
 use std::io;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
@@ -17,35 +17,42 @@ use std::process::{Command, Stdio};
 #[derive(Debug, Default)]
 pub struct HostFirewall {
     tables: Vec<Table>,
-    /// Whether some rules could not be read.
-    is_incomplete: bool,
+    failure: Option<String>,
 }
 
 impl HostFirewall {
     /// Runs `iptables` and `nft`, where they are installed.
     pub fn read() -> Self {
-        let mut firewall = Self::default();
-        for tables in [iptables::read(), nftables::read()] {
-            match tables {
-                Ok(tables) => firewall.tables.extend(tables),
-                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-                Err(e) => {
-                    tracing::debug!("can't read the rules of the firewall: {e}");
-                    firewall.is_incomplete = true;
-                }
-            }
-        }
-        firewall
+        // iptables can't list a table in which nft has written. That one is read by nft.
+        let [filter, nat] = ["filter", "nat"].map(|table| iptables::read(table).ok());
+        let (mut tables, failure) = match nftables::read(filter.is_some().then_some("ip filter")) {
+            Ok(tables) => (tables, None),
+            Err(e) => (Vec::new(), Some(format!("can't read the rules of the firewall: {e}"))),
+        };
+        tables.extend(filter.into_iter().chain(nat));
+        Self { tables, failure }
+    }
+
+    /// Why rules may be missing here.
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
     }
 
     /// The program whose rules certainly keep this connection out. A rule that can't be judged counts as letting it in.
     pub fn closed_by(&self, arrival: &Arrival<'_>) -> Option<&Frontend> {
-        self.tables.iter().find_map(|table| table.closed_by(arrival))
+        self.tables.iter().find_map(|table| table.closed_by(Hook::Input, arrival))
+    }
+
+    /// The same for a connection to the internet from a container with this address, on this bridge.
+    pub fn way_out_closed_by(&self, bridge: &str, container: Ipv4Addr) -> Option<&Frontend> {
+        let arrival =
+            Arrival { protocol: Protocol::Tcp, port: 443, interface: Some(bridge), from: container };
+        self.tables.iter().find_map(|table| table.closed_by(Hook::Forward, &arrival))
     }
 
     /// Whether no rule gives a container with this address the machine's own. It then gets no answer from the internet.
     pub fn lacks_masquerade(&self, container: Ipv4Addr) -> bool {
-        !self.is_incomplete && !self.tables.iter().any(|table| table.masquerades(container))
+        self.failure.is_none() && !self.tables.iter().any(|table| table.masquerades(container))
     }
 }
 

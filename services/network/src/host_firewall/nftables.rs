@@ -1,8 +1,8 @@
 //! Reads the rules of nftables, written by hand or by firewalld, from the JSON that `nft` lists.
 
 use super::advice::Frontend;
-use super::chains::{Action, Condition, InputChain, Rule, Table};
-use super::{iptables, output};
+use super::chains::{Action, BaseChain, Condition, Hook, Rule, Table};
+use super::output;
 use crate::rules::TABLE;
 use crate::subnet::Subnet;
 use serde_json::{Value, json};
@@ -14,7 +14,8 @@ use std::ops::RangeInclusive;
 /// The elements of named sets, by `FAMILY TABLE @NAME`.
 type NamedSets = BTreeMap<String, Value>;
 
-pub(super) fn read() -> io::Result<Vec<Table>> {
+/// `known` is a table, as `FAMILY TABLE`, that was read in another way.
+pub(super) fn read(known: Option<&str>) -> io::Result<Vec<Table>> {
     // Without the elements of sets, since lists of banned addresses have hundreds of thousands.
     let objects = list(&["--terse", "list", "ruleset"])?;
     let of_kind = |kind: &'static str| objects.iter().filter_map(move |object| with_table(&object[kind]));
@@ -27,17 +28,18 @@ pub(super) fn read() -> io::Result<Vec<Table>> {
         sets.insert(format!("{table} @{}", text(&set["name"])), elements.unwrap_or(json!([])));
     }
     let mut tables = BTreeMap::<String, Table>::new();
-    for (table, chain) in of_kind("chain").filter(|(_, chain)| chain["hook"] == "input") {
-        let name = text(&chain["name"]);
+    for (table, chain) in of_kind("chain").filter(|(table, _)| Some(table.as_str()) != known) {
+        let (name, drops_by_default) = (text(&chain["name"]).to_owned(), chain["policy"] == "drop");
+        let hook = match text(&chain["hook"]) {
+            "input" => Hook::Input,
+            "forward" => Hook::Forward,
+            _ => continue,
+        };
         let frontend = match text(&chain["table"]) {
             "firewalld" => Frontend::Firewalld,
             _ => Frontend::Nftables { chain: format!("{table} {name}") },
         };
-        if (table.as_str(), name) != ("ip filter", iptables::INPUT) {
-            let input =
-                InputChain { name: name.into(), drops_by_default: chain["policy"] == "drop", frontend };
-            tables.entry(table).or_default().inputs.push(input);
-        }
+        tables.entry(table).or_default().bases.push(BaseChain { name, hook, drops_by_default, frontend });
     }
     for (table, rule) in of_kind("rule") {
         let named = |name: &str| sets.get(&format!("{table} {name}"));
@@ -108,6 +110,7 @@ fn action(statement: &Value) -> Option<Action> {
         "jump" => Action::Jump(text(&argument["target"]).into()),
         "goto" => Action::Goto(text(&argument["target"]).into()),
         "masquerade" | "snat" => Action::Masquerade,
+        "xt" if argument["name"] == "MASQUERADE" => Action::Masquerade,
         _ => return None,
     })
 }

@@ -176,6 +176,18 @@ fn different_images_under_one_name_are_a_warning() {
 }
 
 #[test]
+fn one_image_with_another_id_in_another_store_is_no_warning() {
+    let mut leader = LeaderView::default();
+    for (node, (id, identity)) in (1..).zip([("a", Some("x")), ("b", Some("x")), ("a", None)]) {
+        let mut sent = report(node, 0);
+        sent.unagreed_images.insert(mail(), id.into());
+        sent.image_identities.extend(identity.map(|identity| (mail(), identity.into())));
+        leader.reports.insert(node, sent);
+    }
+    assert_eq!(HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings, Vec::<String>::new());
+}
+
+#[test]
 fn an_old_image_is_a_warning_where_its_service_runs() {
     let warnings = |node: NodeId, days: u64| {
         let mut sent = report(node, 0);

@@ -21,13 +21,14 @@ pub fn own_address(paths: &Paths) -> Option<IpAddr> {
 /// The findings about the member with this address. `peers` are the members that have tried its ports.
 pub fn check(needed: &NeededPorts, own: IpAddr, peers: &[PeerLine]) -> Vec<Finding> {
     let firewall = HostFirewall::read();
+    let unread = firewall.failure().filter(|_| peers.is_empty()).map(String::from);
     let step = match peers.is_empty() {
         true => "no firewall was found in the way",
         false => "no firewall blocks the other radiators from reaching this one",
     };
     let by_rules = needed.closed_tcp(&firewall, own).map(|problem| problem.to_string());
     let mut findings =
-        vec![Finding::new("firewall", by_rules.or_else(|| blocked_words(peers))).with_step(step)];
+        vec![Finding::new("firewall", by_rules.or_else(|| blocked_words(peers)).or(unread)).with_step(step)];
     if needed.has_ports_for_apps() {
         let words = sentences_of(&needed.closed_for_apps(&firewall, own)).join("; ");
         findings.push(Finding::new("firewall for apps", Some(words).filter(|words| !words.is_empty())));
