@@ -90,6 +90,12 @@ impl Upgrade {
             std::thread::sleep(Duration::from_secs(3));
             Ok(radiator.power_on()?)
         })?;
+        // The daemon is back before its engine, and until then refuses a move.
+        self.home.home.lab.engines_ready()?;
+        let lacks_engine = |trouble: &String| trouble.contains("container engine");
+        self.home.home.wait(120, "the daemon to see its engine", |s| {
+            s.member(name).is_some_and(|member| !member.troubles.iter().any(lacks_engine))
+        })?;
         Ok(())
     }
 

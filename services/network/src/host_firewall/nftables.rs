@@ -135,6 +135,7 @@ fn comparison(left: &Value, right: &Value, is_negated: bool) -> Vec<Condition> {
         "state" => has("new"),
         "status" => Some(Condition::Constant(false)),
         "mark" => Some(Condition::Marked),
+        _ if left["&"][0]["meta"]["key"] == "mark" => Some(Condition::Marked),
         _ => None,
     };
     let of_header = protocol.map(|name| Condition::Protocols(vec![name.into()]));
