@@ -11,6 +11,7 @@ use thermidor_lab::command::{LabError, until};
 use thermidor_lab::home::Home;
 use thermidor_lab::images::{BuildSource, Image};
 use thermidor_lab::{Lab, Options, home_images};
+use thermidor_model::state::FEATURE_LEVEL;
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::image_context::{Asset, image};
 use thermidor_services::recipe::mail::mail_image;
@@ -45,6 +46,15 @@ fn released_mail_image() -> Result<Image> {
     let source = image("mail", &files.into_iter().map(asset).collect::<Result<Vec<_>>>()?);
     let ImageSource::Build { context, .. } = &source else { anyhow::bail!("mail is not built") };
     Ok(Image { tag: source.reference(), context: BuildSource::Packed(context.to_vec()) })
+}
+
+/// Whether the released version has this version's feature level, so that an upgrade raises none.
+fn has_same_level() -> Result<bool> {
+    let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
+    let line = format!("pub const FEATURE_LEVEL: u32 = {FEATURE_LEVEL};");
+    let found =
+        Command::new("git").args(["grep", "--quiet", "-F", &line, &commit, "--", ":/model"]).status()?;
+    Ok(found.success())
 }
 
 struct Upgrade {
@@ -130,13 +140,14 @@ impl Upgrade {
         home.restart(third)?;
         home.upgrade(third)?;
         home.restart(third)?;
+        let is_level_kept = has_same_level()?;
         until(Duration::from_secs(60), "the home to use the new version", || {
             let raised = |name: &&str| -> Result<bool, LabError> {
                 let log = home.home.home.lab.radiator(name)?.dir().join("logs/run.log");
                 Ok(fs::read_to_string(log).unwrap_or_default().contains("the home uses what it adds"))
             };
             let logs: Vec<bool> = RADIATORS.iter().map(raised).collect::<Result<_, _>>()?;
-            Ok(logs.contains(&true).then_some(()))
+            Ok((is_level_kept || logs.contains(&true)).then_some(()))
         })?;
         let status = home.home.wait_until_healed()?;
         let older = status.warnings.iter().find(|warning| warning.contains("older version"));
