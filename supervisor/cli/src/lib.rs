@@ -526,7 +526,9 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
         }
         CliCommand::Man { verb } => help::manual(&verb),
         CliCommand::Version => {
-            println!("{} (commit {commit})", Cli::command().render_version().trim_end());
+            print!("{}", Cli::command().render_version());
+            // Scripts read the version as the last word of the output.
+            eprintln!("commit {commit}");
             Ok(())
         }
     }

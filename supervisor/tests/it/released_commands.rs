@@ -196,3 +196,11 @@ fn every_key_of_home_yaml_of_released_versions_is_known() {
         assert_eq!(forgotten, Vec::<&String>::new(), "{}", version.display());
     }
 }
+
+#[test]
+fn version_prints_the_released_line_and_names_the_commit_beside_it() {
+    let done = std::process::Command::new(env!("CARGO_BIN_EXE_thermidor")).arg("version").output().unwrap();
+    let [line, commit] = [done.stdout, done.stderr].map(|text| String::from_utf8(text).unwrap());
+    assert_eq!(line, format!("thermidor {}\n", env!("CARGO_PKG_VERSION")));
+    assert_eq!(commit, format!("commit {}\n", env!("THERMIDOR_COMMIT")));
+}
