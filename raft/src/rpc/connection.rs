@@ -71,10 +71,10 @@ impl Lane {
     /// After this time an idempotent request is sent again over another connection. Requests that write to a disk may
     /// take long there; all others are answered within a few ms.
     pub(crate) fn hedge_after(self) -> Duration {
-        Duration::from_millis(match self {
+        slowness::stretched(Duration::from_millis(match self {
             Self::Beat | Self::App | Self::Call => 15,
             Self::Log | Self::Snapshot => 150,
-        })
+        }))
     }
 }
 

@@ -29,6 +29,9 @@ use tokio::time::Instant;
 
 /// The longest that appending entries may take once they have arrived: the other member's disk may be a slow SD card.
 const APPEND_MAX: Duration = Duration::from_secs(2);
+/// A heartbeat waits so many intervals for its answer. A late answer still renews leases, so a busy home keeps its
+/// services. The next heartbeat waits meanwhile, and must arrive before the follower starts an election.
+const HEARTBEAT_TIMEOUT_INTERVALS: u32 = 3;
 /// The slowest line over which entries are sent, bytes a second. A line that stands still is given up much earlier.
 const SLOWEST_LINE: usize = 32 << 10;
 /// Pause between two messages to an unreachable member. Connecting has its own, shorter pauses.
@@ -121,7 +124,10 @@ impl Peer {
         option: RPCOption,
     ) -> Result<AppendAnswer, RPCError<C>> {
         self.may_send()?;
-        let time = if self.lane == Lane::Beat { option.hard_ttl() } else { slowness::stretched(APPEND_MAX) };
+        let time = match self.lane {
+            Lane::Beat => option.hard_ttl() * HEARTBEAT_TIMEOUT_INTERVALS,
+            _ => slowness::stretched(APPEND_MAX),
+        };
         if !request.entries.iter().any(may_be_large) {
             return self.ask(self.lane, "raft/append", &request, time).await;
         }

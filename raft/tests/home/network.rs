@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 use thermidor_model::testing::{declare, home_spec};
+use thermidor_model::timing::Timing;
 use thermidor_model::{Command, Outcome};
 use thermidor_raft::{CallError, HomeClient, MembershipError, Node, ProposeError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -361,6 +362,24 @@ async fn a_small_entry_follows_a_large_one(bytes_a_s: u32) {
     assert_eq!(lead.propose_once(event("after"), deadline()).await, Ok(Outcome::Done));
     assert_eq!(applying.await.unwrap(), Ok(Outcome::Done));
     same_states(&nodes).await;
+    shut_all(members.into_iter().map(|member| member.machine).collect()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn answers_that_take_longer_than_a_heartbeat_interval_still_confirm_leadership() {
+    let timing = Timing { heartbeat_ms: 200, ..without_elections() };
+    let members = three_behind([u32::MAX; 3], timing).await;
+    for member in &members {
+        member.set_delay(Timing::ms(timing.heartbeat_ms * 11 / 20)).await;
+    }
+    // The first proofs may rest on the answers to log entries.
+    for _ in 0..10 {
+        let until = deadline();
+        while let Err(e) = members[0].node().read_index_by_heartbeat().await {
+            assert!(Instant::now() < until, "{e}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
     shut_all(members.into_iter().map(|member| member.machine).collect()).await;
 }
 

@@ -16,15 +16,23 @@ const BUFFER: u32 = 64 << 10;
 
 /// When one direction of a line has sent everything that it was given.
 type Free = Arc<Mutex<Instant>>;
+/// The least time that bytes take in each direction.
+type Delay = Arc<Mutex<Duration>>;
 
-async fn pass(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, free: Free, bytes_a_s: u32) {
+async fn pass(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    free: Free,
+    bytes_a_s: u32,
+    delay: Delay,
+) {
     let mut bytes = vec![0; 16 << 10];
     while let Ok(read @ 1..) = from.read(&mut bytes).await {
         let until = {
             let mut free = free.lock().await;
             let taken = Duration::from_secs_f64(read as f64 / f64::from(bytes_a_s));
             *free = (*free).max(Instant::now()) + taken;
-            *free
+            *free + *delay.lock().await
         };
         sleep_until(until).await;
         if to.write_all(&bytes[..read]).await.is_err() {
@@ -39,10 +47,11 @@ pub struct SlowMember {
     pub machine: Machine,
     listen: SocketAddr,
     advertise: SocketAddr,
+    delay: Delay,
 }
 
 /// Opens a line to an address and returns the address of its near end.
-fn line(to: SocketAddr, bytes_a_s: u32) -> SocketAddr {
+fn line(to: SocketAddr, bytes_a_s: u32, delay: Delay) -> SocketAddr {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(BUFFER).unwrap();
     socket.bind(any()).unwrap();
@@ -54,8 +63,8 @@ fn line(to: SocketAddr, bytes_a_s: u32) -> SocketAddr {
         while let Ok((near, _)) = listener.accept().await {
             let Ok(far) = TcpStream::connect(to).await else { continue };
             let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-            tokio::spawn(pass(near_in, far_out, there.clone(), bytes_a_s));
-            tokio::spawn(pass(far_in, near_out, back.clone(), bytes_a_s));
+            tokio::spawn(pass(near_in, far_out, there.clone(), bytes_a_s, delay.clone()));
+            tokio::spawn(pass(far_in, near_out, back.clone(), bytes_a_s, delay.clone()));
         }
     });
     near_end
@@ -81,7 +90,8 @@ impl SlowMember {
         let data = dir.path().join("data");
         // The port must be known before the member starts.
         let listen = std::net::TcpListener::bind(any()).unwrap().local_addr().unwrap();
-        let advertise = line(listen, bytes_a_s);
+        let delay = Delay::default();
+        let advertise = line(listen, bytes_a_s, delay.clone());
         match home {
             None => init(&InitOptions {
                 data: data.clone(),
@@ -106,11 +116,15 @@ impl SlowMember {
             }
         }
         let node = start(data, listen, advertise).await;
-        Self { machine: Machine { dir, node }, listen, advertise }
+        Self { machine: Machine { dir, node }, listen, advertise, delay }
     }
 
     pub fn node(&self) -> &Node {
         &self.machine.node
+    }
+
+    pub async fn set_delay(&self, each_way: Duration) {
+        *self.delay.lock().await = each_way;
     }
 
     /// Starts a stopped member again, behind the same line.
