@@ -1,5 +1,5 @@
 //! Bit rot under real volume processes: bytes of an image change behind its process's back. The comparison of replicas
-//! finds the change and repairs it, or reports that it cannot be repaired. Needs root; otherwise the tests are skipped.
+//! finds the change and repairs it, or reports that it cannot be repaired. Needs root.
 
 use crate::home::Home;
 use std::fs::File;
@@ -182,15 +182,21 @@ fn comparing_replicas_during_writes_causes_no_false_alarm() {
 
 #[test]
 fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
-    let home = Home::at_pace(135, 3, SIZE, &[], Some((1 << 40, 50)));
+    // The first primary needs over a minute for the pass, and so leaves it unfinished. The next one is quick.
+    let mut home = Home::at_pace(135, 3, SIZE, &[], Some((1 << 40, 1_500)));
+    home.quit(3);
+    home.pace_ms = Some((1 << 40, 50));
+    home.start(3);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     write_marked(&mount, "large");
     home.until("some of it was looked at", || scrub_record(&home, 1).next >= 5);
+    let begun = scrub_record(&home, 1);
+    assert!(begun.running, "{begun:?}");
     home.detach(1).unwrap();
     let mount = home.attach(3).unwrap();
     let record = scrub_record(&home, 3);
-    assert!(record.next >= 4 && record.pass == 1 && record.running, "it began again: {record:?}");
+    assert!(record.next >= 4 && record.began_ms == begun.began_ms, "it began again: {record:?}");
     write_marked(&mount, "later");
     // It ends, and the next requested search starts from the beginning.
     home.until("the pass ends", || !scrub_record(&home, 3).running);

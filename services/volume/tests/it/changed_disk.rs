@@ -1,5 +1,5 @@
 //! Disks that changed while the volume process was not running: an image that was lost, reset to an older state,
-//! damaged in its first block, or full for a while. Needs root; otherwise the tests are skipped.
+//! damaged in its first block, or full for a while. Needs root.
 
 use crate::home::Home;
 use crate::home::letters::{deliver, has_all};

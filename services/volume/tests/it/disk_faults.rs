@@ -1,6 +1,6 @@
 //! Replicas with a bad disk or network: a truncated or deleted image, a disk with I/O errors, a disk that hangs, a
 //! stopped replica, a distant one, radiators that reboot again and again. Each problem is reported clearly, and no
-//! acknowledged write is lost. Needs root; otherwise the tests are skipped.
+//! acknowledged write is lost. Needs root.
 
 use crate::check::check_failed;
 use crate::home::Home;

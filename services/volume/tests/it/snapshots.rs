@@ -1,5 +1,5 @@
 //! Snapshots of real volume processes while mail is written: they are exact on the primary and on a secondary, in spite
-//! of kills, full disks and failovers. Needs root; otherwise the tests are skipped.
+//! of kills, full disks and failovers. Needs root.
 
 use crate::home::Home;
 use crate::home::letters::text;

@@ -1,5 +1,5 @@
 //! Disk space of real volume processes: freed when the file system no longer needs it, and grown while programs write,
-//! in spite of kills, absent replicas and full disks. Needs root; otherwise the tests are skipped.
+//! in spite of kills, absent replicas and full disks. Needs root.
 //!
 //! Growing a mounted ext4 needs CAP_SYS_RESOURCE. If root lacks it, everything but this last step is tested: the loop
 //! device grows, the process reports why the file system did not, and the new part of the device is written and

@@ -1,5 +1,5 @@
 //! A disk that cannot read one sector, under the last copy of a volume and under others: only one place of one file is
-//! lost. Needs root; otherwise the tests are skipped.
+//! lost. Needs root.
 
 use crate::check::check_failed;
 use crate::home::Home;

@@ -90,7 +90,8 @@ pub struct Home {
     pub radiators: BTreeMap<NodeId, Radiator>,
     runtime: tokio::runtime::Runtime,
     replica_timeout_ms: u64,
-    pace_ms: Option<(u64, u64)>,
+    /// Used by processes that are started from now on.
+    pub pace_ms: Option<(u64, u64)>,
     /// The address at which others reach a radiator, if it is not its own.
     pub reached_by: BTreeMap<NodeId, IpAddr>,
     /// Used by processes that are started from now on.

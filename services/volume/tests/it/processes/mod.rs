@@ -1,5 +1,4 @@
-//! Volume processes with real FUSE, loop devices and ext4, and what they do when something breaks. Needs root;
-//! otherwise the tests are skipped.
+//! Volume processes with real FUSE, loop devices and ext4, and what they do when something breaks. Needs root.
 
 mod idle;
 mod in_use;
