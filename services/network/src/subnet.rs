@@ -41,6 +41,10 @@ impl Subnet {
         Ipv4Addr::from(self.first + 1)
     }
 
+    pub(super) fn address(self) -> Ipv4Addr {
+        Ipv4Addr::from(self.first)
+    }
+
     pub(super) fn prefix(self) -> u8 {
         self.prefix
     }

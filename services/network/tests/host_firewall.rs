@@ -76,7 +76,7 @@ fn a_chain_that_drops_by_default_closes_what_no_rule_accepts() {
             type filter hook input priority filter; policy drop
             ct state vmap { established : accept, related : accept, invalid : drop }
             iif lo accept; iifname \"wg*\" accept; ip saddr 10.8.0.0/24 accept; ip6 saddr fe80::/10 accept
-            ip protocol icmp limit rate 5/second accept; meta l4proto ipv6-icmp accept
+            ip protocol icmp limit rate 5/second accept; meta l4proto ipv6-icmp accept; ip daddr 224.0.0.0/4 accept
             tcp dport @open counter accept; udp dport 80 accept; meta l4proto { tcp, udp } th dport 53 accept
         }";
     closes(&nftables(table), &[25, 80, 8080]);
@@ -104,7 +104,8 @@ fn rules_of_iptables_count_only_if_the_input_chain_leads_to_them() {
         iptables -A local -m addrtype --dst-type LOCAL -j RETURN; iptables -A local -j DROP
         iptables -A user -p tcp -m multiport --dports 22,8000:8010 -m comment --comment 'a \"b\" -j DROP' -j ACCEPT
         iptables -A user -p udp --dport 53 -j ACCEPT; iptables -A user -s 10.99.0.9 -j ACCEPT
-        iptables -A FORWARD -p tcp --dport 80 -j ACCEPT; iptables -A OUTPUT -j ACCEPT";
+        iptables -A FORWARD -p tcp --dport 80 -j ACCEPT; iptables -A OUTPUT -j ACCEPT
+        iptables -A user -d 255.255.255.255 -j ACCEPT";
     closes(script, &[25, 53, 80, 8080]);
 }
 
@@ -146,12 +147,13 @@ fn the_advice_for_containers_and_for_many_udp_ports_works() {
 #[test]
 fn the_masquerade_of_a_vpn_is_none_for_containers() {
     let of_vpns = "iptables -t nat -A POSTROUTING -m mark --mark 0x40000/0xff0000 -j MASQUERADE
-        iptables -t nat -A POSTROUTING -s 10.8.0.0/24 -j MASQUERADE";
+        iptables -t nat -A POSTROUTING -s 10.8.0.0/24 -j MASQUERADE
+        nft 'table ip vpn { chain out { type nat hook postrouting priority 100; iifname wg0 oifname lan0 masquerade; }; }'";
     let of_docker = "iptables -t nat -A POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE";
     let by_hand = nftables("chain out { type nat hook postrouting priority 100; oifname lan0 masquerade; }");
     for script in [of_docker, &by_hand] {
         with_rules(of_vpns, || {
-            let lacks_it = || HostFirewall::read().lacks_masquerade(Ipv4Addr::new(172, 17, 0, 2));
+            let lacks_it = || HostFirewall::read().lacks_masquerade("docker0", Ipv4Addr::new(172, 17, 0, 2));
             assert!(lacks_it());
             shell(script, []);
             assert!(!lacks_it());
@@ -169,9 +171,21 @@ fn a_table_of_iptables_that_only_nft_can_list_is_read() {
 fn a_forward_chain_that_drops_closes_the_way_out_unless_the_engine_has_its_rules() {
     let closed_by =
         || HostFirewall::read().way_out_closed_by("br-thm1", Ipv4Addr::new(172, 16, 240, 2)).cloned();
-    with_rules("iptables -P FORWARD DROP; iptables -A FORWARD -i docker0 -j ACCEPT", || {
-        assert_eq!(closed_by(), Some(Frontend::Iptables));
-        shell("iptables -A FORWARD -i br-thm1 ! -o br-thm1 -j ACCEPT", []);
+    let by_hand = "chain through {
+        type filter hook forward priority 0; policy drop; iifname docker0 accept; oifname docker0 accept; }";
+    with_rules(&nftables(by_hand), || {
+        follow(&closed_by().unwrap().opening_way_out().unwrap());
         assert_eq!(closed_by(), None);
     });
+    with_rules(&nftables(&by_hand.replace("oifname docker0", "oifname br-lan")), || {
+        assert_eq!(closed_by(), None)
+    });
+    with_rules(
+        "iptables -P FORWARD DROP; for way in -i -o; do iptables -A FORWARD $way docker0 -j ACCEPT; done",
+        || {
+            assert_eq!(closed_by(), Some(Frontend::Iptables));
+            shell("iptables -A FORWARD -i br-thm1 ! -o br-thm1 -j ACCEPT", []);
+            assert_eq!(closed_by(), None);
+        },
+    );
 }

@@ -31,6 +31,7 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
     findings.extend(member(paths, is_witness));
     // Why it can't be had is among the findings.
     let home = client::ask(paths, request::Status).ok();
+    findings.extend(home.as_ref().and_then(|home| firewall::closed_way_out(paths, home)));
     let verdict = home.as_ref().map(|home| Verdict::in_status(home, unix_ms()));
     let all = Findings { version: status::VERSION, findings, verdict };
     let bad = all.findings.iter().filter(|f| f.wrong.is_some()).count();

@@ -67,7 +67,8 @@ async fn problems(containers: &Containers, state: &State, needed: &NeededPorts) 
 /// Why the containers in these networks can't reach the internet.
 async fn way_out(containers: &Containers, firewall: &HostFirewall, networks: &[IpRoute]) -> Option<Problem> {
     networks.first()?;
-    let lacks_masquerade = networks.iter().all(|route| firewall.lacks_masquerade(route.network));
+    let lacks_masquerade =
+        networks.iter().all(|route| firewall.lacks_masquerade(&route.interface, route.network));
     let forwards = !std::fs::read_to_string(FORWARDING).is_ok_and(|setting| setting.trim() == "0");
     if forwards && !lacks_masquerade {
         let own = networks.iter().filter(|route| route.interface.starts_with(BRIDGES));

@@ -121,6 +121,7 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
     let lacks_rules = |s: &Status| advice(s, "salon", "Docker's firewall rules are missing");
     let status = home.home.wait(60, "status to say so", |s| lacks_rules(s).is_some())?;
     assert_eq!(lacks_rules(&status).unwrap(), "systemctl restart docker");
+    assert!(home.home.expect_refusal_on("salon", &["doctor"])?.contains("!!  firewall for containers"));
     salon.unit(ENGINE, |unit| unit.down().map(|()| unit.up()))??;
     wait("the way out to return", || connect(salon, &format!("{PUBLIC}:9000")) == "open")?;
     home.home.wait(60, "that problem to end", |s| s.quorum && lacks_rules(s).is_none())?;

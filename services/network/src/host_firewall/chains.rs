@@ -106,12 +106,25 @@ impl Condition {
         if is_negated { Self::Not(Box::new(self)) } else { self }
     }
 
+    /// Which interface leads to the internet is unknown, but it is no bridge of containers.
+    pub(super) fn leaving_by(names: &[String]) -> Self {
+        if names.iter().all(|name| is_local(name)) { Self::Constant(false) } else { Self::Unknown }
+    }
+
+    /// A connection's destination is unknown, but it is a single machine and not the loopback address.
+    pub(super) fn going_to(subnets: &[Subnet]) -> Self {
+        let is_special = |ip: Ipv4Addr| ip.is_multicast() || ip.is_broadcast() || ip.is_loopback();
+        if subnets.iter().all(|subnet| is_special(subnet.address())) {
+            Self::Constant(false)
+        } else {
+            Self::Unknown
+        }
+    }
+
     fn chooses_clients(&self) -> bool {
-        let is_local =
-            |name: &String| ["lo", "docker", "podman", "br-"].iter().any(|own| name.starts_with(own));
         match self {
             Self::Sources(_) => true,
-            Self::Interfaces(names) => !names.iter().all(is_local),
+            Self::Interfaces(names) => !names.iter().all(|name| is_local(name)),
             _ => false,
         }
     }
@@ -131,6 +144,13 @@ impl Condition {
             Self::Marked | Self::Unknown => return None,
         })
     }
+}
+
+/// Whether this name or pattern stands for the loopback interface or for bridges of containers. `br-lan` does not.
+fn is_local(name: &str) -> bool {
+    let is_id = |id: &str| id.chars().all(|it| it.is_ascii_hexdigit() || "*+".contains(it));
+    ["lo", "docker", "podman", BRIDGES].iter().any(|own| name.starts_with(own))
+        || name.strip_prefix("br-").is_some_and(is_id)
 }
 
 fn is_interface(pattern: &str, interface: &str) -> bool {
@@ -190,11 +210,10 @@ impl Table {
         best.max(Fate::Returned)
     }
 
-    pub(super) fn masquerades(&self, from: Ipv4Addr) -> bool {
+    pub(super) fn masquerades(&self, arrival: &Arrival<'_>) -> bool {
         let is_for_it = |condition: &Condition| match condition {
-            Condition::Sources(subnets) => subnets.iter().any(|subnet| subnet.contains(from)),
             Condition::Marked => false,
-            _ => true,
+            _ => condition.holds(arrival) != Some(false),
         };
         let mut rules = self.chains.values().flatten();
         rules.any(|rule| matches!(rule.action, Action::Masquerade) && rule.conditions.iter().all(is_for_it))

@@ -60,6 +60,8 @@ fn condition(option: &str, value: &str) -> Condition {
         "-p" => Some(Condition::Protocols(vec![value.into()])),
         "-i" => Some(Condition::Interfaces(vec![value.into()])),
         "-s" => Subnet::parse(value).map(|subnet| Condition::Sources(vec![subnet])),
+        "-o" => Some(Condition::leaving_by(&[value.into()])),
+        "-d" => Subnet::parse(value).map(|subnet| Condition::going_to(&[subnet])),
         "--dport" | "--dports" => values().map(ports).collect::<Option<_>>().map(Condition::Ports),
         "--ctstate" | "--state" => Some(Condition::Constant(values().any(|state| state == "NEW"))),
         "--dst-type" => Some(Condition::Constant(values().any(|kind| kind == "LOCAL"))),

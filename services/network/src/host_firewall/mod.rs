@@ -45,15 +45,18 @@ impl HostFirewall {
 
     /// The same for a connection to the internet from a container with this address, on this bridge.
     pub fn way_out_closed_by(&self, bridge: &str, container: Ipv4Addr) -> Option<&Frontend> {
-        let arrival =
-            Arrival { protocol: Protocol::Tcp, port: 443, interface: Some(bridge), from: container };
-        self.tables.iter().find_map(|table| table.closed_by(Hook::Forward, &arrival))
+        self.tables.iter().find_map(|table| table.closed_by(Hook::Forward, &outgoing(bridge, container)))
     }
 
-    /// Whether no rule gives a container with this address the machine's own. It then gets no answer from the internet.
-    pub fn lacks_masquerade(&self, container: Ipv4Addr) -> bool {
-        self.failure.is_none() && !self.tables.iter().any(|table| table.masquerades(container))
+    /// Whether no rule gives that container the machine's address. It then gets no answer from the internet.
+    pub fn lacks_masquerade(&self, bridge: &str, container: Ipv4Addr) -> bool {
+        self.failure.is_none()
+            && !self.tables.iter().any(|table| table.masquerades(&outgoing(bridge, container)))
     }
+}
+
+fn outgoing(bridge: &str, container: Ipv4Addr) -> Arrival<'_> {
+    Arrival { protocol: Protocol::Tcp, port: 443, interface: Some(bridge), from: container }
 }
 
 /// The output of a program of the system's administration, whose folders are not on every user's `PATH`.

@@ -122,14 +122,17 @@ fn comparison(left: &Value, right: &Value, is_negated: bool) -> Vec<Condition> {
     let key = [&left["payload"]["field"], &left["meta"]["key"], &left["ct"]["key"]].map(text).concat();
     let values = items(right).iter();
     let names = || values.clone().map(|value| value.as_str().map(String::from)).collect::<Option<Vec<_>>>();
+    let subnets = || values.clone().map(subnet).collect::<Option<Vec<_>>>();
     let has = |word: &str| names().map(|names| Condition::Constant(names.iter().any(|name| name == word)));
     let known = match key.as_str() {
         _ if text(right).starts_with('@') => None,
         "dport" => values.clone().map(ports).collect::<Option<_>>().map(Condition::Ports),
-        "saddr" => values.clone().map(subnet).collect::<Option<_>>().map(Condition::Sources),
+        "saddr" => subnets().map(Condition::Sources),
+        "daddr" => subnets().as_deref().map(Condition::going_to),
         "protocol" if header.is_none() => has("ip"),
         "protocol" | "l4proto" => names().map(Condition::Protocols),
         "iif" | "iifname" => names().map(Condition::Interfaces),
+        "oif" | "oifname" => names().as_deref().map(Condition::leaving_by),
         "nfproto" => has("ipv4"),
         "pkttype" => has("host"),
         "state" => has("new"),

@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_api::peers::PeerLine;
 use thermidor_api::ports::{NeededPorts, with_volume_ports};
+use thermidor_api::status::HomeStatus;
+use thermidor_api::{client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::ProblemCode;
 use thermidor_model::problem::sentences_of;
 use thermidor_network::{HostFirewall, port_range_texts};
 use thermidor_raft::Identity;
@@ -34,6 +37,16 @@ pub fn check(needed: &NeededPorts, own: IpAddr, peers: &[PeerLine]) -> Vec<Findi
         findings.push(Finding::new("firewall for apps", Some(words).filter(|words| !words.is_empty())));
     }
     findings
+}
+
+/// This radiator's daemon knows the networks of its containers, and reports if they can't reach the internet.
+pub fn closed_way_out(paths: &Paths, home: &HomeStatus) -> Option<Finding> {
+    let node = Identity::load(&paths.data).ok()?.own.node;
+    let state = client::ask(paths, request::State).ok()?;
+    let name = state.members.get(&node)?.name.as_str();
+    let radiator = home.radiators.iter().find(|radiator| radiator.name == name)?;
+    let problem = radiator.problems.iter().find(|problem| problem.code == ProblemCode::NoWayOut)?;
+    Some(Finding::new("firewall for containers", Some(problem.to_string())))
 }
 
 /// Warns of ports that this machine's rules close. No member tries them: while a Compose project has a port, Docker leads
