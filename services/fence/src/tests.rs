@@ -80,8 +80,8 @@ fn a_missing_cgroup_counts_as_empty() {
 
 #[test]
 fn paths_that_are_no_container_cgroup_are_refused() {
-    for bad in ["", "pids/x", "/", "/tmp", "/sys/fs/cgroup/pids", "/sys/fs/cgroup/pids/a/../..", "/etc/a/b/c"]
-    {
+    let root = roots("/sys/fs/cgroup/pids")[0];
+    for bad in ["", "pids/x", "/", "/tmp", root, "/sys/fs/cgroup/pids/a/../..", "/etc/a/b/c"] {
         assert!(check_path(Path::new(bad)).is_err(), "{bad}");
     }
 }

@@ -403,7 +403,9 @@ async fn nonsense_is_refused_and_nothing_but_a_containers_cgroup_is_taken() {
     let mut guard = Guarded::new(Timing::default()).await;
     guard.grants(Some(4));
     guard.holds(4).await;
-    for cgroup in ["/", "/sys/fs/cgroup/pids", "relative", "/sys/fs/cgroup/pids/a/../b"] {
+    let below_root = own_cgroup("pids", "none");
+    let root = below_root.parent().unwrap().to_str().unwrap();
+    for cgroup in ["/", root, "relative", "/sys/fs/cgroup/pids/a/../b"] {
         let call = Call::Register { service: mail(), epoch: 4, cgroup: cgroup.into(), pid: None };
         assert!(guard.refused(call).await.contains("can't be the cgroup of a container"), "{cgroup}");
     }
