@@ -25,7 +25,7 @@ mod long {
             return;
         }
         match std::env::var("FAILS").unwrap().as_str() {
-            "wrong" => panic!("the answer is wrong"),
+            "wrong" => panic!("the question\nCaused by:\n    0: the answer is wrong"),
             "broken" => println!("BROKEN PROMISE: a line is lost"),
             "aborts" => {
                 println!("the cause");
@@ -49,7 +49,7 @@ expect() { # how the test fails, the exit status, the last line, a text of the o
   fi
 }
 expect right 0 '2 passed, 0 failed' b_second
-expect wrong 1 '1 passed, 1 failed' '| the answer is wrong'
+expect wrong 1 '1 passed, 1 failed' '|     0: the answer is wrong'
 expect aborts 1 '1 passed, 1 failed' '| the cause'
 # No further test starts.
 expect broken 1 '0 passed, 1 failed' 'the run ended at a broken promise'
