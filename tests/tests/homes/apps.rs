@@ -11,8 +11,8 @@ use thermidor_lab::command::output_and_status;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, GUESTBOOK, GUESTBOOK_PORT, container_of, declare_apps, docker_compose, eventually,
-    form_with_examples, in_part, in_projects, move_app, radiator_of, request_page, sign, wait_for_entries,
-    wait_for_page, wait_until_whole, write_project_file,
+    form_patient_with_examples, in_part, in_projects, move_app, radiator_of, request_page, sign,
+    wait_for_entries, wait_for_page, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::network_holders::wait_for_holders;
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -39,7 +39,7 @@ const PGBENCH_CLIENTS: i64 = 4;
 
 #[test]
 fn an_app_of_four_containers_keeps_its_data_through_moves_faults_and_changes() -> Result<()> {
-    let mut home = form_with_examples("apps", &RADIATORS)?;
+    let mut home = form_patient_with_examples("apps", &RADIATORS)?;
     home.lab.add(VISITOR)?;
     it_starts_in_order_with_its_folder(&home).context("the first start")?;
     it_moves_with_all_its_data(&home).context("a move")?;

@@ -5,7 +5,7 @@ use std::path::Path;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Radiator};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, container_of, declare_apps, eventually, form_with_examples, in_projects,
+    APP_PATIENCE_S, container_of, declare_apps, eventually, form_patient_with_examples, in_projects,
     options_with_stand_ins, radiator_of, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -31,7 +31,7 @@ const COMPOSE: &str = r#"services:
 
 #[test]
 fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() -> Result<()> {
-    let home = form_with_examples("apps-disk", &RADIATORS)?;
+    let home = form_patient_with_examples("apps-disk", &RADIATORS)?;
     write_project_file(&home, "photos/compose.yaml", COMPOSE)?;
     let disk = in_projects(&home, "disk")?;
     std::fs::create_dir(&disk)?;

@@ -11,7 +11,7 @@ use thermidor_lab::home::Home;
 use thermidor_lab::switch::{self, Port};
 use thermidor_lab::{CLIENT, Radiator};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, form_with_examples, in_part, move_app, radiator_of,
+    APP_PATIENCE_S, declare_apps, eventually, form_patient_with_examples, in_part, move_app, radiator_of,
     wait_for_page, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -32,7 +32,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 #[test]
 fn the_examples_serve_through_a_power_cut_and_an_app_sees_who_calls() -> Result<()> {
-    let home = form_with_examples("apps-examples", &RADIATORS)?;
+    let home = form_patient_with_examples("apps-examples", &RADIATORS)?;
     write_project_file(&home, "caller/compose.yaml", include_str!("compose.yaml"))?;
     write_project_file(&home, "caller/caller.py", include_str!("caller.py"))?;
     site::write_project(&home)?;
