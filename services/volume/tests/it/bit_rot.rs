@@ -200,7 +200,8 @@ fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
     write_marked(&mount, "later");
     // It ends, and the next requested search starts from the beginning.
     home.until("the pass ends", || !scrub_record(&home, 3).running);
-    assert!(scrub_record(&home, 3).replicas_match());
+    let ended = scrub_record(&home, 3);
+    assert!(ended.pass == 1 && ended.next == ended.extents && ended.replicas_match(), "{ended:?}");
     home.detach(3).unwrap();
     drop(home);
 
