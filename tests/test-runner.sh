@@ -15,7 +15,7 @@ ln -s /bin/true "$dir/target/debug/thermidor"
 printf '#!/bin/sh\necho %s\n' "$nextest" >"$dir/scripts/program"
 printf '#!/bin/sh\nshift\nexec "$@"\n' >"$dir/scripts/with-images"
 chmod +x "$dir"/scripts/{program,with-images}
-sed '/^# The longest tests/,$d; s/^test-threads = .*/test-threads = 1/' .config/nextest.toml >"$dir/.config/nextest.toml"
+sed '/^# These run alone/,$d; s/^test-threads = .*/test-threads = 1/' .config/nextest.toml >"$dir/.config/nextest.toml"
 printf '[package]\nname = "thermidor-tests"\nedition = "2021"\n[workspace]\n' >"$dir/Cargo.toml"
 cat >"$dir/tests/it.rs" <<'END'
 mod long {
