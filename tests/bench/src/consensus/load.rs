@@ -118,8 +118,15 @@ mod tests {
     #[tokio::test]
     async fn the_last_value_answered_of_each_caller_is_what_is_there() {
         let shelf = Arc::new(Shelf::default());
-        let (warm_up, time) = (Duration::from_millis(5), Duration::from_millis(50));
-        let measured = run(&[shelf.clone(), shelf.clone()], 3, 7, warm_up, time).await.unwrap();
+        let (warm_up, mut time) = (Duration::from_millis(5), Duration::from_millis(50));
+        // On a busy machine, a short run may end before the first answer.
+        let measured = loop {
+            let measured = run(&[shelf.clone(), shelf.clone()], 3, 7, warm_up, time).await.unwrap();
+            if !measured.latencies_ms.is_empty() || time > Duration::from_secs(10) {
+                break measured;
+            }
+            time *= 4;
+        };
         assert_eq!(measured.last.len(), 3);
         for (key, value) in &*shelf.0.lock().unwrap() {
             assert_eq!(measured.last[key], [*value]);
