@@ -1,0 +1,158 @@
+#!/bin/bash
+# A home on one real machine goes through upgrades, a reboot and power cuts, and is then removed.
+# `scripts/machine run` starts this inside, and again from its beginning after each restart of the machine.
+# shellcheck source=tests/machine/one-home.sh
+. /media/one-home.sh
+
+version() { dpkg-query --show --showformat='${Version}' thermidor; }
+
+# The processes that run a program which was replaced.
+outdated() {
+  local pid
+  for pid in $(pgrep -f '^[^ ]*thermidor (run|guard|ingress|volume-process)'); do
+    case $(readlink "/proc/$pid/exe") in *' (deleted)') ps -o args= -p "$pid" ;; esac
+  done
+}
+
+upgrade_to_a_broken_version() {
+  local command
+  thermidor upgrade /media/packages/broken.deb --timeout 100s </dev/null 2>upgrade.log &
+  command=$!
+  soon version_is 1.5
+  # First the installer that stands by, which systemd restarts; then the one at work, for which it goes on.
+  systemctl is-active thermidor-installer
+  kill_unit thermidor-installer
+  kill -9 "$(pgrep -f '^/usr/bin/thermidor install-package')"
+  patience=600 soon grep 'it runs 1.0 again' /var/lib/thermidor/upgrade/log
+  ! wait "$command" || return 1
+  cat upgrade.log /var/lib/thermidor/upgrade/log
+  grep 'it runs 1.0 again' upgrade.log
+  [ "$(version)" = 1.0 ]
+  soon installer_has_ended
+  is_whole
+}
+installer_has_ended() { [ "$(systemctl show -P ActiveState thermidor-installer)" = inactive ]; }
+
+broken_version_is_on_trial() {
+  setsid thermidor upgrade /media/packages/broken.deb --timeout 100s </dev/null >/dev/null 2>&1 &
+  soon version_is 1.5
+}
+version_is() { [ "$(dpkg-query --show --showformat='${Version} ${db:Status-Status}' thermidor)" = "$1 installed" ]; }
+
+put_back_after_a_power_cut() {
+  soon grep 'it runs 1.0 again' /var/lib/thermidor/upgrade/log
+  version_is 1.0
+  # Without a backoff systemd restarts the broken program hundreds of times, and starves the installer.
+  [ "$(journalctl --boot --unit thermidor-guard | grep -c 'Scheduled restart')" -lt 60 ]
+  is_whole
+  [ -z "$(find /etc/systemd /var/lib/thermidor/upgrade -name 'thermidor-installer*' -o -name '*.deb' -o -name thermidor)" ]
+}
+
+cut_the_power() { # what the next start goes on with
+  echo "$1" >state
+  sync state saved /etc/systemd/network/lan.network .
+  result
+  echo b >/proc/sysrq-trigger
+  sleep infinity
+}
+
+upgrade_by_apt() {
+  local daemon volume container
+  daemon=$(main_process thermidor)
+  volume=$(volume_process)
+  container=$(container)
+  apt-get install --yes /media/packages/2.deb
+  is_whole
+  another_process thermidor "$daemon"
+  [ "$(volume_process)" = "$volume" ]
+  [ "$(container)" = "$container" ]
+  outdated | grep guard
+}
+
+upgrade_by_command() {
+  thermidor upgrade /media/packages/3.deb
+  [ "$(version)" = 3.0 ]
+  is_whole
+  [ -z "$(outdated)" ]
+}
+
+# Nothing runs, nothing is mounted, and the data are there.
+only_data_stay() {
+  soon no_process
+  [ -z "$(docker ps --all --quiet)$(losetup --all)$(systemctl list-unit-files --no-legend 'thermidor*')" ]
+  ! grep thermidor /proc/mounts || return 1
+  ! { docker network ls && nft list tables; } | grep thermidor || return 1
+  [ -s /var/lib/thermidor/volumes/notes/image ]
+}
+no_process() { ! pgrep -a '^thermidor'; }
+
+purge_it() {
+  cp /usr/bin/thermidor thermidor
+  apt-get purge --yes thermidor | tee purge.log
+  grep 'data are still in /var/lib/thermidor' purge.log
+  only_data_stay
+  [ -z "$(find /etc /usr /run/thermidor -name '*thermidor*' 2>/dev/null)" ]
+}
+
+install_without_a_package() {
+  ./thermidor system install
+  hash -r
+  is_whole
+  thermidor system remove
+  only_data_stay
+}
+
+# But for the unit that runs this script.
+nothing_hung() {
+  ! journalctl --boot -1 --no-pager | grep 'systemd\[1\]:.* timed out' | grep -v 'run-script.service'
+}
+
+waits_for_its_address() {
+  soon systemctl is-active thermidor
+  soon is_told 'waits for its address'
+  # The wait must outlast WatchdogSec, two minutes since the daemon said that it is ready.
+  local ready_s left_s
+  ready_s=$(($(systemctl show -P ActiveEnterTimestampMonotonic thermidor) / 1000000))
+  left_s=$((ready_s + 120 + 15 - $(cut -d. -f1 /proc/uptime)))
+  [ "$left_s" -le 0 ] || sleep "$left_s"
+  systemctl is-active thermidor
+  [ "$(systemctl show -P NRestarts thermidor)" = 0 ]
+}
+
+back_with_its_address() {
+  ip address add 10.0.2.15/24 dev lan0
+  is_whole
+}
+
+case "$(cat state 2>/dev/null)" in
+  "")
+    start_the_home
+    test_that a_broken_version_is_put_back_although_its_installer_is_killed upgrade_to_a_broken_version
+    test_that a_broken_version_is_tried_again broken_version_is_on_trial
+    cut_the_power trial
+    ;;
+  trial)
+    test_that a_broken_version_is_put_back_after_a_power_cut put_back_after_a_power_cut
+    test_that apt_restarts_only_the_daemon upgrade_by_apt
+    test_that an_upgrade_by_command_reaches_every_process upgrade_by_command
+    result
+    echo rebooted >state
+    systemctl reboot
+    sleep infinity
+    ;;
+  rebooted)
+    test_that the_home_returns_after_a_reboot is_whole
+    test_that nothing_hung_at_the_reboot nothing_hung
+    # At the next start the address comes late.
+    sed -i /Address/d /etc/systemd/network/lan.network
+    cut_the_power cut
+    ;;
+  cut)
+    test_that the_daemon_waits_for_its_address waits_for_its_address
+    test_that the_home_returns_after_a_power_cut back_with_its_address
+    test_that a_purge_leaves_only_the_data purge_it
+    test_that the_program_installs_and_removes_itself install_without_a_package
+    result
+    [ ! -e failed ]
+    ;;
+esac
