@@ -23,6 +23,12 @@ async fn set() -> TestEngine {
 }
 
 #[tokio::test]
+async fn the_engine_names_the_folder_of_its_images() {
+    let folders = set().await.engine.image_folders().await.unwrap();
+    assert!(matches!(&folders[..], [only] if only.join("overlay2").is_dir()), "{folders:?}");
+}
+
+#[tokio::test]
 async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
     let mut stage = set().await;
     // Without a base image no registry is asked.

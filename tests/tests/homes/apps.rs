@@ -260,6 +260,14 @@ fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
     salon.on_network(|| request_page(web, "/", Some("dear diary")))??;
 
     declare_apps(home, &[APP, "diary: { compose: ./apps/diary, size: 512m }"])?;
+    let rules = format!(
+        "add table inet own; add chain inet own input {{ type filter hook input priority 0; }}; \
+         add rule inet own input tcp dport {PORT} drop"
+    );
+    salon.run("nft", &[&rules])?;
+    let warned = String::from_utf8(salon.thermidor(&["import", "diary", "--dry-run"], 120)?.stderr)?;
+    assert!(warned.contains(&format!("the firewall closes TCP {PORT}")), "{warned}");
+    salon.run("nft", &["delete table inet own"])?;
     home.run_here(&["import", "diary", "--yes"])?;
     wait_for_entries(home, PORT, &["dear diary"])?;
     assert_eq!(docker_compose(salon, &folder, &["ps", "--quiet"])?.trim(), "");

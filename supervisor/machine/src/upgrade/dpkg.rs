@@ -212,6 +212,11 @@ mod tests {
     }
 
     #[test]
+    fn needrestart_is_suspended_during_an_installation() {
+        assert_eq!(run(Command::new("printenv").arg("NEEDRESTART_SUSPEND")).unwrap().trim(), "1");
+    }
+
+    #[test]
     fn only_a_complete_package_of_this_program_is_accepted() {
         let folder = tempfile::tempdir().unwrap();
         let file = package(folder.path(), NAME);
