@@ -5,6 +5,7 @@ use super::{Engine, EngineError, ImageSource};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// Most images that are remembered.
 const REMEMBERED_MAX: usize = 256;
@@ -28,10 +29,13 @@ impl Engine {
             return Ok(known.clone());
         }
         let found = self.inspect_image(image).await?;
+        if let Some(known) = self.images.lock().get(&found.id) {
+            return Ok(known.clone());
+        }
         let (identity, InspectedImage { id, architecture, config, root, .. }) = (found.identity(), found);
         let facts = Arc::new(match root == json!({}) {
             true => self.facts_from_container(&id).await?,
-            false => ImageFacts { architecture, config, identity },
+            false => ImageFacts { architecture, config, identity, processor: OnceCell::new() },
         });
         let mut known = self.images.lock();
         if known.len() >= REMEMBERED_MAX {
@@ -56,7 +60,12 @@ impl Engine {
         let mut found = found?;
         let architecture = found["ImageManifestDescriptor"]["platform"]["architecture"].as_str();
         let architecture = architecture.unwrap_or_default().to_owned();
-        Ok(ImageFacts { architecture, config: found["Config"].take(), identity: None })
+        Ok(ImageFacts {
+            architecture,
+            config: found["Config"].take(),
+            identity: None,
+            processor: OnceCell::new(),
+        })
     }
 
     /// The folders in which the engine keeps images and containers.
@@ -77,8 +86,11 @@ impl Engine {
     pub(super) async fn check_processor(&self, image: &str, source: &ImageSource) -> Result<(), EngineError> {
         // What is built here is for this processor, and `platform:` asks for another one on purpose.
         let ImageSource::Pull { reference, platform: None, .. } = source else { return Ok(()) };
-        let architecture = &self.image_facts(image).await?.architecture;
-        if can_run(architecture, std::env::consts::ARCH, Path::new(EMULATORS)) {
+        let facts = self.image_facts(image).await?;
+        let ImageFacts { architecture, config, processor, .. } = &*facts;
+        let fits = |architecture| can_run(architecture, std::env::consts::ARCH, Path::new(EMULATORS));
+        let read_processor = || self.processor_of_program(image, config);
+        if fits(architecture) || processor.get_or_try_init(read_processor).await?.is_some_and(fits) {
             return Ok(());
         }
         Err(EngineError::Unfit(format!(

@@ -3,6 +3,7 @@
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 /// An image as the engine describes it.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -25,6 +26,8 @@ pub(super) struct ImageFacts {
     /// Its variables, volumes, ports and command.
     pub config: Value,
     pub identity: Option<String>,
+    /// The processor of its program, which is read only if `architecture` is not that of this machine.
+    pub processor: OnceCell<Option<&'static str>>,
 }
 
 impl InspectedImage {

@@ -21,6 +21,7 @@ mod image_build;
 mod image_facts;
 mod image_file;
 mod image_owners;
+mod image_program;
 mod image_supply;
 mod image_transfer;
 mod image_version;

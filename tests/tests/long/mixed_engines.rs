@@ -81,6 +81,7 @@ fn a_home_of_both_image_stores_shares_its_images_and_counts_only_standbys_that_c
 
     one_image_in_two_stores_is_no_problem(&home)?;
     an_image_whose_base_was_unpacked_before_runs_and_is_updated(&home)?;
+    an_image_that_only_has_a_wrong_label_runs(&home)?;
     an_image_of_another_processor_makes_no_standby(&home)?;
 
     home.lab.radiator("cave")?.run("nft", &["flush ruleset"])?;
@@ -140,16 +141,40 @@ fn an_image_whose_base_was_unpacked_before_runs_and_is_updated(home: &Home) -> R
     Ok(())
 }
 
-fn an_image_of_another_processor_makes_no_standby(home: &Home) -> Result<()> {
-    shell(home, "bureau", "docker import small.tar mine:2")?;
-    for name in ["salon", "cave"] {
-        // Debian 12's Docker can't import for another platform.
-        let relabel = "rm -rf other; mkdir other; tar -xf mine.tar -C other; cd other; \
-                       sed -i -E 's/\"architecture\":\"[a-z0-9]+\"/\"architecture\":\"mips64le\"/' \
-                       $(grep -oE '\"Config\":\"[^\"]+' manifest.json | cut -c11-); sed -i s/mine:1/mine:2/ manifest.json; \
-                       rm -f index.json oci-layout repositories; tar -c . | docker load";
-        shell(home, name, relabel)?;
+/// Gives bureau a usual image with this name. The others get one of these files that is labelled for another processor.
+fn load_with_another_label(home: &Home, image: &str, files: &str) -> Result<()> {
+    shell(home, "bureau", &format!("docker import small.tar {image}"))?;
+    // Debian 12's Docker can't import for another platform.
+    let relabel = format!(
+        "docker import {files} {image}; rm -rf other; mkdir other; cd other; docker save {image} | tar -x; \
+         sed -i -E 's/\"architecture\":\"[a-z0-9]+\"/\"architecture\":\"mips64le\"/' \
+         $(grep -oE '\"Config\":\"[^\"]+' manifest.json | cut -c11-); rm -f index.json oci-layout repositories"
+    );
+    shell(home, "salon", &relabel)?;
+    ["salon", "cave"].iter().try_for_each(|name| shell(home, name, "tar -cC other . | docker load").map(drop))
+}
+
+fn an_image_that_only_has_a_wrong_label_runs(home: &Home) -> Result<()> {
+    let pack = "mkdir files; tar -xf small.tar -C files; mv files/bin/sh files/dash; ln -s ../dash files/bin/sh; \
+                tar -cf small.tar -C files .";
+    shell(home, "salon", pack)?;
+    load_with_another_label(home, "mine:mislabelled", "small.tar")?;
+    declare(home, &service("mine:mislabelled", ""))?;
+    for name in ["cave", "salon"] {
+        eventually("the service to run with the new image", || {
+            home.run_here(&["move", "mine", name])?;
+            shell(home, name, "docker exec thermidor.maison.mine /dash -c :")
+        })?;
     }
+    Ok(())
+}
+
+fn an_image_of_another_processor_makes_no_standby(home: &Home) -> Result<()> {
+    // Byte 18 of a program names its processor.
+    let pack = r"for program in dash bin/sleep; do printf '\010' | dd of=files/$program bs=1 seek=18 conv=notrunc; done
+                 tar -cf mips.tar -C files .";
+    shell(home, "salon", pack)?;
+    load_with_another_label(home, "mine:2", "mips.tar")?;
     declare(home, &service("mine:2", ""))?;
     let runs_on_bureau = |s: &Status| s.runs_on("mine") == Some("bureau");
     status_says(home, "the image mine:2 is for mips64le")?;
