@@ -126,7 +126,7 @@ impl Upgrade {
     fn in_order(test: &str, order: [usize; 3]) -> Result<()> {
         let mut home = Self::from_released(test)?;
         let [first, second, third] = order.map(|place| RADIATORS[place]);
-        let clients = MailClients::start(&home.home.home.lab)?;
+        let clients = MailClients::start_sender(&home.home.home.lab)?;
         home.upgrade(first)?;
         home.restart(first)?;
         home.move_to(first)?;
@@ -153,7 +153,6 @@ impl Upgrade {
         let older = status.warnings.iter().find(|warning| warning.contains("older version"));
         ensure!(older.is_none(), "{older:?}");
         home.home.home.wait(120, "mail to run", |s| s.runs_on("mail").is_some())?;
-        // A radiator without power takes no connection, so only messages count here.
         let mail = clients.stop(&home.home.home.lab)?;
         ensure!(mail.messages > 20, "{mail:?}");
         println!("{} messages, none lost", mail.messages);

@@ -1,6 +1,7 @@
 //! Clients that send mail and connect to a home while a test changes it, and what they have noticed.
 
 use anyhow::{Context, Result, ensure};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 use thermidor_lab::client::audit::audit;
 use thermidor_lab::client::connect_probe::ConnectReport;
@@ -49,6 +50,16 @@ pub fn set_password(home: &Home) -> Result<()> {
 impl MailClients {
     /// Starts them once a first message was accepted.
     pub fn start(lab: &Lab) -> Result<Self> {
+        let addresses = lab.radiators().iter().map(|radiator| radiator.address());
+        Self::with_probes(lab, addresses.chain([lab.floating()]))
+    }
+
+    /// Starts only the sender. The others keep a whole core busy.
+    pub fn start_sender(lab: &Lab) -> Result<Self> {
+        Self::with_probes(lab, std::iter::empty())
+    }
+
+    fn with_probes(lab: &Lab, addresses: impl Iterator<Item = Ipv4Addr>) -> Result<Self> {
         let start = |args: &[&str]| ClientProcess::start(lab, &[args, &["--limit-s", LIMIT_S]].concat(), &[]);
         let smtp = format!("{}:25", lab.floating());
         let send = |more: &[&str]| {
@@ -58,7 +69,6 @@ impl MailClients {
         ensure!(first.acknowledged.len() == 1, "mail is not accepted: {first:?}");
 
         let sender = send(&["--prefix", "during", "--pause-ms", "200"])?;
-        let addresses = lab.radiators().iter().map(|radiator| radiator.address()).chain([lab.floating()]);
         let connect = |ip| start(&["connect", "--to", &format!("{ip}:25"), "--every-ms", "100"]);
         Ok(Self { sender, probes: addresses.map(connect).collect::<Result<_, _>>()? })
     }

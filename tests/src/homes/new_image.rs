@@ -74,7 +74,7 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image]) -> Resul
         radiator.unit("run", |unit| unit.up())?;
         wait_until_both_are_ready(&home)?;
     }
-    let clients = MailClients::start(&home.lab)?;
+    let clients = MailClients::start_sender(&home.lab)?;
     mail_is_not_stopped(&home)?;
     let standby = the_old_container_stands_in(&home)?;
     let active = wait_until_both_are_ready(&home)?;

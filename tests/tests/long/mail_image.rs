@@ -207,7 +207,7 @@ fn a_standbys_image_is_taken_by_all_and_a_broken_one_is_taken_back_while_the_mai
     updating.publish("bad", BREAK_IMAP)?;
     let bad = updating.build_on(18)?;
     updating.try_at_night(18, &bad)?;
-    let clients = MailClients::start(&updating.home.lab)?;
+    let clients = MailClients::start_sender(&updating.home.lab)?;
     ensure!(updating.stage() == Some(UpdateStage::Trying), "the broken image has accepted no mail");
     updating.wait_for_end(UpdateEnd::WentBack)?;
     updating.wait_until_all_have(&good)?;
