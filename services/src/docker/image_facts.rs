@@ -3,6 +3,7 @@
 use super::inspected_image::{ImageFacts, InspectedImage};
 use super::{Engine, EngineError, ImageSource};
 use serde_json::{Value, json};
+use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::OnceCell;
@@ -82,20 +83,21 @@ impl Engine {
     }
 
     /// Fails with [`EngineError::Unfit`] if the image with this name or id is for another processor. An engine downloads
-    /// such an image and creates its container, which then ends at each start.
+    /// such an image and creates its container, which then ends at each start. Labels can be wrong, so the image's program
+    /// has to confirm it.
     pub(super) async fn check_processor(&self, image: &str, source: &ImageSource) -> Result<(), EngineError> {
         // What is built here is for this processor, and `platform:` asks for another one on purpose.
         let ImageSource::Pull { reference, platform: None, .. } = source else { return Ok(()) };
         let facts = self.image_facts(image).await?;
         let ImageFacts { architecture, config, processor, .. } = &*facts;
-        let fits = |architecture| can_run(architecture, std::env::consts::ARCH, Path::new(EMULATORS));
+        let fits = |architecture| can_run(architecture, ARCH, Path::new(EMULATORS));
         let read_processor = || self.processor_of_program(image, config);
-        if fits(architecture) || processor.get_or_try_init(read_processor).await?.is_some_and(fits) {
+        if fits(architecture) || processor.get_or_try_init(read_processor).await?.is_none_or(fits) {
             return Ok(());
         }
         Err(EngineError::Unfit(format!(
-            "the image {reference} is for {architecture}, and this radiator has another processor. Use an image for \
-             both, or name this radiator under `place: {{ never: [ … ] }}`"
+            "the image {reference} is for {architecture}, and this radiator's processor is {ARCH}. Use an image for \
+             that too. Or, if another radiator can run it, name this one under `place: {{ never: [ … ] }}`"
         )))
     }
 }
