@@ -28,6 +28,7 @@ for_arm64() {
   [ "${PROFILE:-release}" != release ] || dpkg-deb --field $folder/*.deb Depends | grep -F 'libc6 (>= 2.36)'
   dpkg-deb --extract $folder/*.deb $folder/root
   scripts/arm64 qemu-aarch64-static $folder/root/usr/bin/thermidor schema | grep '"radiators"'
+  scripts/arm64 qemu-aarch64-static $folder/root/usr/bin/thermidor version | grep "$(git rev-parse --short=8 HEAD)"
 }
 
 case ${1:-} in
