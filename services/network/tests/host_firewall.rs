@@ -2,7 +2,7 @@
 
 use rustix::thread::UnshareFlags;
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process::Command;
 use thermidor_network::{Arrival, BRIDGES, Frontend, HostFirewall, Protocol};
 
@@ -78,8 +78,9 @@ fn a_chain_that_drops_by_default_closes_what_no_rule_accepts() {
             iif lo accept; iifname \"wg*\" accept; ip saddr 10.8.0.0/24 accept; ip6 saddr fe80::/10 accept
             ip protocol icmp limit rate 5/second accept; meta l4proto ipv6-icmp accept; ip daddr 224.0.0.0/4 accept
             tcp dport @open counter accept; udp dport 80 accept; meta l4proto { tcp, udp } th dport 53 accept
+            tcp sport 53 accept; meta l4proto . th dport { tcp . 25, udp . 8080 } accept
         }";
-    closes(&nftables(table), &[25, 80, 8080]);
+    closes(&nftables(table), &[80, 8080]);
 }
 
 #[test]
@@ -105,7 +106,7 @@ fn rules_of_iptables_count_only_if_the_input_chain_leads_to_them() {
         iptables -A user -p tcp -m multiport --dports 22,8000:8010 -m comment --comment 'a \"b\" -j DROP' -j ACCEPT
         iptables -A user -p udp --dport 53 -j ACCEPT; iptables -A user -s 10.99.0.9 -j ACCEPT
         iptables -A FORWARD -p tcp --dport 80 -j ACCEPT; iptables -A OUTPUT -j ACCEPT
-        iptables -A user -d 255.255.255.255 -j ACCEPT";
+        iptables -A user -d 255.255.255.255 -j ACCEPT; iptables -A user -p tcp --sport 53 -j ACCEPT";
     closes(script, &[25, 53, 80, 8080]);
 }
 
@@ -142,6 +143,36 @@ fn the_advice_for_containers_and_for_many_udp_ports_works() {
             assert_eq!(firewall.closed_by(&arrival(100)), Some(&frontend));
         });
     }
+}
+
+#[test]
+fn an_output_chain_that_drops_keeps_this_machine_from_its_containers() {
+    let container = Ipv4Addr::new(172, 16, 240, 2);
+    let by_hand = nftables(
+        "chain out { type filter hook output priority 0; policy drop; oifname { lo, lan0 } accept
+         ip daddr 192.168.0.0/16 accept; udp dport 53 accept; }",
+    );
+    let by_iptables = "iptables -P OUTPUT DROP; iptables -A OUTPUT -p udp --dport 53 -j ACCEPT";
+    for script in [by_iptables, &by_hand] {
+        with_rules(script, || {
+            shell("ip link add br-thm1 up type bridge; ip address add 172.16.240.1/24 dev br-thm1", []);
+            let is_sent =
+                |port| UdpSocket::bind("0.0.0.0:0").unwrap().send_to(b"a", (container, port)).is_ok();
+            let closed_by =
+                |port| HostFirewall::read().way_in_closed_by(container, Protocol::Udp, port).cloned();
+            assert_eq!((is_sent(53), closed_by(53), is_sent(80)), (true, None, false));
+            follow(&closed_by(80).unwrap().opening_way_in().unwrap());
+            assert_eq!((is_sent(80), closed_by(80)), (true, None));
+        });
+    }
+}
+
+#[test]
+fn the_advice_for_the_next_boot_leaves_a_file_that_loads() {
+    let rules = nftables("chain input { type filter hook input priority 0; policy drop; }");
+    let advice = Frontend::Nftables { chain: "inet wall input".into() }.opening(Protocol::Tcp, &[80].into());
+    let appended = rules.replace("\nEND", &format!("\n{}\nEND", advice.split('\'').nth(1).unwrap()));
+    closes(&appended, &[22, 25, 53, 8005, 8080]);
 }
 
 #[test]

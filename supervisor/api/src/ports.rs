@@ -31,6 +31,8 @@ pub struct NeededPorts {
     udp: BTreeSet<u16>,
     /// TCP ports at which the web server reaches its sites, and mail its gateway.
     containers: BTreeSet<u16>,
+    /// Ports of containers, to which the ingress connects.
+    targets: Vec<(Protocol, u16)>,
 }
 
 impl NeededPorts {
@@ -44,6 +46,9 @@ impl NeededPorts {
     pub fn of_services<'a>(services: impl IntoIterator<Item = &'a ServiceSpec>) -> Self {
         let mut needed = Self::default();
         for port in services.into_iter().flat_map(publications) {
+            needed
+                .targets
+                .push((if port.kind == PortKind::Udp { Protocol::Udp } else { Protocol::Tcp }, port.target));
             match port.kind {
                 PortKind::Tcp => needed.tcp.insert(port.published),
                 PortKind::Udp => needed.udp.insert(port.published),
@@ -91,7 +96,15 @@ impl NeededPorts {
         closed(firewall, all.map(|(from, port)| routes.arrival(from, Protocol::Tcp, port)))
     }
 
-    /// The same for the ports that no other member can try.
+    /// Whether the rules for outgoing connections keep the ingress from the containers.
+    pub fn closed_targets(&self, firewall: &HostFirewall) -> Option<Problem> {
+        let closed_by = |&(protocol, port)| firewall.way_in_closed_by(CONTAINER, protocol, port);
+        let advice = self.targets.iter().find_map(closed_by)?.opening_way_in()?;
+        let text = "the firewall's outgoing rules keep clients from the services";
+        Some(Problem::new(ProblemCode::Firewall, text).advise("; ", advice))
+    }
+
+    /// The closed ports among those that no other member can try.
     pub fn closed_for_apps(&self, firewall: &HostFirewall, own: IpAddr) -> Vec<Problem> {
         let routes = Routes::read();
         let by_udp = ipv4(own).and_then(|own| {
@@ -112,7 +125,11 @@ impl NeededPorts {
     }
 
     pub fn all_closed(&self, firewall: &HostFirewall, own: IpAddr) -> Vec<Problem> {
-        self.closed_tcp(firewall, own).into_iter().chain(self.closed_for_apps(firewall, own)).collect()
+        self.closed_tcp(firewall, own)
+            .into_iter()
+            .chain(self.closed_targets(firewall))
+            .chain(self.closed_for_apps(firewall, own))
+            .collect()
     }
 }
 

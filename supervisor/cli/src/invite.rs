@@ -1,10 +1,13 @@
 //! `thermidor invite`: prints the token and the code with which another machine can join.
 
 use crate::arguments::duration_s;
+use crate::checks::firewall::warn_of_closed;
 use crate::join_code;
+use crate::listen_address::saved_address;
 use clap::Args;
+use thermidor_api::ports::NeededPorts;
 use thermidor_api::{CommandError, client, request};
-use thermidor_host::paths::Paths;
+use thermidor_host::paths::{HOME_PORT, Paths};
 
 #[derive(Debug, Args)]
 pub struct InviteArgs {
@@ -29,5 +32,7 @@ pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
     if let Some(words) = join_code::join_hint(paths) {
         eprintln!("{words}");
     }
+    let port = saved_address(paths).map_or(HOME_PORT, |address| address.port());
+    warn_of_closed(paths, &NeededPorts::of_new_member(port, *witness));
     Ok(())
 }

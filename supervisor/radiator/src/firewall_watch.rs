@@ -88,7 +88,7 @@ async fn way_out(containers: &Containers, firewall: &HostFirewall, networks: &[I
 }
 
 fn no_way_out(text: String, advice: String) -> Problem {
-    let meaning = Some("Mail can't be sent from this radiator.".into());
+    let meaning = Some("Services on this radiator can't download anything or send mail.".into());
     Problem { meaning, ..Problem::new(ProblemCode::NoWayOut, text) }.advise("; ", advice)
 }
 

@@ -76,7 +76,20 @@ fn a_port_that_a_firewall_closes_is_a_problem_until_the_advice_is_followed() -> 
     assert!(home.expect_refusal_on("salon", &["doctor"])?.contains(closed));
 
     salon.run("sh", &["-c", &advice(&status, "salon", closed).unwrap()])?;
-    wait("a client to get through, and status to agree", || is_reached() && is_green())
+    wait("a client to get through, and status to agree", || is_reached() && is_green())?;
+
+    let invited = salon.thermidor(&["invite"], 60)?;
+    assert!(String::from_utf8_lossy(&invited.stderr).contains("the firewall closes TCP 7470"), "{invited:?}");
+
+    let rules = "add chain inet filter output { type filter hook output priority 0; policy drop; }; \
+                 add rule inet filter output ct state established,related accept; add rule inet filter output oif lo accept";
+    salon.run("nft", &[rules])?;
+    let closed = "the firewall's outgoing rules";
+    let status =
+        home.wait(60, "status to name the outgoing rules", |s| advice(s, "salon", closed).is_some())?;
+    assert!(home.expect_refusal_on("salon", &["doctor"])?.contains(closed));
+    salon.run("sh", &["-c", &advice(&status, "salon", closed).unwrap()])?;
+    wait("status to be green again", is_green)
 }
 
 #[test]

@@ -62,6 +62,16 @@ impl Frontend {
         }))
     }
 
+    /// What to do to let this machine reach those containers.
+    pub fn opening_way_in(&self) -> Option<String> {
+        Some(self.advice(match self {
+            Self::Ufw { .. } => format!("ufw allow out on {BRIDGES}+"),
+            Self::Firewalld => return None,
+            Self::Iptables => format!("iptables -I OUTPUT -o {BRIDGES}+ -j ACCEPT"),
+            Self::Nftables { chain } => format!("nft 'insert rule {chain} oifname \"{BRIDGES}*\" accept'"),
+        }))
+    }
+
     /// What to do to let those containers reach the internet; `None`: the container engine has to add its rules.
     pub fn opening_way_out(&self) -> Option<String> {
         Some(self.advice(match self {
@@ -87,7 +97,9 @@ impl Frontend {
                 format!("run `{command}`, and add the same to the rules that are loaded at boot")
             }
             Self::Nftables { .. } => {
-                format!("run `{command}`, and add the same to /etc/nftables.conf for the next boot")
+                format!(
+                    "run `{command}`, and for the next boot append the text between its single quotes to /etc/nftables.conf"
+                )
             }
         }
     }

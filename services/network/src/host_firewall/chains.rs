@@ -46,7 +46,13 @@ pub(super) enum Condition {
     Ports(Vec<RangeInclusive<u16>>),
     /// A name that ends in `*` or `+` is a prefix.
     Interfaces(Vec<String>),
+    LeavingBy(Vec<String>),
     Sources(Vec<Subnet>),
+    Destinations(Vec<Subnet>),
+    /// The packet comes from a port such as that of DNS.
+    FromServerPort,
+    /// One of these holds in all of its fields, of which one is the port.
+    PortTuples(Vec<Vec<Condition>>),
     Not(Box<Condition>),
     /// The same for every new connection.
     Constant(bool),
@@ -71,11 +77,12 @@ pub(super) struct Rule {
     pub action: Action,
 }
 
-/// Where a packet is going: to this machine, or through it.
+/// Where a packet is going: to this machine, through it, or from it to a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hook {
     Input,
     Forward,
+    Output,
 }
 
 /// A chain that every packet at its hook passes.
@@ -106,31 +113,25 @@ impl Condition {
         if is_negated { Self::Not(Box::new(self)) } else { self }
     }
 
-    /// Which interface leads to the internet is unknown, but it is no bridge of containers.
-    pub(super) fn leaving_by(names: &[String]) -> Self {
-        if names.iter().all(|name| is_local(name)) { Self::Constant(false) } else { Self::Unknown }
+    /// A client's own port is unknown, but it is a high one.
+    pub(super) fn from_ports(ranges: &[RangeInclusive<u16>]) -> Self {
+        if ranges.iter().all(|range| *range.end() < 32768) { Self::FromServerPort } else { Self::Unknown }
     }
 
-    /// A connection's destination is unknown, but it is a single machine and not the loopback address.
-    pub(super) fn going_to(subnets: &[Subnet]) -> Self {
-        let is_special = |ip: Ipv4Addr| ip.is_multicast() || ip.is_broadcast() || ip.is_loopback();
-        if subnets.iter().all(|subnet| is_special(subnet.address())) {
-            Self::Constant(false)
-        } else {
-            Self::Unknown
-        }
+    fn names_ports(&self) -> bool {
+        matches!(self, Self::Ports(_) | Self::PortTuples(_))
     }
 
     fn chooses_clients(&self) -> bool {
         match self {
-            Self::Sources(_) => true,
+            Self::Sources(_) | Self::FromServerPort => true,
             Self::Interfaces(names) => !names.iter().all(|name| is_local(name)),
             _ => false,
         }
     }
 
     /// `None`: it depends on something that is unknown here.
-    fn holds(&self, arrival: &Arrival<'_>) -> Option<bool> {
+    fn holds(&self, hook: Hook, arrival: &Arrival<'_>) -> Option<bool> {
         Some(match self {
             Self::Protocols(names) => names.iter().any(|name| name == arrival.protocol.name()),
             Self::Ports(ranges) => ranges.iter().any(|range| range.contains(&arrival.port)),
@@ -139,9 +140,24 @@ impl Condition {
                 names.iter().any(|name| is_interface(name, interface))
             }
             Self::Sources(subnets) => subnets.iter().any(|subnet| subnet.contains(arrival.from)),
-            Self::Not(condition) => !condition.holds(arrival)?,
+            Self::Not(condition) => !condition.holds(hook, arrival)?,
             Self::Constant(holds) => *holds,
-            Self::Marked | Self::Unknown => return None,
+            Self::FromServerPort => false,
+            Self::PortTuples(tuples) => match tuples.iter().map(|it| applies(it, hook, arrival)).max()? {
+                Applies::Maybe => return None,
+                known => known == Applies::Yes,
+            },
+            Self::LeavingBy(names) if hook == Hook::Output => {
+                names.iter().any(|name| is_interface(name, BRIDGES))
+            }
+            Self::Destinations(subnets) if hook == Hook::Output => {
+                subnets.iter().any(|subnet| subnet.contains(arrival.from))
+            }
+            // Which interface leads to the internet is unknown, but it is no bridge of containers.
+            Self::LeavingBy(names) if names.iter().all(|name| is_local(name)) => false,
+            // The destination is unknown, but it is a single machine and not the loopback address.
+            Self::Destinations(subnets) if subnets.iter().all(|subnet| is_special(subnet.address())) => false,
+            Self::LeavingBy(_) | Self::Destinations(_) | Self::Marked | Self::Unknown => return None,
         })
     }
 }
@@ -153,31 +169,37 @@ fn is_local(name: &str) -> bool {
         || name.strip_prefix("br-").is_some_and(is_id)
 }
 
+fn is_special(ip: Ipv4Addr) -> bool {
+    ip.is_multicast() || ip.is_broadcast() || ip.is_loopback()
+}
+
 fn is_interface(pattern: &str, interface: &str) -> bool {
     let is_prefix = pattern.strip_suffix(['*', '+']).is_some_and(|prefix| interface.starts_with(prefix));
     is_prefix || pattern == interface || (interface == BRIDGES && pattern.starts_with(BRIDGES))
 }
 
+/// Whether a rule with these conditions applies.
+fn applies(conditions: &[Condition], hook: Hook, arrival: &Arrival<'_>) -> Applies {
+    // Whoever has opened a port for some machines or for a VPN only has done so on purpose.
+    let names_ports = conditions.iter().any(Condition::names_ports);
+    let of = |condition: &Condition| match condition.holds(hook, arrival) {
+        Some(true) => Applies::Yes,
+        Some(false) if names_ports && condition.chooses_clients() => Applies::Maybe,
+        Some(false) => Applies::No,
+        None => Applies::Maybe,
+    };
+    conditions.iter().map(of).min().unwrap_or(Applies::Yes)
+}
+
 impl Rule {
     pub(super) fn names_ports(&self) -> bool {
-        self.conditions.iter().any(|condition| matches!(condition, Condition::Ports(_)))
-    }
-
-    fn applies(&self, arrival: &Arrival<'_>) -> Applies {
-        // Whoever has opened a port for some machines or for a VPN only has done so on purpose.
-        let of = |condition: &Condition| match condition.holds(arrival) {
-            Some(true) => Applies::Yes,
-            Some(false) if self.names_ports() && condition.chooses_clients() => Applies::Maybe,
-            Some(false) => Applies::No,
-            None => Applies::Maybe,
-        };
-        self.conditions.iter().map(of).min().unwrap_or(Applies::Yes)
+        self.conditions.iter().any(Condition::names_ports)
     }
 }
 
 impl Table {
     pub(super) fn closed_by(&self, hook: Hook, arrival: &Arrival<'_>) -> Option<&Frontend> {
-        let closes = |base: &&BaseChain| match self.fate(&base.name, arrival) {
+        let closes = |base: &&BaseChain| match self.fate(&base.name, hook, arrival) {
             Fate::Dropped => true,
             Fate::Returned => base.drops_by_default,
             Fate::Accepted => false,
@@ -186,18 +208,18 @@ impl Table {
     }
 
     /// The kernel refuses chains that jump in a circle.
-    fn fate(&self, chain: &str, arrival: &Arrival<'_>) -> Fate {
+    fn fate(&self, chain: &str, hook: Hook, arrival: &Arrival<'_>) -> Fate {
         let mut best = Fate::Dropped;
         for rule in self.chains.get(chain).into_iter().flatten() {
-            let applies = rule.applies(arrival);
+            let applies = applies(&rule.conditions, hook, arrival);
             let fate = match &rule.action {
                 _ if applies == Applies::No => continue,
                 Action::Masquerade => continue,
                 Action::Accept => Fate::Accepted,
                 Action::Drop => Fate::Dropped,
                 Action::Return => Fate::Returned,
-                Action::Goto(other) => self.fate(other, arrival),
-                Action::Jump(other) => match self.fate(other, arrival) {
+                Action::Goto(other) => self.fate(other, hook, arrival),
+                Action::Jump(other) => match self.fate(other, hook, arrival) {
                     Fate::Returned => continue,
                     fate => fate,
                 },
@@ -213,7 +235,7 @@ impl Table {
     pub(super) fn masquerades(&self, arrival: &Arrival<'_>) -> bool {
         let is_for_it = |condition: &Condition| match condition {
             Condition::Marked => false,
-            _ => condition.holds(arrival) != Some(false),
+            _ => condition.holds(Hook::Forward, arrival) != Some(false),
         };
         let mut rules = self.chains.values().flatten();
         rules.any(|rule| matches!(rule.action, Action::Masquerade) && rule.conditions.iter().all(is_for_it))

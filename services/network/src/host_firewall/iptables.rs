@@ -17,6 +17,7 @@ pub(super) fn read(name: &str) -> io::Result<Table> {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["-P", "INPUT", policy] => policies.push(("INPUT", Hook::Input, policy == "DROP")),
             ["-P", "FORWARD", policy] => policies.push(("FORWARD", Hook::Forward, policy == "DROP")),
+            ["-P", "OUTPUT", policy] => policies.push(("OUTPUT", Hook::Output, policy == "DROP")),
             ["-A", chain, ref words @ ..] => {
                 table.chains.entry(chain.into()).or_default().extend(rule(words))
             }
@@ -60,9 +61,12 @@ fn condition(option: &str, value: &str) -> Condition {
         "-p" => Some(Condition::Protocols(vec![value.into()])),
         "-i" => Some(Condition::Interfaces(vec![value.into()])),
         "-s" => Subnet::parse(value).map(|subnet| Condition::Sources(vec![subnet])),
-        "-o" => Some(Condition::leaving_by(&[value.into()])),
-        "-d" => Subnet::parse(value).map(|subnet| Condition::going_to(&[subnet])),
+        "-o" => Some(Condition::LeavingBy(vec![value.into()])),
+        "-d" => Subnet::parse(value).map(|subnet| Condition::Destinations(vec![subnet])),
         "--dport" | "--dports" => values().map(ports).collect::<Option<_>>().map(Condition::Ports),
+        "--sport" | "--sports" => {
+            values().map(ports).collect::<Option<Vec<_>>>().as_deref().map(Condition::from_ports)
+        }
         "--ctstate" | "--state" => Some(Condition::Constant(values().any(|state| state == "NEW"))),
         "--dst-type" => Some(Condition::Constant(values().any(|kind| kind == "LOCAL"))),
         "--mark" => Some(Condition::Marked),

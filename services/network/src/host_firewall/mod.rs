@@ -48,7 +48,13 @@ impl HostFirewall {
         self.tables.iter().find_map(|table| table.closed_by(Hook::Forward, &outgoing(bridge, container)))
     }
 
-    /// Whether no rule gives that container the machine's address. It then gets no answer from the internet.
+    /// The same for a connection from this machine to a container, as the ingress makes one for each client.
+    pub fn way_in_closed_by(&self, container: Ipv4Addr, protocol: Protocol, port: u16) -> Option<&Frontend> {
+        let arrival = Arrival { protocol, port, interface: None, from: container };
+        self.tables.iter().find_map(|table| table.closed_by(Hook::Output, &arrival))
+    }
+
+    /// Whether no rule gives such a container the machine's address. It then gets no answer from the internet.
     pub fn lacks_masquerade(&self, bridge: &str, container: Ipv4Addr) -> bool {
         self.failure.is_none()
             && !self.tables.iter().any(|table| table.masquerades(&outgoing(bridge, container)))

@@ -33,6 +33,7 @@ pub(super) fn read(known: Option<&str>) -> io::Result<Vec<Table>> {
         let hook = match text(&chain["hook"]) {
             "input" => Hook::Input,
             "forward" => Hook::Forward,
+            "output" => Hook::Output,
             _ => continue,
         };
         let frontend = match text(&chain["table"]) {
@@ -127,22 +128,36 @@ fn comparison(left: &Value, right: &Value, is_negated: bool) -> Vec<Condition> {
     let known = match key.as_str() {
         _ if text(right).starts_with('@') => None,
         "dport" => values.clone().map(ports).collect::<Option<_>>().map(Condition::Ports),
+        "sport" => {
+            values.clone().map(ports).collect::<Option<Vec<_>>>().as_deref().map(Condition::from_ports)
+        }
         "saddr" => subnets().map(Condition::Sources),
-        "daddr" => subnets().as_deref().map(Condition::going_to),
+        "daddr" => subnets().map(Condition::Destinations),
         "protocol" if header.is_none() => has("ip"),
         "protocol" | "l4proto" => names().map(Condition::Protocols),
         "iif" | "iifname" => names().map(Condition::Interfaces),
-        "oif" | "oifname" => names().as_deref().map(Condition::leaving_by),
+        "oif" | "oifname" => names().map(Condition::LeavingBy),
         "nfproto" => has("ipv4"),
         "pkttype" => has("host"),
         "state" => has("new"),
         "status" => Some(Condition::Constant(false)),
         "mark" => Some(Condition::Marked),
         _ if left["&"][0]["meta"]["key"] == "mark" => Some(Condition::Marked),
-        _ => None,
+        _ => port_tuples(left, right),
     };
     let of_header = protocol.map(|name| Condition::Protocols(vec![name.into()]));
     of_header.into_iter().chain([known.unwrap_or(Condition::Unknown).negated_if(is_negated)]).collect()
+}
+
+/// A concatenation with the port, such as `meta l4proto . th dport { tcp . 22 }`.
+fn port_tuples(left: &Value, right: &Value) -> Option<Condition> {
+    let keys =
+        left["concat"].as_array().filter(|keys| keys.iter().any(|key| key["payload"]["field"] == "dport"))?;
+    let tuple = |element: &Value| {
+        let fields = keys.iter().zip(element["concat"].as_array()?);
+        Some(fields.flat_map(|(key, value)| comparison(key, value, false)).collect())
+    };
+    items(right).iter().map(tuple).collect::<Option<_>>().map(Condition::PortTuples)
 }
 
 fn ports(value: &Value) -> Option<RangeInclusive<u16>> {

@@ -29,7 +29,10 @@ pub fn check(needed: &NeededPorts, own: IpAddr, peers: &[PeerLine]) -> Vec<Findi
         true => "no firewall was found in the way",
         false => "no firewall blocks the other radiators from reaching this one",
     };
-    let by_rules = needed.closed_tcp(&firewall, own).map(|problem| problem.to_string());
+    let by_rules = needed
+        .closed_tcp(&firewall, own)
+        .or_else(|| needed.closed_targets(&firewall))
+        .map(|problem| problem.to_string());
     let mut findings =
         vec![Finding::new("firewall", by_rules.or_else(|| blocked_words(peers)).or(unread)).with_step(step)];
     if needed.has_ports_for_apps() {
