@@ -22,7 +22,8 @@ upgrade_to_a_broken_version() {
   # First the installer that stands by, which systemd restarts; then the one at work, for which it goes on.
   systemctl is-active thermidor-installer
   kill_unit thermidor-installer
-  kill -9 "$(pgrep -f '^/usr/bin/thermidor install-package')"
+  # The daemon's periodic check may have started a further one, which waits for the lock.
+  pkill -9 -f '^/usr/bin/thermidor install-package'
   patience=600 soon grep 'it runs 1.0 again' /var/lib/thermidor/upgrade/log
   ! wait "$command" || return 1
   cat upgrade.log /var/lib/thermidor/upgrade/log
