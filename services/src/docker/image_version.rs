@@ -343,11 +343,21 @@ mod tests {
         assert_eq!(first.image.reference(), mail_image().reference());
     }
 
+    fn archive_of_a_foreign_program() -> &'static str {
+        let program = b"\x7fELF for no processor";
+        let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        header.set_size(program.len() as u64);
+        archive.append_data(&mut header, "sh", &program[..]).unwrap();
+        String::from_utf8(archive.into_inner().unwrap()).unwrap().leak()
+    }
+
     #[tokio::test]
     async fn a_container_for_another_processor_is_not_current_once_an_upgrade_is_over() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = stand_in(dir.path(), |requests| match requests {
             all if asks(all, "/version") => API,
+            all if asks(all, "/containers/create") => (201, r#"{"Id":"1","Warnings":[]}"#),
+            all if asks(all, "/archive") => (200, archive_of_a_foreign_program()),
             _ => (200, r#"{"Id":"sha256:1","Architecture":"unheard-of"}"#),
         });
         let marker = dir.path().join("upgrade");
