@@ -364,6 +364,14 @@ impl Radiator {
         unplugged.and(lost).and(ended)
     }
 
+    /// Shuts it down as an init system does: the daemon is told and waited for, and then the power goes.
+    pub fn shut_down(&self) -> Result<(), LabError> {
+        self.unit("run", |daemon| daemon.down_by(rustix::process::Signal::POWER, Duration::from_secs(300)))??;
+        self.power_off()?;
+        self.enabled.lock().push("run".into());
+        Ok(())
+    }
+
     /// Restores its power: the units that ran before start again, all at once.
     pub fn power_on(&self) -> Result<(), LabError> {
         if self.has_power() {

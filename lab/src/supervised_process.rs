@@ -101,10 +101,15 @@ impl Unit {
 
     /// Ends the process with SIGTERM, after 20 s with SIGKILL; it is not restarted until [`Unit::up`].
     pub fn down(&self) -> Result<(), LabError> {
+        self.down_by(Signal::TERM, STOP_BUDGET)
+    }
+
+    /// The same with another signal and timeout.
+    pub fn down_by(&self, signal: Signal, timeout: Duration) -> Result<(), LabError> {
         self.want(WantedState::Down);
-        self.signal(Signal::TERM);
+        self.signal(signal);
         let ended = || Ok(self.shared.lock().pid.is_none().then_some(()));
-        if until(STOP_BUDGET, &self.shared.name, ended).is_ok() {
+        if until(timeout, &self.shared.name, ended).is_ok() {
             return Ok(());
         }
         self.signal(Signal::KILL);

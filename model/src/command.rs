@@ -518,6 +518,13 @@ pub enum Command {
         radiator: RadiatorName,
         on: bool,
     },
+    /// From `Feature::LeaseExtension` on.
+    ExtendLeases {
+        number: u64,
+    },
+    EndLeaseExtension {
+        number: u64,
+    },
     /// From `Feature::Page` on.
     Page {
         change: crate::page::PageChange,

@@ -86,6 +86,8 @@ pub enum Feature {
     Gateway,
     /// Apps that share folders and networks, paths in `web:`, one-off commands, and edits of an app's folder.
     LivingApps,
+    /// Leases outlast a planned restart of the only voter.
+    LeaseExtension,
 }
 
 impl Feature {
@@ -127,6 +129,7 @@ impl Feature {
             | Self::Page
             | Self::Gateway
             | Self::LivingApps => 10,
+            Self::LeaseExtension => 11,
         }
     }
 }

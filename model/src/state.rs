@@ -33,7 +33,7 @@ pub const EVENTS_MAX: usize = 500;
 
 /// The highest feature level that this program understands: which commands it knows, and what they do to the state.
 /// `CONTRIBUTING.md` says when to raise it.
-pub const FEATURE_LEVEL: u32 = 10;
+pub const FEATURE_LEVEL: u32 = 11;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.
@@ -123,6 +123,8 @@ pub struct State {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unrestored: BTreeMap<ServiceName, UnixMs>,
     pub address: Address,
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub lease_extension: LeaseExtension,
     /// Secrets sealed under the home key, by name.
     pub secrets: BTreeMap<String, Sealed>,
     /// Mail accounts made by the CLI, by service and local part. Accounts of a service that left home.yaml are kept
@@ -214,6 +216,7 @@ impl Default for State {
             restores_begun: 0,
             unrestored: BTreeMap::new(),
             address: Address::default(),
+            lease_extension: LeaseExtension::default(),
             secrets: BTreeMap::new(),
             mail_accounts: BTreeMap::new(),
             mail: BTreeMap::new(),
@@ -238,6 +241,14 @@ impl Default for State {
             notified: 0,
         }
     }
+}
+
+/// The last time that the leases were extended for a restart of the only voter.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseExtension {
+    pub number: u64,
+    /// The radiators that may have long leases; empty once it has ended.
+    pub holders: BTreeSet<NodeId>,
 }
 
 pub(crate) fn is_zero(level: &u32) -> bool {

@@ -70,6 +70,9 @@ pub struct Report {
     /// Set while its guard does not answer: nothing can start here then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_guard: Option<MissingGuard>,
+    /// How long its machine has been shutting down, ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shutdown_ms: Option<u64>,
     /// Why it can't add or remove the floating address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_trouble: Option<String>,
@@ -301,6 +304,15 @@ pub struct Observed {
     pub leading_ms: u64,
     /// How long it has known what the state says now.
     pub known: KnownSince,
+    /// Members that were away for long, and have not answered steadily since.
+    pub on_probation: BTreeSet<NodeId>,
+}
+
+impl Observed {
+    /// How long a radiator has been shutting down, ms.
+    pub fn shutdown_ms(&self, node: NodeId) -> Option<u64> {
+        self.reports.get(&node)?.shutdown_ms
+    }
 }
 
 /// Whether a lease may be held.
@@ -326,6 +338,9 @@ pub struct LeaseRequest {
     pub held_address: Option<u64>,
     /// Whether the radiator's daemon answered within `daemon_absent_max_ms`. Without it nothing is granted.
     pub daemon_alive: bool,
+    /// The latest notice that the guard has obeyed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extension: Option<ExtensionNotice>,
 }
 
 /// The leader's answer, after a quorum round that began when it had the request.
@@ -341,6 +356,16 @@ pub struct LeaseGrant {
     pub members: BTreeMap<NodeId, std::net::SocketAddr>,
     /// The leader's wall clock.
     pub at_ms: UnixMs,
+    /// Unless it is over, the leases last `Timing::extended_lease_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extension: Option<ExtensionNotice>,
+}
+
+/// What a leader tells a guard about extended leases, and the guard repeats. A later notice is greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ExtensionNotice {
+    pub number: u64,
+    pub is_over: bool,
 }
 
 /// How often an instance may crash before another radiator is tried.

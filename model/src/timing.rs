@@ -30,7 +30,7 @@ pub struct Timing {
     pub park_max_ms: u64,
     /// How long a service may run without its radiator's daemon, ms.
     pub daemon_absent_max_ms: u64,
-    /// A voter that does not answer for so long loses its vote, if three remain, ms.
+    /// A voter that does not answer for so long loses its vote, ms.
     pub forget_after_ms: u64,
     /// Interval of a radiator's reports to the leader, ms.
     pub report_ms: u64,
@@ -112,6 +112,11 @@ impl Timing {
     /// How many times [`slower`](Self::slower) than usual these times are; at least 1.
     pub fn slowness(&self) -> u32 {
         u32::try_from(self.lease_ms / Self::default().lease_ms).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// Length of a lease during a planned restart of the only voter, ms.
+    pub fn extended_lease_ms(&self) -> u64 {
+        self.daemon_absent_max_ms.max(self.lease_ms)
     }
 
     pub const fn ms(ms: u64) -> Duration {

@@ -133,15 +133,15 @@ the_app_has_one_group() {
   soon app_ticks
 }
 
-# Without the daemon nobody renews the lease, and nobody else is there to end the parts.
+# While the daemon hangs nobody renews the lease, and nobody else is there to end the parts.
 the_guard_kills_the_app() {
   local clock web
   clock=$(process_of clock)
   web=$(process_of web)
   test -e "/proc/$clock" -a -e "/proc/$web"
-  systemctl stop thermidor
+  kill -STOP "$(main_process thermidor)"
   soon test ! -e "/proc/$clock" -a ! -e "/proc/$web"
-  systemctl start thermidor
+  kill -CONT "$(main_process thermidor)"
   soon app_ticks
 }
 

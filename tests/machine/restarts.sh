@@ -58,15 +58,17 @@ cut_the_power() { # what the next start goes on with
 }
 
 upgrade_by_apt() {
-  local daemon volume container
+  local daemon volume container epoch
   daemon=$(main_process thermidor)
   volume=$(volume_process)
   container=$(container)
+  epoch=$(thermidor status -o json | jq '.volumes[0].epoch')
   apt-get install --yes /media/packages/2.deb
   is_whole
   another_process thermidor "$daemon"
   [ "$(volume_process)" = "$volume" ]
   [ "$(container)" = "$container" ]
+  now_is '.volumes[0].epoch' "$epoch"
   outdated | grep guard
 }
 
@@ -108,6 +110,15 @@ nothing_hung() {
   ! journalctl --boot -1 --no-pager | grep 'systemd\[1\]:.* timed out' | grep -v 'run-script.service'
 }
 
+stopped_cleanly() {
+  journalctl --boot -1 --no-pager >last-boot
+  grep 'this radiator is ready to shut down' last-boot
+  ! sed -n '/this machine is shutting down/,$p' last-boot | grep -E 'Aborting journal|I/O error|fencing' || return 1
+  ! dmesg | grep 'EXT4-fs (loop.*recovery complete' || return 1
+  # Without this order systemd would end the containers of an app at once, with their slice.
+  systemctl show -P Before "docker-$(container).scope" | grep thermidor.service
+}
+
 waits_for_its_address() {
   soon systemctl is-active thermidor
   soon is_told 'waits for its address'
@@ -144,6 +155,7 @@ case "$(cat state 2>/dev/null)" in
   rebooted)
     test_that the_home_returns_after_a_reboot is_whole
     test_that nothing_hung_at_the_reboot nothing_hung
+    test_that the_volume_was_unmounted_before_the_reboot stopped_cleanly
     # At the next start the address comes late.
     sed -i /Address/d /etc/systemd/network/lan.network
     cut_the_power cut

@@ -16,8 +16,6 @@ use thermidor_api::states::RadiatorState;
 
 /// The radiators; the first founds the home.
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "chambre"];
-/// The third machine in summer.
-const WITNESS: &str = "grenier";
 pub(super) const SERVICE: &str = "mail";
 const USER: &str = "marie@maison.example";
 pub(super) const SECRET: &str = "mail/marie";
@@ -55,7 +53,7 @@ impl Demo {
         self.heat_by_filler()?;
         self.heat_by_job()?;
         self.follow_heat()?;
-        let dead = self.pull_plug("in winter")?;
+        let dead = self.pull_plug()?;
         self.read_without(&dead)?;
         self.come_back(&dead)?;
         self.restore_older_disk()?;
@@ -172,20 +170,16 @@ impl Demo {
     }
 
     /// Cuts the power of the radiator that runs mail, while mail arrives; returns its name.
-    fn pull_plug(&mut self, when: &str) -> Result<String> {
-        title(&format!("A radiator loses its power {when}, while mail arrives"));
+    fn pull_plug(&mut self) -> Result<String> {
+        title("A radiator loses its power, while mail arrives");
         let all_one = |s: &Status| {
             s.runs_on(SERVICE).is_some()
                 && s.leader.as_deref() == s.runs_on(SERVICE)
                 && s.address_holder() == s.runs_on(SERVICE)
         };
-        let winter = when == "in winter";
-        let mut all_are_one = self.home.wait(
-            if winter { 30 } else { 1 },
-            "one radiator to lead, run mail and have the address",
-            all_one,
-        );
-        if winter && all_are_one.is_err() {
+        let mut all_are_one =
+            self.home.wait(30, "one radiator to lead, run mail and have the address", all_one);
+        if all_are_one.is_err() {
             self.follow_the_leader()?;
             all_are_one = self.home.wait(30, "one radiator to lead, run mail and have the address", all_one);
         }
@@ -197,15 +191,11 @@ impl Demo {
         let leads = status.leader.as_deref() == Some(&dead);
         let holds = status.address_holder() == Some(&dead);
         let seen = format!("{dead} (leads the home: {leads}, has the address: {holds})");
-        if winter {
-            let claim = "the radiator that loses its power runs mail, leads the home and has its address";
-            self.ledger.claim(claim, leads && holds, seen);
-        } else {
-            println!("  {seen}");
-        }
+        let claim = "the radiator that loses its power runs mail, leads the home and has its address";
+        self.ledger.claim(claim, leads && holds, seen);
         let seat = self.other_radiator(&dead)?;
         self.home.switch_to(&seat);
-        let stream = self.smtp(&format!("plug-{}", when.replace(' ', "-")), &["--pause-ms", "20"])?;
+        let stream = self.smtp("plug", &["--pause-ms", "20"])?;
         let connector = self.connector()?;
         std::thread::sleep(Duration::from_secs(3));
         println!(
@@ -222,15 +212,9 @@ impl Demo {
         let connected: ConnectReport = connector.stop()?;
         let delivered: DeliveryReport = stream.stop()?;
         self.home.run_here(&["status"])?;
-        self.ledger.time(
-            &format!("failover {when}: longest time without an SMTP greeting"),
-            connected.longest_gap_ms,
-        );
-        self.ledger.time(
-            &format!("failover {when}: longest time without an accepted message"),
-            delivered.longest_gap_ms,
-        );
-        self.ledger.time(&format!("failover {when}: until `status` shows the new radiator"), shown);
+        self.ledger.time("failover: longest time without an SMTP greeting", connected.longest_gap_ms);
+        self.ledger.time("failover: longest time without an accepted message", delivered.longest_gap_ms);
+        self.ledger.time("failover: until `status` shows the new radiator", shown);
         let heir = status.runs_on(SERVICE).unwrap_or("nobody").to_owned();
         self.ledger.claim("mail continues on another radiator", heir != "nobody", heir);
         let seen = format!("{} accepted, {} resent", delivered.acknowledged.len(), delivered.resent.len());
@@ -279,30 +263,39 @@ impl Demo {
     }
 
     fn summer(&mut self) -> Result<()> {
-        title(
-            "Summer: one radiator is switched off, a witness votes in its place, and another radiator loses its power",
+        title("Summer: the home goes down to one radiator and back without a command, while mail arrives");
+        let is_whole = |s: &Status| {
+            s.voters() == 3 && s.runs_on(SERVICE).is_some() && RADIATORS.iter().all(|r| s.in_sync(r))
+        };
+        let first =
+            self.home.wait(90, "three voters", is_whole)?.runs_on(SERVICE).context("mail runs")?.to_owned();
+        self.home.switch_to(&self.other_radiator(&first)?);
+        let stream = self.smtp("summer", &["--pause-ms", "200"])?;
+        println!("  {first}, which runs mail, is shut down");
+        self.home.lab.radiator(&first)?.shut_down()?;
+        let has_the_vote =
+            |s: &Status| s.voters() == 1 && s.leader.is_some() && s.runs_on(SERVICE) == s.leader.as_deref();
+        let last =
+            self.home.wait(60, "mail to run on the only voter", has_the_vote)?.leader.context("a leader")?;
+        let second = self.other_radiator(&last)?;
+        self.home.switch_to(&last);
+        let advice = format!("Keep {last} on. You can switch");
+        let is_advised = self.home.run_here(&["status"])?.contains(&advice);
+        self.ledger.claim("`status` says which plug may be pulled", is_advised, second.clone());
+        self.home.lab.radiator(&second)?.power_off()?;
+        let alone: DeliveryReport = self.smtp("alone", &["--count", "20"])?.report()?;
+        self.ledger.claim(
+            &format!("{last} alone accepts mail"),
+            alone.acknowledged.len() == 20,
+            errors_of(&alone),
         );
-        self.home.lab.add_witness(WITNESS)?;
-        self.home.join(WITNESS, &["--witness"])?;
-        self.home.start_units(WITNESS, false)?;
-        self.home.wait(60, "the witness to answer", |s| {
-            s.member(WITNESS).and_then(|member| member.silent_ms).is_some_and(|ms| ms < 1_000)
-        })?;
-        let status = self.home.wait(30, "mail to run", |s| s.runs_on(SERVICE).is_some())?;
-        let active = status.runs_on(SERVICE).context("mail runs")?.to_owned();
-        let off = self.other_radiator(&active)?;
-        let seat = RADIATORS.iter().find(|r| **r != off && **r != active).context("a third radiator")?;
-        self.home.switch_to(seat);
-        self.home.run_here(&["off", &off, "--power-off"])?;
-        self.home.wait(60, "it to be off without a vote, the witness to vote", |s| {
-            let gone = s.member(&off).is_some_and(|m| m.state == RadiatorState::PoweredOff && !m.votes);
-            gone && s.member(WITNESS).is_some_and(|m| m.votes)
-        })?;
-        self.home.lab.radiator(&off)?.power_off()?;
-        self.home.run_here(&["status"])?;
-        self.ledger.claim("a radiator is off, and a witness votes in its place", true, off.clone());
-        let dead = self.pull_plug("in summer")?;
-        self.audit(&format!("every accepted message can be read without {dead} and {off}"))
+        self.remember(&alone);
+        self.remember(&stream.stop()?);
+        for name in [&first, &second] {
+            self.home.lab.radiator(name)?.power_on()?;
+        }
+        self.home.wait(90, "all to be in sync and vote", is_whole)?;
+        self.audit("in autumn all three vote again, and every accepted message can be read")
     }
 
     fn to(&self, port: u16) -> String {

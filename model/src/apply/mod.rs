@@ -20,6 +20,7 @@ mod image_versions;
 mod inherited_versions;
 mod key_rotation;
 mod kit_rotation;
+mod lease_extension;
 mod mail;
 mod mail_passwords;
 mod members;
@@ -126,6 +127,8 @@ impl State {
             Command::TargetUntil { radiator, celsius, until_ms } => {
                 self.target_until(at, radiator, *celsius, *until_ms)
             }
+            Command::ExtendLeases { number } => self.extend_leases(*number),
+            Command::EndLeaseExtension { number } => self.end_lease_extension(*number),
             Command::EndTargets => self.end_targets(at),
             Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),

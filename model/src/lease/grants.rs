@@ -1,6 +1,8 @@
 //! The leader's side: which leases it granted, and whether one may still be held.
 
+use super::extension::OpenExtension;
 use super::{LeaseScope, MS};
+use crate::command::Command;
 use crate::name::{NodeId, ServiceName, UnixMs};
 use crate::state::{Role, State};
 use crate::telemetry::{LeaseGrant, LeaseRequest, LeaseState};
@@ -42,6 +44,9 @@ pub struct GrantedLeases {
     barred: BTreeMap<LeaseScope, u64>,
     /// The epoch of the floating address that is being drained, and since when, ns.
     draining: Option<(u64, u64)>,
+    extension: Option<OpenExtension>,
+    /// The number of the extension that this leader has proposed.
+    own_extension: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -65,6 +70,8 @@ impl GrantedLeases {
             returned: BTreeMap::new(),
             barred: BTreeMap::new(),
             draining: None,
+            extension: None,
+            own_extension: None,
         }
     }
 
@@ -73,6 +80,30 @@ impl GrantedLeases {
     pub fn earlier_leaders_silent_since(&mut self, quiet_ns: u64) {
         let until_ns = quiet_ns.saturating_add((self.timing.lease_ms + self.timing.margin_ms) * MS);
         self.fresh_until_ns = self.fresh_until_ns.min(until_ns);
+    }
+
+    /// Takes note of the state's extension. Call it before any other use, with the latest state. Until that has all that
+    /// earlier leaders committed, no [`LeaseState::Ended`] is reliable.
+    pub fn observe(&mut self, state: &State, now_ns: u64) {
+        let found =
+            OpenExtension::of(state, self.own_extension == Some(state.lease_extension.number), now_ns);
+        if found.as_ref().map(|it| it.notice) != self.extension.as_ref().map(|it| it.notice) {
+            self.extension = found;
+        }
+    }
+
+    /// Once the returned command is applied, this leader grants long leases for the rest of its term.
+    pub fn begin_extension(&mut self, state: &State) -> Command {
+        Command::ExtendLeases { number: *self.own_extension.insert(state.lease_extension.number + 1) }
+    }
+
+    pub fn is_extension_confirmed(&self) -> bool {
+        self.extension.as_ref().is_none_or(|it| it.all_confirmed_ns().is_some())
+    }
+
+    /// The command that ends an earlier leader's extension, once that is safe.
+    pub fn end_extension(&self, now_ns: u64) -> Option<Command> {
+        self.extension.as_ref()?.end(&self.timing, now_ns)
     }
 
     /// Answers a request received at `received_ns`. Call it only after a quorum round that began after that, with the
@@ -90,6 +121,7 @@ impl GrantedLeases {
             lease_ms: self.timing.lease_ms,
             members: state.members.iter().map(|(node, member)| (*node, member.address)).collect(),
             at_ms,
+            extension: self.extension.as_mut().and_then(|it| it.answer(request, received_ns)),
             ..LeaseGrant::default()
         };
         let radiator = state.members.get(&request.node).is_some_and(|m| m.role == Role::Radiator);
@@ -185,7 +217,12 @@ impl GrantedLeases {
             *right == LeaseScope::Address && self.returned.get(right).is_some_and(|r| *r >= granted.epoch)
         };
         let held = self.granted.get(right).is_some_and(|g| g.until_ns > now_ns && !back(g));
-        if held || now_ns < self.fresh_until_ns { LeaseState::MayBeHeld } else { LeaseState::Ended }
+        let may_be_long = self.extension.is_some() && !self.granted.get(right).is_some_and(back);
+        if held || may_be_long || now_ns < self.fresh_until_ns {
+            LeaseState::MayBeHeld
+        } else {
+            LeaseState::Ended
+        }
     }
 
     /// The lease of a service, for the planner.

@@ -2,7 +2,7 @@
 
 use super::{LeaseScope, MS};
 use crate::name::NodeId;
-use crate::telemetry::{LeaseGrant, LeaseRequest};
+use crate::telemetry::{ExtensionNotice, LeaseGrant, LeaseRequest};
 use crate::timing::Timing;
 use std::collections::BTreeMap;
 
@@ -19,6 +19,7 @@ pub struct Holder {
     ended: BTreeMap<LeaseScope, u64>,
     daemon_heard_ns: u64,
     asleep_ns: Option<u64>,
+    extension: Option<ExtensionNotice>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +62,7 @@ impl Holder {
             ended: BTreeMap::new(),
             daemon_heard_ns: now_ns,
             asleep_ns: None,
+            extension: None,
         }
     }
 
@@ -101,6 +103,7 @@ impl Holder {
                 LeaseStatus::Fencing { .. } | LeaseStatus::None => None,
             },
             daemon_alive: self.daemon_alive(now_ns),
+            extension: self.extension,
         }
     }
 
@@ -108,16 +111,22 @@ impl Holder {
     /// request, and an epoch that ended here stays ended.
     pub fn granted(&mut self, sent_ns: u64, now_ns: u64, grant: &LeaseGrant) -> Vec<HolderAction> {
         let fence_ns = self.timing.fence_ms * MS;
+        self.extension = self.extension.max(grant.extension);
+        let usual_ms = grant.lease_ms.min(self.timing.lease_ms);
+        let (lease_ms, mut changes) = match grant.extension.filter(|notice| Some(*notice) == self.extension) {
+            Some(notice) if notice.is_over => (usual_ms, self.shorten(now_ns + usual_ms * MS - fence_ns / 2)),
+            Some(_) => (self.timing.extended_lease_ms(), Vec::new()),
+            None => (usual_ms, Vec::new()),
+        };
         // Fencing begins fence_ms before the lease ends, and the right to serve ends half-way between the two, so that
         // an operation that was checked at the last moment still ends in time.
-        let end_ns = sent_ns.saturating_add(grant.lease_ms.min(self.timing.lease_ms) * MS);
+        let end_ns = sent_ns.saturating_add(lease_ms * MS);
         let until_ns = end_ns.saturating_sub(fence_ns / 2);
         if !self.daemon_alive(now_ns) || now_ns.saturating_add(fence_ns) >= end_ns {
-            return Vec::new();
+            return changes;
         }
         let services = grant.services.iter().map(|(name, epoch)| (LeaseScope::Service(name.clone()), *epoch));
         let granted = services.chain(grant.address.map(|epoch| (LeaseScope::Address, epoch)));
-        let mut changes = Vec::new();
         for (right, epoch) in granted {
             if self.ended.get(&right).is_some_and(|ended| *ended >= epoch) {
                 continue;
@@ -144,6 +153,16 @@ impl Holder {
             }
         }
         changes
+    }
+
+    fn shorten(&mut self, until_ns: u64) -> Vec<HolderAction> {
+        let long =
+            self.leases.iter_mut().filter(|(_, lease)| !lease.fencing && lease.serve_until_ns > until_ns);
+        let shorten = |(right, lease): (&LeaseScope, &mut HeldLease)| {
+            lease.serve_until_ns = until_ns;
+            HolderAction::Serve { right: right.clone(), epoch: lease.epoch, until_ns }
+        };
+        long.map(shorten).collect()
     }
 
     /// Returns what has to be fenced now. `asleep_ns` is BOOTTIME - MONOTONIC: if it has grown, the machine slept, and

@@ -7,6 +7,7 @@
 //! `election_max_ms` after it, because a voter that just heard from a leader refuses others; and the new leader waits
 //! for the rest of the lease.
 
+mod extension;
 mod grants;
 mod holder;
 #[cfg(test)]

@@ -42,6 +42,7 @@ fn ask(node: NodeId) -> LeaseRequest {
         returned: BTreeMap::new(),
         returned_address: None,
         held_address: None,
+        extension: None,
         daemon_alive: true,
     }
 }
@@ -572,6 +573,21 @@ impl World {
         self.served += serving.len() as u64;
         Ok(())
     }
+}
+
+#[test]
+fn a_late_answer_does_not_extend_a_lease_that_was_shortened() {
+    let mut holder = Holder::new(1, Timing::default(), 0);
+    let mut lasts_after = |number, is_over| {
+        let extension = Some(crate::telemetry::ExtensionNotice { number, is_over });
+        holder.granted(0, 0, &LeaseGrant { extension, ..grant(1) });
+        holder.holds(&right(), 1, 900 * MS)
+    };
+    let notices = [(1, false), (1, true), (1, false), (2, false), (1, true)];
+    assert_eq!(
+        notices.map(|(number, is_over)| lasts_after(number, is_over)),
+        [true, false, false, true, true]
+    );
 }
 
 #[test]

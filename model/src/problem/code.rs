@@ -87,6 +87,8 @@ crate::open_enum! {
         FilesKept = "files-kept",
         DataMissing = "data-missing",
         RadiatorUnreachable = "radiator-unreachable",
+        /// It answers after `off --power-off`.
+        RadiatorStillOff = "radiator-still-off",
         /// It has not answered since its start, which was long ago.
         ServiceSlow = "service-slow",
         /// Its container runs, but clients are not accepted.
@@ -167,7 +169,7 @@ impl ProblemCode {
             | StepFailed => Severity::Error,
             OlderMember | NotDeclared | OwnCertificate | NoFloatingAddress | ImageAwaited | NoBackup
             | NoKit | NobodyToNotify | RadiatorUndeclared | TargetUnfollowed | NoFailover
-            | CopiesWithoutPlace => Severity::Notice,
+            | CopiesWithoutPlace | RadiatorStillOff => Severity::Notice,
             _ => Severity::Warning,
         }
     }

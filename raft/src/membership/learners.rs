@@ -1,6 +1,6 @@
 //! The leader keeps the Raft group equal to the members in the state: a new member becomes a learner, until the
-//! planner gives it a vote, and one that left is removed. So a join or leave that a crash interrupted is completed
-//! automatically.
+//! planner gives it a vote, and one that left is removed. So a join, a leave or a change of voters that a crash
+//! interrupted is completed automatically.
 
 use crate::membership::voters::MembershipError;
 use crate::node::Node;
@@ -56,7 +56,17 @@ pub(crate) async fn follow(node: Node) {
     }
 }
 
+/// A change that is half made needs a majority of the old and of the new voters. The planner sees only their union, and
+/// may find nothing to change.
+async fn finish_change(node: &Node) -> Result<(), MembershipError> {
+    let Ok(_one_change) = node.membership_lock().try_lock() else { return Ok(()) };
+    let membership = node.raft().metrics().borrow_watched().membership_config.clone();
+    let [_, new] = &membership.membership().get_joint_config()[..] else { return Ok(()) };
+    node.change(ChangeMembers::ReplaceAllVoters(new.clone()), Instant::now() + CHANGE_MAX).await
+}
+
 async fn update_group(node: &Node, members: &BTreeSet<NodeId>) -> Result<(), MembershipError> {
+    finish_change(node).await?;
     let (group, voters) = {
         let metrics = node.raft().metrics();
         let metrics = metrics.borrow_watched();

@@ -9,4 +9,5 @@ mod key_rotation;
 mod membership;
 mod network;
 mod recovery;
+mod seasons;
 mod storage;

@@ -76,6 +76,9 @@ pub struct HomeStatus {
     /// Without a quorum: the voters that this member can't reach are a majority, and may work without it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub others_may_lead: bool,
+    /// Without a quorum: the only voter, if this member can't reach it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_voter: Option<String>,
 }
 
 /// A newer generation of this home, elsewhere.
@@ -277,6 +280,7 @@ impl HomeStatus {
             verdict: None,
             leaderless_ms: None,
             others_may_lead: false,
+            missing_voter: None,
         };
         home.add_problems(problems::of_home(state, leader, &home));
         let reported: Vec<_> = home.radiators.iter().map(|radiator| home.problems_on(radiator)).collect();

@@ -24,4 +24,17 @@ pub struct Verdict {
     pub problems: Vec<Problem>,
     /// What the home lacks, without what `silence:` names.
     pub to_do: Vec<Problem>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plugs: Option<Plugs>,
+}
+
+/// Which machines a home of several needs while only one of them votes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct Plugs {
+    /// The voter comes first.
+    pub keep_on: Vec<String>,
+    /// Those that answer, and may lose their power.
+    pub spare: Vec<String>,
+    /// Services that need another radiator besides the voter.
+    pub depend_on_two: Vec<String>,
 }

@@ -83,7 +83,9 @@ pub fn headline(home: &HomeStatus, verdict: &Verdict, terminal: Terminal) -> Str
         Level::Attention | Level::Other(_) => ('!', Colour::Yellow),
         Level::Down => ('✗', Colour::Red),
     };
-    terminal.marked(mark, colour, &[format!("{}: {}", home.home, verdict.text)])
+    let mut lines = vec![format!("{}: {}", home.home, verdict.text)];
+    lines.extend(verdict.plugs.iter().map(|plugs| plugs.text()));
+    terminal.marked(mark, colour, &lines)
 }
 
 pub fn problem_text(problem: &Problem, terminal: Terminal, now: UnixMs) -> String {

@@ -22,9 +22,12 @@ const UNITS: [(&str, &str); 3] = [
     ("thermidor-guard.service", include_str!("../../systemd/thermidor-guard.service")),
 ];
 
-/// Ubuntu's needrestart would restart all units at once after each upgrade of a library. The package has the same file.
-const NEEDRESTART: (&str, &str) =
-    ("etc/needrestart/conf.d/thermidor-local.conf", include_str!("../../systemd/needrestart.conf"));
+/// The package has the same files. Ubuntu's needrestart would restart all units at once after each upgrade of a library.
+const SETTINGS: [(&str, &str); 3] = [
+    ("etc/needrestart/conf.d/thermidor-local.conf", include_str!("../../systemd/needrestart.conf")),
+    ("etc/systemd/system/docker-.scope.d/thermidor.conf", include_str!("../../systemd/container.conf")),
+    ("etc/systemd/system/libpod-.scope.d/thermidor.conf", include_str!("../../systemd/container.conf")),
+];
 
 /// Folders of a system, below its root.
 const UNIT_DIR: &str = "etc/systemd/system";
@@ -251,7 +254,9 @@ fn install(root: &Path, program: &Path, replace: bool) -> Result<bool, CommandEr
     for (name, _) in UNITS {
         link(root, name, UNIT_DIR)?;
     }
-    put(&root.join(NEEDRESTART.0), NEEDRESTART.1.as_bytes(), 0o644)?;
+    for (path, text) in SETTINGS {
+        put(&root.join(path), text.as_bytes(), 0o644)?;
+    }
     Ok(changed)
 }
 
@@ -272,7 +277,9 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
             false => remove_if_there(&root.join(WANTS_DIR).join(name)).map(drop)?,
         }
     }
-    remove_if_there(&root.join(NEEDRESTART.0))?;
+    for (path, _) in SETTINGS {
+        remove_if_there(&root.join(path))?;
+    }
     let program = root.join(PROGRAM);
     for program in [program.with_file_name(lab::PROGRAM), program] {
         if remove_if_there(&program)? {

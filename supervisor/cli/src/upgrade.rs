@@ -193,7 +193,7 @@ fn confirm(args: &UpgradeArgs, home: &HomeStatus) -> Result<(), CommandError> {
     );
     if !spare {
         eprintln!(
-            "warning: the home has no vote to spare, so services also pause while a voter's daemon restarts"
+            "warning: the home has no vote to spare, so services may also pause while a voter's daemon restarts"
         );
     }
     // Like `apply`, it asks only in a terminal.

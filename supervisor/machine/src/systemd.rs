@@ -30,6 +30,17 @@ fn send(socket: &OsStr, lines: &str) -> io::Result<()> {
     UnixDatagram::unbound()?.send_to_addr(lines.as_bytes(), &address).map(drop)
 }
 
+/// Whether systemd is stopping the whole machine, and not only this process's unit.
+pub async fn is_shutting_down() -> bool {
+    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+        return false;
+    }
+    let mut systemctl = tokio::process::Command::new("systemctl");
+    let said = systemctl.arg("is-system-running").env_remove("NOTIFY_SOCKET").output().await;
+    said.inspect_err(|e| tracing::warn!("can't ask systemd whether the machine is shutting down: {e}"))
+        .is_ok_and(|said| said.stdout.trim_ascii() == b"stopping")
+}
+
 /// How often to say that this process lives: three times while systemd waits for it.
 pub fn watchdog_interval() -> Duration {
     let told = std::env::var("WATCHDOG_USEC").ok();

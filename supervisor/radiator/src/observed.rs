@@ -106,6 +106,8 @@ pub struct Observed {
     pub address_trouble: Option<String>,
     /// Set while the guard does not answer.
     pub missing_guard: Option<MissingGuard>,
+    /// When the handover began, if its machine is shutting down. That is in the future while it has to wait.
+    pub shutdown_began: Option<Instant>,
     /// Probes of the services that are active here.
     pub probes: BTreeMap<ServiceName, Health>,
     /// Whether services are starting, so that other work for the engine should wait.

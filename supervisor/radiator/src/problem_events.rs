@@ -140,7 +140,8 @@ mod tests {
             let full =
                 full.about(ProblemSubject::Radiator { name: "cave".into() }).with_hint("free some space");
             let problems = Vec::from_iter(is_full.then_some(full));
-            let verdict = Verdict { level: Level::Good, text: String::new(), problems, to_do: Vec::new() };
+            let verdict =
+                Verdict { level: Level::Good, text: String::new(), problems, to_do: Vec::new(), plugs: None };
             let mut texts = Vec::new();
             for _ in 0..minutes * 6 {
                 self.now += 10_000;

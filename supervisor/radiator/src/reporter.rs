@@ -118,6 +118,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         replicas: found.replicas.clone(),
         probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),
         missing_guard: found.missing_guard.clone(),
+        shutdown_ms: found.shutdown_began.map(|began| began.elapsed().as_millis() as u64),
         address_trouble: found.address_trouble.clone(),
         blocked_ports: BTreeMap::new(),
         heat: climate.heat,

@@ -476,6 +476,7 @@ mod tests {
             replicas: [(box_volume(), replica(epoch, torn))].into(),
             probes: BTreeMap::new(),
             missing_guard: None,
+            shutdown_ms: None,
             address_trouble: None,
             blocked_ports: BTreeMap::new(),
             host_folders: BTreeMap::new(),

@@ -16,6 +16,7 @@ mod probes;
 mod readdress;
 mod revoke_member;
 mod router_forwards;
+mod shutdown;
 mod step_down;
 mod updates;
 mod upgrade;
@@ -25,6 +26,7 @@ use context::Context;
 pub use context::RunOptions;
 use futures::FutureExt;
 use probes::Probes;
+use shutdown::Stop;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -66,7 +68,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     here.get_or_init(|| Arc::new(context.clone()));
     let listener = api_server::listen(&context.paths).context("opening the command socket")?;
     refusal::forget(&context.paths);
-    let paths = context.paths.clone();
+    let (paths, leader, shared) = (context.paths.clone(), context.leader.clone(), context.shared.clone());
     let mut tasks = JoinSet::new();
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(api_server::run(context.clone(), listener));
@@ -76,22 +78,34 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     tasks.spawn(systemd::run(node.clone()));
     tasks.spawn(context.upgrades().run());
     let thermostat_stop = ThermostatStop::default();
-    if node.identity().own.role == Role::Radiator {
+    let is_radiator = node.identity().own.role == Role::Radiator;
+    if is_radiator {
         start_radiator(&mut tasks, context, &thermostat_stop);
     }
     let ended = tokio::select! {
-        _ = stop_signal() => Ok(()),
+        stop = shutdown::stop_signal() => stop.context("waiting for signals"),
         why = must_end(&node, &paths) => Err(anyhow::anyhow!(why)),
         Some(task) = tasks.join_next() => Err(anyhow::anyhow!("a task of the daemon ended unexpectedly: {task:?}")),
     };
     systemd::notify("STOPPING=1");
+    match ended {
+        Ok(Stop::Machine) if is_radiator => {
+            shutdown::hand_over(&node, &leader, &shared, &thermostat_stop).await
+        }
+        Ok(Stop::Daemon) => {
+            if let Err(e) = leader.extend_leases().await {
+                warn!("can't extend the leases, so services may restart: {e:#}");
+            }
+        }
+        _ => {}
+    }
     thermostat_stop.end_heat().await;
     if ended.is_ok() {
         step_down::step_down(&node).await;
     }
     tasks.shutdown().await;
     node.shutdown().await;
-    ended
+    ended.map(drop)
 }
 
 /// Starts the tasks that a witness does not have.
@@ -210,16 +224,6 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
 
 fn unfailing<T>(answer: T) -> Result<T, Infallible> {
     Ok(answer)
-}
-
-async fn stop_signal() {
-    use tokio::signal::unix::{SignalKind, signal};
-    let Ok(mut terminate) = signal(SignalKind::terminate()) else { return std::future::pending().await };
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = tokio::signal::ctrl_c() => {}
-    }
-    info!("the daemon was asked to stop; services go on for as long as the guard can renew their leases");
 }
 
 /// Waits until this member must stop: its consensus failed, it was removed from the home, or the home has moved to a

@@ -31,6 +31,7 @@ mod router_forwards;
 mod search;
 mod shrinking_home;
 mod spread_backup;
+mod summer;
 mod superseded_home;
 mod taken_port;
 mod tutorial;

@@ -46,7 +46,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision 
 
 /// When the whole home starts, each radiator first checks its containers and replicas. The quickest must not take all
 /// services.
-fn is_getting_ready(case: &ServiceCase<'_>, active: NodeId) -> bool {
+pub(super) fn is_getting_ready(case: &ServiceCase<'_>, active: NodeId) -> bool {
     let view = case.view;
     view.observed.leading_ms < FIRST_START_WAIT_MS
         && view.report(active).is_none_or(|report| report.engine_away_ms == 0)

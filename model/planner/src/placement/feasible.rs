@@ -92,6 +92,9 @@ pub(super) fn feasible(
     if member.off.is_some_and(|off| off.power_off) {
         return lasting_obstacle("it is being powered off", Remedy::SwitchOn(member.name.clone()));
     }
+    if view.is_shutting_down(node) {
+        return lasting_obstacle("it is shutting down", Remedy::Wait);
+    }
     if let Some(words) = view.lack(service, node) {
         let has_folders = view.state.host_folders_of(service).values().any(Option::is_some);
         return lasting_obstacle(words, Remedy::Provide { has_folders });

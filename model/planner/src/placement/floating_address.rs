@@ -91,7 +91,7 @@ fn is_any_service_moving(view: &View<'_>, actions: &[Action]) -> bool {
 }
 
 fn is_off(view: &View<'_>, node: NodeId) -> bool {
-    view.state.members.get(&node).is_some_and(|m| m.off.is_some())
+    view.is_shutting_down(node) || view.state.members.get(&node).is_some_and(|m| m.off.is_some())
 }
 
 /// Which services' clients would not get in through a radiator: whether those of the principal service, and of how many.
@@ -110,7 +110,7 @@ fn blocked_services(view: &View<'_>, node: NodeId) -> (bool, usize) {
 fn fewest_blocked(view: &View<'_>) -> Option<(bool, usize)> {
     view.radiators()
         .filter(|(_, member)| !member.off.is_some_and(|off| off.power_off))
-        .filter(|(id, _)| view.is_reachable(*id) && !view.lacks_guard(*id))
+        .filter(|(id, _)| view.is_reachable(*id) && !view.lacks_guard(*id) && !view.is_shutting_down(*id))
         .map(|(id, _)| blocked_services(view, id))
         .min()
 }
@@ -138,7 +138,8 @@ fn wanted_holder(view: &View<'_>, next: Option<NodeId>) -> Option<NodeId> {
     let patient = view.observed.leading_ms < IDLE_WAIT_MS
         && view.state.address.holder.is_none()
         && !principal.is_some_and(|node| answers(&node));
-    let any = || view.radiators().map(|(id, _)| id).filter(able).min_by_key(|id| (is_off(view, *id), *id));
+    let staying = view.radiators().map(|(id, _)| id).filter(|id| !view.is_shutting_down(*id));
+    let any = || staying.filter(able).min_by_key(|id| (is_off(view, *id), *id));
     principal
         .filter(able)
         .or(holder.filter(able))

@@ -12,10 +12,12 @@ mod floating_address;
 mod heat_move;
 mod host_folders;
 mod members;
+mod only_voter;
 mod rank;
 mod replicas;
 mod requests;
 mod service;
+mod shutdown;
 mod site;
 mod time;
 mod together;
@@ -24,14 +26,17 @@ mod volume_change;
 
 pub use action::Action;
 pub use floating_address::moves_with_address;
+pub(crate) use only_voter::{can_use_vote, main_radiator};
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;
 pub use requests::{MoveObstacle, confined_services, move_obstacle};
+pub use shutdown::awaited_at_shutdown;
+pub(crate) use shutdown::is_handing_over;
 pub use time::{
     AVOID_MS, FIRST_START_WAIT_MS, Now, PORT_BLOCKED_MAX_MS, REPEATED_LOSS_MS, REPLICA_RETRY_MAX_MS,
     REPLICA_RETRY_MS, START_GRACE_MS, UNREACHABLE_MAX_MS,
 };
-pub(crate) use view::{principal, silence_ms};
+pub(crate) use view::silence_ms;
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::feasible::feasible;
 use super::view::{View, is_avoided};
-use super::{RankedRadiator, explanation};
+use super::{RankedRadiator, explanation, only_voter};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use thermidor_model::spec::{Heats, ServiceSpec};
@@ -20,6 +20,9 @@ pub struct Rank {
     /// One of the service's ports is not open there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub port_blocked: bool,
+    /// Another radiator has the only vote, so the service would depend on both.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_vote: bool,
     /// Unmet heat demand that the service would cover there, W.
     pub covered_w: Reverse<i64>,
     /// Demand beyond the radiator's power, W: of two rooms that want more than their radiators can give, the colder one
@@ -92,10 +95,12 @@ pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, n
     let awake = view.load(node).services > usize::from(present.active == Some(node));
     Some(Rank {
         must_leave: member.off.is_some()
+            || view.is_shutting_down(node)
             || avoided
             || view.forbidden(spec, member).is_some()
             || view.broken_volume(service, node).is_some(),
         port_blocked: view.blocked_port(service, node).is_some(),
+        lacks_vote: only_voter::place_of(view, service).is_some_and(|voter| voter != node),
         covered_w: Reverse(rounded_watts(worth.unwrap_or(0.0).max(0.0))),
         wanted_w: Reverse(rounded_watts(left.max(0.0))),
         heats_air: summer && !view.heats_water(node),

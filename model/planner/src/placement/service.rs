@@ -5,8 +5,8 @@ use super::heat_move::{REST_DAYS, Restraint, restraint};
 use super::rank::{rank, ranks, worth_on};
 use super::view::{View, silence_ms, within};
 use super::{
-    AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, requests,
-    together, volume_change,
+    AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, only_voter,
+    requests, shutdown, together, volume_change,
 };
 use thermidor_model::command::ActivationReason;
 use thermidor_model::host_needs::tie;
@@ -90,7 +90,9 @@ impl ServiceCase<'_> {
 
 pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
     release_abandoned(view, plan);
-    let mut moving = view.state.services.values().any(|s| s.moving.is_some());
+    // A service that waits for its radiator's next boot may do so for months.
+    let is_moving = |s: &Service| s.moving.is_some_and(|m| s.active.is_some() || m.to != Some(m.from));
+    let mut moving = view.state.services.values().any(is_moving);
     let sites = together::sites(view, &mut moving);
     for (name, service) in &view.state.services {
         let Some(spec) = view.spec.services.get(name) else {
@@ -102,10 +104,11 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
             continue;
         }
         let case = ServiceCase { view, name, service, spec, ranks: ranks(view, name, spec) };
-        let (commands, sentence) = match sites.get(name) {
+        let usual = match sites.get(name) {
             Some(site) => together::decide(&case, site),
             None => decide_alone(&case, moving),
         };
+        let (commands, sentence) = shutdown::amend(&case, usual);
         moving |= commands.iter().any(|c| matches!(c, Command::Stop { .. }));
         let reason = if sentence.is_empty() {
             explanation::why_not_running(view, name, case.ranks)
@@ -221,6 +224,10 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
             )),
         }
     }
+    let stopped_on = case.service.moving.and_then(|m| m.to.filter(|to| *to == m.from));
+    if let Some(node) = stopped_on.filter(|node| failover::is_getting_ready(case, *node)) {
+        return (forgotten, format!("{name} is starting on {}", case.radiator(node)));
+    }
     let going =
         case.service.moving.and_then(|m| m.to).filter(|to| case.feasible(*to) && !case.must_leave(*to));
     let (mut commands, sentence) = match (going, case.ranks.first().filter(|r| r.rank.is_some())) {
@@ -253,9 +260,13 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
 /// Why the service moves, decided again after its stop: if it could no longer stay on the old radiator, this is not a
 /// heat move, whatever the stop recorded.
 fn why_moving(case: &ServiceCase<'_>) -> ActivationReason {
-    let left = case.service.moving.filter(|m| m.why == ActivationReason::Heat).map(|m| m.from);
+    let left = case
+        .service
+        .moving
+        .filter(|m| m.why == ActivationReason::Heat && m.to != Some(m.from))
+        .map(|m| m.from);
     match left.and_then(|from| rank(case.view, case.name, case.spec, from)) {
-        Some(rank) if !rank.must_leave && !rank.port_blocked => ActivationReason::Heat,
+        Some(rank) if !rank.must_leave && !rank.port_blocked && !rank.lacks_vote => ActivationReason::Heat,
         _ => ActivationReason::Planned,
     }
 }
@@ -393,6 +404,9 @@ fn must_end_before_power_off(case: &ServiceCase<'_>, active: NodeId) -> bool {
 
 fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {
     let Some(member) = case.view.state.members.get(&node) else { return "left the home".into() };
+    if case.view.is_shutting_down(node) {
+        return "is shutting down".into();
+    }
     if member.off.is_some() {
         return "is off".into();
     }
@@ -458,6 +472,33 @@ pub(super) fn cancel_request(case: &ServiceCase<'_>, to: NodeId, why: String) ->
     Command::ForgetWish { service: case.name.clone(), to, why: Some(why) }
 }
 
+/// A move by command lasts for the minimum stay, as it does against heat.
+fn follow_the_vote(
+    case: &ServiceCase<'_>,
+    active: NodeId,
+    voter: NodeId,
+    moving: bool,
+) -> (Option<NodeId>, String) {
+    let (why, stay_ms) = (
+        format!("{} has the only vote", case.radiator(voter)),
+        case.view.spec.placement.minimum_stay_s * 1000,
+    );
+    let but = if active == voter {
+        return (None, format!("{why}, so elsewhere it would depend on two machines"));
+    } else if !case.others(active).any(|it| it.node == voter) || !case.is_suitable(voter) {
+        format!("it is not suitable ({})", explanation::obstacles(&case.ranks, Some(active)))
+    } else if case.service.avoid.contains_key(&voter) {
+        format!("{} kept crashing there", case.name)
+    } else if within(case.view.now, case.service.since_ms, stay_ms) {
+        format!("a service stays for {} after a start (`minimum_stay`)", rounded_duration(stay_ms))
+    } else if moving {
+        "another service is moving".into()
+    } else {
+        return (Some(voter), why);
+    };
+    (None, format!("{why}, but {but}"))
+}
+
 /// Nothing forces the service to leave: it moves only if the gain in heat is worth a move. Returns where to, and
 /// the reason.
 pub(super) fn move_for_heat(
@@ -483,6 +524,9 @@ pub(super) fn move_for_heat(
         let at =
             member.map(|member| format!(" and is reached at {}", member.address.ip())).unwrap_or_default();
         return (None, format!("it {tie}{at}, so it moves only after a failure or by command"));
+    }
+    if let Some(voter) = only_voter::place_of(view, name) {
+        return follow_the_vote(case, active, voter, moving);
     }
     let Some(here_w) = worth_on(view, name, active) else {
         return (

@@ -17,6 +17,8 @@ pub(super) struct View<'a> {
     pub spec: &'a HomeSpec,
     /// Whether no radiator that is on is known to want heat, and at least one is known to want none.
     pub is_summer: bool,
+    /// The service that the others follow, because its radiator has the only vote.
+    pub followed: Option<&'a ServiceName>,
     loads: BTreeMap<NodeId, Load>,
     /// The apps that belong on one radiator, without those that are stopped.
     pub groups: Vec<Vec<&'a ServiceName>>,
@@ -69,9 +71,20 @@ impl<'a> View<'a> {
         let numbered = groups.iter().enumerate();
         let group_numbers =
             numbered.flat_map(|(number, group)| group.iter().map(move |app| (*app, number))).collect();
+        let followed = super::only_voter::followed(state, observed);
         let (loads, group_loads) = Default::default();
-        let view =
-            Self { state, observed, now, spec, is_summer: false, loads, groups, group_numbers, group_loads };
+        let view = Self {
+            state,
+            observed,
+            now,
+            spec,
+            is_summer: false,
+            followed,
+            loads,
+            groups,
+            group_numbers,
+            group_loads,
+        };
         Self {
             is_summer: view.nobody_wants_heat(),
             loads: view.sum_loads(),
@@ -204,6 +217,10 @@ impl<'a> View<'a> {
         silence_ms(self.observed, node)
     }
 
+    pub fn is_shutting_down(&self, node: NodeId) -> bool {
+        self.observed.shutdown_ms(node).is_some()
+    }
+
     /// Whether a radiator reports that its guard does not answer.
     pub fn lacks_guard(&self, node: NodeId) -> bool {
         self.report(node).is_some_and(|report| report.missing_guard.is_some())
@@ -286,7 +303,7 @@ impl<'a> View<'a> {
 }
 
 /// See [`View::principal`].
-pub(crate) fn principal(spec: &HomeSpec) -> Option<&ServiceName> {
+pub(super) fn principal(spec: &HomeSpec) -> Option<&ServiceName> {
     let is_mail = |s: &ServiceSpec| matches!(s.recipe, Some(RecipeSpec::Mail(_)));
     let answers = |s: &ServiceSpec| s.recipe.is_some() || !s.ports.is_empty();
     spec.services

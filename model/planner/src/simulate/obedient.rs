@@ -55,6 +55,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         replicas: replicas.map(|(name, volume)| (name.clone(), replica(volume))).collect(),
         probes: BTreeMap::new(),
         missing_guard: None,
+        shutdown_ms: None,
         address_trouble: None,
         blocked_ports: BTreeMap::new(),
         host_folders: BTreeMap::new(),

@@ -1,6 +1,10 @@
 //! Which members vote. A home never has exactly two voters: losing either one would stop it, so one voter is better.
 
-use crate::placement::{principal, silence_ms};
+mod probation;
+
+pub use probation::Probation;
+
+use crate::placement::{can_use_vote, is_handing_over, main_radiator, silence_ms};
 use std::collections::BTreeSet;
 use thermidor_model::state::Role;
 use thermidor_model::telemetry::Observed;
@@ -19,69 +23,55 @@ pub const REACHABLE_MS: u64 = 2_000;
 /// Returns the present voters if no safe set is possible.
 pub fn voters(state: &State, observed: &Observed, timing: &Timing) -> BTreeSet<NodeId> {
     let present = &observed.voters;
-    let silence = |n: &NodeId| silence_ms(observed, *n);
-    let reachable = |n: &NodeId| silence(n) <= REACHABLE_MS;
-    // A member that never answered this leader counts as silent for as long as it leads.
-    let forgotten = |n: &NodeId| {
-        let unheard = *n != observed.leader && !observed.silent_ms.contains_key(n);
-        if unheard {
-            observed.leading_ms > timing.forget_after_ms
-        } else {
-            silence(n) > timing.forget_after_ms
+    let reachable = |n: &NodeId| is_reachable(observed, *n);
+    let radiator = |n: &NodeId| state.members.get(n).is_some_and(|m| m.role == Role::Radiator);
+    let stays = |n: &NodeId| reachable(n) && observed.shutdown_ms(*n).is_none();
+    // Only its report tells a new leader that a radiator is not shutting down.
+    let may_get_vote = |n: &NodeId| stays(n) && (!radiator(n) || observed.reports.contains_key(n));
+    let mut able: Vec<NodeId> = state.members.keys().copied().collect();
+    able.retain(|n| !gives_up_vote(state, observed, *n) && !is_forgotten(observed, timing, *n));
+    able.retain(|n| present.contains(n) || may_get_vote(n));
+    able.sort_by_key(|n| (!present.contains(n), !reachable(n), *n));
+    // The others may follow in a moment, and the home would then need one of them to start again.
+    if present.iter().any(|n| observed.shutdown_ms(*n).is_some() && !is_handing_over(state, observed, *n)) {
+        return present.clone();
+    }
+    let steady = able.iter().copied().filter(|n| present.contains(n) || !observed.on_probation.contains(n));
+    let wanted: BTreeSet<NodeId> = match steady.clone().count() {
+        5.. => steady.take(VOTERS_MAX).collect(),
+        3.. => steady.take(3).collect(),
+        // The one that runs the services votes, so that losing the other costs nothing.
+        _ => {
+            let active = main_radiator(state);
+            // A voter that may only be rebooting must not come to depend on a radiator that can run nothing.
+            let is_shutdown = present.iter().any(|n| observed.shutdown_ms(*n).is_some());
+            let radiators = able.iter().copied().filter(|n| radiator(n) && stays(n));
+            radiators
+                .filter(|n| !is_shutdown || can_use_vote(state, *n))
+                .min_by_key(|n| Some(*n) != active)
+                .into_iter()
+                .collect()
         }
     };
-    // A new member must answer before it votes.
-    let mut able: Vec<NodeId> = state
-        .members
-        .keys()
-        .copied()
-        .filter(|n| !gives_up_vote(state, *n) && (present.contains(n) || reachable(n)))
-        .collect();
-    able.sort_by_key(|n| (forgotten(n), !present.contains(n), !reachable(n), *n));
-    let alive = able.iter().filter(|n| !forgotten(n)).count();
-    let count = match (able.len(), alive) {
-        (0, _) => return present.clone(),
-        (1 | 2, _) => return voter_of_two(state, observed, &able, present),
-        (_, 5..) => VOTERS_MAX,
-        _ => 3,
-    };
-    let wanted: BTreeSet<NodeId> = able.iter().take(count).copied().collect();
-    let radiator = |n: &NodeId| state.members.get(n).is_some_and(|m| m.role == Role::Radiator);
     let majority_reachable = wanted.iter().filter(|n| reachable(n)).count() * 2 > wanted.len();
     if majority_reachable && wanted.iter().any(radiator) { wanted } else { present.clone() }
 }
 
-/// Of one or two members one votes: the one that runs the services, so that losing the other costs nothing.
-fn voter_of_two(
-    state: &State,
-    observed: &Observed,
-    able: &[NodeId],
-    present: &BTreeSet<NodeId>,
-) -> BTreeSet<NodeId> {
-    let reachable = |n: &NodeId| silence_ms(observed, *n) <= REACHABLE_MS;
-    let radiators: Vec<NodeId> = able
-        .iter()
-        .copied()
-        .filter(|n| state.members.get(n).is_some_and(|m| m.role == Role::Radiator) && reachable(n))
-        .collect();
-    let active = main_service_radiator(state).filter(|n| radiators.contains(n));
-    let stays = radiators.iter().copied().find(|n| present.contains(n));
-    match active.or(stays).or(radiators.first().copied()) {
-        Some(voter) => [voter].into(),
-        None => present.clone(),
-    }
+/// A member that never answered this leader counts as silent for as long as it leads.
+fn is_forgotten(observed: &Observed, timing: &Timing, node: NodeId) -> bool {
+    let silent_ms = observed.silent_ms.get(&node).copied().unwrap_or(observed.leading_ms);
+    node != observed.leader && silent_ms > timing.forget_after_ms
 }
 
-/// Where the principal service runs, else any service.
-fn main_service_radiator(state: &State) -> Option<NodeId> {
-    let principal = state.spec().and_then(principal).and_then(|name| state.services.get(name)?.active);
-    principal.or_else(|| state.services.values().find_map(|s| s.active))
-}
-
-/// Whether a member is being powered off and no longer runs a service.
-fn gives_up_vote(state: &State, node: NodeId) -> bool {
+/// Whether a member is about to lose its power and no longer runs a service.
+fn gives_up_vote(state: &State, observed: &Observed, node: NodeId) -> bool {
     let power_off = state.members.get(&node).is_some_and(|m| m.off.is_some_and(|off| off.power_off));
-    power_off && !state.services.values().any(|s| s.active == Some(node))
+    (power_off || is_handing_over(state, observed, node))
+        && !state.services.values().any(|s| s.active == Some(node))
+}
+
+pub(crate) fn is_reachable(observed: &Observed, node: NodeId) -> bool {
+    silence_ms(observed, node) <= REACHABLE_MS
 }
 
 /// Whether a majority of the voters answered lately. A leader without a majority must not decide anything, even if no
@@ -110,16 +100,19 @@ pub fn warning(state: &State, observed: &Observed) -> Option<String> {
         }
         (1, _, _) => {
             let voter = voters.iter().next().map(|n| state.name_of(*n)).unwrap_or_default();
-            let missing = match state.members.values().any(|member| member.role == Role::Witness) {
-                true => "a second radiator (`thermidor invite`)",
-                false => "a witness (`thermidor invite --witness`)",
+            let remedy = match state.members.values().any(|member| member.role == Role::Witness) {
+                _ if state.members.len() > 2 => "three members have to be on",
+                true => "add a second radiator (`thermidor invite`)",
+                false => "add a witness (`thermidor invite --witness`)",
             };
-            format!("one more loss stops the home: add {missing}; only {voter} votes")
+            format!("one more loss stops the home: {remedy}; only {voter} votes")
         }
         (_, _, true) => "one more loss stops the home: add a witness (`thermidor invite --witness`)".into(),
         _ => format!("one more loss stops the home: {} is unreachable", silent.join(", ")),
     })
 }
 
+#[cfg(test)]
+mod simulation;
 #[cfg(test)]
 mod tests;

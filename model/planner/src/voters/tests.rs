@@ -1,6 +1,7 @@
 //! Voters of homes with one to seven members.
 
 use super::*;
+use crate::simulate::obedient::healthy_report;
 use thermidor_model::state::Off;
 use thermidor_model::testing::{join, joined, mail};
 
@@ -10,8 +11,15 @@ fn home(radiators: usize, witness: bool) -> (State, Observed) {
         join(&mut state, "witness", Role::Witness);
     }
     let silent_ms = state.members.keys().map(|n| (*n, 0)).collect();
-    let observed =
-        Observed { leader: 1, silent_ms, voters: [1].into(), leading_ms: 1_000_000, ..Observed::default() };
+    let reports = (1..=radiators as NodeId).map(|n| (n, healthy_report(&state, n))).collect();
+    let observed = Observed {
+        leader: 1,
+        reports,
+        silent_ms,
+        voters: [1].into(),
+        leading_ms: 1_000_000,
+        ..Observed::default()
+    };
     (state, observed)
 }
 
@@ -63,7 +71,7 @@ fn a_radiator_with_a_witness_votes_alone() {
 }
 
 #[test]
-fn long_silent_members_lose_their_vote_while_three_remain() {
+fn long_silent_members_lose_their_vote() {
     let (state, mut observed) = home(4, false);
     observed.voters = [1, 2, 3].into();
     assert_eq!(ask(&state, &observed), vec![1, 2, 3], "present voters stay");
@@ -73,14 +81,29 @@ fn long_silent_members_lose_their_vote_while_three_remain() {
     assert_eq!(ask(&state, &observed), vec![1, 2, 4]);
     observed.voters = [1, 2, 4].into();
     observed.silent_ms.insert(4, 700_000);
-    assert_eq!(ask(&state, &observed), vec![1, 2, 4], "three must remain");
+    assert_eq!(ask(&state, &observed), vec![1], "two are left");
     observed.silent_ms.insert(3, 0);
     assert_eq!(ask(&state, &observed), vec![1, 2, 3], "who returned votes again");
 }
 
 #[test]
+fn a_member_that_was_away_for_long_votes_after_two_minutes_without_a_gap() {
+    let ((state, mut observed), mut probation) = (home(3, false), Probation::default());
+    for (passed_s, silent_ms, count) in
+        [(0, 700_000, 1), (1, 0, 3), (700, 700_000, 1), (100, 0, 1), (10, 3_000, 1), (119, 0, 1), (1, 0, 3)]
+    {
+        observed.leading_ms += passed_s * 1000;
+        observed.silent_ms.insert(3, silent_ms);
+        observed.on_probation = probation.observe(&state, &observed);
+        assert_eq!(ask(&state, &observed).len(), count, "after {passed_s} s");
+    }
+}
+
+#[test]
 fn voters_are_chosen_only_among_members_that_have_reported() {
     let (state, mut observed) = home(3, false);
+    observed.reports.remove(&3);
+    assert_eq!(ask(&state, &observed), vec![1], "it may be shutting down");
     observed.silent_ms.remove(&3);
     assert_eq!(ask(&state, &observed), vec![1]);
     observed.voters = [1, 2, 3].into();

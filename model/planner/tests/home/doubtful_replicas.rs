@@ -43,6 +43,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         replicas: replica.map(|replica| (box_volume(), replica)).into_iter().collect(),
         probes: Default::default(),
         missing_guard: None,
+        shutdown_ms: None,
         address_trouble: None,
         blocked_ports: Default::default(),
         host_folders: Default::default(),

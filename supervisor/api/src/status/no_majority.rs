@@ -33,6 +33,13 @@ impl MissingVoters {
     /// The error of a command.
     pub fn error(&self) -> CommandError {
         let (names, needed, voters) = (&self.names, self.needed(), self.voters);
+        if voters == 1 {
+            let text = format!("the home has no quorum: no answer from {names}, which has the only vote");
+            let hint = format!(
+                "switch {names} on, and check its network. `thermidor status` shows what to do if it is broken"
+            );
+            return CommandError::no_quorum(text).with_hint(hint);
+        }
         CommandError::no_quorum(format!(
             "the home has no quorum: no answer from {names}, and {needed} of {voters} votes are needed"
         ))
@@ -54,6 +61,7 @@ impl HomeStatus {
         {
             line.state = RadiatorState::Silent;
         }
+        self.missing_voter = names.first().filter(|_| voters == 1).cloned();
         self.others_may_lead = unreachable.len() > voters / 2;
         let at = self.problems.iter().position(|it| it.code == ProblemCode::NoQuorum).map_or(0, |at| at + 1);
         self.problems.splice(at..at, ways_out(MissingVoters::of(state, voters, unreachable)));
@@ -78,8 +86,11 @@ fn ways_out(missing: Option<MissingVoters>) -> Vec<Problem> {
         )];
     };
     let (needed, MissingVoters { names, voters }) = (missing.needed(), missing);
-    let switch_on =
-        format!("switch on what is off, and check the network; {needed} of {voters} votes are needed");
+    let switch_on = match voters {
+        1 => "it had the only vote: switch it on, and all other radiators too, and check the network"
+            .to_owned(),
+        _ => format!("switch on what is off, and check the network; {needed} of {voters} votes are needed"),
+    };
     let rescue = "unplug what is left there, then run `systemctl stop thermidor`, `thermidor rescue \
                   --others-are-unplugged` and `systemctl start thermidor` on one radiator that you still have. Never do \
                   this while others may still run or return: two homes would serve at once";

@@ -2,11 +2,12 @@
 
 mod condition;
 mod merged;
+mod plugs;
 #[cfg(test)]
 mod tests;
 mod to_do;
 
-pub use crate::verdict_type::{Level, Verdict};
+pub use crate::verdict_type::{Level, Plugs, Verdict};
 pub use condition::{Condition, copies, is_unreachable};
 pub use merged::merged_problems;
 
@@ -57,7 +58,8 @@ impl Verdict {
         };
         let text = if home.quorum { of_services(&conditions) } else { without_majority(home) };
         let to_do = if home.quorum { to_do::of(home, state) } else { Vec::new() };
-        Self { level, text: format!("{text}.{more}"), problems, to_do }
+        let plugs = state.and_then(|state| Plugs::of(home, state));
+        Self { level, text: format!("{text}.{more}"), problems, to_do, plugs }
     }
 
     /// What the daemon has sent, or what follows from the status of an older one.
@@ -81,6 +83,7 @@ fn is_down(home: &HomeStatus, line: &ServiceLine) -> bool {
 fn with_majority(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
     let away = home.radiators.iter().filter(|line| is_unreachable(line));
     let mut all: Vec<Problem> = away.map(|line| unreachable(home, line, now)).collect();
+    all.extend(plugs::still_off(home));
     // These two are to do, or follow from a radiator that is away.
     let is_apart = |it: &Problem| matches!(it.code, ProblemCode::Voters | ProblemCode::NoFloatingAddress);
     all.extend(merged_problems(home).into_iter().filter(|problem| !is_apart(problem)));
@@ -143,7 +146,9 @@ fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
         many => format!("{many} volumes have {left} copies."),
     };
     let mut meaning: Vec<String> = by_copies.into_iter().map(sentence).collect();
-    if has_code(home, &ProblemCode::Voters) {
+    if let Some(voter) = plugs::only_voter(home) {
+        meaning.push(format!("If {voter} fails too, the home stops."));
+    } else if has_code(home, &ProblemCode::Voters) {
         meaning.push("One more failure stops the home.".to_owned());
     }
     let hint = format!(
@@ -178,7 +183,28 @@ fn known_here(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
     [no_majority(home, now)].into_iter().chain(merged_problems(home).into_iter().filter(is_own)).collect()
 }
 
+fn missing_voter(home: &HomeStatus, name: &str) -> Problem {
+    let hint = format!(
+        "switch {name} on, and check its network: the services then start by themselves. Only if {name} is broken and \
+         stays unplugged, read `thermidor rescue --help`: the home then goes on from another radiator, and loses what \
+         was written while that one was off or out of sync"
+    );
+    let problem =
+        Problem::new(ProblemCode::NoQuorum, format!("{name} has the only vote, and does not answer"));
+    let meaning = match home.radiators.len() {
+        ..3 => "Heating goes on.",
+        _ => {
+            "If this machine was off, the vote may have moved since: switch all radiators on before any rescue. Heating goes on."
+        }
+    };
+    Problem { meaning: Some(meaning.to_owned()), ..problem.with_hint(hint).without_command() }
+}
+
 fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
+    let since_ms = home.leaderless_ms.map(|ms| now.saturating_sub(ms));
+    if let Some(name) = &home.missing_voter {
+        return Problem { since_ms, ..missing_voter(home, name) };
+    }
     let silent = silent_names(home);
     let (text, hint) = match &home.refused {
         Some(why) => (format!("the home refuses this machine: {why}"), None),
@@ -197,7 +223,7 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
     let meaning =
         "Services run only while more than half of the voting radiators reach one another. Heating goes on.";
     Problem {
-        since_ms: home.leaderless_ms.map(|ms| now.saturating_sub(ms)),
+        since_ms,
         meaning: (home.refused.is_none() && !silent.is_empty()).then(|| meaning.to_owned()),
         ..hint.map_or(problem.clone(), |hint| problem.with_hint(hint).without_command())
     }
@@ -207,6 +233,12 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
 fn without_majority(home: &HomeStatus) -> String {
     let wanted = home.services.iter().filter(|line| line.down_on_purpose != Some(true));
     let names: Vec<&str> = wanted.map(|line| line.name.as_str()).collect();
+    if let Some(voter) = home.missing_voter.as_ref().filter(|_| !names.is_empty()) {
+        return format!(
+            "{}, unless {voter} is on and only this machine can't reach it",
+            are(&names, "stopped")
+        );
+    }
     let silent = silent_names(home);
     match () {
         () if home.refused.is_some() => "this machine is no longer a member".to_owned(),

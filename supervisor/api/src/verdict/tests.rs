@@ -151,3 +151,43 @@ fn without_a_majority_nothing_is_said_to_start() {
     assert_eq!(alone(2, &[2]).text, "mail is stopped, because the home has no majority.");
     assert!(alone(3, &[]).needs_a_person());
 }
+
+#[test]
+fn a_home_with_one_voter_says_which_plug_may_be_pulled() {
+    let (mut state, mut view) = healthy();
+    assert_eq!(verdict(&state, &view, NOW).plugs, None);
+    view.reports.remove(&3);
+    let mut text = |state: &State, voter| {
+        view.voters = [voter].into();
+        verdict(state, &view, NOW).plugs.unwrap().text()
+    };
+    assert_eq!(text(&state, 1), "Keep salon on. You can switch bureau off.");
+    assert_eq!(text(&state, 2), "Keep bureau and salon on: mail depends on both.");
+    for volume in state.volumes.values_mut() {
+        (volume.on_degraded, volume.durability, volume.in_sync) =
+            (thermidor_model::spec::OnDegraded::Stop, 2, [1, 2].into());
+    }
+    assert_eq!(text(&state, 1), "Keep salon and bureau on: mail depends on both.");
+}
+
+#[test]
+fn a_missing_only_voter_is_to_be_switched_on_before_any_rescue() {
+    let state = serving_home(3, 1);
+    let mut home = HomeStatus::of(&state, None);
+    home.add_unreachable(&state, 1, &[1].into());
+    let hint = Verdict::of(&home, Some(&state), NOW).problems.remove(0).hint.unwrap();
+    assert!(hint.starts_with("switch salon on") && hint.contains("Only if salon is broken"), "{hint}");
+}
+
+#[test]
+fn a_radiator_that_answers_after_a_power_off_is_offered_to_be_switched_on() {
+    let (mut state, mut view) = healthy();
+    state.members.get_mut(&3).unwrap().off =
+        Some(thermidor_model::state::Off { until_ms: None, power_off: true });
+    let found = verdict(&state, &view, NOW);
+    assert!(
+        !found.needs_a_person() && found.problems[0].hint.as_ref().unwrap().contains("`thermidor on cave`")
+    );
+    view.reports.remove(&3);
+    assert_eq!(verdict(&state, &view, NOW).problems, []);
+}

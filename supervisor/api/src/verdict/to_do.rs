@@ -108,6 +108,10 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
     if has_voters || !has_code(home, &ProblemCode::Voters) || home.radiators.iter().any(is_unreachable) {
         return None;
     }
+    // The remedy for that is `thermidor on`, and no further machine.
+    if super::plugs::still_off(home).next().is_some() {
+        return None;
+    }
     let off = home.radiators.iter().filter(|line| line.state == RadiatorState::PoweredOff);
     let off: Vec<&str> = off.map(|line| line.name.as_str()).collect();
     let is_on = |line: &&crate::status::RadiatorLine| line.state == RadiatorState::On;

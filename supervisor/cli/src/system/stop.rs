@@ -12,7 +12,7 @@ use thermidor_raft::Identity;
 use thermidor_services::docker::{Engine, EngineConfig, EngineError};
 use thermidor_volume::control::{ControlError, VolumeControl};
 
-/// How long a service may take to stop. Its lease lasts a minute without the daemon, unless this member is the only voter.
+/// How long a service may take to stop. Its lease lasts a minute without the daemon.
 const GRACE: Duration = Duration::from_secs(30);
 
 /// The daemon must have ended: it would start them again. What can't be ended is named in a warning.

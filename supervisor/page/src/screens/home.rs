@@ -26,6 +26,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
                 } @else {
                     (problems::for_family(scene))
                 }
+                (problems::plugs(scene))
             }
             (app_list(scene))
             @if scene.is_admin() { (backups::summary(scene)) }

@@ -67,6 +67,21 @@ pub(super) fn headline(scene: &Scene<'_>) -> Markup {
     }
 }
 
+/// Which plug may be pulled.
+pub(super) fn plugs(scene: &Scene<'_>) -> Markup {
+    let say = |word, names: &[String]| {
+        scene.locale.fill(word, &[&Vec::from_iter(names.iter().map(|name| scene.title(name))).join(", ")])
+    };
+    html! {
+        @if let Some(plugs) = &scene.verdict.plugs {
+            section #plugs .card {
+                h2 { (icon("info")) (say(Word::KeepOn, &plugs.keep_on)) }
+                @if !plugs.spare.is_empty() { p { (say(Word::MaySwitchOff, &plugs.spare)) } }
+            }
+        }
+    }
+}
+
 /// What a family member can do, in their language.
 pub(super) fn for_family(scene: &Scene<'_>) -> Markup {
     let silent = Vec::from_iter(scene.home.radiators.iter().filter(|line| is_unreachable(line)));
@@ -95,6 +110,7 @@ fn remedy(problem: &Problem) -> Option<(&'static str, Deed)> {
         ProblemCode::RadiatorUnreachable => {
             ("It’s off on purpose", Deed::Off { radiator: name.parse().ok()?, power_off: true })
         }
+        ProblemCode::RadiatorStillOff => ("Switch it on", Deed::On { radiator: name.parse().ok()? }),
         ProblemCode::Heat => ("Test its sensors", Deed::TestSensors { radiator: name.parse().ok()? }),
         ProblemCode::ServiceSilent => ("Restart it", Deed::Restart { service: name.parse().ok()? }),
         ProblemCode::BackupAtRisk => ("Back up now", Deed::BackUp { service: name.parse().ok() }),

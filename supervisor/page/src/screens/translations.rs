@@ -61,6 +61,8 @@ words! {
     // Problems
     RoomIsSilent: "{} does not answer", "{} ne répond pas", "{} antwortet nicht";
     CheckCables: "The room may be without heat. Check the computer’s power and network cables.", "La pièce n’est peut-être plus chauffée. Vérifiez l’alimentation et le câble réseau de l’ordinateur.", "Der Raum wird vielleicht nicht geheizt. Prüfe Strom- und Netzwerkkabel des Computers.";
+    KeepOn: "Keep {} on.", "N’éteignez pas {}.", "Lass {} eingeschaltet.";
+    MaySwitchOff: "You can switch {} off.", "Vous pouvez éteindre {}.", "Du kannst {} ausschalten.";
     TooFew: "Too few computers answer", "Trop peu d’ordinateurs répondent", "Zu wenige Computer antworten";
     SwitchOn: "Switch on what is off, and check the network: {}. Everything then starts by itself.", "Allumez ce qui est éteint et vérifiez le réseau : {}. Tout redémarre ensuite seul.", "Schalte ein, was aus ist, und prüfe das Netzwerk: {}. Danach startet alles von selbst.";
     HeatingGoesOn: "Heating goes on where a computer is running.", "Le chauffage continue là où un ordinateur est allumé.", "Wo ein Computer läuft, wird weiter geheizt.";

@@ -34,6 +34,7 @@ pub(super) fn ask(node: NodeId) -> LeaseRequest {
         returned: BTreeMap::new(),
         returned_address: None,
         held_address: None,
+        extension: None,
         daemon_alive: true,
     }
 }

@@ -2,6 +2,7 @@
 //! nothing, and the planner takes that into account.
 
 mod error;
+mod extension;
 mod moves;
 mod requests;
 
@@ -74,6 +75,9 @@ struct LeaderMemory {
     ledger: GrantedLeases,
     reports: BTreeMap<NodeId, (Report, u64)>,
     known: KnownSince,
+    probation: voters::Probation,
+    /// The state has everything that earlier leaders committed.
+    has_caught_up: bool,
     /// When the last round began, ns.
     looked_ns: u64,
     reasons: BTreeMap<ServiceName, Reason>,
@@ -93,6 +97,8 @@ impl LeaderMemory {
             ledger,
             reports: BTreeMap::new(),
             known: KnownSince::default(),
+            probation: voters::Probation::default(),
+            has_caught_up: false,
             looked_ns: 0,
             reasons: BTreeMap::new(),
             failed: Vec::new(),
@@ -140,6 +146,7 @@ impl Leader {
         if let Some(quiet_ns) = self.node.earlier_leaders_silent_since_ns(leadership) {
             book.ledger.earlier_leaders_silent_since(quiet_ns);
         }
+        book.ledger.observe(&self.node.state().borrow(), boottime_ns());
         Ok(book)
     }
 
@@ -245,7 +252,7 @@ impl Leader {
         }
         silent_ms.insert(self.node.id(), 0);
         let fresh = book.reports.iter().filter(|(_, (_, at))| now.saturating_sub(*at) < REPORT_MAX_NS);
-        Ok(Observed {
+        let observed = Observed {
             leader: self.node.id(),
             reports: fresh.map(|(n, (r, _))| (*n, r.clone())).collect(),
             silent_ms,
@@ -259,7 +266,9 @@ impl Leader {
             voters: leadership.voters.clone(),
             leading_ms: now.saturating_sub(leadership.since_boottime_ns) / 1_000_000,
             known: book.known.clone(),
-        })
+            on_probation: Default::default(),
+        };
+        Ok(Observed { on_probation: book.probation.observe(&state, &observed), ..observed })
     }
 
     /// Observes, plans and proposes for as long as the daemon lives.
@@ -298,9 +307,14 @@ impl Leader {
 
     async fn look(&self, leadership: &Leadership) -> Result<(), LeaderError> {
         self.book(leadership)?.looked_ns = boottime_ns();
+        // An earlier leader may have extended the leases.
+        if !self.book(leadership)?.has_caught_up {
+            self.node.read_index().await.map_err(LeaderError::Unproven)?;
+            self.book(leadership)?.has_caught_up = true;
+        }
         let state: Arc<State> = self.node.state().borrow();
         let observed = self.observe(leadership)?;
-        let plan = plan(&state, &observed, now());
+        let mut plan = plan(&state, &observed, now());
         let failed = {
             let mut book = self.book(leadership)?;
             for (service, reason) in &plan.reasons {
@@ -309,6 +323,7 @@ impl Leader {
                 }
             }
             book.reasons = plan.reasons;
+            plan.actions.extend(book.ledger.end_extension(boottime_ns()).map(Action::Propose));
             book.failed.retain(|(_, at)| at.elapsed() < AGAIN);
             book.at_rest = plan.actions.is_empty() && book.failed.is_empty() && is_at_rest(&state, &observed);
             book.failed.clone()

@@ -59,6 +59,11 @@ impl Leader {
         Ok(Warned { answer: done, warnings: confined_services(&state, now(), node, off.power_off) })
     }
 
+    /// `None`: no leader answers.
+    pub async fn ask_observed(&self) -> Option<Observed> {
+        self.ask_view().await.map(observed)
+    }
+
     /// Whether the end of a member's `off --until` has come also by another clock than this one, if another answers.
     pub(super) async fn is_time_to_switch_on(&self, node: NodeId) -> bool {
         let until_ms = self.node.state().borrow().members.get(&node).and_then(|member| member.off?.until_ms);

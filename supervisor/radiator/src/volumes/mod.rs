@@ -51,10 +51,10 @@ const FOLDER_EVERY: Duration = Duration::from_secs(4);
 /// How long a folder in use may be unusable before it counts as broken.
 const FOLDER_BROKEN: Duration = Duration::from_secs(20);
 
-/// The unit of a volume's process. At a shutdown it stops after the containers that write to the volume, which
-/// Podman keeps in `machine.slice`, and before the network.
+/// The unit of a volume's process. At a shutdown it stops after the daemon and the containers that write to the volume,
+/// which Podman keeps in `machine.slice`, and before the network.
 const UNIT: [&str; 5] = [
-    "Before=docker.service machine.slice",
+    "Before=thermidor.service docker.service machine.slice",
     "After=network.target",
     "Delegate=yes",
     "CPUWeight=1000",

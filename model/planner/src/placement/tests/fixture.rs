@@ -107,6 +107,8 @@ pub struct Home {
     pub engine_away_ms: BTreeMap<NodeId, u64>,
     /// Since when another program has the port of a service on a radiator.
     pub blocked_since_ms: BTreeMap<(NodeId, ServiceName), u64>,
+    /// Since when radiators have been shutting down.
+    pub shutdown_since_ms: BTreeMap<NodeId, u64>,
     /// Free space on disks without replicas.
     pub free_bytes: BTreeMap<NodeId, u64>,
     /// Space that images from an earlier membership take, by radiator.
@@ -140,6 +142,7 @@ impl Home {
             ended: BTreeSet::new(),
             engine_away_ms: BTreeMap::new(),
             blocked_since_ms: BTreeMap::new(),
+            shutdown_since_ms: BTreeMap::new(),
             free_bytes: BTreeMap::new(),
             reusable_bytes: BTreeMap::new(),
             free_files: BTreeMap::new(),
@@ -295,6 +298,7 @@ impl Home {
             disk_free_bytes: self.free_bytes.get(&node).map(|free| free.saturating_sub(taken)),
             engine_away_ms: self.engine_away_ms.get(&node).copied().unwrap_or(0),
             disk_free_files: self.free_files.get(&node).copied(),
+            shutdown_ms: self.shutdown_since_ms.get(&node).map(|since_ms| self.now_ms - since_ms),
             missing_guard: self.missing_guards.get(&node).cloned(),
             blocked_ports: self
                 .blocked_since_ms

@@ -18,5 +18,6 @@ mod removed_volume;
 mod replicas_and_voters;
 mod simulated;
 mod small_disk;
+mod summer;
 mod together;
 mod wrong_clock;

@@ -1,0 +1,79 @@
+//! A machine that shuts down hands over its services, the floating address and its vote. It says so only in its reports,
+//! so its next boot has nothing to undo.
+
+use super::feasible::feasible;
+use super::only_voter::can_use_vote;
+use super::service::{ServiceCase, ServiceDecision};
+use crate::voters::is_reachable;
+use thermidor_model::state::{Phase, Role};
+use thermidor_model::telemetry::Observed;
+use thermidor_model::{Command, NodeId, State};
+
+/// Nothing is handed over earlier, ms: a UPS shuts all machines down at nearly the same time.
+const GRACE_MS: u64 = 1_000;
+
+/// How long a service waits for another radiator to become ready for it, ms.
+const STANDBY_WAIT_MS: u64 = 20_000;
+
+fn has_lasted(state: &State, observed: &Observed, node: NodeId, span_ms: u64) -> bool {
+    observed.shutdown_ms(node).is_some_and(|ms| ms >= span_ms * u64::from(state.timing.slowness()))
+}
+
+pub(crate) fn is_handing_over(state: &State, observed: &Observed, node: NodeId) -> bool {
+    has_lasted(state, observed, node, GRACE_MS)
+}
+
+/// The radiators that answer, and keep their power as far as the leader knows.
+fn staying<'a>(state: &'a State, observed: &'a Observed) -> impl Iterator<Item = NodeId> + 'a {
+    let radiators = state.members.iter().filter(|(_, member)| member.role == Role::Radiator);
+    let powered = radiators.filter(|(_, member)| !member.off.is_some_and(|off| off.power_off));
+    let stays = |node: &NodeId| observed.shutdown_ms(*node).is_none() && is_reachable(observed, *node);
+    powered.map(|(node, _)| *node).filter(stays)
+}
+
+/// Changes the usual decision, so that no service stays on a radiator that shuts down.
+pub(super) fn amend(case: &ServiceCase<'_>, usual: ServiceDecision) -> ServiceDecision {
+    let (view, name) = (case.view, case.name);
+    let running = case.service.active.filter(|_| case.service.phase == Phase::Run);
+    let Some(active) = running.filter(|node| view.is_shutting_down(*node)) else { return usual };
+    let here = view.name(active);
+    if !is_handing_over(view.state, view.observed, active) {
+        return (vec![], format!("{name} is about to leave {here}, which is shutting down"));
+    }
+    if !usual.0.is_empty() {
+        return usual;
+    }
+    // Even a radiator that is off, or on which it has crashed, is better than none.
+    if let Some(to) = case.others(active).next() {
+        return case.stop(to.node, format!("{name} leaves {here} for {}: {here} is shutting down", to.name));
+    }
+    let others: Vec<NodeId> = staying(view.state, view.observed).collect();
+    let may_get_ready = |node: &NodeId| feasible(view, name, case.spec, *node).is_err_and(|it| it.passing);
+    if others.iter().any(may_get_ready) && !has_lasted(view.state, view.observed, active, STANDBY_WAIT_MS) {
+        return (
+            vec![],
+            format!("{name} leaves {here}, which is shutting down, once another radiator is ready"),
+        );
+    }
+    let reason = format!("{name} stops: {here} is shutting down, and no other radiator can run it");
+    // When the whole home shuts down, this is a restart, of which nobody is notified.
+    let (next, epoch_was) = (others.is_empty().then_some(active), case.service.epoch);
+    (vec![Command::Stop { service: name.clone(), epoch_was, next, reason: reason.clone() }], reason)
+}
+
+/// What a radiator that shuts down still waits for; `None`: it may lose its power.
+pub fn awaited_at_shutdown(state: &State, observed: &Observed, node: NodeId) -> Option<String> {
+    // The services of other machines that shut down may need its vote and its replicas to end cleanly.
+    let is_leaving = |active: NodeId| active == node || observed.shutdown_ms(active).is_some();
+    if let Some((name, _)) = state.services.iter().find(|(_, it)| it.active.is_some_and(is_leaving)) {
+        return Some(format!("{name} to stop"));
+    }
+    staying(state, observed).find(|other| *other != node && can_use_vote(state, *other))?;
+    if observed.leader == node || observed.voters.contains(&node) {
+        return Some("another radiator to take its vote".into());
+    }
+    let has_address =
+        state.spec().is_some_and(|spec| spec.address.is_some()) && state.superseded_by().is_none();
+    (has_address && state.address.holder.is_none_or(|holder| holder == node))
+        .then(|| "another radiator to take the floating address".into())
+}

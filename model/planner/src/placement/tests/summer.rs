@@ -1,0 +1,125 @@
+//! Shutdowns, and homes in which one radiator has the only vote.
+
+use super::fixture::*;
+use crate::placement::awaited_at_shutdown;
+use thermidor_model::NodeId;
+use thermidor_model::spec::HeatClass;
+use thermidor_model::state::{Off, Weight};
+
+/// Each radiator loses its power as soon as it may. Returns how long the last one has waited, ms.
+fn shut_down(home: &mut Home, nodes: &[NodeId]) -> u64 {
+    let began_ms = home.now_ms;
+    for node in nodes {
+        home.shutdown_since_ms.insert(*node, home.now_ms);
+        home.run(200);
+    }
+    while nodes.iter().any(|node| home.alive.contains(node)) {
+        home.tick();
+        if !home.observed.voters.contains(&home.observed.leader) {
+            home.observed.leader = *home.observed.voters.first().unwrap();
+        }
+        let waits = |node: &NodeId| awaited_at_shutdown(&home.state, &home.observed, *node).is_some();
+        home.alive.retain(|node| !nodes.contains(node) || waits(node));
+        assert!(home.now_ms < began_ms + 60_000, "{}", home.sentence());
+    }
+    home.shutdown_since_ms.clear();
+    home.now_ms - began_ms
+}
+
+fn voters(home: &Home) -> Vec<NodeId> {
+    home.observed.voters.iter().copied().collect()
+}
+
+#[test]
+fn each_shutdown_hands_over_service_address_and_vote_and_a_boot_takes_part_again() {
+    let mut home = Home::running_in(SALON);
+    for (leaves, heir) in [(SALON, BUREAU), (BUREAU, CAVE)] {
+        shut_down(&mut home, &[leaves]);
+        assert_eq!(
+            (home.active(), home.state.address.holder, voters(&home)),
+            (Some(heir), Some(heir), vec![heir])
+        );
+        home.run(5_000);
+    }
+    assert!(home.state.services[&mail()].moved_ms.is_empty(), "heat has not moved it");
+    home.alive.extend([SALON, BUREAU]);
+    home.run(1_000);
+    assert_eq!(voters(&home), [SALON, BUREAU, CAVE]);
+}
+
+#[test]
+fn when_all_shut_down_nothing_moves_and_nobody_is_notified() {
+    for order in [[SALON, BUREAU, CAVE], [CAVE, BUREAU, SALON]] {
+        let mut home = Home::running_in(SALON);
+        let told = home.state.events.len();
+        assert!(shut_down(&mut home, &order) < 3_000);
+        assert_eq!((home.active(), voters(&home).len()), (None, 3));
+        // The others boot faster.
+        home.observed.leading_ms = 0;
+        home.observed.reports.clear();
+        home.alive.extend([BUREAU, CAVE]);
+        home.run(1_000);
+        home.alive.insert(SALON);
+        home.run(3_000);
+        assert_eq!(home.active(), Some(SALON));
+        assert!(home.state.events.iter().skip(told).all(|event| event.weight == Weight::Note));
+    }
+}
+
+#[test]
+fn a_service_moves_even_to_a_radiator_that_is_off() {
+    let mut home = Home::running_in(SALON);
+    for node in [BUREAU, CAVE] {
+        home.apply(thermidor_model::Command::Off {
+            node,
+            off: Off { until_ms: None, power_off: node == CAVE },
+        });
+    }
+    shut_down(&mut home, &[SALON]);
+    assert_eq!((home.active(), voters(&home)), (Some(BUREAU), vec![BUREAU]));
+}
+
+#[test]
+fn a_service_waits_a_while_for_a_standby_and_then_stops() {
+    let mut home = Home::running_in(SALON);
+    let preparing = thermidor_model::telemetry::Readiness::Preparing("pulling".into());
+    home.images = [(BUREAU, preparing.clone()), (CAVE, preparing)].into();
+    assert!(shut_down(&mut home, &[SALON]) >= 20_000);
+    assert_eq!(home.active(), None);
+}
+
+#[test]
+fn the_vote_is_not_handed_to_a_radiator_without_the_data() {
+    let mut home = Home::running_in(SALON);
+    shut_down(&mut home, &[CAVE]);
+    home.broken.insert(BUREAU);
+    home.run(5_000);
+    shut_down(&mut home, &[SALON]);
+    assert_eq!((home.active(), voters(&home)), (None, vec![SALON]));
+}
+
+#[test]
+fn steady_services_join_the_only_voter_but_not_for_a_reboot() {
+    let mut home = Home::running_in(SALON);
+    home.state.timing.forget_after_ms = 10_000;
+    home.demand_w.insert(BUREAU, 110.0);
+    let mut spec = home_spec();
+    spec.placement.minimum_stay_s = 1;
+    for (name, heat) in [("wiki", HeatClass::Steady), ("search", HeatClass::Elastic)] {
+        let plain = thermidor_model::testing::plain_service();
+        spec.services
+            .insert(service(name), thermidor_model::spec::ServiceSpec { heat, ports: vec![], ..plain });
+    }
+    home.declare(spec);
+    home.run(3_000);
+    let places =
+        |home: &Home| ["mail", "wiki", "search"].map(|name| home.state.services[name].active.unwrap());
+    shut_down(&mut home, &[CAVE]);
+    home.run(5_000);
+    assert_eq!((places(&home), voters(&home)), ([SALON, BUREAU, BUREAU], vec![SALON]));
+    home.run(10_000);
+    assert_eq!(places(&home), [SALON, SALON, BUREAU]);
+    home.demand_w = [(SALON, 0.0), (BUREAU, 200.0)].into();
+    home.run(10_000);
+    assert_eq!((places(&home), voters(&home)), ([BUREAU; 3], vec![BUREAU]));
+}

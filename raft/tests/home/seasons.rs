@@ -1,0 +1,135 @@
+//! Three members leave and return in every order, and the whole home restarts after each step.
+
+use crate::harness::*;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tempfile::TempDir;
+use thermidor_model::NodeId;
+use thermidor_model::timing::Timing;
+use thermidor_raft::Node;
+
+const ORDERS: [[NodeId; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
+
+#[derive(Default)]
+struct Home {
+    machines: BTreeMap<NodeId, (TempDir, SocketAddr)>,
+    on: BTreeMap<NodeId, Node>,
+    acknowledged: BTreeSet<String>,
+}
+
+impl Home {
+    /// Each home has an IP address of its own, so that nothing takes the port of a member that is off.
+    async fn of_three(number: u8) -> Self {
+        let mut home = Self::default();
+        for who in ["salon", "bureau", "cave"] {
+            let dir = match home.on.get(&1) {
+                None => initialised(Timing::default().slower(3)),
+                Some(first) => {
+                    try_join(&first.invite(PATIENCE).await.unwrap().text(), who, false).await.unwrap().0
+                }
+            };
+            let node = start_at(dir.path().join("data"), ([127, 65, 0, number], 0).into(), None).await;
+            home.machines.insert(node.id(), (dir, node.address()));
+            home.on.insert(node.id(), node);
+        }
+        home.set_voters(&[1, 2, 3]).await;
+        same_states(&home.nodes()).await;
+        home
+    }
+
+    fn nodes(&self) -> Vec<&Node> {
+        self.on.values().collect()
+    }
+
+    async fn switch_off(&mut self, id: NodeId) {
+        self.on.remove(&id).unwrap().shutdown().await;
+    }
+
+    async fn switch_on(&mut self, id: NodeId) {
+        let (dir, address) = &self.machines[&id];
+        self.on.insert(id, start_at(dir.path().join("data"), *address, None).await);
+    }
+
+    async fn set_voters(&self, voters: &[NodeId]) {
+        change_members(&self.nodes(), |it| it.set_voters(voters.iter().copied().collect(), deadline())).await;
+        eventually("a voter leads", || voters.iter().any(|id| self.on[id].leadership().borrow().is_me)).await;
+    }
+
+    async fn restart(&mut self) {
+        let ids: Vec<NodeId> = self.on.keys().copied().collect();
+        for id in &ids {
+            self.switch_off(*id).await;
+        }
+        for id in ids {
+            self.switch_on(id).await;
+        }
+    }
+
+    async fn restart_and_write(&mut self) {
+        self.restart().await;
+        let (text, leads) = (self.acknowledged.len().to_string(), leader(&self.nodes()).await.clone());
+        assert_eq!(events(&state(&leads)), self.acknowledged);
+        leads.propose_once(event(text.clone()), deadline()).await.unwrap();
+        self.acknowledged.insert(text);
+    }
+}
+
+async fn year(number: u8, [first, second, last]: [NodeId; 3], returning: [NodeId; 3]) {
+    let mut home = Home::of_three(number).await;
+    home.switch_off(first).await;
+    home.restart_and_write().await;
+    // In half of the orders the second one has the vote, and hands it over at its shutdown.
+    home.set_voters(&[second.min(last)]).await;
+    home.restart_and_write().await;
+    home.set_voters(&[last]).await;
+    home.switch_off(second).await;
+    home.restart_and_write().await;
+    home.switch_off(last).await;
+    for id in returning {
+        home.switch_on(id).await;
+        if home.on.contains_key(&last) {
+            home.restart_and_write().await;
+        } else {
+            home.restart().await;
+            let soon = tokio::time::Instant::now() + Duration::from_secs(3);
+            assert!(home.on[&id].propose(event("without the voter"), soon).await.is_err());
+        }
+    }
+    home.set_voters(&[1, 2, 3]).await;
+    same_states(&home.nodes()).await;
+    home.switch_off(last).await;
+    home.restart_and_write().await;
+    join_all(home.on.values().map(Node::shutdown)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_order_of_leaving_and_returning_loses_an_entry() {
+    for leaving in ORDERS {
+        join_all((1..).zip(ORDERS).map(|(number, returning)| year(number, leaving, returning))).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_voters_that_was_interrupted_is_finished() {
+    let mut home = Home::of_three(7).await;
+    home.set_voters(&[1]).await;
+    same_states(&home.nodes()).await;
+    // The joint entry is in the log, but the new voters are gone before they can commit it.
+    tokio::join!(home.on[&2].shutdown(), home.on[&3].shutdown());
+    let soon = tokio::time::Instant::now() + Duration::from_secs(1);
+    assert!(home.on[&1].set_voters([1, 2, 3].into(), soon).await.is_err());
+    let is_joint = home.on[&1].leadership().borrow().voters.len() == 3;
+    home.switch_on(2).await;
+    home.switch_on(3).await;
+    if !is_joint {
+        // This machine has stalled for so long that the leader had already missed them.
+        home.set_voters(&[1, 2, 3]).await;
+    }
+    home.restart_and_write().await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    home.switch_off(1).await;
+    home.restart_and_write().await;
+    join_all(home.on.values().map(Node::shutdown)).await;
+}

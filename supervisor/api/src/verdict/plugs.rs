@@ -1,0 +1,70 @@
+//! Which plug may be pulled while one radiator has the only vote.
+
+use super::{Plugs, is_unreachable};
+use crate::format::listed;
+use crate::states::RadiatorState;
+use crate::status::{HomeStatus, RadiatorLine};
+use thermidor_model::spec::OnDegraded;
+use thermidor_model::state::Volume;
+use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
+
+pub(super) fn only_voter(home: &HomeStatus) -> Option<&str> {
+    let mut voters = home.radiators.iter().filter(|line| line.votes);
+    voters.next().filter(|_| voters.next().is_none()).map(|line| line.name.as_str())
+}
+
+/// The services that stop without this member, whoever votes.
+fn services_that_need<'a>(state: &'a State, member: &str) -> Vec<&'a str> {
+    let is_it = |node| state.name_of(node) == member;
+    let needs_its_copy = |volume: &Volume| {
+        let needed = if volume.on_degraded == OnDegraded::Stop { volume.durability as usize } else { 1 };
+        volume.in_sync.len() <= needed && volume.in_sync.iter().copied().any(is_it)
+    };
+    let needing = state.services.iter().filter(|(name, service)| {
+        service.active.is_some_and(is_it) || state.volumes_of(name).any(|(_, it)| needs_its_copy(it))
+    });
+    needing.map(|(name, _)| name.as_str()).collect()
+}
+
+impl Plugs {
+    pub(super) fn of(home: &HomeStatus, state: &State) -> Option<Self> {
+        let voter = only_voter(home).filter(|_| state.members.len() > 1)?;
+        let mut plugs =
+            Self { keep_on: vec![voter.to_owned()], spare: Vec::new(), depend_on_two: Vec::new() };
+        let answers = |line: &&RadiatorLine| {
+            line.power_w.is_some() || (line.state == RadiatorState::On && !is_unreachable(line))
+        };
+        for line in home.radiators.iter().filter(|line| !line.votes).filter(answers) {
+            let services = services_that_need(state, &line.name);
+            let list = if services.is_empty() { &mut plugs.spare } else { &mut plugs.keep_on };
+            list.push(line.name.clone());
+            plugs.depend_on_two.extend(services.into_iter().map(str::to_owned));
+        }
+        Some(plugs)
+    }
+
+    /// "Keep salon on. You can switch bureau off."
+    pub fn text(&self) -> String {
+        let why = match &self.depend_on_two[..] {
+            [] => String::new(),
+            [one] => format!(": {one} depends on both"),
+            many => format!(": {} depend on both", listed(many)),
+        };
+        let spare = (!self.spare.is_empty()).then(|| format!(" You can switch {} off.", listed(&self.spare)));
+        format!("Keep {} on{why}.{}", listed(&self.keep_on), spare.unwrap_or_default())
+    }
+}
+
+/// The radiators that answer after `off --power-off`.
+pub(super) fn still_off(home: &HomeStatus) -> impl Iterator<Item = Problem> {
+    let back =
+        home.radiators.iter().filter(|it| it.state == RadiatorState::PoweredOff && it.power_w.is_some());
+    back.map(|RadiatorLine { name, .. }| {
+        Problem::new(
+            ProblemCode::RadiatorStillOff,
+            format!("{name} has power, but is switched off by command"),
+        )
+        .about(ProblemSubject::Radiator { name: name.clone() })
+        .with_hint(format!("to use it again, run `thermidor on {name}`"))
+    })
+}

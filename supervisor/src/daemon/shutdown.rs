@@ -1,0 +1,75 @@
+//! The end of the daemon. Alone it leaves the services running; with its machine it hands them over first.
+
+use std::time::{Duration, Instant};
+use thermidor_heat::thermostat::ThermostatStop;
+use thermidor_host::slowness::stretched;
+use thermidor_machine::systemd;
+use thermidor_planner::placement::awaited_at_shutdown;
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use tokio::signal::unix::{SignalKind, signal};
+use tracing::{info, warn};
+
+const HANDOVER_MAX: Duration = Duration::from_secs(90);
+
+/// How long it waits for a leader that knows of the shutdown. One of an earlier version never does.
+const UNHEARD_MAX: Duration = Duration::from_secs(3);
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stop {
+    Daemon,
+    Machine,
+}
+
+/// Waits for a signal. SIGPWR announces a shutdown on a machine without systemd.
+pub async fn stop_signal() -> std::io::Result<Stop> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut power = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;
+    let is_shutdown = tokio::select! {
+        _ = power.recv() => true,
+        _ = terminate.recv() => systemd::is_shutting_down().await,
+        _ = tokio::signal::ctrl_c() => false,
+    };
+    if is_shutdown {
+        info!("this machine is shutting down");
+        return Ok(Stop::Machine);
+    }
+    info!("the daemon was asked to stop; services go on for as long as the guard can renew their leases");
+    Ok(Stop::Daemon)
+}
+
+/// Returns once this radiator may lose its power, or waiting is of no use.
+pub async fn hand_over(node: &Node, leader: &Leader, shared: &SharedObserved, thermostat: &ThermostatStop) {
+    // From now on nothing moves here. Nothing leaves yet, because the heater's plug may need one of the services.
+    shared.lock().shutdown_began = Some(Instant::now() + HANDOVER_MAX);
+    shared.report_now.notify_one();
+    thermostat.end_heat().await;
+    let (began, limit) = (Instant::now(), stretched(HANDOVER_MAX));
+    systemd::notify(&format!("EXTEND_TIMEOUT_USEC={}", (limit + HANDOVER_MAX).as_micros()));
+    shared.lock().shutdown_began = Some(began);
+    let (mut heard, mut told) = (began, String::new());
+    while began.elapsed() < limit {
+        tokio::time::sleep(stretched(LOOK_EVERY)).await;
+        let Some(observed) = leader.ask_observed().await.filter(|it| it.shutdown_ms(node.id()).is_some())
+        else {
+            if heard.elapsed() > stretched(UNHEARD_MAX) {
+                return warn!(
+                    "nothing more is handed over: the home has no leader, or one of an earlier version"
+                );
+            }
+            continue;
+        };
+        heard = Instant::now();
+        let Some(awaited) = awaited_at_shutdown(&node.state().borrow(), &observed, node.id()) else {
+            return info!(ms = began.elapsed().as_millis(), "this radiator is ready to shut down");
+        };
+        if awaited != told {
+            info!("the shutdown waits for {awaited}");
+            told = awaited;
+        }
+    }
+    warn!("the shutdown no longer waits for {told}");
+}
