@@ -34,6 +34,8 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// How long the guard may take to answer for the first time before that is a trouble.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(5);
 
+const NO_ANSWER: &str = "the guard does not answer";
+
 /// The daemon's connection to the guard. Cheap to clone.
 #[derive(Clone)]
 pub struct GuardConnection {
@@ -50,28 +52,31 @@ impl GuardConnection {
         Self { run_dir, shared, line: Arc::default(), expected: Arc::default(), address: Arc::default() }
     }
 
-    /// Makes one call. After an error the next one connects again and repeats every registration.
+    /// Makes one call. On a new connection it first repeats every registration.
     async fn call(&self, call: &Call) -> anyhow::Result<GuardReply> {
         let mut line = self.line.lock().await;
-        if line.is_none() {
-            let mut fresh = GuardClient::connect(&self.run_dir).await.context("the guard does not answer")?;
-            let known = self.expected.lock().await.values().cloned().collect::<Vec<_>>();
-            let address = self.address.lock().await.clone();
-            for again in known.iter().chain(&address) {
-                if let GuardReply::Refused { why } =
-                    fresh.call(again).await.context("the guard does not answer")?
-                {
-                    warn!(?again, "the guard refuses to register this again: {why}");
+        if let Some(mut open) = line.take() {
+            match open.call(call).await {
+                Ok(reply) => {
+                    *line = Some(open);
+                    return Ok(reply);
                 }
+                Err(e) if e.kind() == std::io::ErrorKind::TimedOut => return Err(e).context(NO_ANSWER),
+                // The guard closes a connection on which the daemon has stalled.
+                Err(e) => tracing::debug!("connecting to the guard again: {e}"),
             }
-            *line = Some(fresh);
         }
-        let Some(open) = line.as_mut() else { bail!("the guard does not answer") };
-        let replied = open.call(call).await;
-        if replied.is_err() {
-            *line = None;
+        let mut fresh = GuardClient::connect(&self.run_dir).await.context(NO_ANSWER)?;
+        let known = self.expected.lock().await.values().cloned().collect::<Vec<_>>();
+        let address = self.address.lock().await.clone();
+        for again in known.iter().chain(&address) {
+            if let GuardReply::Refused { why } = fresh.call(again).await.context(NO_ANSWER)? {
+                warn!(?again, "the guard refuses to register this again: {why}");
+            }
         }
-        replied.context("the guard does not answer")
+        let reply = fresh.call(call).await.context(NO_ANSWER)?;
+        *line = Some(fresh);
+        Ok(reply)
     }
 
     async fn done(&self, call: &Call) -> anyhow::Result<()> {
@@ -277,5 +282,24 @@ mod tests {
         assert!(shared.lock().note_missing_guard("it does not answer".into()));
         assert!(guard.release(&mail, 3).await.is_err());
         assert_eq!(ended(), Some(BTreeMap::from([(mail, 3)])));
+    }
+
+    #[tokio::test]
+    async fn a_guard_that_has_closed_an_idle_connection_still_answers() {
+        use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+        let dir = tempfile::tempdir().unwrap();
+        let listener =
+            tokio::net::UnixListener::bind(dir.path().join(thermidor_machine::guard::SOCKET_FILE)).unwrap();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let (mut stream, reply) =
+                    (BufReader::new(stream), serde_json::to_string(&GuardReply::Done).unwrap());
+                stream.read_line(&mut String::new()).await.unwrap();
+                stream.write_all(format!("{reply}\n").as_bytes()).await.unwrap();
+            }
+        });
+        let guard = GuardConnection::new(dir.path().into(), SharedObserved::default());
+        guard.done(&Call::Hello).await.unwrap();
+        guard.done(&Call::Hello).await.unwrap();
     }
 }
