@@ -4,7 +4,7 @@
 use super::feasible::feasible;
 use super::service::{ServiceCase, ServiceDecision};
 use super::view::within;
-use super::{FIRST_START_WAIT_MS, REPEATED_LOSS_MS, START_GRACE_MS, START_GUARD, UNREACHABLE_MAX_MS};
+use super::{FIRST_START_WAIT_MS, REPEATED_LOSS_MS, START_GUARD, UNREACHABLE_MAX_MS};
 use thermidor_model::command::ActivationReason;
 use thermidor_model::state::Phase;
 use thermidor_model::{Command, NodeId};
@@ -28,7 +28,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision 
         return best_other(case, active)
             .map_or_else(|| record_stop_when_lost(case, active), |to| failover(case, active, to));
     }
-    if within(view.now, case.service.since_ms, START_GRACE_MS) || is_getting_ready(case, active) {
+    if within(view.now, case.service.since_ms, view.start_grace_ms()) || is_getting_ready(case, active) {
         return (vec![], format!("{name} is starting on {here}"));
     }
     let able = case.feasible(active);

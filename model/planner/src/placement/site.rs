@@ -1,9 +1,9 @@
 //! Chooses the *site* of a group of apps: the radiator on which the most of them can run.
 
+use super::REPEATED_LOSS_MS;
 use super::feasible::{Obstacle, Remedy, feasible, feasible_on_request};
 use super::rank::rank;
 use super::view::{View, within};
-use super::{REPEATED_LOSS_MS, START_GRACE_MS};
 use std::cmp::Reverse;
 use thermidor_model::state::{Phase, Service};
 use thermidor_model::telemetry::{ENGINE_AWAY_MAX_MS, LeaseState};
@@ -26,7 +26,8 @@ pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Opti
     let check = if view.state.awaits_data(app) { feasible } else { feasible_on_request };
     let Err(mut found) = check(view, app, spec, node) else {
         let since = |span_ms| within(view.now, service.since_ms, span_ms);
-        let is_unsteady = service.phase == Phase::Run && since(REPEATED_LOSS_MS) && !since(START_GRACE_MS);
+        let is_unsteady =
+            service.phase == Phase::Run && since(REPEATED_LOSS_MS) && !since(view.start_grace_ms());
         return if is_unsteady && has_lost_lease(view, app, node) {
             lasting("it keeps losing its lease".into())
         } else {

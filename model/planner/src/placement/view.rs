@@ -213,6 +213,11 @@ impl<'a> View<'a> {
         self.silence_ms(node) <= self.state.timing.lease_ms / 2
     }
 
+    /// How long a new active may take to ask for its lease, ms. On slow machines that is as long as a lease.
+    pub fn start_grace_ms(&self) -> u64 {
+        super::START_GRACE_MS.max(self.state.timing.lease_ms)
+    }
+
     pub fn silence_ms(&self, node: NodeId) -> u64 {
         silence_ms(self.observed, node)
     }

@@ -568,3 +568,13 @@ fn a_superseded_home_records_the_stop_of_an_unreachable_active() {
     assert_eq!(home.active(), None);
     assert!(home.sentence().contains("is stopped"), "{}", home.sentence());
 }
+
+#[test]
+fn a_slow_radiator_gets_more_time_to_ask_for_its_first_lease() {
+    let mut home = Home::running_in(SALON);
+    home.state.services.get_mut(&mail()).unwrap().since_ms = home.now_ms - 5_000;
+    home.observed.leases.insert(mail(), LeaseState::Ended);
+    assert!(home.sentence().contains("fails over"));
+    home.state.timing = home.state.timing.slower(20);
+    assert_eq!(home.sentence(), "mail is starting on salon");
+}
