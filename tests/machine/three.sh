@@ -1,6 +1,7 @@
 #!/bin/bash
-# From two bare machines to mail, as the README describes it. Then a third one joins, and all are upgraded while mail
-# arrives. `scripts/machine three` starts this on salon, bureau and ballon. /media has the packages of tests/packages.sh,
+# From two bare machines to mail, as the README describes it. Then a third one joins, and while mail arrives all are
+# upgraded, and the active one reboots.
+# `scripts/machine three` starts this on salon, bureau and ballon. /media has the packages of tests/packages.sh,
 # and the mail image: there is no internet here. A line `figure NAME NUMBER` follows each step, with its seconds.
 set -euo pipefail
 export DEBIAN_FRONTEND=noninteractive
@@ -22,16 +23,32 @@ hear() { # address, name
   until text=$(timeout 20 busybox wget -q -O - "http://$1:8000/$2" 2>/dev/null); do sleep 5; done
   [ "$text" != failed ] && echo "$text"
 }
-mkdir said
+mkdir -p said
 busybox httpd -p 8000 -h said
 
 on_failure() {
   thermidor status || true
   cat /var/lib/thermidor/upgrade/log || true
-  for name in ready bureau ballon joined finished checked; do say $name failed; done
+  for name in ready bureau ballon joined upgraded finished checked; do say $name failed; done
   sleep 30
 }
 trap '[ $? -eq 0 ] || on_failure' EXIT
+
+finish() {
+  hear $salon finished
+  [ "$(dpkg-query --show --showformat='${Version}' thermidor)" = 2.0 ]
+  say checked
+  sleep 30
+  exit
+}
+
+if [ -e rebooted ]; then
+  journalctl --boot -1 --output cat | sed -n '/this machine is shutting down/,$p' >last-boot
+  grep -E 'INFO|WARN' last-boot
+  grep -q 'ready to shut down' last-boot
+  ! grep 'Aborting journal' last-boot || exit 1
+  finish
+fi
 
 if [ "$me" != salon ]; then
   sed -i "s/$salon/${!me}/" /etc/systemd/network/lan.network
@@ -57,11 +74,12 @@ if [ "$me" != salon ]; then
     "${join[@]}"
   fi
   say joined
-  hear $salon finished
-  [ "$(dpkg-query --show --showformat='${Version}' thermidor)" = 2.0 ]
-  say checked
-  sleep 30
-  exit
+  [ "$me" = bureau ] || finish
+  hear $salon upgraded
+  trap - EXIT
+  touch rebooted
+  systemctl reboot
+  sleep infinity
 fi
 
 step install install_it
@@ -88,7 +106,8 @@ say ballon "thermidor join $token"
 hear $ballon joined
 sed -i '/^radiators:/a\  ballon: { heats: room, power: 250 }' home.yaml
 thermidor apply --yes home.yaml
-soon is '([.volumes[0].replicas[] | select(.in_sync)] | length == 3) and ([.radiators[] | select(.votes)] | length == 3)'
+whole='([.volumes[0].replicas[] | select(.in_sync)] | length == 3) and ([.radiators[] | select(.votes)] | length == 3)'
+soon is "$whole"
 
 # One message in a connection of its own. The sender waits as long as RFC 5321 asks.
 send() { # address, number
@@ -108,10 +127,10 @@ send() { # address, number
   echo "$2@elsewhere.example" >>accepted
 }
 
-stream() {
-  local addresses=("$salon" "$bureau" "$ballon") number=0
+stream() { # number of the first message, address...
+  local number=$1 addresses=("${@:2}")
   until [ -e enough ]; do
-    send "${addresses[number % 3]}" "$number" &
+    send "${addresses[number % ${#addresses[@]}]}" "$number" &
     number=$((number + 1))
     sleep 5
   done
@@ -129,7 +148,7 @@ none_lost() { # sets `lost`
 password=lavande-et-thym-7
 thermidor secret set mail/marie <<<"$password"
 touch refused declined waited accepted
-stream &
+stream 0 $salon $bureau $ballon &
 soon test -s accepted
 step upgrade thermidor upgrade /media/packages/2.deb --timeout 10m
 touch enough
@@ -143,12 +162,29 @@ echo "figure wait $(sort -n waited | tail -1)"
 echo "figure messages $(wc -l <accepted)"
 echo "figure lost $lost"
 thermidor status
-is '.services[0].state == "runs"'
-[ ! -s refused ]
-! grep ': 5' declined || exit 1
-events=$(thermidor events)
-! grep 'fails over' <<<"$events" || exit 1
+nobody_noticed() {
+  soon is '.services[0].state == "runs"'
+  ! grep . refused || exit 1
+  ! grep ': 5' declined || exit 1
+  events=$(thermidor events)
+  ! grep 'fails over' <<<"$events" || exit 1
+  [ "$lost" = 0 ]
+}
+nobody_noticed
 [ "$(wc -l <accepted)" -gt 20 ]
-[ "$lost" = 0 ]
+
+echo "bureau reboots while it runs mail"
+soon is "$whole"
+is '.services[0].active == "bureau"' || soon thermidor move mail bureau
+soon is '.services[0] | .active == "bureau" and .state == "runs"'
+rm enough
+stream 10000 $salon $ballon &
+say upgraded
+soon is '.quorum and ([.radiators[] | select(.votes) | .name] == [.services[0].active])'
+soon is "$whole"
+touch enough
+wait $!
+soon none_lost
+nobody_noticed
 say finished
 for address in $bureau $ballon; do hear "$address" checked; done

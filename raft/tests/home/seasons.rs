@@ -8,7 +8,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use thermidor_model::NodeId;
 use thermidor_model::timing::Timing;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StartOptions};
 
 const ORDERS: [[NodeId; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
 
@@ -30,7 +30,20 @@ impl Home {
                     try_join(&first.invite(PATIENCE).await.unwrap().text(), who, false).await.unwrap().0
                 }
             };
-            let node = start_at(dir.path().join("data"), ([127, 65, 0, number], 0).into(), None).await;
+            let (data, listen) = (dir.path().join("data"), ([127, 65, 0, number], 0).into());
+            let node = Node::start(StartOptions {
+                data,
+                listen,
+                advertise: Some(listen),
+                handlers: BTreeMap::new(),
+                snapshot_every: None,
+                feature_level: None,
+            })
+            .await
+            .unwrap();
+            let is_known =
+                || state(&node).members.get(&node.id()).is_some_and(|it| it.address == node.address());
+            eventually("the home knows its address", is_known).await;
             home.machines.insert(node.id(), (dir, node.address()));
             home.on.insert(node.id(), node);
         }

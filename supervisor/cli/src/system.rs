@@ -380,7 +380,7 @@ mod tests {
         let (_dir, root, program) = system();
         assert_eq!(install(&root, &program, false), Ok(true));
         let installed = tree(&root);
-        assert_eq!(installed.len(), 2 + 2 * UNITS.len(), "{installed:?}");
+        assert_eq!(installed.len(), 1 + SETTINGS.len() + 2 * UNITS.len(), "{installed:?}");
         assert_eq!(installed[&root.join(PROGRAM)], "program");
         assert_eq!(fs::metadata(root.join(PROGRAM)).unwrap().permissions().mode() & 0o777, 0o755);
         for (name, text) in UNITS {
