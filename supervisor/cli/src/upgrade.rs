@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use thermidor_api::states::RadiatorState;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::upgrade::{
-    Inspect, Install, InstallationStage, Receive, RestartOutdated, Software, UpgradeStep,
+    Inspect, Install, InstallationStage, NO_ANSWER, Receive, RestartOutdated, Software, UpgradeStep,
 };
 use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -23,6 +23,8 @@ use thermidor_machine::upgrade::{dpkg, installer, record};
 use thermidor_model::RadiatorName;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+const RETRIES: u32 = 3;
 
 /// How long a member may be silent, beyond its trials of the new and the previous version: apt may take that long.
 const SILENT_MAX: Duration = Duration::from_secs(20 * 60);
@@ -106,7 +108,7 @@ fn survey<'a>(
     let mut steps = Vec::new();
     for name in plan::order(&home) {
         let member = UpgradedMember { paths, name: name.parse().map_err(refused)?, patience };
-        let action = match member.ask(Inspect) {
+        let action = match with_retries(|| member.ask(Inspect)) {
             Ok(software) => plan::action(software, packages, force),
             Err(e) => plan::without_answer(&home, name, e.text),
         };
@@ -114,6 +116,17 @@ fn survey<'a>(
         steps.push((member, action));
     }
     Ok((home, steps))
+}
+
+/// For a request that can be repeated. A busy member may miss one, which must not end the upgrade halfway.
+fn with_retries<T>(mut ask: impl FnMut() -> Result<T, CommandError>) -> Result<T, CommandError> {
+    for _ in 0..RETRIES {
+        match ask() {
+            Err(e) if e.text == NO_ANSWER => std::thread::sleep(CHECK_EVERY),
+            answer => return answer,
+        }
+    }
+    ask()
 }
 
 /// A build may fail only after the first list was printed.
@@ -226,7 +239,8 @@ impl UpgradedMember<'_> {
         eprintln!("  sending the package to {name}");
         let mut offset = 0;
         while offset < package.bytes {
-            let next = self.ask(Receive { file: package.path.clone(), offset }).map_err(failed)?;
+            let next =
+                with_retries(|| self.ask(Receive { file: package.path.clone(), offset })).map_err(failed)?;
             if next == offset {
                 return Err(failed(CommandError::new(format!(
                     "{} was changed meanwhile",
@@ -326,5 +340,21 @@ impl UpgradedMember<'_> {
             ),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_request_is_repeated_and_a_refused_one_is_not() {
+        let after = |error: &str| {
+            let mut answers = [Err(CommandError::new(error)), Ok(())].into_iter();
+            with_retries(|| answers.next().unwrap())
+        };
+        assert_eq!(after(NO_ANSWER), Ok(()));
+        assert!(after("its disk is full").is_err());
+        assert!(with_retries::<()>(|| Err(CommandError::new(NO_ANSWER))).is_err());
     }
 }
