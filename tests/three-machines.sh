@@ -12,8 +12,5 @@ planned=$(apt-get install --simulate -o Dir::State::status=/dev/null --no-instal
 for needed in docker.io nftables restic; do
   grep -q "^Inst $needed " <<<"$planned" || { echo "apt would not install $needed"; exit 1; }
 done
-# The newest one is this program's.
-# shellcheck disable=SC2016
-"$program" lab-run -- sh -c 'docker save --output "$1" $(docker images --format "{{.Repository}}:{{.Tag}}" "*/mail" | head -1)' \
-  sh "$files/mail.tar"
-LIMIT=2600 scripts/machine three tests/machine/three.sh "$files/packages" "$files/mail.tar" | tee "$files/three.log"
+"$program" lab-run -- tests/machine/engine-disk.sh "$files/engine-disk"
+DISK=$files/engine-disk LIMIT=2600 scripts/machine three tests/machine/three.sh "$files/packages" | tee "$files/three.log"

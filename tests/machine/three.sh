@@ -2,7 +2,7 @@
 # From two bare machines to mail, as the README describes it. Then a third one joins, and while mail arrives all are
 # upgraded, and the active one reboots.
 # `scripts/machine three` starts this on salon, bureau and ballon. /media has the packages of tests/packages.sh,
-# and the mail image: there is no internet here. A line `figure NAME NUMBER` follows each step, with its seconds.
+# and /dev/vdc the mail image: there is no internet here. A line `figure NAME NUMBER` follows each step, with its seconds.
 set -euo pipefail
 export DEBIAN_FRONTEND=noninteractive
 cd "$HOME"
@@ -55,7 +55,11 @@ if [ "$me" != salon ]; then
   systemctl restart systemd-networkd
 fi
 grep PRETTY_NAME /etc/os-release
-docker load --input /media/mail.tar
+systemctl stop docker.socket docker
+echo '/dev/vdc /var/lib/docker ext4 defaults 0 0' >>/etc/fstab
+mount /var/lib/docker
+systemctl start docker
+docker images | grep /mail
 say ready
 for address in $salon $bureau $ballon; do hear "$address" ready >/dev/null; done
 

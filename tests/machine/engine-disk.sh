@@ -1,0 +1,23 @@
+#!/bin/bash
+# Makes a disk for /var/lib/docker that has the mail image. An emulated machine would need a quarter of an hour to load it.
+#
+#   thermidor lab-run -- tests/machine/engine-disk.sh FILE
+set -euo pipefail
+store=$1.store run=/run/second-engine
+rm -rf "$1" "$store"
+mkdir $run
+echo '{}' >$run/daemon.json
+dockerd --config-file $run/daemon.json --data-root "$store" --exec-root $run --pidfile $run/pid --host unix://$run/socket \
+  --storage-driver overlay2 --bridge none --iptables=false --log-level error &
+until docker --host unix://$run/socket version >/dev/null 2>&1; do
+  kill -0 $!
+  sleep 1
+done
+# The newest one is this program's.
+docker save "$(docker images --format '{{.Repository}}:{{.Tag}}' thermidor/mail | sed -n 1p)" | docker --host unix://$run/socket load
+kill $!
+wait
+find "$store" -mindepth 1 -maxdepth 1 ! -name image ! -name overlay2 -exec rm -r {} +
+truncate -s 8G "$1"
+mke2fs -q -t ext4 -d "$store" "$1"
+rm -r "$store"
