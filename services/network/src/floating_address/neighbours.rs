@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
 const DISCARD_PORT: u16 = 9;
+const ARP_TABLE: &str = "/proc/thread-self/net/arp";
 
 /// The kernel asks three times, a second apart. A phone that sleeps may miss some of that, so there are two rounds.
 const ROUNDS: usize = 2;
@@ -21,20 +22,23 @@ pub fn unanswered(own: Ipv4Addr, addresses: &[Ipv4Addr]) -> io::Result<Vec<Ipv4A
         for address in &left {
             socket.send_to(&[], (*address, DISCARD_PORT))?;
         }
+        let before = std::fs::read_to_string(ARP_TABLE)?;
         std::thread::sleep(ROUND);
-        let table = std::fs::read_to_string("/proc/thread-self/net/arp")?;
-        left.retain(|address| is_unanswered(&table, *address));
+        let after = std::fs::read_to_string(ARP_TABLE)?;
+        left.retain(|address| is_unanswered([&before, &after], *address));
     }
     Ok(left)
 }
 
-/// An address without an entry was not asked for: it is this machine's own, or behind a router.
-fn is_unanswered(table: &str, address: Ipv4Addr) -> bool {
+/// An address without an entry was not asked for: it is this machine's own, or behind a router. The kernel may remove an
+/// entry as soon as it has given up.
+fn is_unanswered([before, after]: [&str; 2], address: Ipv4Addr) -> bool {
     let flags = |line: &str| {
         let mut columns = line.split_whitespace();
         (columns.next()?.parse() == Ok(address)).then(|| columns.nth(1) == Some("0x0"))
     };
-    table.lines().filter_map(flags).reduce(|one, other| one && other).unwrap_or(false)
+    let in_table = |table: &str| table.lines().filter_map(flags).reduce(|one, other| one && other);
+    in_table(after).or(in_table(before)).unwrap_or(false)
 }
 
 #[cfg(test)]
@@ -50,7 +54,9 @@ IP address       HW type     Flags       HW address            Mask     Device
 10.0.0.248       0x1         0x0         00:00:00:00:00:00     *        lan
 10.0.0.248       0x1         0x2         02:00:00:00:00:08     *        wlan
 ";
-        let found = [250, 249, 248, 25].map(|last| is_unanswered(table, [10, 0, 0, last].into()));
-        assert_eq!(found, [true, false, false, false]);
+        for tables in [["", table], [table, ""]] {
+            let found = [250, 249, 248, 25].map(|last| is_unanswered(tables, [10, 0, 0, last].into()));
+            assert_eq!(found, [true, false, false, false]);
+        }
     }
 }
