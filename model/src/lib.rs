@@ -30,6 +30,7 @@ pub mod image_name;
 pub mod invariants;
 mod known_since;
 pub mod lease;
+mod lease_extension;
 pub mod mail;
 pub mod memory;
 pub mod name;

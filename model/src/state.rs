@@ -23,6 +23,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub use crate::event::{Event, Weight};
+pub use crate::lease_extension::LeaseExtension;
 pub use crate::replica::PassedOver;
 pub use crate::sealed::Sealed;
 
@@ -241,14 +242,6 @@ impl Default for State {
             notified: 0,
         }
     }
-}
-
-/// The last time that the leases were extended for a restart of the only voter.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeaseExtension {
-    pub number: u64,
-    /// The radiators that may have long leases; empty once it has ended.
-    pub holders: BTreeSet<NodeId>,
 }
 
 pub(crate) fn is_zero(level: &u32) -> bool {

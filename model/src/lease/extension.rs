@@ -55,3 +55,29 @@ impl OpenExtension {
             .then_some(Command::EndLeaseExtension { number: self.notice.number })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lease::{Holder, LeaseScope};
+    use crate::telemetry::LeaseGrant;
+
+    #[test]
+    fn a_late_answer_does_not_extend_a_lease_that_was_shortened() {
+        let mut holder = Holder::new(1, Timing::default(), 0);
+        let mut lasts_after = |number, is_over| {
+            let extension = Some(ExtensionNotice { number, is_over });
+            holder.granted(
+                0,
+                0,
+                &LeaseGrant { extension, address: Some(1), lease_ms: 900, ..LeaseGrant::default() },
+            );
+            holder.holds(&LeaseScope::Address, 1, 900 * MS)
+        };
+        let notices = [(1, false), (1, true), (1, false), (2, false), (1, true)];
+        assert_eq!(
+            notices.map(|(number, is_over)| lasts_after(number, is_over)),
+            [true, false, false, true, true]
+        );
+    }
+}

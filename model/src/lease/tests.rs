@@ -576,21 +576,6 @@ impl World {
 }
 
 #[test]
-fn a_late_answer_does_not_extend_a_lease_that_was_shortened() {
-    let mut holder = Holder::new(1, Timing::default(), 0);
-    let mut lasts_after = |number, is_over| {
-        let extension = Some(crate::telemetry::ExtensionNotice { number, is_over });
-        holder.granted(0, 0, &LeaseGrant { extension, ..grant(1) });
-        holder.holds(&right(), 1, 900 * MS)
-    };
-    let notices = [(1, false), (1, true), (1, false), (2, false), (1, true)];
-    assert_eq!(
-        notices.map(|(number, is_over)| lasts_after(number, is_over)),
-        [true, false, false, true, true]
-    );
-}
-
-#[test]
 fn two_radiators_never_hold_the_same_lease_at_once() {
     let (mut served, mut activations) = (0, 0);
     for seed in 0..60 {

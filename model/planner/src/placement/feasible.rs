@@ -1,6 +1,5 @@
 //! Whether a service could start on a radiator now.
 
-use super::START_GUARD;
 use super::host_folders::awaited_report;
 use super::replicas::why_too_small;
 use super::view::View;
@@ -8,6 +7,9 @@ use thermidor_model::host_needs::accept_hint;
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, RadiatorName, ServiceName};
+
+/// Starts a guard that does not run, on its radiator.
+pub const START_GUARD: &str = "systemctl start thermidor-guard";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Obstacle {

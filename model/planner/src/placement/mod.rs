@@ -25,18 +25,18 @@ mod view;
 mod volume_change;
 
 pub use action::Action;
+pub use feasible::START_GUARD;
 pub use floating_address::moves_with_address;
 pub(crate) use only_voter::{can_use_vote, main_radiator};
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;
 pub use requests::{MoveObstacle, confined_services, move_obstacle};
 pub use shutdown::awaited_at_shutdown;
-pub(crate) use shutdown::is_handing_over;
 pub use time::{
     AVOID_MS, FIRST_START_WAIT_MS, Now, PORT_BLOCKED_MAX_MS, REPEATED_LOSS_MS, REPLICA_RETRY_MAX_MS,
     REPLICA_RETRY_MS, START_GRACE_MS, UNREACHABLE_MAX_MS,
 };
-pub(crate) use view::silence_ms;
+pub(crate) use view::{is_handing_over, silence_ms};
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -51,9 +51,6 @@ pub struct Plan {
     pub actions: Vec<Action>,
     pub reasons: BTreeMap<ServiceName, Reason>,
 }
-
-/// Starts a guard that does not run, on its radiator.
-pub const START_GUARD: &str = "systemctl start thermidor-guard";
 
 /// Why a service is where it is, or what is being done with it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]

@@ -4,24 +4,14 @@
 use super::feasible::feasible;
 use super::only_voter::can_use_vote;
 use super::service::{ServiceCase, ServiceDecision};
+use super::view::{has_shutdown_lasted, is_handing_over};
 use crate::voters::is_reachable;
 use thermidor_model::state::{Phase, Role};
 use thermidor_model::telemetry::Observed;
 use thermidor_model::{Command, NodeId, State};
 
-/// Nothing is handed over earlier, ms: a UPS shuts all machines down at nearly the same time.
-const GRACE_MS: u64 = 1_000;
-
 /// How long a service waits for another radiator to become ready for it, ms.
 const STANDBY_WAIT_MS: u64 = 20_000;
-
-fn has_lasted(state: &State, observed: &Observed, node: NodeId, span_ms: u64) -> bool {
-    observed.shutdown_ms(node).is_some_and(|ms| ms >= span_ms * u64::from(state.timing.slowness()))
-}
-
-pub(crate) fn is_handing_over(state: &State, observed: &Observed, node: NodeId) -> bool {
-    has_lasted(state, observed, node, GRACE_MS)
-}
 
 /// The radiators that answer, and keep their power as far as the leader knows.
 fn staying<'a>(state: &'a State, observed: &'a Observed) -> impl Iterator<Item = NodeId> + 'a {
@@ -49,7 +39,9 @@ pub(super) fn amend(case: &ServiceCase<'_>, usual: ServiceDecision) -> ServiceDe
     }
     let others: Vec<NodeId> = staying(view.state, view.observed).collect();
     let may_get_ready = |node: &NodeId| feasible(view, name, case.spec, *node).is_err_and(|it| it.passing);
-    if others.iter().any(may_get_ready) && !has_lasted(view.state, view.observed, active, STANDBY_WAIT_MS) {
+    if others.iter().any(may_get_ready)
+        && !has_shutdown_lasted(view.state, view.observed, active, STANDBY_WAIT_MS)
+    {
         return (
             vec![],
             format!("{name} leaves {here}, which is shutting down, once another radiator is ready"),

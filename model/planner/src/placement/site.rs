@@ -3,16 +3,11 @@
 use super::REPEATED_LOSS_MS;
 use super::feasible::{Obstacle, Remedy, feasible, feasible_on_request};
 use super::rank::rank;
-use super::view::{View, within};
+use super::view::{View, location, within};
 use std::cmp::Reverse;
-use thermidor_model::state::{Phase, Service};
+use thermidor_model::state::Phase;
 use thermidor_model::telemetry::{ENGINE_AWAY_MAX_MS, LeaseState};
 use thermidor_model::{NodeId, ServiceName};
-
-/// Where a service is, or is moving to.
-pub(super) fn location(service: &Service) -> Option<NodeId> {
-    service.moving.and_then(|moving| moving.to).or(service.active)
-}
 
 fn has_lost_lease(view: &View<'_>, app: &ServiceName, node: NodeId) -> bool {
     view.state.services[app].active == Some(node) && view.observed.leases.get(app) == Some(&LeaseState::Ended)

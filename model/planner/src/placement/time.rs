@@ -29,6 +29,9 @@ pub const REPLICA_RETRY_MS: u64 = 10_000;
 /// The longest such pause, ms.
 pub const REPLICA_RETRY_MAX_MS: u64 = 3_600_000;
 
+/// A machine that shuts down hands nothing over earlier, ms: a UPS shuts all machines down at nearly the same time.
+pub(super) const SHUTDOWN_GRACE_MS: u64 = 1_000;
+
 pub(super) const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// The time for which is planned.

@@ -4,8 +4,8 @@
 use super::feasible::feasible_on_request;
 use super::rank::ranks;
 use super::service::{ServiceCase, ServiceDecision, cancel_request, decide_alone, move_for_heat};
-use super::site::{self, can_stay, folders_of, location, obstacle, obstacle_of_group};
-use super::view::View;
+use super::site::{self, can_stay, folders_of, obstacle, obstacle_of_group};
+use super::view::{View, location};
 use std::collections::BTreeMap;
 use thermidor_model::host_needs::tie;
 use thermidor_model::state::Phase;

@@ -6,7 +6,7 @@ use thermidor_model::heat::HeatReport;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
-use thermidor_model::state::{Member, Role, Volume};
+use thermidor_model::state::{Member, Role, Service, Volume};
 use thermidor_model::telemetry::{BlockedPort, Observed, Readiness, ReplicaState, Report};
 use thermidor_model::{NodeId, ServiceName, State, VolumeName};
 
@@ -71,7 +71,7 @@ impl<'a> View<'a> {
         let numbered = groups.iter().enumerate();
         let group_numbers =
             numbered.flat_map(|(number, group)| group.iter().map(move |app| (*app, number))).collect();
-        let followed = super::only_voter::followed(state, observed);
+        let followed = followed(state, observed);
         let (loads, group_loads) = Default::default();
         let view = Self {
             state,
@@ -316,4 +316,30 @@ pub(super) fn principal(spec: &HomeSpec) -> Option<&ServiceName> {
         .filter(|(_, s)| answers(s))
         .min_by_key(|(name, s)| (!is_mail(s), *name))
         .map(|(name, _)| name)
+}
+
+/// Where a service is, or is moving to.
+pub(super) fn location(service: &Service) -> Option<NodeId> {
+    service.moving.and_then(|moving| moving.to).or(service.active)
+}
+
+/// The service whose radiator has the vote: the principal service, else the first one that has a place.
+pub(super) fn main_service(state: &State) -> Option<&ServiceName> {
+    let mut names = state.spec().and_then(principal).into_iter().chain(state.services.keys());
+    names.find(|name| state.services.get(*name).and_then(location).is_some())
+}
+
+/// The main service, if the home stays with one voter. It does not while a third member may only be rebooting.
+fn followed<'a>(state: &'a State, observed: &Observed) -> Option<&'a ServiceName> {
+    let powered = state.members.iter().filter(|(_, member)| !member.off.is_some_and(|off| off.power_off));
+    let expected = powered.filter(|(node, _)| silence_ms(observed, **node) <= state.timing.forget_after_ms);
+    (observed.voters.len() == 1 && expected.count() <= 2).then(|| main_service(state))?
+}
+
+pub(super) fn has_shutdown_lasted(state: &State, observed: &Observed, node: NodeId, span_ms: u64) -> bool {
+    observed.shutdown_ms(node).is_some_and(|ms| ms >= span_ms * u64::from(state.timing.slowness()))
+}
+
+pub(crate) fn is_handing_over(state: &State, observed: &Observed, node: NodeId) -> bool {
+    has_shutdown_lasted(state, observed, node, super::time::SHUTDOWN_GRACE_MS)
 }
