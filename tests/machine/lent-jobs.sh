@@ -25,7 +25,7 @@ apt-get install --yes /media/1.deb >/dev/null
 docker load --input /media/images.tar
 mkdir -p small/bin
 cp /bin/busybox small/bin/
-for name in sh cat tail nc id dmesg; do ln -s busybox "small/bin/$name"; done
+for name in sh cat dd nc id dmesg; do ln -s busybox "small/bin/$name"; done
 tar -C small -c . | docker import - small
 
 thermidor init maison --radiator salon --slow 20
@@ -67,7 +67,8 @@ grep gVisor result/1/kernel
 grep -x 5010 result/1/user
 holds runs_under_gvisor_without_root_or_network
 
-at_alpes 'tail /dev/zero'
+# One large read: without KVM, thousands of system calls take minutes under gVisor.
+at_alpes 'dd if=/dev/zero of=/dev/null bs=512M count=1'
 soon job_is '.failure | contains("memory")'
 holds fails_when_its_memory_is_full
 

@@ -57,6 +57,14 @@ async fn is_accepted(data: &Path) -> bool {
     client.call_leader("echo", Bytes::from_static(b"salut"), soon).await.is_ok()
 }
 
+/// One attempt is short, so that refusals take little time. A busy machine may need several.
+async fn expect_accepted(data: &Path) {
+    let until = deadline();
+    while !is_accepted(data).await {
+        assert!(Instant::now() < until, "{} is refused", data.display());
+    }
+}
+
 async fn set_secret(node: &Node) {
     let sealed = node.identity().seal(state(node).keys.sealed_under, "mail/marie", SECRET).unwrap();
     done(node, Command::SetSecret { name: "mail/marie".into(), sealed: Some(sealed) }).await;
@@ -109,9 +117,9 @@ async fn stolen_keys_are_refused_after_a_rotation_and_the_home_continues() {
     leader(&[&salon, &bureau]).await;
 
     // Before the theft is reported, the thief can pose as the stolen member or a new one, but never as another member.
-    assert!(is_accepted(&stolen.data()).await);
+    expect_accepted(&stolen.data()).await;
     let (_newcomer_dir, newcomer) = forged(&stolen.data(), 99);
-    assert!(is_accepted(&newcomer).await);
+    expect_accepted(&newcomer).await;
     let (_bureau_dir, as_bureau) = forged(&stolen.data(), 2);
     assert!(!is_accepted(&as_bureau).await);
     let early = HomeClient::open(&newcomer).unwrap();

@@ -7,8 +7,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tempfile::TempDir;
 use thermidor_model::NodeId;
+use thermidor_model::name::HomeName;
 use thermidor_model::timing::Timing;
-use thermidor_raft::{Node, StartOptions};
+use thermidor_raft::{InitOptions, JoinOptions, Node, init, join};
 
 const ORDERS: [[NodeId; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
 
@@ -23,29 +24,22 @@ impl Home {
     /// Each home has an IP address of its own, so that nothing takes the port of a member that is off.
     async fn of_three(number: u8) -> Self {
         let mut home = Self::default();
-        for who in ["salon", "bureau", "cave"] {
-            let dir = match home.on.get(&1) {
-                None => initialised(Timing::default().slower(3)),
-                Some(first) => {
-                    try_join(&first.invite(PATIENCE).await.unwrap().text(), who, false).await.unwrap().0
-                }
-            };
-            let (data, listen) = (dir.path().join("data"), ([127, 65, 0, number], 0).into());
-            let node = Node::start(StartOptions {
-                data,
-                listen,
-                advertise: Some(listen),
-                handlers: BTreeMap::new(),
-                snapshot_every: None,
-                feature_level: None,
-            })
-            .await
-            .unwrap();
-            let is_known =
-                || state(&node).members.get(&node.id()).is_some_and(|it| it.address == node.address());
-            eventually("the home knows its address", is_known).await;
-            home.machines.insert(node.id(), (dir, node.address()));
-            home.on.insert(node.id(), node);
+        init_logging();
+        for (id, who) in (1..).zip(["salon", "bureau", "cave"].map(name)) {
+            let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+            let listen = SocketAddr::from(([127, 65, 0, number], 17_470 + id as u16));
+            let (data, advertise) = (dir.path().join("data"), Some(listen));
+            if let Some(first) = home.on.get(&1) {
+                let token = first.invite(Duration::from_secs(600)).await.unwrap().text();
+                join(&JoinOptions { data, token, name: who, listen, advertise, witness: false })
+                    .await
+                    .unwrap();
+            } else {
+                let (home, timing) = (HomeName::new("maison").unwrap(), Timing::default().slower(3));
+                init(&InitOptions { data, home, radiator: who, listen, advertise, timing }).unwrap();
+            }
+            home.machines.insert(id, (dir, listen));
+            home.switch_on(id).await;
         }
         home.set_voters(&[1, 2, 3]).await;
         same_states(&home.nodes()).await;
