@@ -167,7 +167,7 @@ echo "figure messages $(wc -l <accepted)"
 echo "figure lost $lost"
 thermidor status
 nobody_noticed() {
-  soon is '.services[0].state == "runs"'
+  is '.services[0].state == "runs"'
   ! grep . refused || exit 1
   ! grep ': 5' declined || exit 1
   events=$(thermidor events)
