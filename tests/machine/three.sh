@@ -57,7 +57,7 @@ fi
 grep PRETTY_NAME /etc/os-release
 systemctl stop docker.socket docker
 echo '/dev/vdc /var/lib/docker ext4 defaults 0 0' >>/etc/fstab
-mount /var/lib/docker
+mount --mkdir /var/lib/docker
 systemctl start docker
 docker images | grep /mail
 say ready
