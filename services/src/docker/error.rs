@@ -98,6 +98,14 @@ impl EngineError {
         matches!(self, Self::Refused { why, .. } if why.contains("is already in use"))
     }
 
+    /// After a restart of Docker, containerd or runc may keep a task or a folder of a container that has ended. A
+    /// container with that id then never starts again.
+    pub(super) fn is_leftover_of(&self, id: &str) -> bool {
+        let sayings =
+            [format!("{id}: already exists"), format!("{id}: file exists"), format!("id exists: {id}")];
+        matches!(self, Self::Refused { why, .. } if sayings.iter().any(|words| why.contains(words)))
+    }
+
     pub(super) fn from_bollard(what: &str, error: bollard::errors::Error) -> Self {
         use bollard::errors::Error as B;
         let what = what.to_owned();

@@ -116,7 +116,9 @@ impl Engine {
         let client = self.client().await?;
         let started = client.start_container(&inspected.id, None::<StartContainerOptions>);
         let started = self.call(&format!("start {shown}"), self.config.limits.act, started).await;
-        if matches!(started, Err(EngineError::Refused { .. })) {
+        if started.as_ref().is_err_and(|e| e.is_leftover_of(&inspected.id)) {
+            self.unstartable.lock().insert(inspected.id.clone());
+        } else if matches!(started, Err(EngineError::Refused { .. })) {
             self.note_lost_network(inspected).await?;
         }
         started
@@ -307,7 +309,7 @@ impl Engine {
             plan_hash: inspected
                 .label(LABEL_PLAN)
                 .filter(|_| !inspected.is_outdated() && !self.is_outdated_by_holder(inspected))
-                .filter(|_| !self.without_network.lock().contains(&id))
+                .filter(|_| !self.unstartable.lock().contains(&id))
                 .cloned()
                 .unwrap_or_default(),
             image: inspected.image.clone(),

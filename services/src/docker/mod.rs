@@ -180,8 +180,8 @@ pub struct Engine {
     image_locks: Arc<parking_lot::Mutex<HashMap<String, Arc<Mutex<()>>>>>,
     /// Held while a subnet is chosen or networks are removed.
     networking: Arc<Mutex<()>>,
-    /// The ids of containers whose network or network holder is lost.
-    without_network: Arc<parking_lot::Mutex<HashSet<String>>>,
+    /// The ids of containers whose network or network holder is lost, or of which the engine has a leftover.
+    unstartable: Arc<parking_lot::Mutex<HashSet<String>>>,
     holders: Arc<HolderMemory>,
     registries: Arc<Registries>,
     /// Digests that images on this machine are known to have, by the images' ids.
@@ -206,7 +206,7 @@ impl Engine {
             building: Arc::default(),
             image_locks: Arc::default(),
             networking: Arc::default(),
-            without_network: Arc::default(),
+            unstartable: Arc::default(),
             holders: Arc::default(),
             registries,
             digests: Arc::default(),

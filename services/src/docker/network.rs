@@ -194,7 +194,7 @@ impl Engine {
         for network in networks.split(',') {
             match self.get::<IgnoredAny>("inspect a network", &format!("/networks/{network}")).await {
                 Err(e) if e.is_status(404) => {
-                    self.without_network.lock().insert(container.id.clone());
+                    self.unstartable.lock().insert(container.id.clone());
                 }
                 found => found.map(drop)?,
             }

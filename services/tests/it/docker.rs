@@ -29,6 +29,18 @@ async fn the_engine_names_the_folder_of_its_images() {
 }
 
 #[tokio::test]
+async fn a_container_of_which_containerd_has_a_leftover_is_replaced() {
+    let (stage, plan) = (set().await, script("leftover", "sleep 600"));
+    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+    let id = stage.engine.find(&plan.service).await.unwrap().unwrap().id;
+    std::fs::create_dir_all(format!("/run/docker/containerd/daemon/io.containerd.runtime.v2.task/moby/{id}"))
+        .unwrap();
+    let refusal = stage.engine.start(&plan.service, 1).await.unwrap_err();
+    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+    assert_ne!(stage.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
+}
+
+#[tokio::test]
 async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
     let mut stage = set().await;
     // Without a base image no registry is asked.

@@ -126,7 +126,7 @@ impl Engine {
             Ok(()) => {
                 self.holders.unused.lock().insert(id.to_owned(), resolvers);
                 if name.is_some_and(|name| self.holders.failed.lock().remove(&name)) {
-                    self.without_network.lock().remove(&container.id);
+                    self.unstartable.lock().remove(&container.id);
                 }
             }
             Err(e) if e.is_temporary() => {
@@ -135,7 +135,7 @@ impl Engine {
             }
             Err(_) => {
                 self.note_lost_network(container).await?;
-                let has_its_networks = self.without_network.lock().insert(container.id.clone());
+                let has_its_networks = self.unstartable.lock().insert(container.id.clone());
                 self.holders.failed.lock().extend(name.filter(|_| has_its_networks));
             }
         }
