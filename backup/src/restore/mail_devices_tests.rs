@@ -344,6 +344,18 @@ fn after_a_recovery_or_with_an_older_replica_each_folder_starts_anew_whatever_th
 }
 
 #[test]
+fn the_first_message_after_a_rewind_is_the_newest() {
+    let stage = Stage::new();
+    stage.deliver("INBOX", &["one", "two", "three"]);
+    stage.back_up();
+    stage.rewind(1, now_s());
+    stage.deliver("INBOX", &["new"]);
+    let answer = stage.imap(&["SELECT INBOX", "SELECT INBOX", "UID FETCH 1:* BODY.PEEK[HEADER]"]);
+    let in_order: Vec<&str> = answer.lines().filter_map(|line| line.strip_prefix("Subject: ")).collect();
+    assert_eq!(in_order, ["one", "two", "three", "new"]);
+}
+
+#[test]
 fn a_folder_whose_present_lists_are_damaged_starts_anew() {
     let stage = Stage::new();
     stage.deliver("INBOX", &["kept"]);

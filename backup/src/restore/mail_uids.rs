@@ -5,6 +5,7 @@
 use super::maildir::KEYWORDS;
 use super::open_folder::OpenFolder;
 use super::volume_root::{REWOUND, remove};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read, Write};
@@ -152,10 +153,26 @@ fn remove_lists(folder: &OpenFolder) -> io::Result<()> {
     remove_all(folder, &named(folder, INDEX)?)
 }
 
-/// Writes a list without messages. Dovecot numbers them when it opens the folder.
+/// Numbers the messages in the order of their arrival. Otherwise a delivery would give its own message the first number.
 fn start_anew(folder: &OpenFolder, validity: u32) -> io::Result<()> {
-    let header = format!("3 V{validity} N{} G{:032x}\n", first_uid(validity), rand::random::<u128>());
-    create(folder, UID_LIST, header.as_bytes()).map(drop)
+    let mut messages = BTreeSet::new();
+    for part in [folder.folder("cur")?, folder.folder("new")?].iter().flatten() {
+        let names = part.names()?;
+        let unique_parts = names.iter().filter_map(|name| name.to_str()?.split(':').next());
+        let listable =
+            unique_parts.filter(|name| !name.is_empty() && !name.starts_with('.') && !name.contains('\n'));
+        messages.extend(listable.map(|name| (arrival(name), name.to_owned())));
+    }
+    let first = first_uid(validity) as usize;
+    let mut list = format!("3 V{validity} N{} G{:032x}\n", first + messages.len(), rand::random::<u128>());
+    list.extend((first..).zip(messages).map(|(uid, (_, name))| format!("{uid} :{name}\n")));
+    create(folder, UID_LIST, list.as_bytes()).map(drop)
+}
+
+/// The seconds and microseconds with which a name like `1700000000.M42P7.host` begins.
+fn arrival(name: &str) -> [Option<u64>; 2] {
+    let mut numbers = name.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
+    [numbers.next(), numbers.next()]
 }
 
 /// Keeps a folder's own lists if it may have keywords that are nowhere else.
