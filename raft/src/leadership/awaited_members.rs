@@ -10,6 +10,9 @@ use std::sync::Arc;
 use thermidor_host::durable_file;
 use thermidor_model::NodeId;
 
+/// In place of the index, for a member that has fallen silent after it was heard. No log is longer.
+const HEARD_BEFORE: u64 = u64::MAX;
+
 #[derive(Clone)]
 pub(crate) struct AwaitedMembers {
     file: Arc<Path>,
@@ -37,6 +40,11 @@ impl AwaitedMembers {
         *members = now;
     }
 
+    /// The member has to answer once more before it is sent the log. That is only kept in memory.
+    pub(crate) fn add_silent(&self, id: NodeId) {
+        self.lock().entry(id).or_insert(HEARD_BEFORE);
+    }
+
     pub(crate) fn all(&self) -> BTreeMap<NodeId, u64> {
         self.lock().clone()
     }
@@ -53,8 +61,9 @@ impl AwaitedMembers {
     /// restart.
     pub(crate) async fn remove(&self, id: NodeId) -> io::Result<()> {
         let mut left = self.all();
-        left.remove(&id);
-        self.write(left).await?;
+        if left.remove(&id) != Some(HEARD_BEFORE) {
+            self.write(left).await?;
+        }
         self.lock().remove(&id);
         Ok(())
     }
@@ -64,7 +73,8 @@ impl AwaitedMembers {
         self.write(self.all()).await
     }
 
-    async fn write(&self, members: BTreeMap<NodeId, u64>) -> io::Result<()> {
+    async fn write(&self, mut members: BTreeMap<NodeId, u64>) -> io::Result<()> {
+        members.retain(|_, index| *index != HEARD_BEFORE);
         let file = self.file.clone();
         let writing = tokio::task::spawn_blocking(move || match members.is_empty() {
             // Needs no room, so a full disk does not keep a member from the log.

@@ -8,6 +8,7 @@ pub(crate) mod linearizable;
 pub(crate) mod only_voter;
 pub(crate) mod previous_leaders;
 pub(crate) mod rolled_back_disk;
+pub(crate) mod split_home;
 
 use crate::leadership::last_append::{LastAppend, LeaderTerm};
 use crate::type_config::{C, Raft};

@@ -1,14 +1,20 @@
 //! Notices when the disk of a home's only voter was rolled back to an older state. A home of two radiators has one
 //! voter, which elects itself, and entries that its log lacks would be lost. So it asks each other member how much of
 //! the log that member has. If one has more, the disk here was rolled back. A member that is off is asked when it
-//! returns, and is sent nothing of the log before (`awaited_members`).
+//! returns, and is sent nothing of the log before (`awaited_members`). The same question reveals a member that has led the
+//! home meanwhile (`split_home`).
 
+use crate::leadership::split_home;
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
+use crate::storage::lineage::Lineage;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
+use thermidor_host::slowness;
+use thermidor_host::ticks::tick;
 use thermidor_model::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -21,6 +27,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How often a member with a rolled-back disk checks whether it must still wait.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
+/// A member that was silent for so long is asked again.
+const SILENT: Duration = Duration::from_secs(3);
 
 /// How long no leader must have been heard before another member looks for the reason.
 const LEADERLESS: Duration = Duration::from_secs(10);
@@ -36,6 +45,9 @@ struct Applied {
     /// earlier version never say this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alone_from: Option<u64>,
+    /// Empty from an earlier version. The request has the caller's.
+    #[serde(default)]
+    lineage: Lineage,
 }
 
 /// What a member answered.
@@ -43,14 +55,29 @@ enum Answer {
     Has(Applied),
     /// It is of an earlier version, and can't say.
     CannotSay,
+    OtherHistory,
 }
 
 /// Returns how much of the log this member has.
-pub(crate) async fn answer(node: &Node, from: NodeId) -> Result<Bytes, RequestError> {
-    let index = committed_index(node).await.map_err(RequestError::Failed)?;
+pub(crate) async fn answer(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes, RequestError> {
+    let is_split = !body.is_empty() && split_home::compare(node, &decode(body)?);
+    let index = if is_split { 0 } else { committed_index(node).await.map_err(RequestError::Failed)? };
     let state = node.state().borrow();
     let name = state.members.get(&node.id()).map_or_else(|| node.id().to_string(), |m| m.name.to_string());
-    encode(&Applied { index, name, alone_from: node.awaited_members().all().get(&from).copied() })
+    let alone_from = node.awaited_members().all().get(&from).copied();
+    encode(&Applied { index, name, alone_from, lineage: node.0.machine.lineage() })
+}
+
+/// Refuses a message of consensus that may come from the other half of a split home.
+pub(crate) async fn ensure_same_history(node: &Node, from: NodeId) -> Result<(), RequestError> {
+    let is_unheard = Instant::now() < node.0.votes_from + ANSWER_MAX || node.awaited_members().contains(from);
+    let is_doubtful = is_unheard
+        && is_only_voter(node)
+        && matches!(Box::pin(ask(node, from)).await, None | Some(Answer::OtherHistory));
+    match is_doubtful || split_home::has_stopped(node) {
+        true => Err(RequestError::Failed("this member may have another history than the caller".into())),
+        false => Ok(()),
+    }
 }
 
 /// The index of the last log entry that this member knows to be valid.
@@ -73,6 +100,9 @@ pub(crate) async fn wait_until_electable(node: &Node) {
         node.awaited_members().begin([], 0);
     }
     store(node).await;
+    if split_home::has_stopped(node) {
+        std::future::pending::<()>().await;
+    }
     node.0.reverted.send_replace(None);
 }
 
@@ -87,24 +117,48 @@ async fn store(node: &Node) {
     }
 }
 
-/// Asks the members that were off when this one began to lead, until each has answered. If one has a longer log than
-/// the disk had then, this member stops: its daemon starts again, and waits in [`wait_until_electable`].
+/// On the only voter: asks the members that are away, until each has answered. If one has a longer log than the disk
+/// had at the start, this member stops: its daemon starts again, and waits in [`wait_until_electable`].
 pub(crate) async fn follow(node: Node) {
-    while !node.awaited_members().is_empty() {
+    let mut awaited_at = BTreeMap::new();
+    loop {
+        await_silent_members(&node, &mut awaited_at);
+        if node.awaited_members().is_empty() {
+            tick(LOOK_AGAIN).await;
+            continue;
+        }
         let further = ask_awaited_members(&node).await;
         if !is_only_voter(&node) {
             // Another leader may have sent the log to those members since.
             node.awaited_members().begin([], 0);
-            return store(&node).await;
-        }
-        if let Some(name) = further {
+            store(&node).await;
+        } else if let Some(name) = further {
             refuse_to_lead(&node, &name);
             if let Err(e) = node.raft().shutdown().await {
                 tracing::error!("consensus did not shut down cleanly: {e}");
             }
             return;
         }
+        if node.awaited_members().is_empty() && !split_home::has_stopped(&node) {
+            node.0.reverted.send_replace(None);
+        }
         sleep(ASK_AGAIN).await;
+    }
+}
+
+/// `awaited_at` has when each member was last awaited: one that has just answered needs time to acknowledge the log.
+fn await_silent_members(node: &Node, awaited_at: &mut BTreeMap<NodeId, Instant>) {
+    if !is_only_voter(node) {
+        return;
+    }
+    let (silent_ms, limit) = (node.silent_ms(), slowness::stretched(SILENT));
+    for id in node.state().borrow().members.keys().filter(|id| **id != node.id()) {
+        let at = awaited_at.entry(*id).or_insert_with(Instant::now);
+        let is_silent = silent_ms.get(id).is_none_or(|ms| Duration::from_millis(*ms) > limit);
+        if node.awaited_members().contains(*id) || (is_silent && at.elapsed() > limit) {
+            node.awaited_members().add_silent(*id);
+            *at = Instant::now();
+        }
     }
 }
 
@@ -164,23 +218,34 @@ async fn ask_awaited_members(node: &Node) -> Option<String> {
             // It led alone with an older log, and has entries of its own now. It will stop once it has heard this one.
             Ok((_, held, Some(Answer::Has(other)))) if other.alone_from.is_some_and(|from| from < held) => {}
             Ok((_, held, Some(Answer::Has(other)))) if other.index > held => further = Some(other.name),
-            Ok((id, _, Some(_))) => {
+            Ok((id, _, None | Some(Answer::OtherHistory))) if !has_left(node, id) => {}
+            Ok((id, _, _)) => {
                 if let Err(e) = awaited_members.remove(id).await {
                     tracing::warn!(member = %id, "it is not sent the log yet, because its answer can't be recorded: {e}");
                 }
             }
-            Ok((_, _, None)) => {}
             Err(e) => tracing::error!("asking a member failed: {e}"),
         }
     }
     further
 }
 
+fn has_left(node: &Node, id: NodeId) -> bool {
+    let state = node.state().borrow();
+    id < state.next_node && !state.members.contains_key(&id)
+}
+
 async fn ask(node: &Node, id: NodeId) -> Option<Answer> {
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + slowness::stretched_less(ANSWER_MAX);
+    let request = encode(&node.0.machine.lineage()).inspect_err(|e| tracing::error!("{e}")).ok()?;
     loop {
-        match node.pool().call(id, Lane::App, VERB, Bytes::new(), deadline).await {
-            Ok(answer) => return Some(decode(&answer).map_or(Answer::CannotSay, Answer::Has)),
+        match node.pool().call(id, Lane::App, VERB, request.clone(), deadline).await {
+            Ok(answer) => {
+                return Some(match decode::<Applied>(&answer) {
+                    Ok(other) if split_home::compare(node, &other.lineage) => Answer::OtherHistory,
+                    other => other.map_or(Answer::CannotSay, Answer::Has),
+                });
+            }
             Err(RequestError::NotSent(_)) if Instant::now() + ASK_AGAIN < deadline => sleep(ASK_AGAIN).await,
             Err(RequestError::NotSent(_) | RequestError::Lost(_)) => return None,
             Err(_) => return Some(Answer::CannotSay),

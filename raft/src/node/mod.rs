@@ -19,6 +19,7 @@ use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::snapshot_transfer::IncomingSnapshots;
 use crate::storage::disk_reserve::Reserve;
 use crate::storage::log_store::LogStore;
+use crate::storage::state_machine::StateMachine;
 use crate::type_config::Raft;
 use crate::type_config::elapsed;
 use bytes::Bytes;
@@ -27,10 +28,10 @@ use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::{Mutex, RwLock};
 use state_watch::StateWatch;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 use thermidor_model::{NodeId, State};
 use thread::ConsensusThread;
@@ -99,6 +100,8 @@ pub(crate) struct Inner {
     pub(crate) invitation_ends_ns: Mutex<BTreeMap<String, u64>>,
     /// Members that have shown their certificate to this one since its start.
     pub(crate) contacted: Mutex<BTreeSet<NodeId>>,
+    /// When machines of an earlier generation last connected, unless they have joined again since.
+    pub(crate) outdated_callers: Mutex<BTreeMap<IpAddr, Instant>>,
     /// This member grants no vote before this time: see [`Node::start`].
     pub(crate) votes_from: Instant,
     /// When a leader last asked this member to take over, CLOCK_BOOTTIME in ns; 0: never.
@@ -111,6 +114,9 @@ pub(crate) struct Inner {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) member_status: watch::Sender<MemberStatus>,
     pub(crate) reverted: watch::Sender<Option<String>>,
+    /// See [`crate::leadership::split_home`].
+    pub(crate) has_split: AtomicBool,
+    pub(crate) machine: StateMachine,
     feature_level: u32,
     /// On the leader: members that run an older version of this program.
     pub(crate) older: watch::Sender<BTreeSet<NodeId>>,
@@ -201,6 +207,13 @@ impl Node {
     /// A warning for as long as this member may not lead because its disk was rolled back to an older state.
     pub fn rolled_back_disk_warning(&self) -> Option<String> {
         self.0.reverted.borrow().clone()
+    }
+
+    /// The machines that a rescue or a recovery has left out, and that have connected within this time.
+    pub fn outdated_callers(&self, within: Duration) -> BTreeSet<IpAddr> {
+        let mut callers = self.0.outdated_callers.lock();
+        callers.retain(|_, at| at.elapsed() < within);
+        callers.keys().copied().collect()
     }
 
     /// The highest feature level that this member understands.

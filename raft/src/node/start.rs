@@ -7,7 +7,9 @@ use crate::identity::{Identity, key_rotation, vouching};
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::LastAppend;
 use crate::leadership::linearizable::ReadIndexRounds;
-use crate::leadership::{check_quorum, heartbeats, only_voter, previous_leaders, rolled_back_disk};
+use crate::leadership::{
+    check_quorum, heartbeats, only_voter, previous_leaders, rolled_back_disk, split_home,
+};
 use crate::membership::{bootstrap, feature_level, lan_discovery, learners, own_address, own_status, rescue};
 use crate::raft_config::{SNAPSHOT_EVERY, config};
 use crate::rpc::connection_pool::ConnectionPool;
@@ -103,10 +105,11 @@ impl Node {
         let awaited_members = AwaitedMembers::open(&rescue::raft_dir(&data))
             .map_err(io("can't read which members have not answered yet"))?;
         let network = Network { pool: pool.clone(), awaited_members: awaited_members.clone() };
-        let raft = Raft::new(identity.node(), Arc::new(config), network, log.clone(), machine)
+        let raft = Raft::new(identity.node(), Arc::new(config), network, log.clone(), machine.clone())
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
 
+        let has_split = split_home::marker(&data).try_exists().map_err(io("can't open the home's log"))?;
         let stop = CancellationToken::new();
         let belongs = MemberStatus {
             generation: identity.generation,
@@ -125,7 +128,10 @@ impl Node {
             taken,
             quiet: Mutex::default(),
             member_status: watch::Sender::new(belongs),
-            reverted: watch::Sender::new(None),
+            reverted: watch::Sender::new(has_split.then(|| split_home::WARNING.into())),
+            has_split: has_split.into(),
+            machine,
+            outdated_callers: Mutex::default(),
             feature_level,
             older: watch::Sender::default(),
             awaited_members,
@@ -172,8 +178,8 @@ impl Node {
             rolled_back_disk::wait_until_electable(&electing).await;
             electing.raft().runtime_config().elect(true);
             electing.spawn(only_voter::take_over(electing.raft().clone()));
-            rolled_back_disk::follow(electing.clone()).await;
-            rolled_back_disk::watch_voter(electing).await;
+            electing.spawn(rolled_back_disk::watch_voter(electing.clone()));
+            rolled_back_disk::follow(electing).await;
         });
         Ok(node)
     }

@@ -117,7 +117,7 @@ pub(crate) fn serve<'a>(
     match verb {
         "home/propose" => Box::pin(node.handle_proposal(from, body, deadline)),
         "home/unborn" if is_witness(&state, from) => failed(witness_limits::REFUSAL),
-        "raft/append" => Box::pin(append(node, body)),
+        "raft/append" => Box::pin(append(node, from, body)),
         "raft/vote" | "raft/pre-vote" | "raft/transfer" | "raft/snapshot" => {
             Box::pin(raft(node, from, verb, body))
         }
@@ -146,7 +146,7 @@ pub(crate) async fn answer(
         }
         Some(("raft", "quiet")) => node.answer_last_contact(&body),
         Some(("home", "unborn")) => join::remove_interrupted_join(node, &body).await,
-        Some(("home", "applied")) => rolled_back_disk::answer(node, from).await,
+        Some(("home", "applied")) => rolled_back_disk::answer(node, from, &body).await,
         _ if verb == feature_level::VERB => feature_level::answer(node),
         _ if verb == peer_check::VERB => peer_check::answer(node, from, &body).await,
         Some(("home", "key")) => vouching::answer(node, &body),
@@ -157,7 +157,8 @@ pub(crate) async fn answer(
     }
 }
 
-async fn append(node: &Node, body: Bytes) -> Result<Bytes, RequestError> {
+async fn append(node: &Node, from: NodeId, body: Bytes) -> Result<Bytes, RequestError> {
+    rolled_back_disk::ensure_same_history(node, from).await?;
     let request: AppendEntriesRequest<C> = decode(&body)?;
     node.note_append(&request.vote);
     let appending = pin!(node.raft().append_entries(request));
@@ -166,6 +167,7 @@ async fn append(node: &Node, body: Bytes) -> Result<Bytes, RequestError> {
 }
 
 async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Bytes, RequestError> {
+    rolled_back_disk::ensure_same_history(node, from).await?;
     let raft = node.raft();
     let failed = |e: &dyn std::error::Error| RequestError::Failed(e.to_string());
     // A restarted member must not vote yet (see Node::start), except for a transfer of leadership: the leader that it

@@ -11,10 +11,11 @@ use crate::rpc::flow::FrameReader;
 use crate::rpc::frame::{FRAME_MAX, Frame, STRANGER_FRAME_MAX, framing};
 use bytes::Bytes;
 use futures::StreamExt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
+use thermidor_model::NodeId;
 use thermidor_tls::UnfinishedHandshakes;
 use tokio::io::ReadHalf;
 use tokio::net::{TcpListener, TcpStream};
@@ -105,6 +106,7 @@ async fn accept_connection(
     match certificate.map(|certificate| node.identity().credentials().read(certificate)) {
         Some(None) => Err("its certificate names no member".into()),
         Some(Some(shown)) => {
+            note_generation(&node, from.ip().to_canonical(), shown.member, shown.generation);
             let _place = places.members.try_acquire().map_err(|_| "too many connections of members")?;
             serve_requests(stream, FRAME_MAX, node, Requester::Member(Arc::new(shown)), from).await
         }
@@ -117,6 +119,17 @@ async fn accept_connection(
                 .map_err(|_| "a connection without a certificate lasted too long")?
         }
     }
+}
+
+/// A caller of an earlier generation hangs up after the handshake.
+fn note_generation(node: &Node, ip: IpAddr, member: NodeId, generation: u64) {
+    // After a rescue this machine's own guard may still have the old certificate.
+    let is_outdated = generation < node.identity().generation && member != node.id();
+    let mut callers = node.0.outdated_callers.lock();
+    match is_outdated {
+        true => callers.insert(ip, Instant::now()),
+        false => callers.remove(&ip),
+    };
 }
 
 async fn serve_requests(

@@ -2,6 +2,7 @@
 
 mod burst;
 pub mod disk_reserve;
+pub(crate) mod lineage;
 mod log_change;
 mod log_file;
 mod log_folder;

@@ -3,6 +3,7 @@
 
 use crate::codec;
 use crate::storage::disk_reserve::Reserve;
+use crate::storage::lineage::Lineage;
 use crate::storage::published_state::PublishedState;
 use crate::type_config::C;
 use bytes::Bytes;
@@ -28,6 +29,8 @@ pub(crate) struct Stored {
     pub(crate) applied: Option<LogIdOf<C>>,
     pub(crate) membership: StoredMembershipOf<C>,
     pub(crate) state: Arc<State>,
+    #[serde(default)]
+    lineage: Lineage,
 }
 
 /// Refuses a feature level above the one that this member understands.
@@ -57,6 +60,7 @@ impl Stored {
             applied: None,
             membership: StoredMembershipOf::<C>::default(),
             state: Arc::new(State::default()),
+            lineage: Lineage::default(),
         }
     }
 
@@ -80,6 +84,7 @@ impl Stored {
     pub(crate) fn apply(&mut self, entry: EntryOf<C>) -> Outcome {
         let before = self.applied.map_or(0, |id| id.index);
         self.applied = Some(entry.log_id());
+        self.lineage.apply(&entry, self.membership.voter_ids().count());
         match entry.payload {
             EntryPayload::Blank => Outcome::Done,
             EntryPayload::Normal(Proposal { command: Command::RaiseFeatureLevel { after, .. }, .. })
@@ -137,6 +142,10 @@ impl StateMachine {
     /// The applied state; the receiver is notified of changes.
     pub fn state(&self) -> watch::Receiver<Arc<State>> {
         self.published.subscribe()
+    }
+
+    pub(crate) fn lineage(&self) -> Lineage {
+        self.held.lock().lineage.clone()
     }
 
     /// Writes a snapshot, unless the file holds a newer one.

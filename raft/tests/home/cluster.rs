@@ -1,8 +1,8 @@
 //! A home forms, agrees, restarts, and loses its leader.
 
+use crate::harness::disk::{copy, put_back};
 use crate::harness::*;
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -284,16 +284,6 @@ async fn a_member_with_a_rolled_back_disk_gets_the_missing_entries() {
         node.shutdown().await;
         shut_all(machines).await;
     }
-}
-
-fn copy(from: &Path, to: &Path) {
-    let copied = std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap();
-    assert!(copied.success());
-}
-
-fn put_back(backup: &Path, data: &Path) {
-    std::fs::remove_dir_all(data).unwrap();
-    copy(backup, data);
 }
 
 /// A home of two. A started member knows the state of its last snapshot, so the first one waits until it has the other's

@@ -1,11 +1,11 @@
-//! Three members leave and return in every order, and the whole home restarts after each step.
+//! Three members leave and return in every order, and the whole home loses its power after each step.
 
+use crate::harness::disk::{Disk, copy, put_back};
 use crate::harness::*;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
-use tempfile::TempDir;
 use thermidor_model::NodeId;
 use thermidor_model::name::HomeName;
 use thermidor_model::timing::Timing;
@@ -15,7 +15,7 @@ const ORDERS: [[NodeId; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3
 
 #[derive(Default)]
 struct Home {
-    machines: BTreeMap<NodeId, (TempDir, SocketAddr)>,
+    machines: BTreeMap<NodeId, (Disk, SocketAddr)>,
     on: BTreeMap<NodeId, Node>,
     acknowledged: BTreeSet<String>,
 }
@@ -26,9 +26,9 @@ impl Home {
         let mut home = Self::default();
         init_logging();
         for (id, who) in (1..).zip(["salon", "bureau", "cave"].map(name)) {
-            let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+            let disk = Disk::new();
             let listen = SocketAddr::from(([127, 65, 0, number], 17_470 + id as u16));
-            let (data, advertise) = (dir.path().join("data"), Some(listen));
+            let (data, advertise) = (disk.data(), Some(listen));
             if let Some(first) = home.on.get(&1) {
                 let token = first.invite(Duration::from_secs(600)).await.unwrap().text();
                 join(&JoinOptions { data, token, name: who, listen, advertise, witness: false })
@@ -38,7 +38,7 @@ impl Home {
                 let (home, timing) = (HomeName::new("maison").unwrap(), Timing::default().slower(3));
                 init(&InitOptions { data, home, radiator: who, listen, advertise, timing }).unwrap();
             }
-            home.machines.insert(id, (dir, listen));
+            home.machines.insert(id, (disk, listen));
             home.switch_on(id).await;
         }
         home.set_voters(&[1, 2, 3]).await;
@@ -51,12 +51,15 @@ impl Home {
     }
 
     async fn switch_off(&mut self, id: NodeId) {
+        let disk = &self.machines[&id].0;
+        disk.cut_power();
         self.on.remove(&id).unwrap().shutdown().await;
+        disk.mount_again();
     }
 
     async fn switch_on(&mut self, id: NodeId) {
-        let (dir, address) = &self.machines[&id];
-        self.on.insert(id, start_at(dir.path().join("data"), *address, None).await);
+        let (disk, address) = &self.machines[&id];
+        self.on.insert(id, start_at(disk.data(), *address, None).await);
     }
 
     async fn set_voters(&self, voters: &[NodeId]) {
@@ -66,6 +69,7 @@ impl Home {
 
     async fn restart(&mut self) {
         let ids: Vec<NodeId> = self.on.keys().copied().collect();
+        ids.iter().for_each(|id| self.machines[id].0.cut_power());
         for id in &ids {
             self.switch_off(*id).await;
         }
@@ -138,5 +142,47 @@ async fn a_change_of_voters_that_was_interrupted_is_finished() {
     tokio::time::sleep(Duration::from_secs(3)).await;
     home.switch_off(1).await;
     home.restart_and_write().await;
+    join_all(home.on.values().map(Node::shutdown)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_have_led_with_a_disk_from_spring_stop_when_they_meet_the_only_voter() {
+    let mut home = Home::of_three(8).await;
+    make_leader(&home.on[&1], &home.nodes()).await;
+    done(&home.on[&1], event("spring")).await;
+    same_states(&home.nodes()).await;
+    let (data, spring) = (home.machines[&2].0.data(), tempfile::tempdir().unwrap());
+    home.switch_off(2).await;
+    copy(&data, &spring.path().join("data"));
+    home.switch_on(2).await;
+    home.switch_off(3).await;
+    home.set_voters(&[1]).await;
+    done(&home.on[&1], event("summer")).await;
+    home.switch_off(2).await;
+    home.switch_off(1).await;
+
+    put_back(&spring.path().join("data"), &data);
+    home.switch_on(2).await;
+    home.switch_on(3).await;
+    // Their log becomes the longer one.
+    for number in 0..20 {
+        done(leader(&home.nodes()).await, event(format!("apart {number}"))).await;
+    }
+    same_states(&home.nodes()).await;
+    home.switch_on(1).await;
+    let has_stopped = |id: &NodeId| home.on[id].leadership().borrow().failed.is_some();
+    eventually("both stop", || [2, 3].iter().all(has_stopped)).await;
+    let warns = |node: &Node| node.rolled_back_disk_warning().is_some_and(|it| it.contains("two halves"));
+    eventually("the voter tells why", || warns(&home.on[&1])).await;
+    let has = |node: &Node| ["summer", "apart 0"].map(|text| events(&state(node)).contains(text));
+    assert_eq!([1, 2, 3].map(|id| has(&home.on[&id])), [[true, false], [false, true], [false, true]]);
+
+    for id in 1..=3 {
+        home.on.remove(&id).unwrap().shutdown().await;
+    }
+    home.switch_on(2).await;
+    home.switch_on(3).await;
+    let soon = tokio::time::Instant::now() + Duration::from_secs(8);
+    assert!(home.on[&2].propose(event("again"), soon).await.is_err() && warns(&home.on[&2]));
     join_all(home.on.values().map(Node::shutdown)).await;
 }

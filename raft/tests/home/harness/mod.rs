@@ -1,5 +1,6 @@
 //! A home of real members on loopback. Each has its own temporary folder.
 
+pub mod disk;
 pub mod slow_link;
 
 use bytes::Bytes;
