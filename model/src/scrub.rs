@@ -27,6 +27,9 @@ pub struct ExtentScan {
     /// BLAKE3; `None`: the disk could not read the extent.
     pub hash: Option<[u8; 32]>,
     pub checksum: ChecksumState,
+    /// A resync has copied it from another replica, and no comparison has verified it since. It must stay the last
+    /// field: older programs neither send nor read it.
+    pub is_copy: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,8 +48,8 @@ pub enum Verdict {
 /// Decides from what all replicas found of an extent at one position of the stream.
 ///
 /// Data under a broken checksum is wrong, also on replicas that copied it. Of the rest, data under a whole checksum is right;
-/// else what more than half of all replicas have; else what all readable ones have. If the evidence contradicts itself,
-/// nothing is decided.
+/// else what at least two originals have, and more than half of them; else what all readable ones have. A copy has no vote,
+/// since it shares the rot of its source. If the evidence contradicts itself, nothing is decided.
 pub fn compare_scans(found: &BTreeMap<NodeId, ExtentScan>) -> Verdict {
     let held = |found: &ExtentScan, checksum| found.hash.filter(|_| found.checksum == checksum);
     let rotten: BTreeSet<[u8; 32]> = found.values().filter_map(|f| held(f, ChecksumState::Broken)).collect();
@@ -62,7 +65,9 @@ pub fn compare_scans(found: &BTreeMap<NodeId, ExtentScan>) -> Verdict {
     let sealed =
         found.values().filter_map(|f| held(f, ChecksumState::Whole)).filter(|hash| !rotten.contains(hash));
     let sealed: BTreeSet<[u8; 32]> = sealed.collect();
-    let most = |hash: &&[u8; 32]| trusted.iter().filter(|t| t == hash).count() * 2 > found.len();
+    let originals = || found.values().filter(|f| !f.is_copy);
+    let votes = |hash: &[u8; 32]| originals().filter(|f| f.hash == Some(*hash)).count();
+    let most = |hash: &&[u8; 32]| votes(hash) > 1 && votes(hash) * 2 > originals().count();
     let by_number = values.iter().find(most).copied().or_else(|| only(&values));
     let good = match (only(&sealed), by_number) {
         (Some(sealed), Some(most)) if sealed != most => None,
@@ -260,7 +265,9 @@ mod tests {
     fn all(found: &[(Option<[u8; 32]>, ChecksumState)]) -> BTreeMap<NodeId, ExtentScan> {
         let found = found.iter().enumerate();
         found
-            .map(|(at, (hash, checksum))| (at as NodeId + 1, ExtentScan { hash: *hash, checksum: *checksum }))
+            .map(|(at, (hash, checksum))| {
+                (at as NodeId + 1, ExtentScan { hash: *hash, checksum: *checksum, is_copy: false })
+            })
             .collect()
     }
 
@@ -302,6 +309,19 @@ mod tests {
             Verdict::Undecided,
             "a lone replica can't be repaired"
         );
+    }
+
+    #[test]
+    fn a_copy_has_no_vote() {
+        let with_copies = |copies: &[NodeId]| {
+            let mut found = all(&[(Some(A), Absent), (Some(A), Absent), (Some(B), Absent)]);
+            found.iter_mut().for_each(|(node, scan)| scan.is_copy = copies.contains(node));
+            compare_scans(&found)
+        };
+        assert_eq!(with_copies(&[3]), Verdict::Wrong { good: A, wrong: [3].into() });
+        for copies in [&[2][..], &[1, 2], &[2, 3]] {
+            assert_eq!(with_copies(copies), Verdict::Undecided, "{copies:?}");
+        }
     }
 
     #[test]

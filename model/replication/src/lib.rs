@@ -150,6 +150,8 @@ pub struct Rules {
     pub look_in_order: bool,
     /// No write to an extent begins while it is repaired.
     pub hold_repaired: bool,
+    /// An extent that a resync has copied has no vote about which data is right, so two others can verify it alone.
+    pub copies_abstain: bool,
     /// In a new epoch a replica drops what it has beyond the end of the primary's device.
     pub cut_beyond: bool,
     /// An image that is older than what it had acknowledged does not count as a member, and more of it is compared.
@@ -189,6 +191,7 @@ impl Default for Rules {
             note_for_all: true,
             look_in_order: true,
             hold_repaired: true,
+            copies_abstain: true,
             cut_beyond: true,
             prove_position: true,
             yield_to_newer: true,

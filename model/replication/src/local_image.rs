@@ -50,9 +50,11 @@ pub enum LocalEffect {
         id: u64,
         extent: u64,
     },
-    /// Store the hash of an extent that all replicas have in common, until its checksum is invalidated. In order with
+    /// Store the hash of an extent that a comparison has verified, until its checksum is invalidated. In order with
     /// `Mark` and `SaveHeader`, durable at any time, without an answer.
     StoreChecksum { extent: u64, hash: [u8; 32] },
+    /// Store [`ExtentScan::is_copy`]. It is durable with the next `Sync`, and answered only if it fails.
+    SetCopy { extent: u64, is_copy: bool },
     /// Store the progress of the search for bit rot, durable at any time, without an answer.
     Note(ScrubRecord),
 }

@@ -262,7 +262,7 @@ pub enum Frame {
         seq: u64,
         found: ExtentScan,
     },
-    /// Primary to secondary: all replicas have this extent in common, as it is after all earlier frames.
+    /// Primary to secondary: a comparison has verified this extent, as it is after all earlier frames.
     StoreChecksum { extent: u64, hash: [u8; 32] },
     /// Primary to secondary: send this extent as it is after all earlier frames.
     Fetch { extent: u64 },

@@ -44,6 +44,14 @@ crate::open_enum! {
         VolumeDegraded = "volume-degraded",
         VolumeBehind = "volume-behind",
         VolumeFull = "volume-full",
+        /// Its file system has errors, or is being repaired.
+        VolumeDamaged = "volume-damaged",
+        /// The snapshot from before a repair is still there.
+        VolumeRepaired = "volume-repaired",
+        /// Data on a radiator keeps needing repairs.
+        DiskFailing = "disk-failing",
+        /// A machine that a rescue or a recovery has left out is on again.
+        MachineReturned = "machine-returned",
         ReplicasDiffer = "replicas-differ",
         ReplicaShort = "replica-short",
         DiskTooSmall = "disk-too-small",
@@ -157,6 +165,7 @@ impl ProblemCode {
             | ServiceSlow
             | ServiceSilent
             | ServiceEnded
+            | VolumeDamaged
             | PartUnwell
             | DeviceMissing
             | AddressMissing

@@ -3,10 +3,9 @@
 
 use super::loop_device::{DeviceError, RELEASE_MAX, VolumePaths, is_formatted};
 use super::primary::Primary;
-use super::resize::Grower;
 use super::watchdog::{BEAT, Watch, Watchdog};
 use super::{fuse_export, loop_device};
-use fuser::BackgroundSession;
+use fuser::{BackgroundSession, Notifier};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
@@ -62,6 +61,33 @@ pub enum AttachError {
     Unconfirmed,
 }
 
+impl AttachError {
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Unformatted | Self::Device(DeviceError::Damaged(_)))
+    }
+}
+
+impl Attachment {
+    /// Mounts the exported device, and first creates the file system if that is allowed.
+    pub fn mount(&self, primary: &Primary) -> Result<(), AttachError> {
+        let mut start = [0; 2048];
+        primary.read(&mut start, 0).map_err(|fault| AttachError::Fenced(fault.to_string()))?;
+        let format = !is_formatted(&start);
+        if format && !self.may_format {
+            return Err(AttachError::Unformatted);
+        }
+        self.places.attach(primary.size_bytes(), format)?;
+        Ok(())
+    }
+}
+
+/// The parts of an attached device that are needed to grow it.
+pub struct Grower {
+    pub(super) primary: Arc<Primary>,
+    pub(super) places: VolumePaths,
+    pub(super) notifier: Notifier,
+}
+
 pub struct AttachedDevice {
     primary: Arc<Primary>,
     places: VolumePaths,
@@ -75,9 +101,12 @@ pub struct AttachedDevice {
 }
 
 impl AttachedDevice {
-    /// Exports the device, creates the file system if allowed, and mounts it. After an error everything is removed
-    /// again.
-    pub fn make(primary: Arc<Primary>, attachment: &Attachment) -> Result<Self, AttachError> {
+    /// Exports the device, and calls `mount`. After an error everything is removed again.
+    pub fn make<T>(
+        primary: Arc<Primary>,
+        attachment: &Attachment,
+        mount: impl FnOnce() -> Result<T, AttachError>,
+    ) -> Result<(Self, T), AttachError> {
         let places = attachment.places.clone();
         let fuse = places.fuse();
         let export = fuse_export::serve(primary.clone(), &fuse, attachment.volume.as_str())
@@ -94,8 +123,8 @@ impl AttachedDevice {
             refused: false,
             frozen: None,
         };
-        match attached.mount(attachment) {
-            Ok(()) => Ok(attached),
+        match attached.watch(attachment).and_then(|()| mount()) {
+            Ok(mounted) => Ok((attached, mounted)),
             Err(e) => {
                 if let Err(left) = attached.force_remove(&format!("attaching failed: {e}")) {
                     tracing::error!(error = %left, "can't clean up after a failed attach");
@@ -103,18 +132,6 @@ impl AttachedDevice {
                 Err(e)
             }
         }
-    }
-
-    fn mount(&mut self, attachment: &Attachment) -> Result<(), AttachError> {
-        self.watch(attachment)?;
-        let mut start = [0; 2048];
-        self.primary.read(&mut start, 0).map_err(|fault| AttachError::Fenced(fault.to_string()))?;
-        let format = !is_formatted(&start);
-        if format && !attachment.may_format {
-            return Err(AttachError::Unformatted);
-        }
-        self.places.attach(self.primary.size_bytes(), format)?;
-        Ok(())
     }
 
     fn watch(&mut self, attachment: &Attachment) -> Result<(), AttachError> {

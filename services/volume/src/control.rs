@@ -1,6 +1,7 @@
 //! The protocol between the daemon and a volume process: JSON lines over a Unix socket, one request and one reply per
 //! connection. The process outlives the daemon; the next daemon finds it through the socket.
 
+use super::health::{FullCheck, Health};
 use super::image_check::{CheckOptions, ImageCheck};
 use super::snapshot::SnapshotView;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,7 @@ const TRIM: Duration = Duration::from_secs(600);
 pub const AWAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A request of the daemon.
+#[expect(clippy::large_enum_variant, reason = "it lives for one request")]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// The volume's current record; sent after every change, and harmless to repeat.
@@ -64,6 +66,8 @@ pub enum Request {
     /// Check this replica's image, which has failed, and use it again. `None`: only return the progress. Answered with
     /// [`Reply::ImageCheck`].
     CheckImage(Option<CheckOptions>),
+    /// Check the whole file system before it is mounted the next time.
+    FullCheck(FullCheck),
     /// End the process; an attached device is removed by force.
     Quit,
 }
@@ -173,6 +177,8 @@ pub struct Status {
     /// Why it can't listen for the primary.
     #[serde(default)]
     pub blocked_port: Option<String>,
+    #[serde(default)]
+    pub health: Health,
 }
 
 /// A replica as the primary sees it.
@@ -203,6 +209,7 @@ impl Status {
         };
         words(self) == words(other)
             && self.in_sync == other.in_sync
+            && self.health == other.health
             && views(self) == views(other)
             && found(self) == found(other)
     }
@@ -337,6 +344,10 @@ impl VolumeControl {
             Reply::ImageCheck(found) => Ok(found),
             other => Err(self.unexpected_reply(&other)),
         }
+    }
+
+    pub async fn full_check(&self, check: FullCheck) -> Result<(), ControlError> {
+        self.ask(&Request::FullCheck(check), slowness::stretched(QUICK)).await.map(drop)
     }
 
     /// Frees blocks that the mounted file system does not use and returns their size in bytes.

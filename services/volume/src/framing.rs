@@ -64,6 +64,7 @@ pub fn decode(received: &mut BytesMut) -> io::Result<Option<(Frame, Bytes)>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::scrub::{ChecksumState, ExtentScan};
     use thermidor_model::{ReplicaId, VolumeName};
     use thermidor_replication::{Extents, ImageHeader, ImageHistory, Op, OpKind, Position};
 
@@ -97,7 +98,10 @@ mod tests {
         let present =
             |past| Frame::Present { header: image.clone(), marked: vec![1], noted: noted.clone(), past };
         let map = |replicas| Frame::Map { line: 2, noted: noted.clone(), replicas };
+        let scan = |is_copy| ExtentScan { hash: Some([1; 32]), checksum: ChecksumState::Whole, is_copy };
+        let scrubbed = |is_copy| Frame::Scrubbed { seq: 4, found: scan(is_copy) };
         for (now, old) in [
+            (scrubbed(true), scrubbed(false)),
             (present(Some(ImageHistory::default())), present(None)),
             (map(Some(Position::default())), map(None)),
         ] {

@@ -154,40 +154,39 @@ impl Disk {
         answer: impl FnOnce(LocalEvent) + Send + 'static,
     ) -> Option<LocalEvent> {
         let (words, full) = (self.words.clone(), self.full.clone());
-        let finish = move |done: io::Result<()>, event| match done {
-            Ok(()) => event,
-            Err(e) => {
-                let event = failed_write(&e);
-                if let LocalEvent::Failed { error } = &event {
-                    let mut words = words.lock();
-                    if words.is_empty() {
-                        words.clone_from(error);
-                    }
-                } else if words.lock().is_empty() {
-                    // After a failure, the write that records it is told of the same error.
-                    full.store(true, Ordering::Release);
+        let fail = move |e: io::Error| {
+            let event = failed_write(&e);
+            if let LocalEvent::Failed { error } = &event {
+                let mut words = words.lock();
+                if words.is_empty() {
+                    words.clone_from(error);
                 }
-                event
+            } else if words.lock().is_empty() {
+                // After a failure, the write that records it is told of the same error.
+                full.store(true, Ordering::Release);
             }
+            event
         };
         let words = self.error_text();
         match effect {
             LocalEffect::Store { id, op } => {
                 let stored = self.image.store(&op, payload);
                 self.write_out_if_due(payload.len() as u64);
-                return Some(finish(stored, LocalEvent::Stored { id }));
+                return Some(stored.map_or_else(fail, |()| LocalEvent::Stored { id }));
             }
             LocalEffect::Sync { id, header } => {
                 let (writer, unwritten) = (self.headers.writer(), self.unwritten.clone());
                 self.queue(SYNCS, move |image| {
                     unwritten.store(0, Ordering::Relaxed);
                     let noted = writer(image, &mut || image.note(|h| h.image = header.clone()));
-                    answer(finish(noted.and_then(|()| image.sync()), LocalEvent::Synced { id }));
+                    answer(
+                        noted.and_then(|()| image.sync()).map_or_else(fail, |()| LocalEvent::Synced { id }),
+                    );
                 });
             }
             LocalEffect::Mark { mark, unmark, note, forget } => self.queue(MARKS, move |image| {
                 let done = image.set_dirty(&note, &forget).and_then(|()| image.mark(&mark, &unmark));
-                answer(finish(done, LocalEvent::Marked));
+                answer(done.map_or_else(fail, |()| LocalEvent::Marked));
             }),
             LocalEffect::SaveHeader { header, note } => {
                 let writer = self.headers.writer();
@@ -199,7 +198,7 @@ impl Disk {
                         image.save(&header, &words)
                     };
                     let done = image.set_dirty(&note, &[]).and_then(|()| writer(image, &mut save));
-                    answer(finish(done, LocalEvent::HeaderSaved));
+                    answer(done.map_or_else(fail, |()| LocalEvent::HeaderSaved));
                 });
             }
             LocalEffect::Scrub { id, extent } => self.queue(SCRUBS, move |image| {
@@ -211,6 +210,9 @@ impl Disk {
                     tracing::warn!(extent, error = %e, "can't store the checksum of an extent");
                 }
             }),
+            LocalEffect::SetCopy { extent, is_copy } => {
+                return self.image.set_copy(extent, is_copy).err().map(fail);
+            }
             LocalEffect::Note(record) => {
                 let progress = self.progress.clone();
                 self.queue(SCRUBS, move |_| scrub_progress::save(&progress, &record));
@@ -326,7 +328,7 @@ mod tests {
         let look = LocalEffect::Scrub { id: 9, extent: 0 };
         disk.execute(look, &Bytes::new(), move |event| sender.send(event).unwrap());
         let hash = Some(*blake3::hash(&bytes).as_bytes());
-        let found = ExtentScan { hash, checksum: ChecksumState::Absent };
+        let found = ExtentScan { hash, checksum: ChecksumState::Absent, is_copy: false };
         assert_eq!(receiver.recv().unwrap(), LocalEvent::Scrubbed { id: 9, found });
         let record = ScrubRecord { pass: 3, ..ScrubRecord::default() };
         disk.execute(LocalEffect::Note(record.clone()), &Bytes::new(), |_| {});

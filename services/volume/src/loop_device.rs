@@ -43,6 +43,8 @@ pub enum DeviceError {
         "{0} is still in use after unmounting: another mount namespace (a container?) holds a copy of the mount"
     )]
     Held(PathBuf),
+    #[error("the kernel refuses to mount the file system")]
+    Damaged(#[source] io::Error),
 }
 
 impl DeviceError {
@@ -51,7 +53,7 @@ impl DeviceError {
         match self {
             Self::Step { source, .. } => source.raw_os_error() == Some(libc::EBUSY),
             Self::Held(_) => true,
-            Self::Tool { .. } => false,
+            Self::Tool { .. } | Self::Damaged(_) => false,
         }
     }
 }
@@ -187,7 +189,7 @@ impl VolumePaths {
         Ok(device)
     }
 
-    fn make_loop(&self) -> Result<PathBuf, DeviceError> {
+    pub(super) fn make_loop(&self) -> Result<PathBuf, DeviceError> {
         let exported = self.exported();
         let arguments =
             [OsStr::new("--find"), OsStr::new("--show"), OsStr::new("--direct-io=on"), exported.as_os_str()];
@@ -219,7 +221,10 @@ impl VolumePaths {
     fn mount_device(&self, device: &Path, more: MountFlags) -> Result<(), DeviceError> {
         let mnt = self.mount();
         let flags = more | MountFlags::NOATIME | MountFlags::NODEV | MountFlags::NOSUID;
-        mount(device, &mnt, "ext4", flags, MOUNT_DATA).map_err(|e| step("mounting", &mnt)(io::Error::from(e)))
+        mount(device, &mnt, "ext4", flags, MOUNT_DATA).map_err(|e| match e {
+            Errno::UCLEAN | Errno::BADMSG | Errno::INVAL => DeviceError::Damaged(e.into()),
+            _ => step("mounting", &mnt)(e.into()),
+        })
     }
 
     /// Unmounts and releases the loop device, and waits until it is gone. This needs the export, so remove that
@@ -338,18 +343,18 @@ pub(super) fn tool_path() -> String {
     }
 }
 
+pub(super) fn tool_command(name: &str) -> Command {
+    let mut command = Command::new(name);
+    command.env("PATH", tool_path()).env("LC_ALL", "C").stdin(Stdio::null());
+    command
+}
+
 /// Runs a system tool and returns its output.
 pub(super) fn tool<'a>(
     name: &'static str,
     arguments: impl IntoIterator<Item = &'a OsStr>,
 ) -> Result<String, DeviceError> {
-    let done = Command::new(name)
-        .args(arguments)
-        .env("PATH", tool_path())
-        .env("LC_ALL", "C")
-        .stdin(Stdio::null())
-        .output()
-        .map_err(step("starting", Path::new(name)))?;
+    let done = tool_command(name).args(arguments).output().map_err(step("starting", Path::new(name)))?;
     if done.status.success() {
         return Ok(String::from_utf8_lossy(&done.stdout).trim().to_string());
     }

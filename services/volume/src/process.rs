@@ -141,6 +141,7 @@ pub async fn run(options: VolumeOptions) -> Result<(), ProcessError> {
         tokio::spawn(process.clone().grow_when_needed()),
         tokio::spawn(process.clone().reopen_when_space()),
         tokio::spawn(process.clone().trim_at_times()),
+        tokio::spawn(process.clone().watch_for_damage()),
         tokio::spawn(super::log_limit::keep_short(process.places.dir.join("log"))),
     ];
     let mut asked_to_end = signal(SignalKind::terminate()).map_err(io(&process.options.dir))?;
@@ -248,6 +249,7 @@ impl Process {
             Request::Check => self.check().await.map(|pass| Reply::Checking { pass }),
             Request::CheckImage(Some(options)) => self.begin_image_check(options).map(Reply::ImageCheck),
             Request::CheckImage(None) => self.image_check().map(Reply::ImageCheck),
+            Request::FullCheck(check) => self.ask_for_full_check(check).map(|()| Reply::Done),
             Request::Quit => Ok(Reply::Done),
         }
     }

@@ -168,6 +168,11 @@ impl FrameHandler for PrimaryFrameHandler {
 
 /// Passes the primary's frames to this secondary.
 struct SecondaryFrameHandler {
+    process: Arc<Process>,
+    /// Of the image, when the session began.
+    size_bytes: u64,
+    /// The epoch and the primary of its `Hello`.
+    caller: (u64, Option<NodeId>),
     session: u64,
     owner_lock: OwnerLock<secondary::SecondaryOwner>,
 }
@@ -184,6 +189,17 @@ impl FrameHandler for SecondaryFrameHandler {
     }
 
     fn frame(&mut self, frame: Frame, payload: Bytes) -> bool {
+        let discards_data = match frame {
+            Frame::Hello { epoch, active, size_bytes, .. } => {
+                self.caller = (epoch, Some(active));
+                size_bytes < self.size_bytes
+            }
+            Frame::Begin { torn } => torn,
+            _ => false,
+        };
+        if discards_data && !self.process.may_be_resynced_by(self.caller) {
+            return false;
+        }
         self.deliver(secondary::SecondaryInput::Frame { session: self.session, frame, payload })
     }
 
@@ -194,22 +210,28 @@ impl FrameHandler for SecondaryFrameHandler {
 }
 
 /// Accepts a connection from a member that may be this volume's primary, and serves it until it ends.
-pub async fn accept(
-    link: PeerTls,
+async fn accept(
+    process: Arc<Process>,
     stream: TcpStream,
-    may: impl Fn(NodeId) -> bool,
     image: Arc<Image>,
     owner_lock: OwnerLock<secondary::SecondaryOwner>,
 ) -> io::Result<()> {
     tune(&stream)?;
+    let link = process.options.link.clone();
     let greeted = TlsAcceptor::from(link.server.clone()).accept(stream);
     let stream = TlsStream::from(tokio::time::timeout(slowness::stretched(GREET_MAX), greeted).await??);
-    if !peer_node(&link, &stream).is_some_and(may) {
+    if !peer_node(&link, &stream).is_some_and(|node| process.is_member(node)) {
         return Err(wrong_peer());
     }
     let shown = stream.get_ref().1.peer_certificates().map(|shown| shown.to_vec());
-    let life =
-        replica_session::start(stream, image, SecondaryFrameHandler { session: next_session(), owner_lock })?;
+    let handler = SecondaryFrameHandler {
+        process,
+        size_bytes: image.size_bytes(),
+        caller: (0, None),
+        session: next_session(),
+        owner_lock,
+    };
+    let life = replica_session::start(stream, image, handler)?;
     tokio::select! {
         ended = life.ended() => ended,
         () = link.wait_until_refused(shown.as_deref()) => Err(wrong_peer()),
@@ -302,10 +324,9 @@ impl Process {
                 }
                 (secondary.owner_lock(), disk.image().clone())
             };
-            let (this, link) = (self.clone(), self.options.link.clone());
+            let this = self.clone();
             tokio::spawn(async move {
-                let may = |node| this.is_member(node);
-                if let Err(e) = accept(link, stream, may, image, owner_lock).await {
+                if let Err(e) = accept(this, stream, image, owner_lock).await {
                     tracing::info!(error = %e, "a session of the active radiator ended");
                 }
                 drop(place);
@@ -316,6 +337,14 @@ impl Process {
     pub(super) fn is_member(&self, node: NodeId) -> bool {
         node != self.options.node
             && self.state.lock().configured.as_ref().is_some_and(|c| c.record.replicas.contains_key(&node))
+    }
+
+    /// A replica that is in sync by its own record is overwritten only by that record's primary. Another one has to wait
+    /// until this radiator has the home's log, which it never gets if the home has run as two halves.
+    fn may_be_resynced_by(&self, caller: (u64, Option<NodeId>)) -> bool {
+        let state = self.state.lock();
+        let record = state.configured.as_ref().map(|it| &it.record);
+        record.is_some_and(|it| !it.in_sync.contains(&self.options.node) || (it.epoch, it.active) == caller)
     }
 
     pub(super) fn stop_listening(&self) {

@@ -1,14 +1,13 @@
 //! Grows a volume while it is in use: first the image, then the exported file, the loop device and the file system.
 //! Each step can be repeated safely, so the next attachment finishes what was interrupted.
 
+use super::attachment::Grower;
 use super::fuse_export;
 use super::io_threads::Disk;
-use super::loop_device::{DeviceError, VolumePaths, loops_of, step, tool};
-use super::primary::Primary;
+use super::loop_device::{DeviceError, loops_of, step, tool};
 use super::role::{Process, Role};
 use super::watched::next_change;
 use crate::device::Fault;
-use fuser::Notifier;
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -76,13 +75,6 @@ impl Unfinished {
             other => other.into(),
         }
     }
-}
-
-/// The parts of an attached device that are needed to grow it.
-pub struct Grower {
-    pub(super) primary: Arc<Primary>,
-    pub(super) places: VolumePaths,
-    pub(super) notifier: Notifier,
 }
 
 impl Grower {

@@ -9,6 +9,7 @@ use super::last_copy::LastCheck;
 use super::loop_device::VolumePaths;
 use super::primary::{HeldLease, Primary, PrimarySettings};
 use super::process::VolumeOptions;
+use super::repair::{Repair, RepairState};
 use super::secondary::SecondaryHandle;
 use super::snapshot::mount::MountedSnapshot;
 use super::trim::Trimming;
@@ -91,6 +92,8 @@ pub(super) struct Process {
     pub(super) mounted: Mutex<BTreeMap<SnapshotName, PathBuf>>,
     /// Why the attached device could not grow to the volume's size.
     pub(super) not_grown: Watched<Option<String>>,
+    /// Locked after `state`. The status must see the mount and the end of a repair together.
+    pub(super) repair: Watched<RepairState>,
     pub(super) trimming: Trimming,
     pub(super) last_check: Mutex<Option<LastCheck>>,
 }
@@ -108,6 +111,7 @@ impl Process {
             snapshots: tokio::sync::Mutex::default(),
             mounted: Mutex::default(),
             not_grown: Watched::new(&changes),
+            repair: Watched::new(&changes),
             trimming: Trimming::default(),
             last_check: Mutex::default(),
             changes,
@@ -387,6 +391,7 @@ impl Process {
         {
             let mut state = self.state.lock();
             state.fenced = None;
+            self.repair.lock().begin_epoch(epoch);
             let dialling = BTreeMap::new();
             state.role = Role::Primary { primary: primary.clone(), epoch, attached: None, dialling };
         }
@@ -403,13 +408,20 @@ impl Process {
             watchdog: self.options.watchdog.clone(),
             may_format: !disk.image().header().formatted,
         };
-        let made = blocking(move || AttachedDevice::make(primary, &attachment)).await;
-        let attached = made.map_err(|e| Refused::Failed(chain(&e)))?;
+        let (process, image) = (self.clone(), disk.image().clone());
+        let made = blocking(move || {
+            let repair =
+                Repair { state: &process.repair, primary: &primary, image: &image, attachment: &attachment };
+            AttachedDevice::make(primary.clone(), &attachment, || repair.run())
+        });
+        let (attached, damage) = made.await.map_err(|e| Refused::Failed(chain(&e)))?;
         *self.cut_off_handle.lock() = Some(Box::new(attached.cut_off_handle()));
         if let Err(e) = blocking(move || disk.image().update(|h| h.formatted = true)).await {
             tracing::error!(error = %e, "can't write the header of the image");
         }
-        if let Role::Primary { attached: place, .. } = &mut self.state.lock().role {
+        let mut state = self.state.lock();
+        self.repair.lock().damage = damage;
+        if let Role::Primary { attached: place, .. } = &mut state.role {
             *place = Some(attached);
         }
         Ok(self.places.mount())

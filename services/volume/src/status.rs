@@ -1,6 +1,7 @@
 //! Builds the status of a volume process.
 
 use super::control::{ReplicaView, Status};
+use super::health::Health;
 use super::io_threads::FULL;
 use super::role::{Process, Role};
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ impl Process {
             torn: image.is_some_and(|i| i.header().image.torn),
             disk_full: false,
             blocked_port: state.blocked_port.clone(),
+            health: Health::default(),
         };
         match &state.role {
             Role::Unconfigured => {}
@@ -58,6 +60,11 @@ impl Process {
                 status.epoch = *epoch;
                 status.mounted = attached.as_ref().filter(|a| !a.is_gone()).map(|_| self.places.mount());
                 let view = primary.view();
+                let repair = self.repair.lock();
+                status.health.damage = repair.damage.clone();
+                status.health.checked = repair.checked;
+                status.health.has_stale_cache =
+                    attached.is_some() && view.own_repairs > repair.repairs_at_mount;
                 status.fenced = view.fenced;
                 status.in_sync = view.in_sync;
                 status.scrub = view.scrub;
@@ -97,6 +104,10 @@ impl Process {
         }
         drop(state);
         status.snapshots = self.snapshot_views();
+        let mut kept =
+            Vec::from_iter(status.snapshots.iter().filter(|it| it.before_repair && it.lost.is_none()));
+        kept.sort_by_key(|it| it.taken_ms);
+        status.health.snapshots = kept.iter().map(|it| it.name.clone()).collect();
         status
     }
 }

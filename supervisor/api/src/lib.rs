@@ -22,6 +22,7 @@ pub mod peers;
 pub mod ports;
 pub mod recovery;
 pub mod refusal;
+pub mod repair;
 pub mod request;
 pub mod restores;
 pub mod scrub;

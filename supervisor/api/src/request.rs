@@ -181,6 +181,11 @@ requests! {
         } -> StartedCheck,
         /// The check of a failed replica.
         ImageCheck { volume: VolumeName, node: NodeId } -> thermidor_volume::image_check::ImageCheck,
+        /// Begins a full check of a volume's file system, or asks for its progress.
+        RepairVolume {
+            volume: VolumeName,
+            begin: Option<thermidor_volume::health::FullCheck>,
+        } -> Option<crate::repair::RepairProgress>,
         /// Deletes a volume and its images on every radiator.
         RemoveVolume { volume: VolumeName } -> Done,
         /// Frees the disk space that a volume's file system does not use.

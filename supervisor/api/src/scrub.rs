@@ -101,7 +101,8 @@ mod tests {
         record.compared.remove(&2);
         assert_eq!(ScrubStatus::of(&state, volume, &record).left_out, ["bureau"]);
         record.compared.insert(2);
-        let found = |hash| ExtentScan { hash: Some([hash; 32]), checksum: ChecksumState::Absent };
+        let found =
+            |hash| ExtentScan { hash: Some([hash; 32]), checksum: ChecksumState::Absent, is_copy: false };
         let finding = Finding::new(0, &[(1, found(1)), (2, found(2))].into(), true);
         record.open.insert(5, finding);
         let checked = ScrubStatus::of(&state, volume, &record);

@@ -152,7 +152,7 @@ pub fn take_identity(
             former.volumes_dir().display()
         ));
         eprintln!(
-            "  Only the home that it belongs to uses it, for a new replica. All else stays there until you delete it."
+            "  The same home may reuse it for a new replica. Otherwise it stays there until you delete it."
         );
     }
     Ok(units_run)

@@ -77,6 +77,7 @@ mod upgrade;
 mod volume_check;
 mod volume_commands;
 mod volume_control;
+mod volume_repair;
 pub mod waiting_daemon;
 mod web;
 

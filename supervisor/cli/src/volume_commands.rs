@@ -58,6 +58,14 @@ pub enum VolumeCommand {
         #[arg(long, value_name = "RADIATOR")]
         on: Option<RadiatorName>,
     },
+    /// Check the whole file system of a volume and repair it, after a snapshot. Damaged files may be deleted.
+    Repair {
+        /// Name of the volume.
+        name: VolumeName,
+        /// Repair it even if no snapshot can be taken, and overwrite replicas that differ from the active one.
+        #[arg(long)]
+        accept_loss: bool,
+    },
     /// Continue with an older replica of a volume after the newer ones are lost for good.
     Promote {
         /// Name of the volume.
@@ -106,6 +114,7 @@ pub fn main(paths: &Paths, verb: VolumeCommand) -> Result<(), CommandError> {
             snapshots::remove(paths, &volume, name, on)
         }
         VolumeCommand::Check { name, accept_loss, on } => volume_check::main(paths, &name, on, accept_loss),
+        VolumeCommand::Repair { name, accept_loss } => super::volume_repair::main(paths, &name, accept_loss),
         VolumeCommand::Promote { name, radiator, accept_loss } => {
             volume_control::promote(paths, name, radiator, accept_loss)
         }

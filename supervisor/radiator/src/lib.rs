@@ -31,6 +31,7 @@ pub mod image_versions;
 mod kept_sources;
 pub mod leader;
 pub mod lease_page;
+pub mod left_out;
 pub mod mail_notifications;
 pub mod member_call;
 mod missing_ingress;

@@ -80,6 +80,7 @@ pub struct Observed {
     pub devices: BTreeMap<VolumeName, Device>,
     /// Replicas, for the report.
     pub replicas: BTreeMap<VolumeName, ReplicaReport>,
+    pub file_systems: BTreeMap<VolumeName, thermidor_volume::health::Health>,
     /// Why replicas are smaller than their volumes should be, or can't be reached.
     pub short: BTreeMap<VolumeName, String>,
     /// Locked while a service starts; counts the starts that have covered the folders of a restore.

@@ -38,6 +38,7 @@ fn has_own_events(code: &ProblemCode) -> bool {
             | BackupAtRisk
             | VolumeDegraded
             | FriendKit
+            | MachineReturned
     )
 }
 

@@ -25,6 +25,7 @@ use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State
 use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command};
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::volumes::failed_volume;
+use thermidor_radiator::volumes::repair;
 use thermidor_radiator::volumes::scrub::check_volume;
 use thermidor_radiator::volumes::snapshots::snapshot;
 use thermidor_radiator::volumes::trim::trim;
@@ -160,6 +161,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::ImageCheck { volume, node: holder, reply } => {
             reply.with(failed_volume::ask_holder(node, &state, &volume, holder, None).await?)
+        }
+        Request::RepairVolume { volume, begin, reply } => {
+            reply.with(repair::ask_active(node, &state, &volume, begin).await?)
         }
         Request::Promote { volume, radiator, reply } => {
             let command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;

@@ -158,6 +158,8 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
+    tasks.spawn(volumes::repair::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::left_out::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));
     tasks.spawn(updates::nightly::run(updates.clone()));
@@ -185,7 +187,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
     use thermidor_heat::sensor::trial::ShowSensors;
     use thermidor_radiator::leader::ShowView;
     use thermidor_radiator::service_logs::{self, LogRequest};
-    use thermidor_radiator::volumes::{failed_volume, scrub, snapshots, trim, write_back};
+    use thermidor_radiator::volumes::{failed_volume, repair, scrub, snapshots, trim, write_back};
     use updates::{FetchImages, PreparedQuestion};
     Handlers::new(here.clone())
         .with(|c, from, ask| async move { c.leader.answer_lease(from, ask).await })
@@ -219,6 +221,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { c.command_sessions.answer(ask).await })
         .with(|c, _, ask| async move { scrub::answer(&c.paths, ask).await })
         .with(|c, _, ask| async move { failed_volume::answer(&c.paths, ask).await })
+        .with(|c, _, ask| async move { repair::answer(&c.paths, ask).await })
         .by_name()
 }
 

@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
 
 /// The files that may name them, and why.
-const ALLOWED: [(&str, &str); 8] = [
+const ALLOWED: [(&str, &str); 9] = [
     ("model/src/problem/mod.rs", "it lists the commands that a problem never names"),
     ("model/src/apply/volume_deletion.rs", "it answers that command"),
     ("supervisor/cli/src/volume_control.rs", "it answers that command"),
     ("supervisor/cli/src/friends/remove.rs", "it answers that command, or says that backups are kept"),
     ("model/yaml/src/diff/mounts.rs", "it says that the data is kept until then"),
     ("model/yaml/src/diff/volumes.rs", "it says that the data is kept until then"),
+    ("supervisor/api/src/repair.rs", "it deletes only a snapshot, and says first to check the files"),
     ("supervisor/radiator/src/own_volumes.rs", "it says first how to get the data back"),
     ("supervisor/radiator/src/set_aside.rs", "it says first how to get the data back"),
 ];

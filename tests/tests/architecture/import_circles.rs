@@ -7,13 +7,12 @@ use std::path::Path;
 /// How many files the largest circle of a crate may have. Instead of raising a number, move what several files need to
 /// one that imports none of them.
 const CIRCLE_MAX: usize = 5;
-const LARGER: [(&str, usize); 8] = [
+const LARGER: [(&str, usize); 7] = [
     ("model", 13),
     ("model/planner", 15),
     ("model/replication", 8),
     ("model/yaml", 11),
     ("services", 6),
-    ("services/volume", 7),
     ("supervisor/friends", 7),
     ("supervisor/machine", 6),
 ];

@@ -511,6 +511,9 @@ pub(super) fn move_for_heat(
         // After a move the restore would read again all that it has fetched.
         return (None, "its data is being restored".into());
     }
+    if view.has_damaged_volume(name, active) {
+        return (None, "a move would interrupt the repair of its volume".into());
+    }
     if view.state.open_update(name).is_some() {
         return (None, "it is being updated".into());
     }

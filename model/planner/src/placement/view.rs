@@ -8,7 +8,7 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
 use thermidor_model::state::{Member, Role, Service, Volume};
 use thermidor_model::telemetry::{BlockedPort, Observed, Readiness, ReplicaState, Report};
-use thermidor_model::{NodeId, ServiceName, State, VolumeName};
+use thermidor_model::{NodeId, ProblemCode, ServiceName, State, VolumeName};
 
 pub(super) struct View<'a> {
     pub state: &'a State,
@@ -264,6 +264,13 @@ impl<'a> View<'a> {
             return Some("excluded by `place: only` in home.yaml".into());
         }
         None
+    }
+
+    pub fn has_damaged_volume(&self, service: &ServiceName, node: NodeId) -> bool {
+        self.report(node).iter().flat_map(|report| &report.problems).any(|problem| {
+            problem.code == ProblemCode::VolumeDamaged
+                && self.state.volumes_of(service).any(|(name, _)| problem.subject == name.into())
+        })
     }
 
     /// The first of the service's volumes that a radiator can't use, and why.

@@ -93,6 +93,11 @@ pub enum PrimaryEvent {
     },
     /// A person asked to compare all replicas now.
     Check,
+    /// The local data of this extent is damaged, and a snapshot has it: it loses its next comparison, unless other
+    /// evidence decides.
+    Distrust {
+        extent: u64,
+    },
     /// The bytes of an extent: answers [`PrimaryEffect::ReadExtent`], or came with a [`Frame::Extent`].
     Fetched(FetchedExtent),
     Tick,

@@ -323,6 +323,7 @@ impl Primary {
             PrimaryEvent::Detach => self.detach(),
             PrimaryEvent::Scrub { record, pace, wall_ms } => self.begin_to_scrub(record, pace, wall_ms),
             PrimaryEvent::Check => self.scrub_now(),
+            PrimaryEvent::Distrust { extent } => self.scrub.distrusted = Some(extent),
             PrimaryEvent::Fetched(fetched) => self.fetched(fetched),
             PrimaryEvent::Lease { .. } | PrimaryEvent::Tick => {}
         }

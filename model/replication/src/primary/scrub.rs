@@ -7,7 +7,9 @@ use super::{FetchedExtent, Primary, PrimaryEffect};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::name::NodeId;
 use thermidor_model::replica::EXTENT_BYTES;
-use thermidor_model::scrub::{ExtentScan, Finding, Pace, Repair, ScrubRecord, Verdict, compare_scans};
+use thermidor_model::scrub::{
+    ChecksumState, ExtentScan, Finding, Pace, Repair, ScrubRecord, Verdict, compare_scans,
+};
 
 /// Failed repairs of an extent before it is reported.
 const TRIES: u32 = 4;
@@ -72,6 +74,8 @@ pub(super) struct Scrub {
     repairing: Option<PendingRepair>,
     /// Extents that no replica has completely, and the replicas that lack the unreadable part.
     pub lost: BTreeMap<u64, BTreeSet<NodeId>>,
+    pub distrusted: Option<u64>,
+    own_repairs: u64,
     /// When the last scrub began.
     looked_ms: u64,
     /// The device's last write, and when the search noticed it.
@@ -98,6 +102,11 @@ impl Primary {
     /// Progress and findings of the search for bit rot.
     pub fn scrub_record(&self) -> &ScrubRecord {
         &self.scrub.record
+    }
+
+    /// How often the local image was repaired in this epoch.
+    pub fn own_repairs(&self) -> u64 {
+        self.scrub.own_repairs
     }
 
     pub(super) fn begin_to_scrub(&mut self, record: ScrubRecord, pace: Pace, wall_ms: u64) {
@@ -329,6 +338,7 @@ impl Primary {
     fn record_open_finding(&mut self, extent: u64, found: &BTreeMap<NodeId, ExtentScan>, undecided: bool) {
         let finding = Finding::new(self.wall_ms(), found, undecided);
         self.scrub.suspects.remove(&extent);
+        self.scrub.distrusted.take_if(|it| *it == extent);
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);
         self.scrub.record.note_finding(extent, finding);
         self.note_progress();
@@ -349,9 +359,13 @@ impl Primary {
     }
 
     fn evaluate(&mut self, extent: u64, look: ExtentScrub) {
-        let verdict = compare_scans(&self.evidence(extent, &look.found));
+        let mut evidence = self.evidence(extent, &look.found);
+        if self.scrub.distrusted == Some(extent) && compare_scans(&evidence) == Verdict::Undecided {
+            evidence.entry(self.me).and_modify(|here| here.checksum = ChecksumState::Broken);
+        }
+        let verdict = compare_scans(&evidence);
         if let Verdict::Alike(hash) = verdict {
-            return self.seal_matching(extent, look.seq, hash);
+            return self.seal_matching(extent, &look, hash);
         }
         self.out.push(PrimaryEffect::Differs { extent, found: look.found.clone() });
         let held = self.scrub.held == Some(extent);
@@ -414,16 +428,19 @@ impl Primary {
         }
     }
 
-    fn seal_matching(&mut self, extent: u64, seq: u64, hash: [u8; 32]) {
+    fn seal_matching(&mut self, extent: u64, look: &ExtentScrub, hash: [u8; 32]) {
+        self.scrub.distrusted.take_if(|it| *it == extent);
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);
-        let unchanged = self.last_change.get(&extent).is_none_or(|last| *last <= seq);
-        // While a replica is missing, rotten data could be sealed here, and the replica would return without being
-        // scrubbed.
-        let all = self.config.replicas.keys().all(|node| self.config.in_sync.contains(node));
+        let unchanged = self.last_change.get(&extent).is_none_or(|last| *last <= look.seq);
+        let has_agreed = |node| self.config.in_sync.contains(node) && look.found.contains_key(node);
+        // One original and its copies may share rot, which a replica that is away does not have.
+        let is_verified = self.config.replicas.keys().all(has_agreed)
+            || (self.rules.copies_abstain && look.found.values().filter(|scan| !scan.is_copy).count() > 1);
         if unchanged
-            && all
+            && is_verified
             && let Some(scrub_members) = self.scrub_members()
         {
+            self.out.push(PrimaryEffect::Local(LocalEffect::SetCopy { extent, is_copy: false }));
             self.local.store_checksum(extent, hash);
             for (node, session) in scrub_members {
                 self.send(node, session, Frame::StoreChecksum { extent, hash });
@@ -433,6 +450,7 @@ impl Primary {
         self.scrub.lost.remove(&extent);
         let suspect = self.scrub.suspects.remove(&extent).filter(|suspect| !suspect.wrong.is_empty());
         if let Some(Suspect { at_ms, wrong, .. }) = &suspect {
+            self.scrub.own_repairs += u64::from(wrong.contains(&self.me));
             let wrong = wrong.iter().copied().collect();
             self.scrub.record.note_repair(Repair { at_ms: *at_ms, extent, wrong });
             // Its mark has to go before it is scrubbed once more, to be sealed.

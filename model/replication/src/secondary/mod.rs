@@ -73,6 +73,8 @@ struct Session {
     presented: bool,
     begun: bool,
     marking: bool,
+    /// An earlier resync was interrupted, and may have lost its record of what it had copied.
+    was_torn: bool,
     /// Raised by every `Begin`: a sync requested before the last one does not end a resync.
     begins: u64,
     /// Handles of frames that are not stored yet, with their size, in the order received.
@@ -298,6 +300,7 @@ impl Secondary {
             presented: false,
             begun: false,
             marking: true,
+            was_torn: self.local.header.torn,
             begins: 0,
             unstored: VecDeque::new(),
             stored_early: std::collections::BTreeSet::new(),
@@ -341,6 +344,7 @@ impl Secondary {
             Frame::Op { seq, op } => self.store(handle, seq, op),
             Frame::Copy { seq, extent, len, hole } => {
                 let kind = if hole { OpKind::Zero } else { OpKind::Write };
+                self.set_copy(extent, true);
                 self.store(handle, seq, Op { kind, offset: extent * EXTENT_BYTES, len });
             }
             Frame::Map { line, noted, replicas } => session.map = Some((line, noted, replicas)),
@@ -354,9 +358,17 @@ impl Secondary {
                 self.local.everywhere = self.local.everywhere.max(everywhere);
                 self.local.sync(seq);
             }
-            Frame::AskHashes { extents } => session.asked.push_back((session.last_handle, extents)),
+            Frame::AskHashes { extents } => {
+                session.asked.push_back((session.last_handle, extents.clone()));
+                if session.was_torn {
+                    extents.into_iter().for_each(|extent| self.set_copy(extent, true));
+                }
+            }
             Frame::Scrub { seq, extent } => self.scrub_extent(handle, seq, extent),
-            Frame::StoreChecksum { extent, hash } => self.local.store_checksum(extent, hash),
+            Frame::StoreChecksum { extent, hash } => {
+                self.set_copy(extent, false);
+                self.local.store_checksum(extent, hash);
+            }
             Frame::Fetch { extent } => self.fetch(extent),
             Frame::Progress(record) => self.out.push(SecondaryEffect::Local(LocalEffect::Note(record))),
             other => self.refuse(id, SessionRefusal::Unexpected(kind(&other).into())),

@@ -29,6 +29,12 @@ impl Secondary {
         self.send(id, Frame::Scrubbed { seq, found });
     }
 
+    pub(super) fn set_copy(&mut self, extent: u64, is_copy: bool) {
+        if self.rules.copies_abstain && extent < self.local.header.size_bytes.div_ceil(EXTENT_BYTES) {
+            self.out.push(SecondaryEffect::Local(LocalEffect::SetCopy { extent, is_copy }));
+        }
+    }
+
     pub(super) fn fetch(&mut self, extent: u64) {
         if !self.within(extent) {
             return;

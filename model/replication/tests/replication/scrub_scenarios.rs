@@ -16,7 +16,7 @@ const EXTENTS: u64 = SIZE / EXTENT_BYTES;
 const REQUEST: u64 = 1 << 40;
 
 fn found(hash: [u8; 32]) -> ExtentScan {
-    ExtentScan { hash: Some(hash), checksum: ChecksumState::Absent }
+    ExtentScan { hash: Some(hash), checksum: ChecksumState::Absent, is_copy: false }
 }
 
 fn go_on(bench: &mut PrimaryFixture, record: ScrubRecord) {
@@ -206,8 +206,8 @@ fn two_different_copies_are_reported_and_not_changed() {
 #[test]
 fn of_two_copies_the_unreadable_or_checksum_failing_one_is_repaired() {
     for bad in [
-        ExtentScan { hash: None, checksum: ChecksumState::Absent },
-        ExtentScan { hash: Some(BAD), checksum: ChecksumState::Broken },
+        ExtentScan { hash: None, checksum: ChecksumState::Absent, is_copy: false },
+        ExtentScan { hash: Some(BAD), checksum: ChecksumState::Broken, is_copy: false },
     ] {
         let mut bench = asked(&[1, 2]);
         for _ in 0..2 {
@@ -354,7 +354,7 @@ fn a_secondary_scrubs_an_extent_in_stream_order_and_stores_only_valid_checksums(
         let local = effects
             .into_iter()
             .filter_map(|e| if let SecondaryEffect::Local(l) = e { Some(l) } else { None });
-        local.collect::<Vec<_>>()
+        local.filter(|effect| !matches!(effect, LocalEffect::SetCopy { .. })).collect::<Vec<_>>()
     };
     let hello = Frame::Hello {
         version: WIRE_VERSION,

@@ -117,7 +117,8 @@ fn a_replica_is_marked_incomplete_during_a_resync() {
     let mut replica = SecondaryFixture::following(image(2, &[]), true);
     assert!(replica.follower.header().torn);
     let copy = Frame::Copy { seq: 2, extent: 1, len: EXTENT_BYTES, hole: false };
-    assert!(local(&replica.handle(1, copy)).is_empty(), "torn is durable first");
+    let no_vote = LocalEffect::SetCopy { extent: 1, is_copy: true };
+    assert_eq!(local(&replica.handle(1, copy)), [no_vote], "torn is durable first");
     let effects = replica.disk(LocalEvent::HeaderSaved);
     let noted = LocalEffect::Mark { mark: vec![], unmark: vec![], note: vec![1], forget: vec![] };
     assert_eq!(local(&effects), [noted], "it is noted, but not marked");

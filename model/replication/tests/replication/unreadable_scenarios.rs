@@ -79,7 +79,7 @@ fn looked_at(others: &[NodeId], found: &[(NodeId, Option<[u8; 32]>)]) -> Primary
         };
         let id = bench.effects.iter().filter_map(looks).next_back().unwrap();
         for (node, hash) in found {
-            let found = ExtentScan { hash: *hash, checksum: ChecksumState::Absent };
+            let found = ExtentScan { hash: *hash, checksum: ChecksumState::Absent, is_copy: false };
             match node {
                 1 => bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found })),
                 node => bench.receive(*node, Frame::Scrubbed { seq: id, found }),

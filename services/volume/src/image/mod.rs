@@ -3,6 +3,7 @@
 
 pub mod bitmap;
 pub mod checksums;
+mod copied_extents;
 pub mod delete;
 pub(crate) mod direct_read;
 mod fill_ahead;
@@ -20,6 +21,7 @@ use super::loop_device::is_formatted;
 use super::snapshot::{Origin, Snapshots};
 use bitmap::Bitmap;
 use checksums::Checksums;
+use copied_extents::CopiedExtents;
 use direct_read::DirectFile;
 use header::{BadHeader, DATA_OFFSET, HEADER_VERSION, Header, SLOT_BYTES};
 use parking_lot::Mutex;
@@ -98,6 +100,7 @@ pub struct Image {
     map: Mutex<Bitmap>,
     platter: DirectFile,
     checksums: Checksums,
+    copied: CopiedExtents,
     snapshots: Snapshots,
     queued_copies: QueuedCopies,
     /// When it was opened, CLOCK_BOOTTIME ms; 0 once it is known to have everything that an in-sync replica has.
@@ -242,6 +245,7 @@ impl Image {
             map: Mutex::new(map),
             platter: DirectFile::open(path),
             checksums,
+            copied: CopiedExtents::beside(path),
             snapshots: Snapshots::default(),
             queued_copies: QueuedCopies::default(),
             opened_ms: AtomicU64::new((boottime_ns() / 1_000_000).max(1)),
@@ -478,7 +482,12 @@ impl Image {
         let checksum = sealed
             .transpose()
             .inspect_err(|e| tracing::warn!(extent, error = %e, "can't read the checksum of an extent"));
-        ExtentScan { hash, checksum: checksum.ok().flatten().unwrap_or(ChecksumState::Absent) }
+        let checksum = checksum.ok().flatten().unwrap_or(ChecksumState::Absent);
+        ExtentScan { hash, checksum, is_copy: self.copied.contains(extent) }
+    }
+
+    pub fn set_copy(&self, extent: u64, is_copy: bool) -> io::Result<()> {
+        self.copied.set(extent, is_copy)
     }
 
     /// Reads a whole extent from the disk, past the page cache.
@@ -537,6 +546,7 @@ impl Image {
     /// then the data is lost.
     pub fn sync(&self) -> io::Result<()> {
         let written_count = self.written_count.load(Ordering::Acquire);
+        self.copied.sync()?;
         self.to_sync.sync_data().map_err(direct_read::sync_error)?;
         self.is_whole()?;
         self.durable_count.fetch_max(written_count, Ordering::AcqRel);

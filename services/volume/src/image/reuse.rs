@@ -10,7 +10,6 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::{remove_if_there, sync_dir};
 use thermidor_model::{ReplicaId, VolumeName};
 use thermidor_replication::{EXTENT_BYTES, ImageHeader};
@@ -67,7 +66,7 @@ impl FormerImage {
         let io = |source| ImageError::Io { path: path.clone(), source };
         let _alone = lock(to).map_err(io)?;
         let original = Image::open(&self.folder.image(), volume, self.id)?;
-        let copied = copy_file(&original, &path, &is_wanted).map_err(io).and_then(|()| {
+        let copied = original.copy_to(&path, &is_wanted).map_err(io).and_then(|()| {
             let copy = Image::open(&path, volume, self.id)?;
             relabel(&copy, id).and_then(|()| put_in_place(&path, to)).map_err(io)
         });
@@ -101,36 +100,38 @@ fn put_in_place(path: &Path, to: &VolumePaths) -> io::Result<()> {
     sync_dir(&to.dir)
 }
 
-/// Shares the blocks where the file system can, and else copies everything but holes.
-fn copy_file(original: &Image, path: &Path, is_wanted: &dyn Fn() -> bool) -> io::Result<()> {
-    let copy = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    if ioctl_ficlone(&copy, &original.file).is_ok() {
-        return copy.sync_all();
-    }
-    let used_bytes = original.used_bytes()?;
-    if DiskSpace::of_file(&copy)?.free < used_bytes + used_bytes / ROOM_BESIDE_SHARE {
-        return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room for a copy"));
-    }
-    let size_bytes = original.size_bytes();
-    copy.set_len(DATA_OFFSET + size_bytes)?;
-    fallocate(&copy, FallocateFlags::empty(), 0, DATA_OFFSET)?;
-    let mut head = vec![0; DATA_OFFSET as usize];
-    original.file.read_exact_at(&mut head, 0)?;
-    copy.write_all_at(&head, 0)?;
-    let (mut at, mut copied) = (0, 0);
-    while at < size_bytes {
-        let Some(data) = original.data_in(at, size_bytes - at)? else { break };
-        if !is_wanted() {
-            return Err(io::Error::other("the replica is no longer wanted"));
+impl Image {
+    /// Shares the blocks where the file system can, and else copies everything but holes.
+    pub(crate) fn copy_to(&self, path: &Path, is_wanted: &dyn Fn() -> bool) -> io::Result<()> {
+        let copy = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        if ioctl_ficlone(&copy, &self.file).is_ok() {
+            return copy.sync_all();
         }
-        let extent = data / EXTENT_BYTES;
-        copy.write_all_at(&original.extent(extent)?, DATA_OFFSET + extent * EXTENT_BYTES)?;
-        (at, copied) = ((extent + 1) * EXTENT_BYTES, copied + 1);
-        if copied % FLUSH_EVERY == 0 {
-            copy.sync_data()?;
+        let used_bytes = self.used_bytes()?;
+        if snapshot::usable_space(&copy)? < used_bytes + used_bytes / ROOM_BESIDE_SHARE {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room for a copy"));
         }
+        let size_bytes = self.size_bytes();
+        copy.set_len(DATA_OFFSET + size_bytes)?;
+        fallocate(&copy, FallocateFlags::empty(), 0, DATA_OFFSET)?;
+        let mut head = vec![0; DATA_OFFSET as usize];
+        self.file.read_exact_at(&mut head, 0)?;
+        copy.write_all_at(&head, 0)?;
+        let (mut at, mut copied) = (0, 0);
+        while at < size_bytes {
+            let Some(data) = self.data_in(at, size_bytes - at)? else { break };
+            if !is_wanted() {
+                return Err(io::Error::other("the copy is no longer wanted"));
+            }
+            let extent = data / EXTENT_BYTES;
+            copy.write_all_at(&self.extent(extent)?, DATA_OFFSET + extent * EXTENT_BYTES)?;
+            (at, copied) = ((extent + 1) * EXTENT_BYTES, copied + 1);
+            if copied % FLUSH_EVERY == 0 {
+                copy.sync_data()?;
+            }
+        }
+        copy.sync_all()
     }
-    copy.sync_all()
 }
 
 #[cfg(test)]

@@ -99,6 +99,8 @@ pub struct PrimaryView {
     pub in_doubt: bool,
     /// Progress of the search for bit rot.
     pub scrub: Option<ScrubRecord>,
+    /// How often that search has repaired the local image in this epoch.
+    pub own_repairs: u64,
     /// Counts the owner's ticks; if it stops, the owner is stuck.
     pub beats: u64,
 }

@@ -361,6 +361,7 @@ impl PrimaryOwner {
         }
         view.in_doubt = self.machine.in_doubt();
         view.progress = progress;
+        view.own_repairs = self.machine.own_repairs();
         view.beats += 1;
     }
 }

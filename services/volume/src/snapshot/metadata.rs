@@ -41,6 +41,9 @@ pub struct SnapshotMetadata {
     /// When it was taken, Unix ms.
     pub taken_ms: u64,
     pub way: SnapshotMethod,
+    /// It has no age limit. It is stored like a reflink, even if it is a plain copy.
+    #[serde(default)]
+    pub before_repair: bool,
     /// The machine's boot id when it was taken.
     pub boot: String,
     pub replica: ReplicaId,

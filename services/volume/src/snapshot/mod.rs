@@ -4,6 +4,7 @@
 //! A snapshot costs the volume only some time and spare disk space. If the disk becomes nearly full or too slow, or the
 //! snapshot too old, the snapshot is given up and reports why.
 
+mod before_repair;
 mod commands;
 mod copy_on_write;
 mod metadata;
@@ -11,11 +12,11 @@ pub(crate) mod mount;
 mod overlay;
 
 pub use copy_on_write::PIECE_BYTES;
-pub(crate) use copy_on_write::next_data;
+pub(crate) use copy_on_write::{next_data, usable_space};
 pub use metadata::{SnapshotMethod, folder};
 
 use crate::image::header::DATA_OFFSET;
-use copy_on_write::{CopiedBlocks, usable_space};
+use copy_on_write::CopiedBlocks;
 use metadata::{METADATA_VERSION, SnapshotMetadata, boot_id};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -53,6 +54,8 @@ pub enum SnapshotError {
     TooMany,
     #[error("the disk is nearly full: the rest is reserved for the volume itself")]
     Short,
+    #[error("the disk has no room for a copy")]
+    NoRoomForCopy,
     #[error("the snapshot {name} was given up: {why}")]
     Lost { name: SnapshotName, why: String },
     #[error("can't use the snapshot's files in {path}")]
@@ -66,6 +69,8 @@ pub struct SnapshotView {
     /// When it was taken, Unix ms.
     pub taken_ms: u64,
     pub way: SnapshotMethod,
+    #[serde(default)]
+    pub before_repair: bool,
     /// The volume's epoch when it was taken.
     pub epoch: u64,
     /// Size of the copied data, bytes; 0 for a reflink, where the size is unknown.
@@ -80,7 +85,7 @@ pub struct SnapshotView {
 
 #[derive(Debug)]
 enum Bytes {
-    /// A reflink of the whole image.
+    /// A reflink or a copy of the whole image.
     Shared(File),
     /// The copied data, and the image itself.
     Kept { kept: CopiedBlocks, image: File },
@@ -150,12 +155,14 @@ impl Snapshot {
     pub fn view(&self) -> SnapshotView {
         let kept_bytes = match (&self.bytes, self.lost()) {
             (Bytes::Kept { kept, .. }, None) => kept.kept_bytes(),
+            (_, None) if self.about.before_repair => self.about.kept_max_bytes,
             _ => 0,
         };
         SnapshotView {
             name: self.about.name.clone(),
             taken_ms: self.about.taken_ms,
             way: self.about.way,
+            before_repair: self.about.before_repair,
             epoch: self.about.epoch,
             kept_bytes,
             held_us: self.about.held_us,
@@ -223,7 +230,7 @@ impl Snapshot {
             Bytes::Shared(_) => now_ms.saturating_sub(self.about.taken_ms),
             _ => now_ms.abs_diff(self.about.taken_ms),
         };
-        if age_ms > AGE_MAX.as_millis() as u64 {
+        if age_ms > AGE_MAX.as_millis() as u64 && !self.about.before_repair {
             return self.give_up(&format!("it was older than {} hours", AGE_MAX.as_secs() / 3600));
         }
         let file = match &self.bytes {
@@ -334,9 +341,10 @@ impl Snapshots {
         let io = |source| SnapshotError::Io { path: dir.clone(), source };
         {
             let known = self.known.lock();
+            let counts = |it: &&Arc<Snapshot>| it.lost().is_none() && !it.about.before_repair;
             match known.get(name) {
                 Some(old) if old.lost().is_none() => return Err(SnapshotError::Taken(name.clone())),
-                _ if known.values().filter(|s| s.lost().is_none()).count() >= SNAPSHOTS_MAX => {
+                _ if known.values().filter(counts).count() >= SNAPSHOTS_MAX => {
                     return Err(SnapshotError::TooMany);
                 }
                 _ => {}
@@ -379,6 +387,7 @@ impl Snapshots {
             name: name.clone(),
             taken_ms: unix_ms(),
             way: SnapshotMethod::Reflink,
+            before_repair: false,
             boot: boot_id()?,
             replica: of.replica,
             size_bytes: of.size_bytes,

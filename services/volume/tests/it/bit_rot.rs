@@ -83,6 +83,8 @@ fn a_bit_that_flips_on_a_standby_is_found_and_repaired() {
     let home = Home::at_pace(131, 3, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
+    // What the first resync has copied gets its vote.
+    check(&home, 1);
     write_marked(&mount, "large");
     let at = place_of(&home, 2, "large") + 5000;
     flip(&home, 2, at);
@@ -91,6 +93,7 @@ fn a_bit_that_flips_on_a_standby_is_found_and_repaired() {
     assert_eq!((record.repairs[0].extent, record.repairs[0].wrong.clone()), (at / MIB, vec![2]));
     assert_eq!(check(&home, 1).repaired, 0);
     assert_eq!(home.record().in_sync.len(), 3, "nobody was dropped for it");
+    assert!(!home.status(1).health.has_stale_cache);
     home.detach(1).unwrap();
     all_alike(&home);
 }
@@ -100,6 +103,8 @@ fn a_bit_that_flips_under_the_active_is_repaired_from_another_replica() {
     let home = Home::at_pace(132, 3, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
+    // What the first resync has copied gets its vote.
+    check(&home, 1);
     write_marked(&mount, "large");
     let at = place_of(&home, 1, "large");
     flip(&home, 1, at);
@@ -107,6 +112,7 @@ fn a_bit_that_flips_under_the_active_is_repaired_from_another_replica() {
     assert_eq!((record.repaired, record.replicas_match()), (1, true), "{record:?}");
     assert_eq!(record.repairs[0].wrong, [1]);
     assert_eq!(place_of(&home, 1, "large"), at, "its marker is whole again");
+    assert!(home.status(1).health.has_stale_cache);
     home.detach(1).unwrap();
     all_alike(&home);
 }
@@ -139,6 +145,43 @@ fn of_two_different_replicas_a_checksum_decides_and_without_one_it_is_only_repor
     }
     home.detach(1).unwrap();
     all_alike(&home);
+}
+
+/// A file is written while radiator 3 is off, rots on the active one, and is then copied to 3.
+fn after_a_summer(subnet: u8, is_compared: bool) -> (Home, ScrubRecord) {
+    let mut home = Home::at_pace(subnet, 3, SIZE, &[], NEVER);
+    let mount = home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2, 3]);
+    check(&home, 1);
+    home.quit(3);
+    home.until_in_sync(&[1, 2]);
+    write_marked(&mount, "summer");
+    // More than the ring of recent writes holds.
+    (0..7).for_each(|number| write_marked(&mount, &number.to_string()));
+    if is_compared {
+        check(&home, 1);
+    }
+    flip(&home, 1, place_of(&home, 1, "summer"));
+    home.start(3);
+    home.until_in_sync(&[1, 2, 3]);
+    let record = check(&home, 1);
+    (home, record)
+}
+
+#[test]
+fn rot_that_a_resync_has_copied_does_not_outvote_the_good_copy() {
+    let (home, record) = after_a_summer(211, false);
+    assert!(
+        record.repaired == 0 && record.open[&(place_of(&home, 2, "summer") / MIB)].undecided,
+        "{record:?}"
+    );
+}
+
+#[test]
+fn what_two_replicas_have_agreed_on_in_summer_is_right_in_autumn() {
+    let (home, record) = after_a_summer(212, true);
+    assert_eq!(record.repairs[0].wrong, [1, 3]);
+    assert_eq!(place_of(&home, 1, "summer"), place_of(&home, 3, "summer"));
 }
 
 #[test]
@@ -208,6 +251,7 @@ fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
     let home = Home::at_pace(136, 3, SIZE, &[], Some((1_000, 5)));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
+    check(&home, 1);
     write_marked(&mount, "large");
     flip(&home, 3, place_of(&home, 3, "large") + 77);
     home.until("it is found and repaired unasked", || scrub_record(&home, 1).repaired_ever == 1);

@@ -3,6 +3,7 @@
 mod bit_rot;
 mod changed_disk;
 mod check;
+mod damage;
 mod disk_faults;
 mod home;
 mod processes;

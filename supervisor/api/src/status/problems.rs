@@ -43,6 +43,7 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
     all.extend(small_disks.map(|text| Problem::new(ProblemCode::DiskTooSmall, text)));
     all.extend(of_services(state, leader, &home.services));
     all.extend(home.volumes.iter().flat_map(differences));
+    all.extend(leader.into_iter().flat_map(|leader| crate::repair::failing_disks(state, leader)));
     all
 }
 

@@ -29,7 +29,7 @@ impl SnapshotLine {
             radiator: radiator.into(),
             name: view.name.to_string(),
             taken_ms: view.taken_ms,
-            way: view.way.to_string(),
+            way: if view.before_repair { "copy".into() } else { view.way.to_string() },
             epoch: view.epoch,
             kept_bytes: view.kept_bytes,
             mounted: view.mounted,

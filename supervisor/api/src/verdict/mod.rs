@@ -89,6 +89,11 @@ fn with_majority(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
     all.extend(merged_problems(home).into_iter().filter(|problem| !is_apart(problem)));
     // The verdict has its own words for that.
     all.retain(|problem| problem.code != ProblemCode::ServiceSick);
+    // No snapshot is to be removed while its volume is still damaged.
+    let damaged = Vec::from_iter(
+        all.iter().filter(|it| it.code == ProblemCode::VolumeDamaged).map(|it| it.subject.clone()),
+    );
+    all.retain(|it| it.code != ProblemCode::VolumeRepaired || !damaged.contains(&it.subject));
     for line in &home.services {
         let is_told = all.iter().any(|it| it.service() == Some(&line.name) && it.severity == Severity::Error);
         all.extend(unanswered(home, line, now).filter(|it| !is_told || it.code == ProblemCode::ServiceSick));
@@ -208,6 +213,9 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
     let silent = silent_names(home);
     let (text, hint) = match &home.refused {
         Some(why) => (format!("the home refuses this machine: {why}"), None),
+        None if has_code(home, &ProblemCode::DiskRolledBack) => {
+            ("this radiator has no leader".to_owned(), None)
+        }
         None if silent.is_empty() => {
             ("the radiators are electing a leader".to_owned(), Some("try again in a few seconds"))
         }

@@ -247,3 +247,9 @@ fn home_loads_in_25_kb() {
         assert!(bytes <= 25_000, "{page} has {bytes} bytes");
     }
 }
+
+#[test]
+fn the_family_is_told_which_plug_may_be_pulled() {
+    let html = home_screen("long-names", Family).to_lowercase();
+    assert!(html.contains("keep cellar on.") && html.contains("you can switch großeltern"), "{html}");
+}

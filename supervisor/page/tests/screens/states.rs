@@ -12,7 +12,7 @@ use thermidor_api::page::view::{AppKind, HomeView, MailboxView};
 use thermidor_api::page::{Right, SiteCertificates, SiteFacts, Viewer, YamlDraft};
 use thermidor_api::status::{HomeStatus, LeaderView};
 use thermidor_api::store::{AppOrder, StoreApp, StoreListing, StoreOffer, StoreQuestion};
-use thermidor_api::verdict::Verdict;
+use thermidor_api::verdict::{Plugs, Verdict};
 use thermidor_model::heat::{Activity, ByClass, HeatReport};
 use thermidor_model::page::{PageLink, PageRole};
 use thermidor_model::spec::Heats;
@@ -243,6 +243,8 @@ fn planted(name: &'static str, words: &'static str) -> StoredHome {
     let verdict = view.status.verdict.as_mut().expect("a verdict");
     verdict.problems.push(Problem { meaning: Some(words.into()), ..problem.clone() });
     verdict.to_do.push(problem);
+    verdict.plugs =
+        Some(Plugs { keep_on: vec!["cellar".into()], spare: vec![words.into()], depend_on_two: vec![] });
     home
 }
 

@@ -4,6 +4,7 @@
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use thermidor_host::paths::Paths;
 use thermidor_machine::membership::former::Former;
 use thermidor_model::{NodeId, ReplicaId, State, VolumeName};
@@ -55,6 +56,22 @@ pub fn reusable_bytes(paths: &Paths, state: &State) -> io::Result<BTreeMap<Volum
         }
     }
     Ok(bytes)
+}
+
+/// The folders of this home's former images that may have writes which their volumes lack.
+pub fn with_own_writes<'a>(paths: &Paths, state: &'a State) -> io::Result<Vec<(&'a VolumeName, PathBuf)>> {
+    let mut found = Vec::new();
+    for former in Former::all(paths)? {
+        for volume in state.volumes.keys() {
+            let folder = former.volumes_dir().join(volume.as_str());
+            let is_kept =
+                FormerImage::find(folder.clone())?.is_some_and(|it| !state.is_expendable(volume, it.id));
+            if is_kept && former.is_of(&state.authority_pem)? {
+                found.push((volume, folder));
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Gives a new replica its image from a former one, if there is one. Otherwise its process creates an empty one.

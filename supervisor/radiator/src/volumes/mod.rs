@@ -6,6 +6,7 @@ pub mod deletion;
 pub mod failed_volume;
 pub(crate) mod former_images;
 pub mod order_error;
+pub mod repair;
 pub mod scrub;
 pub mod snapshots;
 pub mod trim;
@@ -260,9 +261,10 @@ impl Volumes {
         let known = status.filter(|s| s.set_version > 0);
         let device = known.as_ref().map_or(Device::Absent, device_of);
         let short = known.as_ref().and_then(|s| s.blocked_port.clone().or(s.short.clone()));
-        let report = known.map(|s| s.report());
+        let report = known.as_ref().map(Status::report);
         {
             let mut found = self.shared.lock();
+            found.file_systems.insert(volume.clone(), known.map(|s| s.health).unwrap_or_default());
             match short {
                 Some(why) => found.short.insert(volume.clone(), why),
                 None => found.short.remove(volume),
@@ -358,6 +360,7 @@ impl Volumes {
         let mut found = self.shared.lock();
         found.devices.remove(volume);
         found.replicas.remove(volume);
+        found.file_systems.remove(volume);
         found.short.remove(volume);
     }
 
@@ -495,6 +498,8 @@ fn device_of(status: &Status) -> Device {
     match (&status.state, &status.mounted) {
         (ReplicaState::Active, Some(_)) if status.fenced.is_none() => Device::Attached(status.epoch),
         (_, Some(_)) => Device::Broken(status.epoch),
+        // A repair may outlast the request to attach, and must not be cut off.
+        (_, None) if status.health.damage.is_some() && status.fenced.is_none() => Device::Absent,
         (ReplicaState::Active, None) => Device::Broken(status.epoch),
         (_, None) => Device::Detached(status.epoch),
     }

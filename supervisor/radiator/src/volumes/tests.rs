@@ -20,6 +20,7 @@ fn active() -> Status {
         snapshots: vec![],
         short: None,
         blocked_port: None,
+        health: Default::default(),
         in_sync: BTreeSet::new(),
         scrub: None,
         unproved: false,
@@ -84,6 +85,7 @@ async fn the_end_of_a_backup_ends_the_wait_for_a_process_whose_record_stays() {
         epoch: 4,
         kept_bytes: 0,
         held_us: 0,
+        before_repair: false,
         mounted: Some("/snapshot".into()),
         lost: None,
     };

@@ -121,6 +121,7 @@ impl SmallHome {
             LocalEffect::Mark { mark, unmark, note, forget } => Job::Mark { mark, unmark, note, forget },
             LocalEffect::Sync { id, header } => Job::Sync { id, header: Some(header), seen: vec![] },
             LocalEffect::SaveHeader { header, note } => Job::Save { header, note },
+            LocalEffect::SetCopy { .. } => return,
             LocalEffect::Scrub { .. } | LocalEffect::StoreChecksum { .. } | LocalEffect::Note(_) => {
                 return self.violate("nobody asked for a search for bit rot".into());
             }

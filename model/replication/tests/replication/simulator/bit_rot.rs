@@ -141,7 +141,7 @@ impl World {
 
     /// A request has its number: if it is the search's, its bytes are assumed to be right.
     pub fn numbered(&mut self, id: NodeId, request: u64, payload: &[u64]) {
-        let wrong = |tag: &&u64| **tag & ROTTEN != 0 && !self.rot.copied.contains(tag);
+        let wrong = |tag: &&u64| **tag & ROTTEN != 0;
         if request >= REQUESTS
             && let Some(tag) = payload.iter().find(wrong)
         {

@@ -66,6 +66,8 @@ pub struct Disk {
     cached: Vec<Vec<u64>>,
     jobs: BTreeMap<u64, Job>,
     checksums: BTreeMap<u64, [u8; 32]>,
+    /// Unlike the real ones, these entries are durable at once.
+    pub copies: BTreeMap<u64, bool>,
     /// The last recorded progress of the search for bit rot.
     pub record: ScrubRecord,
     pub bad: bool,
@@ -82,6 +84,7 @@ impl Disk {
             cached: vec![vec![]; count],
             jobs: BTreeMap::new(),
             checksums: BTreeMap::new(),
+            copies: BTreeMap::new(),
             record: ScrubRecord::default(),
             bad: false,
         }
@@ -238,7 +241,7 @@ impl Disk {
             Some(sealed) if *sealed == hash => ChecksumState::Whole,
             Some(_) => ChecksumState::Broken,
         };
-        ExtentScan { hash: Some(hash), checksum }
+        ExtentScan { hash: Some(hash), checksum, is_copy: self.copies.get(&extent) == Some(&true) }
     }
 
     /// Changes a block that is only on the disk, not in the page cache; returns its old value.

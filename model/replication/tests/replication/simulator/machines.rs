@@ -276,6 +276,12 @@ impl World {
                 }
                 return;
             }
+            LocalEffect::SetCopy { extent, is_copy } => {
+                if let Some(disk) = &mut self.node(id).disk {
+                    disk.copies.insert(extent, is_copy);
+                }
+                return;
+            }
             LocalEffect::Note(record) => {
                 if let Some(disk) = &mut self.node(id).disk {
                     disk.record = record;
@@ -332,7 +338,7 @@ impl World {
             Some(Job::Save { .. }) => LocalEvent::HeaderSaved,
             Some(Job::Scrub { id: number, extent }) => {
                 let found = disk.scrub_extent(extent);
-                let unread = ExtentScan { hash: None, checksum: ChecksumState::Absent };
+                let unread = ExtentScan { hash: None, checksum: ChecksumState::Absent, is_copy: false };
                 let found = if self.is_unreadable(id, [extent]) { unread } else { found };
                 LocalEvent::Scrubbed { id: number, found }
             }

@@ -212,7 +212,10 @@ fn the_simulator_detects_replicas_created_while_members_are_awaited() {
 
 #[test]
 fn the_simulator_detects_map_entries_adopted_during_removals() {
-    noticed_by(Rules { adopt_after_removals: false, ..Rules::default() }, REMOVALS_UNDER_WAY);
+    // Further checksums would give this seed another course.
+    let rules = Rules { copies_abstain: false, ..Rules::default() };
+    assert_eq!(World::new(REMOVALS_UNDER_WAY[0], rules, false).run(), Ok(()));
+    noticed_by(Rules { adopt_after_removals: false, ..rules }, REMOVALS_UNDER_WAY);
 }
 
 #[test]
@@ -238,4 +241,10 @@ fn the_simulator_detects_data_kept_beyond_the_primarys_end() {
 #[test]
 fn the_simulator_detects_writes_during_a_repair() {
     noticed(Rules { hold_repaired: false, ..Rules::default() }, 4000);
+}
+
+#[test]
+fn the_simulator_detects_copies_that_outvote_good_data() {
+    let broken = noticed(Rules { copies_abstain: false, ..Rules::default() }, 4000);
+    assert!(broken.contains("takes for right what rotted"), "{broken}");
 }

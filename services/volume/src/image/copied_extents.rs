@@ -1,0 +1,49 @@
+//! Stores which extents a resync has copied from another replica: they have no vote about which data is right. The file
+//! beside the image has one byte for each extent.
+
+use super::direct_read::sync_error;
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+#[derive(Debug)]
+pub struct CopiedExtents {
+    path: PathBuf,
+    has_unsynced: AtomicBool,
+}
+
+impl CopiedExtents {
+    pub fn beside(image: &Path) -> Self {
+        Self { path: image.with_file_name("copied"), has_unsynced: AtomicBool::new(false) }
+    }
+
+    /// An entry that can't be read counts as a copy.
+    pub fn contains(&self, extent: u64) -> bool {
+        let mut byte = [0];
+        match File::open(&self.path).and_then(|file| file.read_at(&mut byte, extent)) {
+            Ok(_) => byte != [0],
+            Err(e) => e.kind() != io::ErrorKind::NotFound,
+        }
+    }
+
+    pub fn set(&self, extent: u64, is_copy: bool) -> io::Result<()> {
+        if self.contains(extent) == is_copy {
+            return Ok(());
+        }
+        let file =
+            OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&self.path)?;
+        file.write_all_at(&[u8::from(is_copy)], extent)?;
+        self.has_unsynced.fetch_or(is_copy, Ordering::AcqRel);
+        Ok(())
+    }
+
+    /// Makes new copies durable. It costs nothing if there are none.
+    pub fn sync(&self) -> io::Result<()> {
+        match self.has_unsynced.swap(false, Ordering::AcqRel) {
+            true => File::open(&self.path)?.sync_data().map_err(sync_error),
+            false => Ok(()),
+        }
+    }
+}

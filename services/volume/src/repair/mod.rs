@@ -1,0 +1,203 @@
+//! Repairs a damaged ext4 during an attach: from the other replicas, then with e2fsck after a
+//! snapshot. What can't be repaired is mounted as it is, because the rest of its files is still of use.
+
+mod ext4;
+mod triggers;
+
+use crate::attachment::{AttachError, Attachment};
+use crate::health::{Checked, Damage, FullCheck, Obstacle};
+use crate::image::Image;
+use crate::primary::Primary;
+use crate::watched::Watched;
+use std::time::{Duration, Instant};
+use thermidor_host::error_chain::chain;
+use thermidor_replication::{EXTENT_BYTES, PrimaryEvent};
+
+const POLL: Duration = Duration::from_millis(100);
+/// How long the service stays down for a comparison that makes no progress.
+const STALL_MAX: Duration = Duration::from_secs(120);
+
+#[derive(Debug, Default)]
+pub(crate) struct RepairState {
+    pub damage: Option<Damage>,
+    pub checked: Option<Checked>,
+    /// The damage that the previous attach here has left.
+    earlier: Option<Damage>,
+    /// The primary's count of repairs of its own replica when it was mounted.
+    pub repairs_at_mount: u64,
+    /// The last epoch that was attached here. What follows is void once another radiator has served.
+    epoch: u64,
+    /// The kernel has found the damage in this replica.
+    is_found_here: bool,
+    asked: Option<FullCheck>,
+    /// When damage was last repaired without a person.
+    repaired_at: Option<Instant>,
+}
+
+impl RepairState {
+    pub fn begin_epoch(&mut self, epoch: u64) {
+        let earlier = self.damage.take().filter(|damage| matches!(damage, Damage::Unrepaired(_)));
+        if self.epoch + 1 != epoch {
+            *self = Self::default();
+        }
+        (self.epoch, self.earlier, self.checked) = (epoch, earlier, None);
+    }
+}
+
+/// One attach. Everything in it blocks.
+pub(crate) struct Repair<'a> {
+    pub state: &'a Watched<RepairState>,
+    pub primary: &'a Primary,
+    pub image: &'a Image,
+    pub attachment: &'a Attachment,
+}
+
+impl Repair<'_> {
+    /// Mounts the file system, after a repair if it needs one. Returns the damage that is left.
+    pub fn run(&self) -> Result<Option<Damage>, AttachError> {
+        let (earlier, asked) = self.with_state(|state| (state.earlier.clone(), state.asked));
+        let mut damage =
+            ext4::recorded_damage(self.image).map(|recorded| earlier.clone().unwrap_or(recorded));
+        let mut is_due = asked.is_some() || damage == Some(Damage::Due);
+        let mut is_tried = false;
+        loop {
+            if is_due {
+                (damage, is_tried) = (self.repair()?.map(Damage::Unrepaired), true);
+            }
+            let repairs = self.primary.view().own_repairs;
+            self.with_state(|state| state.repairs_at_mount = repairs);
+            let refusal = match self.attachment.mount(self.primary) {
+                Err(e) if e.is_damage() && self.primary.serves() => e,
+                mounted => return mounted.map(|()| damage),
+            };
+            self.attachment.places.detach()?;
+            self.with_state(|state| state.is_found_here = true);
+            is_due = true;
+            if is_tried || earlier.is_some() || damage.is_some() {
+                let left = damage.take().or(earlier.clone());
+                let left = left.unwrap_or(Damage::Unrepaired(Obstacle::NeedsFullCheck));
+                self.with_state(|state| state.damage = Some(left));
+                // The first failure lets the home try another radiator.
+                if earlier.is_none() && asked.is_none() {
+                    return Err(refusal);
+                }
+                self.wait_for(|| self.state.lock().asked)?;
+            }
+        }
+    }
+
+    /// Returns why it has not succeeded.
+    fn repair(&self) -> Result<Option<Obstacle>, AttachError> {
+        let (asked, is_found_here) = self.with_state(|state| {
+            state.damage = Some(Damage::Repairing);
+            (state.asked, state.is_found_here)
+        });
+        tracing::warn!(?asked, "repairing the file system");
+        let outcome = self.try_to_repair(asked, is_found_here);
+        // A device that was cut off says nothing about its file system.
+        self.ensure_serving()?;
+        tracing::warn!(?outcome, "the repair has ended");
+        self.with_state(|state| {
+            state.checked = outcome.clone().ok();
+            state.repaired_at = state.asked.take().is_none().then(Instant::now);
+            state.is_found_here &= outcome.is_err();
+        });
+        Ok(outcome.err())
+    }
+
+    fn try_to_repair(&self, asked: Option<FullCheck>, is_found_here: bool) -> Result<Checked, Obstacle> {
+        let accept_loss = asked.is_some_and(|it| it.accept_loss);
+        let mut differing = self.compare_replicas()?;
+        // If the replicas differ in one place, and this one is damaged, the others are most likely right.
+        let suspect = differing.first().copied().filter(|_| differing.len() == 1 && is_found_here);
+        if !differing.is_empty() && suspect.is_none() && !accept_loss {
+            return Err(Obstacle::ReplicasDiffer);
+        }
+        let (image, dir) = (self.image, &self.attachment.places.dir);
+        let copy = |path: &_| image.copy_to(path, &|| self.primary.serves());
+        let seems_sound = differing.is_empty() && !is_found_here && ext4::recorded_damage(image).is_none();
+        let snapshot = match image.snapshots().take_before_repair(&image.origin(dir), copy) {
+            Err(e) if !accept_loss => return Err(Obstacle::NoSnapshot(chain(&e))),
+            taken => {
+                taken.inspect_err(|e| tracing::warn!(error = %chain(e), "repairing without a snapshot")).ok()
+            }
+        };
+        if let Some(extent) = suspect {
+            self.primary.enqueue(PrimaryEvent::Distrust { extent });
+            differing = self.compare_replicas()?;
+        }
+        if !differing.is_empty() && accept_loss {
+            differing.iter().try_for_each(|extent| self.overwrite_others(*extent))?;
+            differing = self.compare_replicas()?;
+        }
+        if !differing.is_empty() {
+            return Err(Obstacle::ReplicasDiffer);
+        }
+        match (ext4::e2fsck(&self.attachment.places, asked.is_some()).map_err(unfinished)?, asked) {
+            (Some(Checked::NoDamage), _) if seems_sound => {
+                snapshot.map_or(Ok(()), |it| image.snapshots().discard(&it)).map_err(unfinished)?;
+                Ok(Checked::NoDamage)
+            }
+            (Some(_), _) => Ok(Checked::Repaired),
+            (None, None) => Err(Obstacle::NeedsFullCheck),
+            (None, Some(_)) => Err(Obstacle::BeyondRepair(format!("see {}", dir.join("log").display()))),
+        }
+    }
+
+    /// Runs a whole pass of the search for bit rot, and returns the extents in which the replicas still differ.
+    fn compare_replicas(&self) -> Result<Vec<u64>, Obstacle> {
+        let before = self.wait_for(|| self.primary.view().scrub).map_err(unfinished)?.pass;
+        if self.primary.view().in_sync.len() < 2 {
+            return Ok(Vec::new());
+        }
+        let mut progress = (0, Instant::now());
+        let ended = self.wait_for(|| {
+            let record = self.primary.view().scrub?;
+            // It is ignored until a pass that a person has asked for has ended.
+            if record.pass == before || (record.running && !record.asked) {
+                self.primary.enqueue(PrimaryEvent::Check);
+            }
+            if record.next != progress.0 {
+                progress = (record.next, Instant::now());
+            }
+            if progress.1.elapsed() > STALL_MAX {
+                return Some(Err(Obstacle::Unfinished("a replica is resyncing, or its disk hangs".into())));
+            }
+            (record.pass > before && !record.running).then_some(Ok(record.open))
+        });
+        let open = ended.map_err(unfinished)??;
+        Ok(open.into_iter().filter(|(_, found)| found.groups.len() > 1).map(|(extent, _)| extent).collect())
+    }
+
+    fn overwrite_others(&self, extent: u64) -> Result<(), Obstacle> {
+        let bytes = self.image.extent(extent).map_err(unfinished)?;
+        let (done, outcome) = std::sync::mpsc::channel();
+        self.primary.write(&bytes, extent * EXTENT_BYTES, Box::new(move |written| _ = done.send(written)));
+        outcome.recv().map_err(unfinished)?.map_err(unfinished)
+    }
+
+    fn wait_for<T>(&self, mut found: impl FnMut() -> Option<T>) -> Result<T, AttachError> {
+        loop {
+            self.ensure_serving()?;
+            match found() {
+                Some(found) => return Ok(found),
+                None => std::thread::sleep(POLL),
+            }
+        }
+    }
+
+    fn ensure_serving(&self) -> Result<(), AttachError> {
+        self.primary
+            .serves()
+            .then_some(())
+            .ok_or_else(|| AttachError::Fenced("its repair was interrupted".into()))
+    }
+
+    fn with_state<T>(&self, change: impl FnOnce(&mut RepairState) -> T) -> T {
+        change(&mut self.state.lock())
+    }
+}
+
+fn unfinished(error: impl std::error::Error + 'static) -> Obstacle {
+    Obstacle::Unfinished(chain(&error))
+}

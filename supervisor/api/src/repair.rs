@@ -1,0 +1,124 @@
+//! What people are told about damaged file systems and failing disks.
+
+use crate::leader_view::LeaderView;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use thermidor_model::problem::Severity;
+use thermidor_model::scrub::ScrubRecord;
+use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State, VolumeName};
+use thermidor_volume::health::{Checked, Damage, Health, Obstacle};
+
+/// A disk is to be replaced after two repairs within so many days.
+const REPAIRS_WITHIN_DAYS: u64 = 90;
+
+/// A volume on its active radiator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairProgress {
+    pub radiator: String,
+    pub service: ServiceName,
+    pub health: Health,
+    /// `None`: the volume is not mounted.
+    pub lost_and_found: Option<LostAndFound>,
+}
+
+/// Where e2fsck puts the files that have lost their names.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostAndFound {
+    pub path: PathBuf,
+    pub entries: usize,
+}
+
+pub fn checked_text(volume: &VolumeName, checked: Checked) -> String {
+    match checked {
+        Checked::NoDamage => format!("{volume}: its file system was checked, and has no damage"),
+        Checked::Repaired => format!("{volume}: its file system was damaged, and is repaired now"),
+    }
+}
+
+pub fn damage_problem(volume: &VolumeName, service: &ServiceName, damage: &Damage) -> Problem {
+    let problem =
+        |text| Problem::new(ProblemCode::VolumeDamaged, format!("the file system of {volume} {text}"));
+    let Damage::Unrepaired(obstacle) = damage else {
+        let under_way = problem(format!("is being checked and repaired, and {service} is stopped meanwhile"));
+        return Problem { severity: Severity::Notice, ..under_way.about(volume) };
+    };
+    let full_check = format!(
+        "run `thermidor volume repair {volume}`, which may delete damaged files. `thermidor restore {service} \
+         --path {volume}/FOLDER` then brings missing ones back from the last backup"
+    );
+    let hint = match obstacle {
+        Obstacle::NeedsFullCheck => full_check,
+        Obstacle::Recurring => format!("test this radiator's memory and disk, and {full_check}"),
+        Obstacle::Unfinished(_) => format!("once that has passed, {full_check}"),
+        Obstacle::ReplicasDiffer => format!(
+            "move {service} to the radiator on which it works best, and run `thermidor volume repair {volume} \
+             --accept-loss`, which overwrites the other replicas"
+        ),
+        Obstacle::NoSnapshot(_) => format!(
+            "fix that, and run `thermidor volume repair {volume}`, which may delete damaged files. With `--accept-loss` it \
+             needs no snapshot"
+        ),
+        Obstacle::BeyondRepair(_) => {
+            format!("restore {service} into an empty volume: see \"A damaged file system\" in the manual")
+        }
+    };
+    problem(format!("is damaged, and {obstacle}")).about(volume).advise(". ", hint).without_command()
+}
+
+/// A repair may have cost files, and its snapshot takes room.
+pub fn snapshot_problem(volume: &VolumeName, radiator: &str, health: &Health) -> Option<Problem> {
+    let name = health.snapshots.last()?;
+    let text = format!("the snapshot {name} was taken before a repair of the volume {volume}");
+    let hint = format!(
+        "check that no files are missing: a repair may delete damaged ones, which only a backup brings back. Then run \
+         `thermidor volume rm-snapshot {volume} {name} --on {radiator}`"
+    );
+    Some(Problem::new(ProblemCode::VolumeRepaired, text).about(volume).advise(". ", hint).without_command())
+}
+
+pub(crate) fn failing_disks(state: &State, leader: &LeaderView) -> Vec<Problem> {
+    let records = state
+        .volumes
+        .iter()
+        .filter_map(|(name, volume)| leader.reports.get(&volume.active?)?.replicas.get(name)?.scrub.as_ref());
+    let problem = |(node, count): (NodeId, usize)| {
+        let name = &state.members.get(&node).filter(|_| count > 1)?.name;
+        let text =
+            format!("the disk of {name} keeps damaging data: {count} places had to be repaired lately");
+        let hint = format!("run `thermidor leave {name}`, replace the disk, and let the machine join again");
+        Some(Problem::new(ProblemCode::DiskFailing, text).about(name).advise(". ", hint))
+    };
+    recent_repairs(records).into_iter().filter_map(problem).collect()
+}
+
+/// A repair stops counting only when a much later comparison has ended.
+fn recent_repairs<'a>(records: impl Iterator<Item = &'a ScrubRecord>) -> BTreeMap<NodeId, usize> {
+    let mut counts = BTreeMap::new();
+    for record in records {
+        let recent =
+            record.repairs.iter().filter(|it| it.at_ms + REPAIRS_WITHIN_DAYS * 86_400_000 > record.ended_ms);
+        // Of several replicas that were wrong, all but one have probably only copied the damage.
+        recent
+            .filter(|it| it.wrong.len() == 1)
+            .flat_map(|it| &it.wrong)
+            .for_each(|node| *counts.entry(*node).or_default() += 1);
+    }
+    counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::scrub::Repair;
+
+    #[test]
+    fn the_repairs_of_all_volumes_count_until_a_much_later_comparison() {
+        let record = |ended_days: u64| ScrubRecord {
+            repairs: vec![Repair { at_ms: 0, extent: 4, wrong: vec![2] }],
+            ended_ms: ended_days * 86_400_000,
+            ..ScrubRecord::default()
+        };
+        assert_eq!(recent_repairs([0, 89, 91].map(record).iter()), [(2, 2)].into());
+    }
+}
