@@ -244,6 +244,30 @@ fn the_released_and_the_new_mail_image_take_turns_on_one_volume() -> Result<()> 
     stdout(python.args(["-c", include_str!("../mail/two_images.py")]).args(tags)).map(drop)
 }
 
+#[test]
+#[ignore = "needs a released program: make test TIER=upgrade"]
+fn a_radiator_that_was_off_during_the_upgrade_returns_with_the_released_version() -> Result<()> {
+    let mut upgrade = Upgrade::from_released("upgrade-summer")?;
+    let ([first, second, away], new) = (RADIATORS, upgrade.new.clone());
+    upgrade.home.audit_during(|home| {
+        home.home.run_here(&["off", away, "--power-off"])?;
+        home.radiator(away)?.power_off()?;
+        for name in [first, second] {
+            let radiator = home.radiator(name)?;
+            radiator.install(&new);
+            radiator.power_off().and_then(|()| radiator.power_on())?;
+            home.home
+                .wait(120, "its return", |s| s.quorum && s.in_sync(name) && s.runs_on(SERVICE).is_some())?;
+            home.wait_for_lines(&home.service_address(), &home.round_prefix(), 50)?;
+        }
+        home.radiator(away)?.power_on()?;
+        home.home.run_here(&["on", away]).map(drop)
+    })?;
+    upgrade.home.home.run_here(&["volume", "check", SERVICE])?;
+    upgrade.upgrade(away)?;
+    upgrade.home.check_replicas()
+}
+
 macro_rules! orders {
     ($($name:ident: $order:expr;)*) => {$(
         #[test]

@@ -199,6 +199,8 @@ impl MailHome {
                 wait();
                 run_until_accepted(radiator, &["service", "start", SERVICE])?;
             }
+            FaultKind::SummerByShutdowns => self.summer(radiator, true, lasts)?,
+            FaultKind::SummerByPlugs => self.summer(radiator, false, lasts)?,
             FaultKind::Move => run_until_accepted(radiator, &["move", SERVICE, name])?,
             FaultKind::OffAndOn => {
                 run_until_accepted(radiator, &["off", name])?;
@@ -207,6 +209,25 @@ impl MailHome {
             }
         }
         Ok(())
+    }
+
+    fn summer(&self, first: &Radiator, shuts_down: bool, lasts: Duration) -> Result<()> {
+        let switch_off = if shuts_down { Radiator::shut_down } else { Radiator::power_off };
+        switch_off(first)?;
+        let status = self.wait("mail on the only voter", |s| {
+            let voter = s.runs_on(SERVICE).filter(|name| s.member(name).is_some_and(|it| it.votes));
+            s.voters() == 1 && voter.is_some() && s.leader.as_deref() == voter
+        })?;
+        let mut left: Vec<&Radiator> = self.lab().radiators().iter().filter(|it| it.has_power()).collect();
+        left.sort_by_key(|it| (status.runs_on(SERVICE) == Some(it.name())) != shuts_down);
+        let (second, last) = (left[0], left[1]);
+        switch_off(second)?;
+        std::thread::sleep(lasts);
+        self.wait("mail on the last radiator", |s| s.quorum && s.runs_on(SERVICE) == Some(last.name()))?;
+        last.power_off()?;
+        first.power_on().and_then(|()| second.power_on())?;
+        std::thread::sleep(lasts);
+        Ok(last.power_on()?)
     }
 
     /// Moves all radiators from the addresses so far above their own to others, and waits until the home knows that.

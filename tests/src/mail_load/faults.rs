@@ -103,10 +103,14 @@ pub enum FaultKind {
     Move,
     /// `thermidor off`, then `on`.
     OffAndOn,
+    /// A radiator is shut down, and then the next one that runs mail. The last loses its power, and returns after them.
+    SummerByShutdowns,
+    /// The same with pulled plugs, as soon as the votes allow it.
+    SummerByPlugs,
 }
 
 /// The kinds in one round of the deck.
-const KINDS: [FaultKind; 39] = [
+const KINDS: [FaultKind; 41] = [
     FaultKind::Kill(Process::Daemon),
     FaultKind::Kill(Process::Guard),
     FaultKind::Kill(Process::Ingress),
@@ -146,6 +150,8 @@ const KINDS: [FaultKind; 39] = [
     FaultKind::RestartService,
     FaultKind::Move,
     FaultKind::OffAndOn,
+    FaultKind::SummerByShutdowns,
+    FaultKind::SummerByPlugs,
 ];
 
 /// A hung engine takes over a minute, so only one of so many rounds has it, beginning with the first.
@@ -161,7 +167,7 @@ impl FaultKind {
             Self::CommentOut | Self::SecondVolume => 1_000..4_000,
             Self::Stop(_) | Self::Freeze => 100..3_000,
             Self::Blackout => 500..2_000,
-            Self::Unplug => 500..4_000,
+            Self::Unplug | Self::SummerByShutdowns | Self::SummerByPlugs => 500..4_000,
             Self::Cut(_) | Self::BadLine | Self::NoRoomForFiles => 500..8_000,
             Self::FullDisk | Self::WrongClock(_) | Self::OpenFile | Self::RestartService => 2_000..10_000,
             Self::ClosedLid | Self::RestartEngine | Self::OtherAddress | Self::OffAndOn => 3_000..20_000,
@@ -178,6 +184,7 @@ impl FaultKind {
         match self {
             // Nothing happens beside a change of home.yaml, since the other faults know mail by what is declared.
             Self::Blackout | Self::NewRouter | Self::Rename | Self::CommentOut | Self::SecondVolume => 3,
+            Self::SummerByShutdowns | Self::SummerByPlugs => 3,
             Self::Kill(process) | Self::Stop(process) => {
                 usize::from(matches!(process, Process::Daemon | Process::Volume | Process::All))
             }
@@ -241,6 +248,8 @@ impl fmt::Display for FaultKind {
             Self::RestartService => "restart service".into(),
             Self::Move => "move".into(),
             Self::OffAndOn => "off and on".into(),
+            Self::SummerByShutdowns => "summer by shutdowns".into(),
+            Self::SummerByPlugs => "summer by plugs".into(),
         };
         f.write_str(&name)
     }

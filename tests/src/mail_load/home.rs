@@ -54,7 +54,7 @@ impl MailHome {
         options.disk_mib = Some(DISK_MIB);
         options.own_clocks = true;
         let home = Home::new(Lab::new(&name, &RADIATORS, options)?, RADIATORS[0]);
-        home.form()?;
+        home.form_with(&["--forget-after=30s"])?;
         home.set_secret("mail/marie", PASSWORD)?;
         let formed = Self { home };
         formed.declare(Some(SERVICE))?;
@@ -113,7 +113,7 @@ impl MailHome {
         let mut last = None;
         loop {
             let mut agreeing = 0;
-            for name in RADIATORS {
+            for name in self.lab().radiators().iter().filter(|it| it.has_power()).map(Radiator::name) {
                 match self.home.status_on(name)? {
                     Some(status) if wanted(&status) => {
                         agreeing += 1;

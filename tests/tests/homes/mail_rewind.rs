@@ -1,77 +1,21 @@
 //! Mail goes back in time, by a restore, an undo, a rescue and a recovery, and a device with mbsync misses no message.
 
 use anyhow::{Context, Result, ensure};
-use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
-use thermidor_lab::client::imap::Imap;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
-use thermidor_lab::{Lab, home_images};
-use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, PASSWORD, USER, set_password};
-use thermidor_tests::homes::recovery::{MACHINES, pair_homes, wait_for_backup};
-use thermidor_tests::options;
-
-const PATIENCE: Duration = Duration::from_secs(300);
+use thermidor_tests::homes::mail_clients::{PASSWORD, USER};
+use thermidor_tests::homes::mail_with_friend::{PATIENCE, deliver, form, imap, said_by, server};
+use thermidor_tests::homes::recovery::wait_for_backup;
 
 #[test]
 fn a_device_misses_no_message_when_mail_goes_back_in_time() {
-    let mut home = form().unwrap();
+    let mut home = form("rewind", &["salon"]).unwrap();
     let device = Device(home.lab.radiator("chalet").unwrap().dir().join("device"));
     let words = back_up(&home, &device).unwrap();
     restore(&home, &device).unwrap();
     rescue(&home, &device).unwrap();
     recover(&mut home, &device, &words).unwrap();
-}
-
-fn form() -> Result<Home> {
-    let lab = Lab::new(&format!("rewind-{}", std::process::id()), &MACHINES, options(&home_images())?)?;
-    lab.engines_ready()?;
-    let mut home = Home::new(lab, "salon");
-    let chalet = home.lab.radiator("chalet")?.address();
-    let alpes = format!(
-        "home: alpes\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \
-         settings: {{ addresses: [\"{chalet}\"], lend: 128m }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
-         volumes: {{ vault: {{ size: 256m }} }}\n"
-    );
-    home.init("maison", "salon", &[])?;
-    set_password(&home)?;
-    home.apply(&format!(
-        "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n{MAIL_SERVICE}    \
-         backup: {{ every: 6h, to: [alpes], drill: never, retry: 5s }}\nvolumes:\n{MAIL_VOLUME}"
-    ))?;
-    home.create_and_apply("alpes", "chalet", &alpes, "vault")?;
-    pair_homes(&mut home)?;
-    Ok(home)
-}
-
-/// Runs a command, and returns what it has said to the person.
-fn said_by(home: &Home, args: &[&str]) -> Result<String> {
-    let ran = home.lab.radiator(home.current_radiator())?.thermidor(args, PATIENCE.as_secs())?;
-    let said = String::from_utf8_lossy(&ran.stderr).into_owned();
-    println!("  thermidor {}\n{said}", args.join(" "));
-    ensure!(ran.status.success(), "{said}");
-    Ok(said)
-}
-
-fn server(home: &Home) -> Result<SocketAddr> {
-    Ok((home.lab.radiator(home.current_radiator())?.address(), 993).into())
-}
-
-/// The answers to these commands, once mail lets the account in.
-fn imap(home: &Home, commands: &[&str]) -> Result<String> {
-    let server = server(home)?;
-    let mut session = until(PATIENCE, "a login", || {
-        std::thread::sleep(Duration::from_millis(300));
-        Ok(home.lab.as_client(|| Imap::open(server, USER, PASSWORD))?.ok())
-    })?;
-    let ask = |command: &&str| session.ask(command).map_err(|e| anyhow::anyhow!("{command}: {e:?}"));
-    Ok(commands.iter().map(ask).collect::<Result<Vec<_>>>()?.concat().join("\n"))
-}
-
-fn deliver(home: &Home, subject: &str, flags: &str) -> Result<()> {
-    let text = format!("Message-ID: <{subject}@test>\r\nSubject: {subject}\r\n\r\nHello\r\n");
-    imap(home, &[&format!("APPEND INBOX ({flags}) {{{}+}}\r\n{text}", text.len())]).map(drop)
 }
 
 /// The inbox's UIDVALIDITY and HIGHESTMODSEQ.

@@ -90,3 +90,24 @@ fn a_home_is_upgraded_under_mail_without_a_refused_connection() {
     let events = home.home.run_here(&["events"]).unwrap();
     assert!(events.contains("version 1.5 failed on") && events.contains("was upgraded from"), "{events}");
 }
+
+#[test]
+fn a_radiator_that_is_off_gets_the_upgrade_when_it_returns() -> Result<()> {
+    let home = PackagedHome::form("package-summer")?;
+    let away = home.home.lab.radiator("ballon")?;
+    home.home.run_here(&["off", "ballon", "--power-off"])?;
+    // Its installed system would not outlive a power cut.
+    away.freeze()?;
+    home.home.wait(60, "it to be missed", |s| !s.in_sync("ballon"))?;
+    let (done, text) = home.upgrade(&[&home.package("2")])?;
+    ensure!(
+        !done && text.matches("was upgraded").count() == 2 && text.contains("not upgraded: ballon"),
+        "{text}"
+    );
+    away.thaw()?;
+    home.home.run_here(&["on", "ballon"])?;
+    home.home.wait(120, "its return", |s| s.in_sync("ballon") && s.voters() == 3)?;
+    let (done, text) = home.upgrade(&[&home.package("2")])?;
+    ensure!(done && home.versions()? == ["2.0"; 3], "{text}");
+    Ok(())
+}

@@ -6,20 +6,11 @@ use thermidor_api::{client, request};
 use thermidor_lab::ClientProcess;
 use thermidor_lab::client::connect_probe::ConnectReport;
 use thermidor_lab::command::until;
+use thermidor_tests::homes::output::await_output;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 fn state_on(home: &RecordHome, name: &str) -> Result<thermidor_model::State> {
     Ok(client::ask(&home.radiator(name)?.paths()?, request::State)?)
-}
-
-fn await_status(home: &RecordHome, on: &str, words: &str) -> Result<()> {
-    let (radiator, mut said) = (home.radiator(on)?, String::new());
-    let found = until(Duration::from_secs(60), words, || {
-        std::thread::sleep(Duration::from_millis(300));
-        said = String::from_utf8_lossy(&radiator.thermidor(&["status"], 30)?.stdout).into_owned();
-        Ok(said.contains(words).then_some(()))
-    });
-    found.context(said)
 }
 
 #[test]
@@ -30,7 +21,12 @@ fn plugs_are_pulled_one_by_one_and_the_last_daemon_restarts_without_an_interrupt
     home.run_commands_away_from(&go).unwrap();
     let summer = |home: &RecordHome| -> Result<()> {
         home.radiator(go[0])?.power_off()?;
-        await_status(home, &stays, &format!("Keep {stays} on. You can switch {} off.", go[1]))?;
+        await_output(
+            &home.home,
+            &stays,
+            &["status"],
+            &format!("Keep {stays} on. You can switch {} off.", go[1]),
+        )?;
         let epoch = state_on(home, &stays)?.services[SERVICE].epoch;
         home.radiator(go[1])?.power_off()?;
         let goes_on = || home.wait_for_lines(&home.service_address(), &home.round_prefix(), 50);
@@ -49,7 +45,12 @@ fn plugs_are_pulled_one_by_one_and_the_last_daemon_restarts_without_an_interrupt
 
         home.radiator(&stays)?.power_off()?;
         go.iter().try_for_each(|name| home.home.lab.radiator(name)?.power_on())?;
-        await_status(home, go[1], &format!("{stays} has the only vote, and does not answer"))?;
+        await_output(
+            &home.home,
+            go[1],
+            &["status"],
+            &format!("{stays} has the only vote, and does not answer"),
+        )?;
         Ok(home.radiator(&stays)?.power_on()?)
     };
     home.audit_during(summer).unwrap();

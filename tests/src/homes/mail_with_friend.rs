@@ -1,0 +1,75 @@
+//! A home that runs mail and backs it up at a friend's, and a person who uses it.
+
+use super::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, PASSWORD, USER, set_password};
+use super::recovery::{MACHINES, pair_homes};
+use crate::options;
+use anyhow::{Result, ensure};
+use std::net::SocketAddr;
+use std::time::Duration;
+use thermidor_lab::client::imap::Imap;
+use thermidor_lab::command::until;
+use thermidor_lab::home::Home;
+use thermidor_lab::{Lab, home_images};
+
+pub const PATIENCE: Duration = Duration::from_secs(300);
+
+pub fn yaml(radiators: &[&str]) -> String {
+    let radiators: String =
+        radiators.iter().map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).collect();
+    format!(
+        "home: maison\nradiators:\n{radiators}services:\n{MAIL_SERVICE}    \
+         backup: {{ every: 6h, to: [alpes], drill: never, retry: 5s }}\nvolumes:\n{MAIL_VOLUME}"
+    )
+}
+
+/// The radiators are salon, and perhaps neuf.
+pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
+    let lab = Lab::new(&format!("{test}-{}", std::process::id()), &MACHINES, options(&home_images())?)?;
+    lab.engines_ready()?;
+    let mut home = Home::new(lab, "salon");
+    let chalet = home.lab.radiator("chalet")?.address();
+    let alpes = format!(
+        "home: alpes\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \
+         settings: {{ addresses: [\"{chalet}\"], lend: 128m }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
+         volumes: {{ vault: {{ size: 256m }} }}\n"
+    );
+    home.init("maison", "salon", &[])?;
+    set_password(&home)?;
+    for name in &radiators[1..] {
+        home.join(name, &[])?;
+        home.start_units(name, true)?;
+    }
+    home.apply(&yaml(radiators))?;
+    home.create_and_apply("alpes", "chalet", &alpes, "vault")?;
+    pair_homes(&mut home)?;
+    Ok(home)
+}
+
+/// Runs a command, and returns what it has said to the person.
+pub fn said_by(home: &Home, args: &[&str]) -> Result<String> {
+    let ran = home.lab.radiator(home.current_radiator())?.thermidor(args, PATIENCE.as_secs())?;
+    let said = String::from_utf8_lossy(&ran.stderr).into_owned();
+    println!("  thermidor {}\n{said}", args.join(" "));
+    ensure!(ran.status.success(), "{said}");
+    Ok(said)
+}
+
+pub fn server(home: &Home) -> Result<SocketAddr> {
+    Ok((home.lab.radiator(home.current_radiator())?.address(), 993).into())
+}
+
+/// The answers to these commands, once mail lets the account in.
+pub fn imap(home: &Home, commands: &[&str]) -> Result<String> {
+    let server = server(home)?;
+    let mut session = until(PATIENCE, "a login", || {
+        std::thread::sleep(Duration::from_millis(300));
+        Ok(home.lab.as_client(|| Imap::open(server, USER, PASSWORD))?.ok())
+    })?;
+    let ask = |command: &&str| session.ask(command).map_err(|e| anyhow::anyhow!("{command}: {e:?}"));
+    Ok(commands.iter().map(ask).collect::<Result<Vec<_>>>()?.concat().join("\n"))
+}
+
+pub fn deliver(home: &Home, subject: &str, flags: &str) -> Result<()> {
+    let text = format!("Message-ID: <{subject}@test>\r\nSubject: {subject}\r\n\r\nHello\r\n");
+    imap(home, &[&format!("APPEND INBOX ({flags}) {{{}+}}\r\n{text}", text.len())]).map(drop)
+}

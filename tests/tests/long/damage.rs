@@ -1,0 +1,114 @@
+//! The images of real mail are damaged, and a person does what the home says.
+
+use anyhow::{Context, Result, ensure};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::process::Command;
+use thermidor_lab::command::{output, until};
+use thermidor_lab::home::Home;
+use thermidor_tests::homes::mail_with_friend::{PATIENCE, form, imap, said_by, yaml};
+use thermidor_tests::homes::output::await_output;
+use thermidor_tests::homes::recovery::wait_for_backup;
+
+const MIB: u64 = 1 << 20;
+const BOTH: [&str; 2] = ["salon", "neuf"];
+const READ_ALL: [&str; 2] = ["SELECT INBOX", "FETCH 1:* BODY[]"];
+
+fn image(home: &Home, radiator: &str) -> Result<PathBuf> {
+    Ok(home.lab.radiator(radiator)?.paths()?.volume("mail").join("image"))
+}
+
+/// Overwrites a place in the images while mail is stopped, so that nothing is cached.
+fn damage(home: &Home, on: &[&str], place: impl Fn() -> Result<u64>, bytes: &[u8]) -> Result<()> {
+    home.run_here(&["service", "stop", "mail"])?;
+    await_output(home, "salon", &["explain", "mail"], "mail was stopped by command")?;
+    let at = place()?;
+    for radiator in on {
+        let file = File::options().write(true).open(image(home, radiator)?)?;
+        file.write_all_at(bytes, at).and_then(|()| file.sync_all())?;
+    }
+    home.run_here(&["service", "start", "mail"]).map(drop)
+}
+
+fn await_inbox(home: &Home, words: &str) -> Result<()> {
+    let has_them = || Ok(imap(home, &READ_ALL).ok().filter(|all| all.contains(words)));
+    Ok(until(PATIENCE, words, has_them).map(drop)?)
+}
+
+fn rotten_message(home: &Home) -> Result<()> {
+    let active =
+        home.wait(60, "mail", |s| s.runs_on("mail").is_some())?.runs_on("mail").context("mail")?.to_owned();
+    let place = || -> Result<u64> {
+        let bytes = std::fs::read(image(home, &active)?)?;
+        let block = bytes.chunks(1024).position(|block| block.starts_with(b"Message-ID: <pay1000"));
+        Ok(block.context("the message")? as u64 * 1024)
+    };
+    let compare = || said_by(home, &["volume", "check", "mail"]);
+    for _ in 0..2 {
+        await_inbox(home, "<pay1000")?;
+        compare()?;
+        let file = File::options().write(true).open(image(home, &active)?)?;
+        file.write_all_at(b"9", place()? + MIB + 512).and_then(|()| file.sync_all())?;
+        let forget = r#"for f in "$THERMIDOR_DATA"/volumes/mail/mnt/boxes/marie/Maildir/cur/*; do dd if="$f" iflag=nocache count=0; done"#;
+        home.lab.radiator(&active)?.run("sh", &["-ec", forget])?;
+        let is_rotten = |all: String| all.contains("z9") || all.contains("9z");
+        ensure!(is_rotten(imap(home, &READ_ALL)?), "the damage has missed the message");
+        compare()?;
+        until(PATIENCE, "the repaired message", || {
+            Ok(imap(home, &READ_ALL).is_ok_and(|all| !is_rotten(all)).then_some(()))
+        })?;
+    }
+    await_output(home, "salon", &["status"], &format!("the disk of {active} keeps damaging data")).map(drop)
+}
+
+fn damaged_inbox(home: &Home) -> Result<()> {
+    let block = || -> Result<u64> {
+        let image = format!("{}?offset={MIB}", image(home, "salon")?.display());
+        let said = output(Command::new("debugfs").args(["-R", "bmap /boxes/marie/Maildir 0", &image]))?;
+        Ok(MIB + 1024 * said.trim().parse::<u64>()?)
+    };
+    damage(home, &BOTH, || Ok(block()? + 1000), b"x")?;
+    let said = await_output(home, "salon", &["status"], "was taken before a repair")?;
+    await_inbox(home, "<pay1000")?;
+    let hint =
+        said.split('`').find(|it| it.starts_with("thermidor volume rm-snapshot")).context(said.clone())?;
+    said_by(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
+
+    damage(home, &BOTH, block, &[7; 1024])?;
+    await_output(home, "salon", &["status"], "`thermidor volume repair mail`")?;
+    let said = home.run_here(&["volume", "repair", "mail"])?;
+    ensure!(said.contains("is repaired now") && said.contains("mnt/lost+found on "), "{said}");
+    await_output(home, "salon", &["events"], "is repaired now")?;
+    said_by(home, &["restore", "mail", "--path", "mail/boxes"])?;
+    await_inbox(home, "<pay1000")
+}
+
+fn destroyed_file_system(home: &Home) -> Result<()> {
+    damage(home, &BOTH, || Ok(MIB), &vec![0; 256 << 20])?;
+    await_output(home, "salon", &["status"], "`thermidor volume repair mail`")?;
+    let said = home.expect_refusal_on("salon", &["volume", "repair", "mail"])?;
+    ensure!(said.contains("into an empty volume"), "{said}");
+    let whole = yaml(&BOTH);
+    home.apply(whole.split("services:").next().context("the radiators")?)?;
+    until(PATIENCE, "its removal", || Ok(home.run_here(&["volume", "rm", "mail", "--yes"]).ok()))?;
+    until(PATIENCE, "an empty volume", || Ok(home.apply(&whole).ok()))?;
+    imap(home, &[])?;
+    said_by(home, &["restore", "mail"])?;
+    await_inbox(home, "<pay1000")
+}
+
+#[test]
+fn damaged_mail_is_repaired_by_the_home_or_by_following_its_advice() -> Result<()> {
+    let home = form("damage", &BOTH)?;
+    // It is so long that it has an extent to itself, whose checksum lasts.
+    let text =
+        format!("Message-ID: <pay1000@test>\r\n\r\n{}", format!("{}\r\n", "z".repeat(900)).repeat(3500));
+    imap(&home, &[&format!("APPEND INBOX (\\Seen) {{{}+}}\r\n{text}", text.len())])?;
+    said_by(&home, &["backup", "run"])?;
+    wait_for_backup(&home, "salon", "mail")?;
+    home.wait(120, "two replicas", |s| BOTH.iter().all(|name| s.in_sync(name)))?;
+    rotten_message(&home)?;
+    damaged_inbox(&home)?;
+    destroyed_file_system(&home)
+}
