@@ -336,7 +336,7 @@ fn make_file_system(device: &Path, size_bytes: u64) -> Result<(), DeviceError> {
 }
 
 /// The search path for system tools.
-pub(super) fn tool_path() -> String {
+fn tool_path() -> String {
     match std::env::var("PATH") {
         Ok(path) => format!("{path}:/usr/sbin:/sbin"),
         Err(_) => "/usr/sbin:/sbin:/usr/bin:/bin".to_string(),

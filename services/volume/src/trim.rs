@@ -2,7 +2,7 @@
 //! regularly, and when a person asks for it.
 
 use super::control::Refused;
-use super::loop_device::tool_path;
+use super::loop_device::tool_command;
 use super::role::{Process, Role};
 use rand::Rng;
 use std::process::Stdio;
@@ -52,12 +52,9 @@ impl Process {
             if !self.is_mounted() {
                 return Err(Refused::NotActive("the volume is not mounted here".into()));
             }
-            Command::new("fstrim")
+            Command::from(tool_command("fstrim"))
                 .arg("-v")
                 .arg(self.places.mount())
-                .env("PATH", tool_path())
-                .env("LC_ALL", "C")
-                .stdin(Stdio::null())
                 .stdout(Stdio::piped())
                 .stderr(Stdio::piped())
                 .kill_on_drop(true)

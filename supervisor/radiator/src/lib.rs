@@ -45,6 +45,7 @@ mod part_gates;
 mod part_health;
 mod part_routes;
 mod placement_changes;
+pub mod planned_restart;
 mod port_watches;
 pub mod probe_health;
 pub mod problem_events;

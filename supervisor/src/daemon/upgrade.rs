@@ -24,12 +24,13 @@ use thermidor_machine::upgrade::dpkg::PackageFile;
 use thermidor_machine::upgrade::record::InstallationRecord;
 use thermidor_machine::upgrade::{dpkg, installer, record};
 use thermidor_model::sentences::older;
-use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Weight};
+use thermidor_model::state::{FEATURE_LEVEL, Role, Weight};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
 use thermidor_radiator::command_support::{member, propose_command};
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::member_call::{Body, BodyError, MemberCall, MemberError, call};
+use thermidor_radiator::planned_restart::restart_here;
 use thermidor_radiator::volumes::Volumes;
 use thermidor_raft::{CallError, Node};
 use tokio::task::spawn_blocking;
@@ -209,15 +210,9 @@ impl Upgrades {
             Some(OutdatedProcess::Beside(_, pid)) => kill_process(pid, Signal::HUP)?,
             Some(OutdatedProcess::Service(service)) => {
                 let (state, here) = (self.node.state().borrow(), self.node.id());
-                let running =
-                    state.services.get(&service).filter(|s| s.active == Some(here) && s.phase == Phase::Run);
-                let Some(epoch_was) = running.map(|s| s.epoch) else { return Ok(()) };
-                let reason = format!(
-                    "{service} restarts on {}, for the new version of Thermidor",
-                    state.name_of(here)
-                );
-                propose_command(&self.node, Command::Stop { service, epoch_was, next: Some(here), reason })
-                    .await?;
+                if let Some(stop) = restart_here(&state, here, &service, "for the new version of Thermidor") {
+                    propose_command(&self.node, stop).await?;
+                }
             }
         }
         Ok(())

@@ -5,6 +5,7 @@ use super::super::command_support::find_volume;
 use super::order_error::OrderError;
 use crate::member_call::{MemberCall, call};
 use crate::observed::SharedObserved;
+use crate::planned_restart::restart_here;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,8 +16,8 @@ use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::reconcile::Device;
-use thermidor_model::state::{Phase, Volume, Weight};
-use thermidor_model::{Command, NodeId, ProblemCode, State, VolumeName};
+use thermidor_model::state::{Volume, Weight};
+use thermidor_model::{Command, ProblemCode, State, VolumeName};
 use thermidor_raft::Node;
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::health::{Damage, FullCheck, Health};
@@ -86,16 +87,6 @@ pub async fn ask_active(
     Ok(Some(RepairProgress { radiator, service, health, lost_and_found }))
 }
 
-/// Stops the volume's service, which then starts here again.
-fn restart(state: &State, here: NodeId, name: &VolumeName, device: Device, why: &str) -> Option<Command> {
-    let volume = state.volumes.get(name).filter(|it| device == Device::Attached(it.epoch))?;
-    let placed =
-        state.services.get(&volume.service).filter(|it| it.active == Some(here) && it.phase == Phase::Run)?;
-    let reason =
-        format!("{} restarts on {}, {why} of the volume {name}", volume.service, state.name_of(here));
-    Some(Command::Stop { service: volume.service.clone(), epoch_was: placed.epoch, next: Some(here), reason })
-}
-
 /// How a repair has ended, for the events.
 fn result_text(name: &VolumeName, volume: &Volume, health: &Health) -> Option<String> {
     match &health.damage {
@@ -137,7 +128,9 @@ pub async fn run(node: Node, shared: SharedObserved) {
                 _ if health.has_stale_cache && !restarted.contains_key(&name) => "to serve the repaired data",
                 _ => continue,
             };
-            let Some(stop) = restart(&state, node.id(), &name, *device, why) else { continue };
+            let stop =
+                restart_here(&state, node.id(), &volume.service, &format!("{why} of the volume {name}"));
+            let Some(stop) = stop.filter(|_| *device == Device::Attached(volume.epoch)) else { continue };
             match node.propose(stop, within(ANSWER_MAX)).await {
                 Ok(_) if health.has_stale_cache => drop(restarted.insert(name, Instant::now())),
                 Ok(_) => {}
