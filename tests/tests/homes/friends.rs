@@ -159,14 +159,16 @@ fn backs_up(home: &Home) -> Result<()> {
     std::thread::scope(|scope| -> Result<()> {
         let run = ["backup", "run", "notes", "--to", "alpes"];
         let backup = scope.spawn(move || home.lab.radiator(salon).and_then(|r| r.thermidor(&run, 240)));
-        until(Duration::from_secs(60), "something to have come", || {
-            std::thread::sleep(Duration::from_millis(200));
-            let used = friends(home, chalet).unwrap_or_default().first().and_then(|f| f.used_bytes);
-            Ok(used.filter(|used| (1..DATA).contains(used)))
-        })?;
         let chalet = home.lab.radiator(chalet)?;
         let vaults = chalet.pids_of("vault-process");
-        ensure!(!vaults.is_empty(), "no vault runs");
+        let uploads =
+            format!("/proc/{}/root/srv/vault/friends/maison/tmp", vaults.first().context("no vault runs")?);
+        // restic repeats an upload, but not the requests with which it creates or opens a repository.
+        until(Duration::from_secs(120), "a pack to be under way", || {
+            std::thread::sleep(Duration::from_millis(100));
+            let mut files = std::fs::read_dir(&uploads).into_iter().flatten().flatten();
+            Ok(files.any(|file| file.metadata().is_ok_and(|it| it.len() > DATA / 16)).then_some(()))
+        })?;
         for pid in &vaults {
             rustix::process::kill_process(
                 rustix::process::Pid::from_raw(i32::try_from(*pid)?).context("a process")?,
