@@ -1,4 +1,4 @@
-//! Encrypted backups at friends' homes. DESIGN.md explains how the modules work together.
+//! Encrypted backups on disks and servers, and at friends' homes. DESIGN.md explains how the modules work together.
 
 #![forbid(unsafe_code)]
 
@@ -7,6 +7,7 @@ pub mod generation_claim;
 pub mod home_export;
 pub mod job;
 pub mod pairing;
+pub mod place;
 pub mod recovery_kit;
 pub mod restic;
 pub mod restore;

@@ -1,5 +1,6 @@
 //! The connection to a vault for restic: a local port that forwards to the vault while this is held.
 
+use crate::place::{OwnPlace, PlaceServer};
 use crate::recovery_kit::Kit;
 use crate::spread::SpreadServer;
 use crate::transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dial_vault};
@@ -13,7 +14,7 @@ use thermidor_model::name::HomeName;
 /// Time limit for each address of a friend.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// A connection to a friend's vault. Clones share it.
+/// A connection to a friend's vault, or to what is shown as one. Clones share it.
 #[derive(Clone)]
 pub struct VaultConnection {
     /// The home whose vault it is.
@@ -30,6 +31,7 @@ pub struct VaultConnection {
 #[derive(Clone)]
 enum Destination {
     Friend(Arc<Forwarder>),
+    Place(Arc<PlaceServer>),
     /// The server uses the connections to the friends.
     Spread {
         server: Arc<SpreadServer>,
@@ -44,10 +46,24 @@ impl VaultConnection {
         Self { vault: HomeName::spread(), home, kit, read_only: false, route }
     }
 
+    pub fn to_place(server: PlaceServer) -> Self {
+        let OwnPlace { name, home, kit, .. } = server.place();
+        let (vault, home, kit) = (name.clone(), home.clone(), kit.clone());
+        Self { vault, home, kit, read_only: false, route: Destination::Place(Arc::new(server)) }
+    }
+
+    /// The place, if this leads to one.
+    pub fn place(&self) -> Option<&OwnPlace> {
+        match &self.route {
+            Destination::Place(server) => Some(server.place()),
+            Destination::Friend(_) | Destination::Spread { .. } => None,
+        }
+    }
+
     /// The server, if this leads to a spread backup.
     pub fn spread(&self) -> Option<&SpreadServer> {
         match &self.route {
-            Destination::Friend(_) => None,
+            Destination::Friend(_) | Destination::Place(_) => None,
             Destination::Spread { server, .. } => Some(server),
         }
     }
@@ -56,6 +72,7 @@ impl VaultConnection {
     pub fn local_address(&self) -> SocketAddr {
         match &self.route {
             Destination::Friend(forwarder) => forwarder.at(),
+            Destination::Place(server) => server.at(),
             Destination::Spread { server, .. } => server.at(),
         }
     }
@@ -66,6 +83,7 @@ impl VaultConnection {
             Destination::Friend(forwarder) => {
                 forwarder.last_error().map(|why| format!("{} {why}", self.vault))
             }
+            Destination::Place(server) => server.last_error().map(|why| why.to_string()),
             Destination::Spread { server, .. } => server.last_shortage(),
         }
     }
@@ -76,6 +94,7 @@ impl VaultConnection {
             Destination::Friend(forwarder) => {
                 format!("{} {}", self.vault, forwarder.wait_for_refusal().await)
             }
+            Destination::Place(server) => server.wait_for_lasting_error().await.to_string(),
             // A friend that refuses is left out like one that is away.
             Destination::Spread { .. } => std::future::pending().await,
         }

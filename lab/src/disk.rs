@@ -32,6 +32,11 @@ pub fn cut(machine: &Machine, folder: &Path) -> Result<(), LabError> {
 }
 
 impl Radiator {
+    /// Stops the ext4 that is mounted there, as a power cut does.
+    pub fn cut_disk(&self, folder: &Path) -> Result<(), LabError> {
+        super::command::output(self.command("perl")?.args(["-e", CUT]).arg(folder)).map(drop)
+    }
+
     /// Fills its own disk. The file system still frees some blocks afterwards, so a disk that is to stay full is filled
     /// repeatedly.
     pub fn fill_disk(&self) -> Result<(), LabError> {

@@ -25,7 +25,7 @@ pub const RETRY_MAX_MS: u64 = 2 * 3_600_000;
 pub struct BackupSpec {
     /// Interval, ms.
     pub every_ms: u64,
-    /// Friends, in the order written.
+    /// Friends and places, in the order written.
     pub to: Vec<HomeName>,
     /// Friends that hold a share each; empty: there are only the full copies of `to`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -155,6 +155,22 @@ pub enum FailureEnds {
     ByAPerson,
 }
 
+/// How much a task shows if it succeeds. Each includes those before it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Evidence {
+    SpotCheck,
+    Proof,
+    #[default]
+    Backup,
+}
+
+impl Evidence {
+    fn is_backup(&self) -> bool {
+        *self == Self::Backup
+    }
+}
+
 /// The last failure of a backup at one friend.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFailure {
@@ -168,6 +184,9 @@ pub struct BackupFailure {
     /// This home's quota there is used up. Ask [`Self::is_for_quota`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub quota_used: bool,
+    /// What has to succeed to end it.
+    #[serde(default, skip_serializing_if = "Evidence::is_backup")]
+    pub ended_by: Evidence,
 }
 
 impl BackupFailure {
@@ -179,7 +198,7 @@ impl BackupFailure {
     pub fn next(before: Option<&BackupFailure>, at: UnixMs, passes: FailureEnds, why: String) -> Self {
         let since = before.map_or(at, |failure| failure.since.min(at));
         let count = before.map_or(0, |failure| failure.count).saturating_add(1);
-        Self { at, since, count, passes, why, quota_used: false }
+        Self { at, since, count, passes, why, quota_used: false, ended_by: Evidence::Backup }
     }
 }
 
@@ -241,7 +260,7 @@ pub struct BackupRecord {
     /// How far the friend's clock was ahead, ms, if old snapshots stayed because of that; negative if it was behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
-    /// The last failure, unless a success followed.
+    /// The last failure, unless a task has disproved it since.
     pub failure: Option<BackupFailure>,
     /// The radiator whose replica was backed up last.
     pub by: Option<NodeId>,
@@ -332,6 +351,10 @@ impl BackupRecord {
         }
         if level < Feature::OrderedBackups.level() {
             self.order = None;
+        }
+        if level < Feature::BackupPlaces.level() {
+            self.failure =
+                self.failure.map(|failure| BackupFailure { ended_by: Evidence::Backup, ..failure });
         }
         if level < Feature::Problems.level() {
             self.failure = self.failure.map(|failure| BackupFailure { quota_used: false, ..failure });

@@ -88,6 +88,8 @@ pub enum Feature {
     LivingApps,
     /// Leases outlast a planned restart of the only voter.
     LeaseExtension,
+    /// `backup_places:`, which task has failed, and merges that are counted and can be cancelled.
+    BackupPlaces,
 }
 
 impl Feature {
@@ -129,7 +131,7 @@ impl Feature {
             | Self::Page
             | Self::Gateway
             | Self::LivingApps => 10,
-            Self::LeaseExtension => 11,
+            Self::LeaseExtension | Self::BackupPlaces => 11,
         }
     }
 }

@@ -29,7 +29,8 @@ impl State {
         if let Some(change) = &self.kit_change {
             let is_needed = !change.waiting.is_empty() || self.closed_to_new_kit().next().is_some();
             claim(is_needed, "no friend still needs the old recovery kit".into());
-            let known = change.waiting.keys().all(|home| self.friends.contains_key(home));
+            let known =
+                change.waiting.keys().all(|home| self.friends.contains_key(home) || self.is_place(home));
             claim(known, "a home that is not a friend has to confirm the recovery kit".into());
             claim(self.kit.as_ref().is_some_and(|kit| kit.key != change.before.key), "no new kit".into());
         }

@@ -129,6 +129,13 @@ pub enum RestoreOrder {
         /// service started with empty volumes.
         earlier: bool,
     },
+    /// From the active: the merge is complete. Only with feature level `Feature::BackupPlaces`.
+    Merged {
+        /// The restore's number.
+        number: u64,
+        /// What has come back, for people.
+        summary: String,
+    },
     /// From the active: the restore makes no progress.
     Trouble {
         /// The restore's number.

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 /// Ends the name of a vault's folder that holds shares.
 pub const FOLDER_SUFFIX: &str = ".spread";
-/// How many friends `spread:` may name.
+/// How many friends a spread backup may begin with. Later it can do with one fewer.
 pub const FRIENDS: RangeInclusive<usize> = 4..=16;
 /// How many friends of a new spread backup may be lost.
 pub const SPARE: usize = 2;

@@ -132,6 +132,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         silence: Default::default(),
         router_forwards: false,
         backup_up: Vec::new(),
+        backup_places: Default::default(),
         registries: Default::default(),
         page: None,
         gateway: None,

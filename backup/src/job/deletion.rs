@@ -32,6 +32,14 @@ impl VaultJob<'_> {
         Ok(capacity.is_none_or(|there| there.deletable >= Some(there.used / WORTHWHILE_PART)))
     }
 
+    pub(super) async fn is_append_only(&self) -> Result<bool, JobError> {
+        Ok(self.is_place && self.vault_client().await?.capacity().await?.deletable == Some(0))
+    }
+
+    pub(super) async fn ensure_deletable(&self) -> Result<(), JobError> {
+        if self.is_append_only().await? { Err(JobError::AppendOnly(self.vault.clone())) } else { Ok(()) }
+    }
+
     /// Deletes these snapshots, and all data that no other one needs. Returns whether anything was announced.
     pub(super) async fn prune(
         &self,
@@ -39,6 +47,7 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<bool, JobError> {
+        self.ensure_deletable().await?;
         let repository = self.repository(None)?;
         let capacity = self.vault_client().await?.capacity_for_deletion().await?;
         // What is packed again needs room, and frees some only once the old packs are on a list.
@@ -91,6 +100,7 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<Announced, JobError> {
+        self.ensure_deletable().await?;
         let mut client = self.vault_client().await?;
         let deletable = client.capacity_for_deletion().await?.and_then(|there| there.deletable);
         let part = listing.first_part(blobs, deletable.unwrap_or(u64::MAX));

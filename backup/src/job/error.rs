@@ -29,15 +29,27 @@ pub enum JobError {
     /// The friend's vault has space, but this home's quota is used up.
     #[error(
         "{vault}'s vault has no room left for this home: of its quota of {} MiB, {} MiB are used, and the next upload \
-         needs more than the rest. {}",
-        quota >> 20, used.div_ceil(1 << 20), ways_to_room(subject, vault, *is_first)
+         needs more than the rest. Ask its person to raise `lend` in the vault's settings{}",
+        quota >> 20, used.div_ceil(1 << 20), other_ways(subject, vault, *old)
     )]
-    QuotaUsed { vault: HomeName, subject: Subject, quota: u64, used: u64, is_first: bool },
+    QuotaUsed { vault: HomeName, subject: Subject, quota: u64, used: u64, old: OldBackups },
     #[error(
-        "{vault}'s vault has no room left for this home: its quota allows no more files. {}",
-        ways_to_room(subject, vault, *is_first)
+        "{vault}'s vault has no room left for this home: its quota allows no more files. Ask its person to raise \
+         `lend` in the vault's settings{}",
+        other_ways(subject, vault, *old)
     )]
-    FileQuotaUsed { vault: HomeName, subject: Subject, is_first: bool },
+    FileQuotaUsed { vault: HomeName, subject: Subject, old: OldBackups },
+    #[error("it is full. Make room there{}", other_ways(subject, vault, *old))]
+    PlaceFull { vault: HomeName, subject: Subject, old: OldBackups },
+    #[error(
+        "a part of the backups of {subject} is lost or damaged there, so check its disk. `thermidor backup repair \
+         {subject} --at {vault}` goes on with what is left"
+    )]
+    LostAtPlace { vault: HomeName, subject: Subject },
+    #[error(
+        "{0} is append-only, so nothing can be deleted there. Start its server without `--append-only` for this command"
+    )]
+    AppendOnly(HomeName),
     /// The agreed share of this home's data waits for deletion already.
     #[error(
         "{0} accepts no more deletions for now: at most half of this home's data may wait for deletion there, for two \
@@ -83,17 +95,32 @@ pub enum JobError {
     Folder(String),
 }
 
-/// `is_first`: the subject has no backup there yet.
-fn ways_to_room(subject: &Subject, vault: &HomeName, is_first: bool) -> String {
-    if is_first {
-        return format!(
-            "Ask its person to raise `lend` in the vault's settings: the first backup of {subject} does not fit"
-        );
+/// What could be deleted where there is no room.
+#[derive(Debug, Clone, Copy)]
+pub enum OldBackups {
+    /// The subject has no backup there yet.
+    IsFirst,
+    Nothing,
+    /// There are several, and the oldest has this age in ms.
+    Aged(u64),
+}
+
+/// The end of a sentence that says how to get more room.
+fn other_ways(subject: &Subject, vault: &HomeName, old: OldBackups) -> String {
+    match old {
+        OldBackups::IsFirst => format!(": the first backup of {subject} does not fit"),
+        OldBackups::Nothing => String::new(),
+        OldBackups::Aged(ms) => {
+            let half = match ms / 2000 {
+                seconds @ 86_400.. => format!("{}d", seconds / 86_400),
+                seconds @ 3600.. => format!("{}h", seconds / 3600),
+                seconds => format!("{}s", seconds.max(1)),
+            };
+            format!(
+                ", or delete old backups, for example with `thermidor backup forget {subject} --at {vault} --older-than {half}`"
+            )
+        }
     }
-    format!(
-        "Ask its person to raise `lend` in the vault's settings, or delete old backups, for example with `thermidor \
-         backup forget {subject} --at {vault} --older-than 90d`"
-    )
 }
 
 fn join_findings(findings: &[Finding]) -> String {
@@ -101,6 +128,11 @@ fn join_findings(findings: &[Finding]) -> String {
 }
 
 impl JobError {
+    /// Whether deleting this home's old backups would help.
+    pub(super) fn is_for_room(&self) -> bool {
+        matches!(self, Self::QuotaUsed { .. } | Self::FileQuotaUsed { .. } | Self::PlaceFull { .. })
+    }
+
     pub fn passes(&self) -> FailureEnds {
         match self {
             Self::Restic(error) => passes(error),

@@ -15,7 +15,7 @@ mod test_restore;
 mod tidying;
 mod unchanged;
 
-pub use error::JobError;
+pub use error::{JobError, OldBackups};
 pub use test_restore::TestRestoreResult;
 pub use tidying::{Forget, is_unfinished};
 
@@ -25,7 +25,8 @@ use crate::restic::{
     Backup, FilesRead, Progress, Repository, Restic, ResticError, RetentionPolicy, SamplingProxy, Secret,
     Snapshot, SnapshotId, Source,
 };
-use crate::vault::{Folder, Head, ReachedLimit, VaultClient};
+use crate::vault::{Folder, Head, ReachedLimit, VaultClient, VaultClientError};
+use hyper::StatusCode;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,6 +43,8 @@ const SMALL_INDEX: u64 = 1 << 20;
 const DAY_MS: u64 = 24 * 3_600_000;
 /// How long to wait for each answer of the vault, apart from restic's.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// A place deletes thousands of files before it answers, and has a timeout for each.
+const PLACE_PATIENCE: Duration = Duration::from_secs(6 * 3600);
 
 /// One subject at one friend, and what is needed to back it up.
 pub struct VaultJob<'a> {
@@ -52,6 +55,8 @@ pub struct VaultJob<'a> {
     pub home: HomeName,
     pub generation: u64,
     pub vault: HomeName,
+    /// Whether the vault stands for a disk, a server or a bucket.
+    pub is_place: bool,
     pub subject: Subject,
     /// The name of the subject's folder in the vault, and its tag in restic. It stays when a service gets another name:
     /// restic deletes old snapshots of each tag apart.
@@ -128,9 +133,7 @@ impl VaultJob<'_> {
         // The daily deletion always follows a proof with random packs.
         let mut may_skip_sample = unchanged::may_skip_sample(was, files) && !tidying::is_untidy(was, now());
         let mut done = self.make_and_prove(files, may_skip_sample, &mut record, &now).await;
-        if matches!(done, Err(JobError::QuotaUsed { .. } | JobError::FileQuotaUsed { .. }))
-            && record.made.is_some()
-        {
+        if done.as_ref().is_err_and(JobError::is_for_room) && record.made.is_some() {
             may_skip_sample = false;
             match self.make_room(keep, &mut record, &now).await {
                 Ok(true) => done = self.make_and_prove(files, may_skip_sample, &mut record, &now).await,
@@ -142,10 +145,15 @@ impl VaultJob<'_> {
             }
         }
         let mut record = complete_record(record, was, done, now());
-        if record.failure.is_none() && !may_skip_sample && tidying::is_untidy(&record, now()) {
+        let may_have_jumped = was.made.is_some_and(|made| keep.is_pause(made.abs_diff(files.taken)));
+        if record.failure.is_none()
+            && !may_skip_sample
+            && !may_have_jumped
+            && tidying::is_untidy(&record, now())
+        {
             record = self.delete_old_snapshots(keep, &record, &now).await;
         }
-        if record.failure.is_none() {
+        if record.failure.is_none() && !keep.old_keys {
             record = self.delete_old_keys(&record, &now).await;
         }
         record
@@ -184,12 +192,32 @@ impl VaultJob<'_> {
             self.read_back(record, proof).await
         };
         let mut done = self.explain(done.await).await;
-        if let Err(JobError::QuotaUsed { is_first, .. } | JobError::FileQuotaUsed { is_first, .. }) =
-            &mut done
+        if let Err(
+            JobError::QuotaUsed { old, .. }
+            | JobError::FileQuotaUsed { old, .. }
+            | JobError::PlaceFull { old, .. },
+        ) = &mut done
         {
-            *is_first = record.made.is_none();
+            *old = if record.made.is_none() { OldBackups::IsFirst } else { self.old_backups(now()).await };
         }
         done
+    }
+
+    /// What a person could delete to make room.
+    async fn old_backups(&self, now: UnixMs) -> OldBackups {
+        let listed = async { Ok::<_, JobError>(self.restic.snapshots(&self.repository(None)?).await?) };
+        match listed.await.as_deref() {
+            Ok([oldest, _, ..]) => OldBackups::Aged(now.saturating_add_signed(-oldest.time.as_millisecond())),
+            _ => OldBackups::Nothing,
+        }
+    }
+
+    /// How many snapshots the repository has.
+    pub async fn snapshot_count(&self) -> Result<usize, JobError> {
+        match self.vault_client().await?.snapshots(&self.folder()?).await {
+            Err(e) if e.is_not_found() => Ok(0),
+            names => Ok(names?.len()),
+        }
     }
 
     /// Proves the last backup: compares what the vault shows, reads random parts of the repository back, and reads
@@ -212,6 +240,14 @@ impl VaultJob<'_> {
     async fn explain(&self, done: Result<(), JobError>) -> Result<(), JobError> {
         let (vault, subject) = (self.vault.clone(), self.subject.clone());
         match done {
+            Err(
+                JobError::Restic(ResticError::NoRoom)
+                | JobError::Visit(VaultClientError::Refused {
+                    status: StatusCode::INSUFFICIENT_STORAGE, ..
+                }),
+            ) if self.is_place => {
+                return Err(JobError::PlaceFull { vault, subject, old: OldBackups::Nothing });
+            }
             Err(JobError::Restic(ResticError::NoRoom)) => {}
             Err(JobError::Restic(ResticError::Damaged(why))) => {
                 return Err(JobError::Damaged { vault, subject, why });
@@ -230,10 +266,10 @@ impl VaultJob<'_> {
                 subject,
                 quota: room.quota,
                 used: room.used,
-                is_first: false,
+                old: OldBackups::Nothing,
             }),
             Ok((Some(ReachedLimit::FileQuota), _)) => {
-                Err(JobError::FileQuotaUsed { vault, subject, is_first: false })
+                Err(JobError::FileQuotaUsed { vault, subject, old: OldBackups::Nothing })
             }
             Ok((Some(ReachedLimit::Disk), room)) => Err(JobError::DiskThere { vault, room }),
             Ok((Some(ReachedLimit::Files), _)) => Err(JobError::FilesThere { vault }),
@@ -367,7 +403,8 @@ impl VaultJob<'_> {
 
     pub(crate) async fn vault_client(&self) -> Result<VaultClient, JobError> {
         let stream = TcpStream::connect(self.at).await.map_err(JobError::Shut)?;
-        Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), None, PATIENCE).await?)
+        let patience = if self.is_place { PLACE_PATIENCE } else { PATIENCE };
+        Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), None, patience).await?)
     }
 
     async fn read_back(&self, record: &mut BackupRecord, proof: Proof) -> Result<(), JobError> {
@@ -407,7 +444,7 @@ fn proof_after_backup(proven: Option<UnixMs>, taken: UnixMs, index_size: u64) ->
     if is_proved_today && index_size > SMALL_INDEX { Proof::Cached } else { Proof::Full }
 }
 
-/// Completes a record with the result of a job. A failure keeps what was known before, and a success ends the failure.
+/// Completes a record with the result of a job. `schedule::settle` decides whether a success ends an earlier failure.
 pub(crate) fn complete_record(
     mut record: BackupRecord,
     was: &BackupRecord,
@@ -415,13 +452,9 @@ pub(crate) fn complete_record(
     now: UnixMs,
 ) -> BackupRecord {
     record.failure = match done {
-        // Doubt about a pack ends only when that pack was read completely, not when something else succeeds.
-        Ok(()) if record.asked.as_ref().is_some_and(|asked| !asked.doubtful.is_empty()) => {
-            was.failure.clone()
-        }
         Ok(()) => None,
         Err(error) => Some(BackupFailure {
-            quota_used: matches!(error, JobError::QuotaUsed { .. } | JobError::FileQuotaUsed { .. }),
+            quota_used: error.is_for_room(),
             ..BackupFailure::next(was.failure.as_ref(), now, error.passes(), error.to_string())
         }),
     };

@@ -64,6 +64,8 @@ impl VaultJob<'_> {
             Ok(())
         };
         match done.await {
+            // Until the home's next export only the old kit can recover from a place, so it must open everything there.
+            Ok(()) if self.is_place => record,
             // An earlier failure stays until the next backup has succeeded.
             Ok(()) => self.delete_old_keys(&record, now).await,
             Err(error) => complete_record(record, was, Err(error), now()),
@@ -124,6 +126,7 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
+        self.ensure_deletable().await?;
         let mut client = self.vault_client().await?;
         let listed = client.list(&self.folder()?, now()).await?;
         let gone = keys_of(&listed).filter(|name| record.old_keys.contains(&name.to_string()));

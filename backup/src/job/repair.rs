@@ -35,6 +35,7 @@ impl VaultJob<'_> {
             self.make(files, FilesRead::All, record, now).await?;
             return self.read_back(record, Proof::Full).await;
         };
+        self.ensure_deletable().await?;
         let damaged = self.damaged_blobs(&listing, record).await?;
         repaired.damaged_files = damaged.len();
         // From here on the loss is accepted.

@@ -33,6 +33,10 @@ impl VaultJob<'_> {
         now: &impl Fn() -> UnixMs,
     ) -> Result<bool, JobError> {
         let (repository, folder) = (self.repository(None)?, self.folder()?);
+        if self.is_append_only().await? {
+            record.tidied = Some(now());
+            return Ok(false);
+        }
         if is_unfinished(record) && !self.accepts_deletions().await? {
             // Its warning would stay after the clocks were set.
             record.clock_ahead_ms = None;
@@ -44,7 +48,7 @@ impl VaultJob<'_> {
         let mut client = self.vault_client().await?;
         let head = self.last_head(&mut client, &folder, record).await?;
         // A doubtful clock must not delete anything, nor stop the backups.
-        let Some(there) = VaultClient::clock_at(self.at, &self.home, &self.vault).await else {
+        let Some(there) = self.clock_there(ms).await else {
             tracing::warn!(subject = %self.subject, vault = %self.vault, "old snapshots stay: the vault does not tell its time");
             return Ok(false);
         };
@@ -79,9 +83,14 @@ impl VaultJob<'_> {
         }
     }
 
+    /// A place has no clock of its own: see [`RetentionPolicy::pause_max_ms`].
+    async fn clock_there(&self, now: UnixMs) -> Option<UnixMs> {
+        if self.is_place { Some(now) } else { VaultClient::clock_at(self.at, &self.home, &self.vault).await }
+    }
+
     /// The vault's time, if it confirms this radiator's. By a clock that is ahead every backup looks old.
     pub(super) async fn confirm_clock(&self, now: UnixMs) -> Result<UnixMs, JobError> {
-        let there = VaultClient::clock_at(self.at, &self.home, &self.vault).await;
+        let there = self.clock_there(now).await;
         let there = there.filter(|there| there.abs_diff(now) <= CLOCKS_APART_MAX_MS);
         there.ok_or_else(|| JobError::ClockUnconfirmed(self.vault.clone()))
     }

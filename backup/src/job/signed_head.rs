@@ -25,7 +25,11 @@ impl VaultJob<'_> {
         }
         let mut client = self.vault_client().await?;
         let Some(known) = self.last_head(&mut client, folder, record).await? else { return Ok(None) };
-        self.ensure_none_missing(known.compare(&client.list(folder, now).await?))?;
+        let listed = match client.list(folder, now).await {
+            Err(e) if e.is_not_found() && self.is_place => Head::default(),
+            listed => listed?,
+        };
+        self.ensure_none_missing(known.compare(&listed))?;
         self.verify_doubtful_packs(&mut client, folder, record, &known).await?;
         Ok(Some(known))
     }
@@ -179,7 +183,12 @@ impl VaultJob<'_> {
     }
 
     pub(crate) fn missing_error(&self, findings: Vec<Finding>) -> JobError {
-        JobError::Lost { vault: self.vault.clone(), subject: self.subject.clone(), findings }
+        let (vault, subject) = (self.vault.clone(), self.subject.clone());
+        if self.is_place {
+            findings.iter().for_each(|finding| tracing::warn!(%subject, place = %vault, "{finding}"));
+            return JobError::LostAtPlace { vault, subject };
+        }
+        JobError::Lost { vault, subject, findings }
     }
 
     pub(crate) fn ensure_none_missing(&self, findings: Vec<Finding>) -> Result<(), JobError> {

@@ -21,6 +21,7 @@ pub use error::ResticError;
 pub use keys::RepositoryKey;
 pub use output::{Backup, ContentSize, NotASnapshotId, Progress, Snapshot, SnapshotId, SnapshotSummary};
 pub use process::ResticPriority;
+pub(crate) use process::wrapped_command;
 pub use proxy::SamplingProxy;
 pub use prune::{IgnoredSnapshots, PrunePlan, RetentionPolicy};
 pub use reader::Reader;
@@ -41,6 +42,8 @@ use tokio::time::timeout;
 const OLDEST: (u32, u32) = (0, 14);
 /// From this version on restic gives up on a silent request by itself.
 const STUCK_REQUESTS: (u32, u32) = (0, 18);
+/// From this version on the target of a link need not be UTF-8.
+const RAW_LINKS: (u32, u32) = (0, 17);
 /// How many times as long restic may show no progress with a spread backup.
 const SPREAD_SILENCE_TIMES: u32 = 6;
 /// Exit code of a backup that lacks some of the files.
@@ -147,6 +150,15 @@ impl Restic {
     /// Version 0.14 is `(0, 14)`.
     pub fn version(&self) -> (u32, u32) {
         self.version
+    }
+
+    /// A symbolic link below a folder that this version would store with a wrong target.
+    pub async fn spoiled_link(&self, dir: &Path) -> std::io::Result<Option<PathBuf>> {
+        if self.version >= RAW_LINKS {
+            return Ok(None);
+        }
+        let dir = dir.to_owned();
+        tokio::task::spawn_blocking(move || source_files::link_that_is_no_text(&dir)).await?
     }
 
     pub async fn init(&self, repository: &Repository) -> Result<(), ResticError> {

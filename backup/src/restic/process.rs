@@ -217,7 +217,7 @@ fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, 
 /// wrappers replace themselves with the program, so there is a single process. The kernel kills it when the thread that
 /// starts it ends, and so when this process is killed: start it from the runtime's own threads, not from one for
 /// blocking work.
-pub(super) fn wrapped_command(program: &Path, priority: ResticPriority) -> Command {
+pub(crate) fn wrapped_command(program: &Path, priority: ResticPriority) -> Command {
     // `nice` adds to this thread's value, which is negative in the daemon. The disk's classes are idle and best effort.
     let (added, disk_class) = match priority {
         ResticPriority::Low => (10, "3"),

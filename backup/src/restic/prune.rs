@@ -26,12 +26,45 @@ pub struct RetentionPolicy {
     pub monthly_days: u32,
     /// Keep the newest snapshot before this time too, however old it is: the service has not got its data back yet.
     pub before: Option<Timestamp>,
+    /// For a place, where no second clock confirms the time. A longer pause between two snapshots, in ms, may be a jump
+    /// of the clock, and makes none of them older.
+    pub pause_max_ms: Option<u64>,
+    /// Keep the keys of the previous recovery kit, because a recovery may still need it.
+    pub old_keys: bool,
+}
+
+impl RetentionPolicy {
+    /// How many days before the newest of these times, in ms, a period of `days` begins if pauses don't count.
+    fn days_with_pauses(&self, days: u32, times: &BTreeSet<i64>) -> u64 {
+        const DAY_MS: u64 = 86_400_000;
+        let (mut counted, mut paused) = (0, 0);
+        for (later, earlier) in times.iter().rev().zip(times.iter().rev().skip(1)) {
+            match later.abs_diff(*earlier) {
+                _ if counted >= u64::from(days) * DAY_MS => break,
+                gap if self.is_pause(gap) => paused += gap,
+                gap => counted += gap,
+            }
+        }
+        u64::from(days) + paused.div_ceil(DAY_MS)
+    }
+
+    pub(crate) fn is_pause(&self, gap_ms: u64) -> bool {
+        self.pause_max_ms.is_some_and(|most| gap_ms > most)
+    }
 }
 
 impl Default for RetentionPolicy {
     /// All for two days, then one per day for a month, one per week for a quarter, one per month for two years.
     fn default() -> Self {
-        Self { all_days: 2, daily_days: 31, weekly_days: 92, monthly_days: 731, before: None }
+        Self {
+            all_days: 2,
+            daily_days: 31,
+            weekly_days: 92,
+            monthly_days: 731,
+            before: None,
+            pause_max_ms: None,
+            old_keys: false,
+        }
     }
 }
 
@@ -90,7 +123,9 @@ impl Restic {
         if terms.iter().all(|(_, days)| *days == 0) {
             return Ok(Vec::new());
         }
+        let times = all.iter().map(|snapshot| snapshot.time.as_millisecond()).collect();
         for (which, days) in terms.iter().filter(|(_, days)| *days > 0) {
+            let days = keep.days_with_pauses(*days, &times);
             arguments.push(format!("--keep-within{which}={days}d").into());
         }
         let ended = self.run(repository, arguments, None, |_| LineUse::Kept).await?;

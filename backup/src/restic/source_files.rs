@@ -5,7 +5,7 @@ use crate::restore::RESTORE_ENTRIES;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// What a service can make again, such as mail's search index.
 const CACHE: &str = ".thermidor-cache";
@@ -41,6 +41,23 @@ pub(super) fn reports_vanished_file(line: &str, dir: &Path) -> bool {
     item.is_some_and(|item| {
         dir.join(item).symlink_metadata().is_err_and(|e| e.kind() == io::ErrorKind::NotFound)
     })
+}
+
+/// The path below `dir` of a symbolic link whose target is not UTF-8.
+pub(super) fn link_that_is_no_text(dir: &Path) -> io::Result<Option<PathBuf>> {
+    let mut open = vec![PathBuf::new()];
+    while let Some(folder) = open.pop() {
+        for entry in std::fs::read_dir(dir.join(&folder))? {
+            let entry = entry?;
+            let kind = entry.file_type()?;
+            if kind.is_dir() {
+                open.push(folder.join(entry.file_name()));
+            } else if kind.is_symlink() && entry.path().read_link()?.to_str().is_none() {
+                return Ok(Some(folder.join(entry.file_name())));
+            }
+        }
+    }
+    Ok(None)
 }
 
 #[cfg(test)]

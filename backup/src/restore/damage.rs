@@ -70,8 +70,7 @@ impl DamagedFiles {
             return Err(replaced());
         }
         std::fs::set_permissions(held.path(), Permissions::from_mode(0o000))?;
-        let mut marked = name.to_owned();
-        marked.push(".damaged");
+        let marked = super::merge::with_ending(name, ".damaged");
         match rustix::fs::renameat_with(
             CWD,
             above.entry(name),

@@ -4,17 +4,57 @@
 use super::mail_lists::{KeywordLetters, SUBSCRIPTIONS, subscribe_missing};
 use super::maildir;
 use super::open_folder::OpenFolder;
+use super::staging::MERGING;
 use super::volume_root::is_not_service_data;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+
+/// The longest name of a file, in bytes.
+const NAME_MAX: usize = 255;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MergeResult {
     pub added: u64,
+    /// Those of the added files that are messages.
+    pub messages: u64,
     /// Files that existed already.
     pub there: u64,
     /// Files that existed with other content. The restored ones were stored beside them.
     pub beside: u64,
+}
+
+impl MergeResult {
+    /// What has come back, for people. `None`: nothing.
+    pub fn summary(&self) -> Option<String> {
+        let back = match (self.messages, self.added) {
+            (_, 0) => None,
+            (0, 1) => Some("1 file is back".into()),
+            (0, count) => Some(format!("{count} files are back")),
+            (1, _) => Some("1 message is back".into()),
+            (count, _) => Some(format!("{count} messages are back")),
+        };
+        let beside = match self.beside {
+            0 => None,
+            1 => Some(
+                "1 file differs, so its version from the backup is beside it as NAME.restored-DATE".into(),
+            ),
+            count => Some(format!(
+                "{count} files differ, so their versions from the backup are beside them as NAME.restored-DATE"
+            )),
+        };
+        back.into_iter().chain(beside).reduce(|back, beside| format!("{back}; {beside}"))
+    }
+}
+
+impl std::ops::AddAssign for MergeResult {
+    fn add_assign(&mut self, other: Self) {
+        self.added += other.added;
+        self.messages += other.messages;
+        self.there += other.there;
+        self.beside += other.beside;
+    }
 }
 
 /// A name in a folder.
@@ -25,12 +65,23 @@ type Named<'a> = (&'a OpenFolder, &'a OsStr);
 pub fn merge(from: &OpenFolder, into: &OpenFolder, label: &str) -> io::Result<MergeResult> {
     // A name must not become durable before its content: a repeated merge would take the empty file for the message.
     rustix::fs::syncfs(from.as_file())?;
-    let mut done = MergeResult::default();
-    merge_folder(from, into, label, &mut done)?;
-    Ok(done)
+    let (mut done, mut at) = (MergeResult::default(), PathBuf::new());
+    // A restore that is cancelled must not delete its files while they move.
+    let _merging = MERGING.read();
+    match merge_folder(from, into, label, &mut at, &mut done) {
+        Ok(()) => Ok(done),
+        Err(e) => Err(io::Error::new(e.kind(), format!("can't merge /{}: {e}", at.display()))),
+    }
 }
 
-fn merge_folder(from: &OpenFolder, into: &OpenFolder, label: &str, done: &mut MergeResult) -> io::Result<()> {
+/// After an error, `at` is the path of what has failed.
+fn merge_folder(
+    from: &OpenFolder,
+    into: &OpenFolder,
+    label: &str,
+    at: &mut PathBuf,
+    done: &mut MergeResult,
+) -> io::Result<()> {
     let mail = maildir::is_maildir(into)?;
     if mail {
         // Before the folders move: a repeated merge would no longer see which were missing.
@@ -45,17 +96,20 @@ fn merge_folder(from: &OpenFolder, into: &OpenFolder, label: &str, done: &mut Me
         {
             continue;
         }
+        at.push(name);
         if into.about(name)?.is_none() {
             done.added += count(new)?;
+            done.messages += folder.as_ref().map_or(Ok(0), count_messages)?;
             rename(new, old)?;
             changed = true;
         } else if let Some((folder, present)) = folder.zip(into.folder(name)?) {
-            merge_folder(&folder, &present, label, done)?;
+            merge_folder(&folder, &present, label, at, done)?;
         } else if (mail && name == SUBSCRIPTIONS) || is_same(new, old)? {
             done.there += 1;
         } else {
             changed |= put_beside(new, into, label, done)?;
         }
+        at.pop();
     }
     if mail {
         merge_messages(from, into, done)?;
@@ -76,11 +130,26 @@ fn count((above, name): Named<'_>) -> io::Result<u64> {
     folder.names()?.iter().map(|name| count((&folder, name))).sum()
 }
 
+fn count_messages(folder: &OpenFolder) -> io::Result<u64> {
+    let mut count = if maildir::is_maildir(folder)? { maildir::messages(folder)?.len() as u64 } else { 0 };
+    for name in folder.names()?.iter().filter(|name| !maildir::has_messages(name)) {
+        count += folder.folder(name)?.as_ref().map_or(Ok(0), count_messages)?;
+    }
+    Ok(count)
+}
+
+/// A name with an ending. If that is too long, the name loses its last characters.
+pub(super) fn with_ending(name: &OsStr, ending: &str) -> OsString {
+    let most = name.len().min(NAME_MAX - ending.len());
+    let kept =
+        name.to_str().and_then(|text| (0..=most).rfind(|end| text.is_char_boundary(*end))).unwrap_or(most);
+    OsStr::from_bytes(&[&name.as_bytes()[..kept], ending.as_bytes()].concat()).to_owned()
+}
+
 fn put_beside(new: Named<'_>, into: &OpenFolder, label: &str, done: &mut MergeResult) -> io::Result<bool> {
     for number in 0_u32.. {
         let more = if number == 0 { String::new() } else { format!("-{number}") };
-        let mut name = new.1.to_owned();
-        name.push(format!(".restored-{label}{more}"));
+        let name = with_ending(new.1, &format!(".restored-{label}{more}"));
         if into.about(&name)?.is_none() {
             done.beside += count(new)?;
             rename(new, (into, &name))?;
@@ -129,6 +198,7 @@ fn merge_messages(from: &OpenFolder, into: &OpenFolder, done: &mut MergeResult) 
         for name in missing {
             rename((&source, &name), (&target, &letters.renamed(&name)))?;
             done.added += 1;
+            done.messages += 1;
         }
         target.as_file().sync_all()?;
     }

@@ -51,6 +51,7 @@ pub fn sync_staging(root: &Path) -> io::Result<()> {
 /// Deletes the restored files of a restore that is cancelled before any data was changed. Refused while an exchange is
 /// interrupted.
 pub fn discard_restored(root: &Path) -> io::Result<()> {
+    let _no_merge = MERGING.write();
     remove_staging(root)?;
     sync_dir(root)
 }
@@ -69,3 +70,6 @@ pub fn delete_kept_files(root: &Path) -> io::Result<()> {
     remove(&root.join(JOURNAL))?;
     sync_dir(root)
 }
+
+/// Held for reading by each merge, whose thread goes on after its restore was cancelled.
+pub(super) static MERGING: parking_lot::RwLock<()> = parking_lot::RwLock::new(());

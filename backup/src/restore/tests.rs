@@ -305,6 +305,18 @@ fn folders_that_are_made_for_mounts_meanwhile_do_not_displace_restored_files() {
 }
 
 #[test]
+fn a_long_name_is_shortened_to_put_its_file_beside() {
+    let (dir, name) = (tempfile::tempdir().unwrap(), "語".repeat(85));
+    let (from, into) = (dir.path().join("from"), dir.path().join("into"));
+    put(&into, &[(&name, "new")]);
+    put(&from, &[(&name, "old"), ("語録", "deleted")]);
+    let summary = merge(&from, &into, DAY).unwrap().summary().unwrap();
+    assert!(summary.starts_with("1 file is back; 1 file differs"), "{summary}");
+    let beside = format!("{}.restored-{DAY}", "語".repeat(78));
+    assert_eq!(below(&into), alone(&[(&name, "new"), (&beside, "old"), ("語録", "deleted")]));
+}
+
+#[test]
 fn a_merge_adds_missing_files_and_replaces_none() {
     let dir = tempfile::tempdir().unwrap();
     let (from, into) = (dir.path().join("from"), dir.path().join("into"));
@@ -328,7 +340,7 @@ fn a_merge_adds_missing_files_and_replaces_none() {
     expected.insert("notes/link".into(), "-> a".into());
     expected.insert("trap".into(), "-> /etc/passwd".into());
     assert_eq!(below(&into), expected);
-    assert_eq!(done, MergeResult { added: 3, there: 1, beside: 3 });
+    assert_eq!(done, MergeResult { added: 3, messages: 0, there: 1, beside: 3 });
     // Repeated, as after a crash that lost the result of the first run.
     put(&from, &[("notes/a", "a"), ("notes/b", "b"), ("notes/deep/c", "c"), ("new", "n")]);
     let again = merge(&from, &into, DAY).unwrap();
@@ -381,7 +393,7 @@ fn a_merge_duplicates_no_maildir_message() {
     expected.insert("marie/.Archive/new/".into(), String::new());
     expected.insert("marie/.Archive/tmp/".into(), String::new());
     assert_eq!(below(&into), expected);
-    assert_eq!(done, MergeResult { added: 5, there: 3, beside: 0 });
+    assert_eq!(done, MergeResult { added: 5, messages: 4, there: 3, beside: 0 });
     let again = merge(&from, &into, DAY).unwrap();
     assert_eq!(again.added, 0);
     assert_eq!(below(&into), expected);

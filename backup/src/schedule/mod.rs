@@ -2,11 +2,13 @@
 //! Pure: records and times are arguments, times in ms since the Unix epoch.
 
 mod admission;
+mod outcome;
 mod summary;
 #[cfg(test)]
 mod tests;
 
 pub use admission::{ActiveTask, Admitted, Place, Waiting, admit};
+pub use outcome::settle;
 pub use summary::{BackupSummary, age_max, summarize};
 pub use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 
@@ -16,7 +18,7 @@ use crate::vault::{TransferLimits, Window};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_model::backup::RETRY_MAX_MS;
+use thermidor_model::backup::{Evidence, RETRY_MAX_MS};
 use thermidor_model::name::HomeName;
 use thermidor_model::spread::{HolderRecord, SpreadRecord};
 
@@ -181,6 +183,14 @@ fn next_task(
     }
     if record.proven.is_none_or(|proven| proven < made) {
         return (Task::Prove, made, format!("the last backup of {subject} at {friend} is not proved yet"));
+    }
+    if let Some(failure) = &record.failure {
+        let task = match failure.ended_by {
+            Evidence::SpotCheck => Task::Ask,
+            Evidence::Proof => Task::Prove,
+            Evidence::Backup => Task::Backup,
+        };
+        return (task, failure.at.min(now), format!("the last task for {subject} at {friend} has failed"));
     }
     if let Some(fill) = fill {
         return fill;

@@ -28,6 +28,8 @@ pub struct BackupSummary {
     pub failing: Vec<HomeName>,
     /// Whether a person has to solve a failure.
     pub person: bool,
+    /// What needs a person most, in one sentence. A first backup that is under way needs nobody.
+    pub problem: Option<String>,
     /// Everything as text.
     pub text: String,
 }
@@ -55,6 +57,7 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
             )
         }
     };
+    let (of_age, mut of_failure, mut of_test) = (text.clone(), None, None);
     if let Some(asked) = best.and_then(|(_, friend)| of(friend)?.asked.as_ref()).filter(|a| a.ranges > 0) {
         text += &format!("; asked about random parts: {}", asked.describe());
     }
@@ -76,8 +79,11 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
             continue;
         };
         failing.push(friend.clone());
-        person |= failure.passes == FailureEnds::ByAPerson;
         let span = duration_text(now.saturating_sub(failure.since));
+        if !person {
+            of_failure = Some(format!("{friend} has failed for {span}: {}", failure.why));
+        }
+        person |= failure.passes == FailureEnds::ByAPerson;
         text += &format!("; {friend} has failed for {span} ({}): {}", times_text(failure.count), failure.why);
         if marked_command(&failure.why).is_none() {
             text += &format!("; {run} tries again at once");
@@ -100,8 +106,20 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
         };
         untried |= is_bad;
         text += &format!("; {words}");
+        // The first test follows the first backup.
+        if is_bad && of(friend).is_some_and(|record| record.drill.is_some() || record.drilled.is_some()) {
+            of_test = Some(words);
+        }
     }
-    BackupSummary { age, late, untried, fragile, spread, failing, person, text }
+    let about = |words: String| format!("{}: {words}", wish.subject);
+    let problem = match of_failure {
+        Some(why) if person || late => Some(about(why)),
+        _ if late && wish.friends.iter().any(is_ahead) => Some(of_age),
+        _ if person || fragile => record
+            .map(|spread| about(format!("it is spread, and a friend lacks shares: {}", spread.describe()))),
+        _ => of_test.map(about),
+    };
+    BackupSummary { problem, age, late, untried, fragile, spread, failing, person, text }
 }
 
 fn spread_text(spread: &SpreadRecord, now: u64) -> String {

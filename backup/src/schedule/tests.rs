@@ -1,6 +1,7 @@
 //! Tables of decisions, and simulated weeks.
 
 use super::*;
+use crate::job::OldBackups;
 use thermidor_model::ServiceName;
 use thermidor_model::backup::{ChallengeResults, HeadMark, RETRY_DEFAULT_MS, TestRestore};
 
@@ -331,15 +332,15 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
     assert_eq!(about(made(NOW - 30 * DAY)), format!("the one at alice is 30 days old: {ways}"));
 
     let (vault, subject) = (|| home("alice"), || service("mail"));
-    let full =
-        |is_first| JobError::QuotaUsed { vault: vault(), subject: subject(), quota: 1, used: 1, is_first };
+    let full = |old| JobError::QuotaUsed { vault: vault(), subject: subject(), quota: 1, used: 1, old };
     let rotten = JobError::Damaged { vault: vault(), subject: subject(), why: "a pack".into() };
     for (error, way) in [
         (JobError::Restic(ResticError::Killed(9)), run),
         (JobError::Restic(ResticError::DiskFull), run),
         (JobError::FilesThere { vault: vault() }, run),
-        (full(true), run),
-        (full(false), "`thermidor backup forget mail --at alice --older-than 90d`"),
+        (full(OldBackups::IsFirst), run),
+        (full(OldBackups::Nothing), run),
+        (full(OldBackups::Aged(180 * DAY)), "`thermidor backup forget mail --at alice --older-than 90d`"),
         (rotten, "`thermidor backup repair mail --at alice`"),
     ] {
         let failure = Some(BackupFailure::next(None, NOW, error.passes(), error.to_string()));
@@ -351,7 +352,7 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
 #[test]
 fn missing_and_unproved_backups_are_shown() {
     let stands = summarize(&wish(HOUR, &["alice"]), &records_of(&[]), NOW);
-    assert_eq!((stands.age, stands.late), (None, true));
+    assert_eq!((stands.age, stands.late, stands.problem), (None, true, None));
     assert!(stands.text.starts_with("mail: no backup has been proved yet; "), "{}", stands.text);
     let stands = summarize(&wish(HOUR, &[]), &records_of(&[]), NOW);
     assert_eq!((stands.late, stands.text.as_str()), (false, "mail: no backups are configured"));

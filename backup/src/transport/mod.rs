@@ -24,6 +24,7 @@ pub use greeting::{GREETING_MAX, Refused, Welcome, refuse, welcome};
 pub(crate) use greeting::{framed, read_text};
 pub use key::{TransportKey, TransportKeyPair};
 pub use local_forwarder::Forwarder;
+pub(crate) use local_forwarder::listen_with_small_buffers;
 pub(crate) use local_user::local_user;
 pub use pins::{Pin, Pins};
 pub(crate) use protocol::set_socket_options;

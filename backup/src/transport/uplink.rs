@@ -49,6 +49,13 @@ impl Throttle {
         Uplink::default().throttle(|| None)
     }
 
+    /// Waits until that many bytes may be sent.
+    pub(crate) async fn wait_for(&self, bytes: usize) {
+        if let Some(bytes_s) = (self.bytes_s)() {
+            tokio::time::sleep(self.uplink.delay(bytes, bytes_s)).await;
+        }
+    }
+
     pub(super) async fn send(&self, bytes: &[u8], to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let Some(bytes_s) = (self.bytes_s)().filter(|_| bytes.len() >= REQUEST_MAX) else {
             to.write_all(bytes).await?;

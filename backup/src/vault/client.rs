@@ -219,9 +219,11 @@ impl VaultClient {
             Ok(None) | Err(VaultClientError::Forged(_)) => return Ok(BTreeSet::new()),
             Err(e) => return Err(e),
         };
-        let there =
-            self.names(&format!("{}{}/", repository_path(folder), BlobKind::Snapshots.as_str())).await?;
-        Ok(there.difference(head.snapshots()).copied().collect())
+        Ok(self.snapshots(folder).await?.difference(head.snapshots()).copied().collect())
+    }
+
+    pub async fn snapshots(&mut self, folder: &Folder) -> Result<BTreeSet<BlobName>, VaultClientError> {
+        self.names(&format!("{}{}/", repository_path(folder), BlobKind::Snapshots.as_str())).await
     }
 
     /// Snapshots in the view of a past time, in s since the Unix epoch.

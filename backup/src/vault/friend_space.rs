@@ -152,6 +152,11 @@ impl FriendSpace {
 
     pub fn create(&self, folder: &Folder) -> Result<(), Refusal> {
         let _turn = self.turn.lock();
+        // restic stops at a key that an interrupted `init` has left.
+        if !folder.is_spread() && self.disk.file_info(&Item { folder: folder.clone(), blob: None })?.is_none()
+        {
+            self.remove_if_empty(folder)?;
+        }
         let folders = self.disk.folders()?;
         if !folders.contains(folder) && folders.len() >= FOLDERS_MAX {
             return Err(Refusal::Forbidden(

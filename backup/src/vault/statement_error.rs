@@ -69,7 +69,7 @@ impl StatementError {
         words.split_once(" is not after the last one, ")?.1.trim().parse().ok()
     }
 
-    pub(super) fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::NoKey | Self::NotBelieved(_) | Self::Elsewhere { .. } | Self::Generation { .. } => {
                 StatusCode::FORBIDDEN

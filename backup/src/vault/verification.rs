@@ -50,7 +50,7 @@ impl FriendSpace {
     }
 }
 
-pub(super) fn is_damage(error: &io::Error) -> bool {
+pub(crate) fn is_damage(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::IO | Errno::UCLEAN | Errno::BADMSG))
 }

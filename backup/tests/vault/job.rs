@@ -67,6 +67,7 @@ impl Bob {
             home: home("bob"),
             generation: 0,
             vault: home("alice"),
+            is_place: false,
             subject: Subject::Service(ServiceName::new("mail").unwrap()),
             folder_name: "mail".into(),
             challenges: self.challenges(),
@@ -116,8 +117,15 @@ impl Bob {
 }
 
 /// Of each day the last snapshot is kept.
-pub const ONE_A_DAY: RetentionPolicy =
-    RetentionPolicy { all_days: 0, daily_days: 7, weekly_days: 0, monthly_days: 0, before: None };
+pub const ONE_A_DAY: RetentionPolicy = RetentionPolicy {
+    all_days: 0,
+    daily_days: 7,
+    weekly_days: 0,
+    monthly_days: 0,
+    before: None,
+    pause_max_ms: None,
+    old_keys: false,
+};
 
 /// Unix ms.
 pub fn clock() -> u64 {

@@ -20,6 +20,7 @@ mod incomplete;
 mod job;
 mod lossy_link;
 mod memory;
+mod place;
 mod power_loss;
 mod protocol;
 mod prune;

@@ -10,8 +10,15 @@ use std::time::Duration;
 use thermidor_backup::restic::{Repository, ResticError, Restore, RetentionPolicy, SnapshotId};
 use thermidor_backup::vault::{BlobKind, Folder, Signer, StatementBody, VaultClient};
 
-const KEEP: RetentionPolicy =
-    RetentionPolicy { all_days: 3, daily_days: 0, weekly_days: 0, monthly_days: 0, before: None };
+const KEEP: RetentionPolicy = RetentionPolicy {
+    all_days: 3,
+    daily_days: 0,
+    weekly_days: 0,
+    monthly_days: 0,
+    before: None,
+    pause_max_ms: None,
+    old_keys: false,
+};
 
 /// A backup that is some days old.
 async fn earlier(stage: &VaultFixture, dir: &Path, mail: &Path, days: i64) {

@@ -41,7 +41,7 @@ impl State {
         let unknown = || {
             [unknown_mail_features, unknown_apps, unknown_newest_keys].iter().find_map(|why| why(spec, self))
         };
-        if let Some(why) = self.name_refusal(spec).or_else(unknown) {
+        if let Some(why) = self.name_refusal(spec).or_else(unknown).or_else(|| spec.places_refusal(self)) {
             return invalid(why);
         }
         for (name, wanted) in &spec.volumes {
@@ -82,6 +82,7 @@ impl State {
         self.rename_accounts(spec);
         self.keep_former_mail_hosts(spec);
         self.rename_backups(spec);
+        self.forget_removed_places(at, spec);
         self.rename_stopped(spec);
         self.declare_services(at, spec);
         self.declare_volumes(spec);

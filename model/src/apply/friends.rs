@@ -30,6 +30,11 @@ impl State {
         if self.home.as_ref() == Some(home) {
             return Some(format!("both homes are called {home}: pair again, with `--as NAME` in both"));
         }
+        if self.is_place(home) {
+            return Some(format!(
+                "a place for backups is called {home}: pair again, with `--as NAME` in that home"
+            ));
+        }
         if let Some(why) = self.spread_name_refusal(home) {
             return Some(why);
         }
@@ -144,10 +149,7 @@ impl State {
         if !was_friend {
             return if delete_data { Ok(Outcome::Done) } else { unknown_friend(home) };
         }
-        for records in self.backups.values_mut() {
-            records.remove(home);
-        }
-        self.backups.retain(|_, records| !records.is_empty());
+        self.forget_backups_at(home);
         self.gateway_offer.take_if(|offer| offer.via == *home);
         self.record_event(
             at,
@@ -157,6 +159,27 @@ impl State {
         );
         self.finish_kit_change_for(at, home);
         Ok(Outcome::Done)
+    }
+
+    fn forget_backups_at(&mut self, name: &HomeName) {
+        for records in self.backups.values_mut() {
+            records.remove(name);
+        }
+        self.backups.retain(|_, records| !records.is_empty());
+    }
+
+    pub(super) fn forget_removed_places(&mut self, at: UnixMs, spec: &crate::spec::HomeSpec) {
+        let names = Vec::from_iter(self.backup_places().map(|(name, _)| name.clone()));
+        for name in names.iter().filter(|name| !spec.backup_places.contains_key(*name)) {
+            self.forget_backups_at(name);
+            if self.accepts_only_old_kit(name) {
+                let text = format!(
+                    "{name} was removed before it got the new recovery kit: only the old paper opens the backups there"
+                );
+                self.record_event(at, Weight::Mail, &format!("kit/{name}"), text);
+            }
+            self.finish_kit_change_for(at, name);
+        }
     }
 
     pub(super) fn readdress_friend(&mut self, home: &HomeName, addresses: &[String]) -> Applied {
@@ -278,7 +301,7 @@ impl State {
         record: &BackupRecord,
     ) -> Applied {
         let is_spread = self.is_spread(friend) && self.has(Feature::SpreadBackups);
-        if !self.friends.contains_key(friend) && !is_spread {
+        if !self.friends.contains_key(friend) && !is_spread && !self.is_place(friend) {
             return unknown_friend(friend);
         }
         let known = self.backups.get(subject).and_then(|records| records.get(friend));
@@ -291,8 +314,15 @@ impl State {
         let needs = |record: &BackupRecord| {
             record.failure.as_ref().filter(|f| f.passes == crate::backup::FailureEnds::ByAPerson).cloned()
         };
-        let key = format!("backup/{subject}/{friend}");
+        // A place fails for all subjects at once, so they share one mail.
+        let key = if self.is_place(friend) {
+            format!("backup/{friend}")
+        } else {
+            format!("backup/{subject}/{friend}")
+        };
         match (needs(was), needs(record)) {
+            // Backups that were deleted have not begun to work.
+            (Some(_), None) if record.made.is_none() && self.has(Feature::BackupPlaces) => {}
             (None, Some(failure)) => {
                 let text = format!("the backup of {subject} to {friend} fails: {}", failure.why);
                 self.record_event(at, Weight::Mail, &key, text);

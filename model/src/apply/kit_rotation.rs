@@ -91,13 +91,16 @@ impl State {
         self.secrets.insert(KIT_SECRET.into(), sealed.clone());
         let mut text =
             "the recovery kit was replaced: print the new one with `thermidor kit print`".to_string();
+        let places = Vec::from_iter(self.backup_places().map(|(name, _)| (name.clone(), Default::default())));
+        let until = if places.is_empty() { "its person has confirmed" } else { "each has got" };
+        let waiting = BTreeMap::from_iter(waiting.clone().into_iter().chain(places));
         if waiting.is_empty() {
             text += "; the old paper no longer opens anything";
         } else {
             let waits = |words: &[String; 4]| KitAcceptance { words: words.clone(), announced_ms: None };
             let waiting = waiting.iter().map(|(home, words)| (home.clone(), waits(words))).collect();
             text += &format!(
-                "; the old paper still opens the backups at {}, until its person has confirmed the new kit: see `thermidor kit show`",
+                "; the old paper still opens the backups at {}, until {until} the new kit: see `thermidor kit show`",
                 names(&waiting)
             );
             self.secrets.insert(OLD_KIT_SECRET.into(), before.clone());
@@ -127,7 +130,12 @@ impl State {
         if !self.accepts_only_old_kit(friend) || self.kit.as_ref().map(|kit| kit.key) != Some(key) {
             return stale(format!("{friend} has not been asked to confirm this kit"));
         }
-        let text = format!("{friend} has confirmed the new recovery kit and refuses the old one from now on");
+        let text = match self.is_place(friend) {
+            true => format!("the new recovery kit opens the backups at {friend}"),
+            false => {
+                format!("{friend} has confirmed the new recovery kit and refuses the old one from now on")
+            }
+        };
         self.record_event(at, Weight::Mail, &format!("kit/{friend}"), text);
         self.finish_kit_change_for(at, friend);
         Ok(Outcome::Done)
@@ -165,7 +173,12 @@ impl State {
         if change.waiting.is_empty() && self.closed_to_new_kit().next().is_none() {
             self.kit_change = None;
             self.secrets.remove(OLD_KIT_SECRET);
-            let text = "no friend accepts the old recovery kit now: its paper opens nothing, destroy it";
+            let text = match self.backup_places().next() {
+                None => "no friend accepts the old recovery kit now: its paper opens nothing, destroy it",
+                Some(_) => {
+                    "the home no longer uses the old recovery kit: destroy its paper once `thermidor backup run` has succeeded"
+                }
+            };
             self.record_event(at, Weight::Mail, "kit", text.into());
         }
     }

@@ -14,8 +14,16 @@ impl State {
             RestoreOrder::Cancel => self.cancel_restore(at, service),
             RestoreOrder::Undo => self.keep_or_undo_restore(service, RestoreStage::Undoing),
             RestoreOrder::Keep => self.keep_or_undo_restore(service, RestoreStage::Cleaning),
-            RestoreOrder::Done { number, stage, earlier } => {
-                self.restore_stage_done(at, service, *number, *stage, *earlier)
+            RestoreOrder::Done { number, stage, earlier } => self.restore_stage_done(
+                at,
+                service,
+                *number,
+                *stage,
+                *earlier,
+                "the restored files are merged in",
+            ),
+            RestoreOrder::Merged { number, summary } => {
+                self.restore_stage_done(at, service, *number, RestoreStage::Merging, false, summary)
             }
             RestoreOrder::Trouble { number, why, never_kept } => match self.restores.get_mut(service) {
                 Some(restore) if restore.number == *number => {
@@ -76,7 +84,8 @@ impl State {
         let replaces = replaced.map(Restore::first_number);
         let restore = Restore { replaces, ..Restore::new(self.restores_begun, wish.clone(), held, begun_ms) };
         self.restores.insert(service.clone(), restore);
-        let from = wish.from.as_ref().map_or_else(|| "a friend".into(), ToString::to_string);
+        let any = if self.has(Feature::BackupPlaces) { "a backup" } else { "a friend" };
+        let from = wish.from.as_ref().map_or_else(|| any.into(), ToString::to_string);
         let text = format!("{service} is being restored from {from}");
         self.record_event(at, Weight::Note, &event_key(service), text);
         Ok(Outcome::Done)
@@ -102,6 +111,12 @@ impl State {
             Some((stage, _)) if stage.is_before_the_swap() => {
                 self.restores.remove(service);
                 let text = format!("the restore of {service} was cancelled; its data is unchanged");
+                self.record_event(at, Weight::Note, &event_key(service), text);
+                Ok(Outcome::Done)
+            }
+            Some((RestoreStage::Merging, _)) if self.has(Feature::BackupPlaces) => {
+                self.restores.remove(service);
+                let text = format!("the restore of {service} was cancelled; the files that are back stay");
                 self.record_event(at, Weight::Note, &event_key(service), text);
                 Ok(Outcome::Done)
             }
@@ -153,6 +168,7 @@ impl State {
         number: u64,
         stage: RestoreStage,
         earlier: bool,
+        merged: &str,
     ) -> Applied {
         let (is_all_back, has_undo_events) =
             (self.restores_everything(service), self.has(Feature::UndoEvents));
@@ -179,7 +195,7 @@ impl State {
         let (next, words) = match stage {
             RestoreStage::Filling { .. } if merges => (Some(RestoreStage::Merging), None),
             RestoreStage::Filling { .. } => (Some(RestoreStage::Swapping), None),
-            RestoreStage::Merging => (Some(RestoreStage::Cleaning), Some("the restored files are merged in")),
+            RestoreStage::Merging => (Some(RestoreStage::Cleaning), Some(merged)),
             RestoreStage::Swapping if earlier => (
                 Some(RestoreStage::Swapped),
                 Some(
@@ -214,362 +230,4 @@ impl State {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Proposal;
-    use crate::command::Command;
-    use crate::testing::{box_volume, declare, done, home_spec, mail, mail_on, serving_home};
-
-    fn wish(path: Option<&str>) -> RestoreOptions {
-        RestoreOptions { path: path.map(str::to_owned), ..RestoreOptions::default() }
-    }
-
-    fn order(state: &mut State, order: RestoreOrder) -> Outcome {
-        let before = state.clone();
-        let command = Command::Restore { service: mail(), order };
-        let outcome = state.apply(&Proposal { at_ms: 1_000_000, command });
-        if matches!(outcome, Outcome::Refused(_)) {
-            assert_eq!(before, *state, "a refusal changed something");
-        }
-        assert_eq!(state.check(), Vec::<String>::new());
-        outcome
-    }
-
-    fn stage(state: &State) -> Option<RestoreStage> {
-        state.restores.get(&mail()).map(|r| r.stage)
-    }
-
-    fn ended(state: &mut State, number: u64, earlier: bool) {
-        let at = stage(state).unwrap();
-        done(
-            state,
-            Command::Restore { service: mail(), order: RestoreOrder::Done { number, stage: at, earlier } },
-        );
-    }
-
-    fn refused(outcome: Outcome, words: &str) {
-        match outcome {
-            Outcome::Refused(why) => assert!(why.to_string().contains(words), "{why}"),
-            other => panic!("{other:?} instead of {words}"),
-        }
-    }
-
-    #[test]
-    fn a_restore_fetches_swaps_and_waits_for_a_persons_decision() {
-        let mut state = serving_home(3, 1);
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        assert_eq!(state.blocked_by_restore(&mail()), None, "the service runs while the files are brought");
-        ended(&mut state, 1, false);
-        assert_eq!(stage(&state), Some(RestoreStage::Swapping));
-        assert!(state.blocked_by_restore(&mail()).is_some());
-        refused(order(&mut state, RestoreOrder::Cancel), "no longer be cancelled");
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), "under way");
-        refused(order(&mut state, RestoreOrder::Keep), "under way");
-        ended(&mut state, 1, true);
-        assert_eq!((stage(&state), state.blocked_by_restore(&mail())), (Some(RestoreStage::Swapped), None));
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), "--keep");
-        order(&mut state, RestoreOrder::Undo);
-        assert!(state.blocked_by_restore(&mail()).is_some());
-        assert_eq!(state.restores[&mail()].turn, 1);
-        ended(&mut state, 1, true);
-        assert_eq!(stage(&state), Some(RestoreStage::Swapped), "what was undone lies beside now");
-        order(&mut state, RestoreOrder::Keep);
-        assert_eq!(stage(&state), Some(RestoreStage::Cleaning));
-        ended(&mut state, 1, false);
-        assert_eq!(stage(&state), None);
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        assert_eq!(state.restores[&mail()].number, 2);
-    }
-
-    #[test]
-    fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
-        let mut state = serving_home(3, 1);
-        state.feature_level = Feature::UndoEvents.level();
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        ended(&mut state, 1, false);
-        ended(&mut state, 1, true);
-        let mut keys = vec![state.events.back().unwrap().key.clone()];
-        for (waits, words) in [
-            (
-                "earlier files",
-                "runs with the files from before the restore. Set aside are the restored files",
-            ),
-            (
-                "restored files",
-                "runs with the restored files. Set aside are the files from before the restore",
-            ),
-        ] {
-            order(&mut state, RestoreOrder::Undo);
-            assert!(state.blocked_by_restore(&mail()).unwrap().contains(waits));
-            ended(&mut state, 1, true);
-            let event = state.events.back().unwrap().clone();
-            assert!(event.text.contains(words) && event.weight == Weight::Mail, "{event:?}");
-            assert!(!keys.contains(&event.key), "it would not be mailed");
-            keys.push(event.key);
-            refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), words);
-        }
-    }
-
-    #[test]
-    fn the_end_of_a_restore_names_its_friend_and_date() {
-        let mut state = serving_home(3, 1);
-        order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
-        let (friend, snapshot) = ("alice".parse().unwrap(), "0123abcd".into());
-        let source =
-            crate::restore::RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000, remarks: vec![] };
-        refused(order(&mut state, RestoreOrder::Chosen { number: 2, source: source.clone() }), "is over");
-        order(&mut state, RestoreOrder::Chosen { number: 1, source: source.clone() });
-        ended(&mut state, 1, false);
-        refused(order(&mut state, RestoreOrder::Chosen { number: 1, source }), "another stage");
-        ended(&mut state, 1, false);
-        assert_eq!(
-            state.last_restore_event(&mail()).unwrap().text,
-            "mail (from alice's backup 0123abcd of 2026-11-25 18:00 UTC): the restored files are merged in"
-        );
-    }
-
-    #[test]
-    fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
-        let mut state = serving_home(3, 1);
-        refused(order(&mut state, RestoreOrder::Cancel), "no restore");
-        refused(order(&mut state, RestoreOrder::Undo), "no files from before");
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        order(
-            &mut state,
-            RestoreOrder::Trouble { number: 1, why: "alice does not answer".into(), never_kept: false },
-        );
-        assert_eq!(state.restores[&mail()].trouble, "alice does not answer");
-        order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
-        assert_eq!(state.restores[&mail()].number, 2);
-        // A radiator that still works on the first restore is refused.
-        let late =
-            RestoreOrder::Done { number: 1, stage: RestoreStage::Filling { held: false }, earlier: false };
-        refused(order(&mut state, late), "another stage");
-        refused(
-            order(&mut state, RestoreOrder::Trouble { number: 1, why: "late".into(), never_kept: false }),
-            "over",
-        );
-        order(&mut state, RestoreOrder::Cancel);
-        assert_eq!(stage(&state), None);
-    }
-
-    #[test]
-    fn an_impossible_restore_ends_and_its_reason_stays_until_the_next_one() {
-        let mut state = serving_home(3, 1);
-        let impossible = |number| RestoreOrder::Impossible { number, why: "no backup has box/x".into() };
-        order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/x")) });
-        refused(order(&mut state, impossible(7)), "is over");
-        order(&mut state, impossible(1));
-        let why = "the restore of mail ended and has changed nothing: no backup has box/x";
-        assert_eq!((stage(&state), state.impossible_restore(&mail())), (None, Some(why)));
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        assert_eq!(state.impossible_restore(&mail()), None);
-        ended(&mut state, 2, false);
-        refused(order(&mut state, impossible(2)), "another stage");
-        refused(order(&mut held(), impossible(1)), "another stage");
-    }
-
-    #[test]
-    fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore_of_the_same_files() {
-        let (mut state, subject) = (serving_home(3, 2), crate::backup::Subject::Service(mail()));
-        let mark_after = |path| {
-            order(&mut state, RestoreOrder::Begin { wish: wish(path) });
-            assert!(!state.pauses_backups(&mail()));
-            state.next_backup_order(&subject).unwrap().restore
-        };
-        assert_eq!([Some("box/marie"), Some("box/marie"), None].map(mark_after), [1, 1, 3]);
-        let fetching = state.clone();
-        let mut other = state.clone();
-        other.volumes.get_mut(&box_volume()).unwrap().driver = crate::spec::VolumeDriver::Local;
-        assert!(other.pauses_backups(&mail()), "a folder may be read while it is exchanged");
-        let mut older = state.clone();
-        older.feature_level = Feature::OrderedBackups.level() - 1;
-        assert!(older.pauses_backups(&mail()));
-        assert!(!state.has_swapped_since(&fetching, &mail()));
-        ended(&mut state, 3, false);
-        assert!(state.pauses_backups(&mail()));
-        ended(&mut state, 3, true);
-        assert!(!state.pauses_backups(&mail()) && state.has_swapped_since(&fetching, &mail()));
-        assert!(!state.has_swapped_since(&state, &mail()));
-    }
-
-    #[test]
-    fn a_merge_never_stops_the_service() {
-        let mut state = serving_home(3, 1);
-        order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
-        for expected in [RestoreStage::Merging, RestoreStage::Cleaning] {
-            ended(&mut state, 1, false);
-            assert_eq!((stage(&state), state.blocked_by_restore(&mail())), (Some(expected), None));
-        }
-        ended(&mut state, 1, false);
-        assert_eq!(stage(&state), None);
-    }
-
-    #[test]
-    fn a_recovered_service_waits_for_its_restore_and_starts_empty_after_a_cancel() {
-        let mut state = serving_home(3, 1);
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Filling { held: true };
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/x")) }), "no data yet");
-        let other = RestoreOptions { snapshot: Some("0123abcd".into()), ..wish(None) };
-        order(&mut state, RestoreOrder::Begin { wish: other });
-        assert!(state.blocked_by_restore(&mail()).is_some(), "another snapshot, and still held");
-        let mut filled = state.clone();
-        ended(&mut filled, 2, false);
-        ended(&mut filled, 2, false);
-        assert_eq!(
-            stage(&filled),
-            Some(RestoreStage::Cleaning),
-            "nothing was there before that could be kept"
-        );
-        order(&mut state, RestoreOrder::Cancel);
-        assert_eq!(state.blocked_by_restore(&mail()), None);
-        assert!(state.events.back().unwrap().text.contains("starts with empty volumes"));
-    }
-
-    /// A service that waits for its data, in a home that was recovered at 900 000.
-    fn held() -> State {
-        let mut state = serving_home(3, 1);
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        let restore = state.restores.get_mut(&mail()).unwrap();
-        (restore.stage, restore.begun_ms) = (RestoreStage::Filling { held: true }, 900_000);
-        state
-    }
-
-    /// Removes the service from home.yaml, then adds it again.
-    fn away_and_back(state: &mut State) {
-        let spec = home_spec(3);
-        let mut without = spec.clone();
-        without.services.clear();
-        let command = declare(state, without);
-        done(state, command);
-        if let Some(node) = state.services.get(&mail()).and_then(|s| s.active) {
-            let epoch_was = state.services[&mail()].epoch;
-            done(state, Command::Stopped { service: mail(), epoch_was, node });
-        }
-        assert!(!state.services.contains_key(&mail()));
-        let command = declare(state, spec);
-        done(state, command);
-    }
-
-    #[test]
-    fn restores_use_backups_from_before_the_loss_until_everything_is_restored() {
-        let mut state = held();
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        assert_eq!(state.restores[&mail()].begun_ms, 900_000, "nothing was backed up since then");
-        order(&mut state, RestoreOrder::Cancel);
-        assert_eq!(state.unrestored_since(&mail()), Some(900_000));
-        away_and_back(&mut state);
-        assert_eq!(state.unrestored_since(&mail()), Some(900_000));
-        // Restoring one folder does not restore everything.
-        order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
-        (0..3).for_each(|_| ended(&mut state, 3, false));
-        assert_eq!((stage(&state), state.unrestored_since(&mail())), (None, Some(900_000)));
-
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        ended(&mut state, 4, false);
-        ended(&mut state, 4, true);
-        assert_eq!((stage(&state), state.unrestored_since(&mail())), (Some(RestoreStage::Swapped), None));
-        order(&mut state, RestoreOrder::Undo);
-        ended(&mut state, 4, true);
-        assert_eq!(state.unrestored_since(&mail()), Some(900_000), "what was put back has nothing of it");
-        let mut undone = state.clone();
-        order(&mut undone, RestoreOrder::Keep);
-        ended(&mut undone, 4, false);
-        assert_eq!((stage(&undone), undone.unrestored_since(&mail())), (None, Some(900_000)));
-        order(&mut state, RestoreOrder::Undo);
-        ended(&mut state, 4, true);
-        order(&mut state, RestoreOrder::Keep);
-        ended(&mut state, 4, false);
-        assert_eq!((stage(&state), state.unrestored_since(&mail())), (None, None));
-    }
-
-    #[test]
-    fn a_service_that_returns_to_home_yaml_continues_its_restore() {
-        let mut state = held();
-        away_and_back(&mut state);
-        assert!(state.blocked_by_restore(&mail()).is_some(), "its data are not here yet");
-
-        let mut state = serving_home(3, 1);
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        let mut begun = state.clone();
-        away_and_back(&mut begun);
-        assert_eq!(stage(&begun), None, "it had changed nothing");
-        ended(&mut state, 1, false);
-        away_and_back(&mut state);
-        assert!(state.blocked_by_restore(&mail()).is_some(), "its files are half moved");
-        ended(&mut state, 1, true);
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), "--keep");
-        // The files that were replaced are still there, and nobody has decided what to do with them.
-        away_and_back(&mut state);
-        for path in [None, Some("box/marie")] {
-            refused(order(&mut state, RestoreOrder::Begin { wish: wish(path) }), "--keep");
-        }
-        refused(order(&mut state, RestoreOrder::Cancel), "--undo");
-        order(&mut state, RestoreOrder::Undo);
-        assert_eq!(stage(&state), Some(RestoreStage::Undoing));
-    }
-
-    #[test]
-    fn mail_is_fully_restored_once_all_earlier_mailboxes_were_merged() {
-        let mut state = held();
-        order(&mut state, RestoreOrder::Cancel);
-        let mut spec = home_spec(3);
-        spec.services.insert(mail(), mail_on(box_volume()));
-        assert_eq!(state.mailboxes(&mail()), None, "any service may be called so");
-        let command = declare(&state, spec);
-        done(&mut state, command);
-        let all = state.mailboxes(&mail()).unwrap();
-        assert_eq!(all, "box/boxes");
-        for (path, is_since) in [("box/boxes/marie", false), (&all, true), (&all, false)] {
-            assert_eq!(state.unrestored_since(&mail()), Some(900_000));
-            order(&mut state, RestoreOrder::Begin { wish: wish(Some(path)) });
-            let number = state.restores[&mail()].number;
-            ended(&mut state, number, is_since);
-            assert_eq!(state.unrestored_since(&mail()), Some(900_000), "it is not there yet");
-            (0..2).for_each(|_| ended(&mut state, number, false));
-        }
-        assert!(state.unrestored.is_empty());
-    }
-
-    #[test]
-    fn a_backup_made_after_the_loss_does_not_count_as_earlier_data() {
-        let mut state = held();
-        order(&mut state, RestoreOrder::Cancel);
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        ended(&mut state, 2, true);
-        ended(&mut state, 2, true);
-        order(&mut state, RestoreOrder::Keep);
-        ended(&mut state, 2, false);
-        assert_eq!((stage(&state), state.unrestored_since(&mail())), (None, Some(900_000)));
-    }
-
-    #[test]
-    fn a_service_that_was_never_backed_up_does_not_wait_for_a_restore() {
-        let mut state = held();
-        let why = "nobody keeps it".to_owned();
-        order(&mut state, RestoreOrder::Trouble { number: 1, why, never_kept: true });
-        order(&mut state, RestoreOrder::Cancel);
-        assert!(state.unrestored.is_empty() && state.blocked_by_restore(&mail()).is_none());
-        assert!(state.events.back().unwrap().text.contains("no friend has ever kept a backup of it"));
-    }
-
-    #[test]
-    fn a_restore_without_new_fields_is_stored_as_in_earlier_versions() {
-        let mut state = serving_home(3, 1);
-        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
-        let text = serde_json::to_string(&state).unwrap();
-        assert!(["never_kept", "is_since", "unrestored"].iter().all(|new| !text.contains(new)), "{text}");
-        assert_eq!(serde_json::from_str::<State>(&text).unwrap(), state);
-    }
-
-    #[test]
-    fn a_restore_needs_a_declared_service_with_volumes() {
-        let mut state = serving_home(3, 1);
-        state.volumes.clear();
-        refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), "no volume");
-        let service = ServiceName::new("lamp").unwrap();
-        let command = Command::Restore { service, order: RestoreOrder::Begin { wish: wish(None) } };
-        refused(state.apply(&Proposal { at_ms: 1, command }), "no service lamp");
-    }
-}
+mod tests;

@@ -73,8 +73,14 @@ impl HomeSpec {
                  until then"
             )
         };
+        let at_places = spreading().filter_map(|(name, backup)| {
+            let place = backup.spread.iter().find(|it| self.backup_places.contains_key(*it))?;
+            Some(format!(
+                "`services.{name}.backup.spread`: only friends keep shares, so name {place} in `to:`"
+            ))
+        });
         let unfit = spreading().filter_map(|(name, backup)| spread_refusal(state, name, &backup.spread));
-        keys.into_iter().map(words).chain(unfit).collect()
+        keys.into_iter().map(words).chain(unfit).chain(at_places).collect()
     }
 
     /// Warnings about vaults whose volume can't hold what they lend. The size of a folder is not known here.
@@ -116,7 +122,13 @@ fn spread_refusal(state: &State, service: &ServiceName, friends: &[HomeName]) ->
              and pair again with `--as NAME`"
         ));
     }
-    let needed = usize::from(state.recorded_spread(&Subject::Service(service.clone()))?.needed);
+    let Some(recorded) = state.recorded_spread(&Subject::Service(service.clone())) else {
+        let (count, least) = (friends.len(), crate::spread::FRIENDS.start());
+        return (count < *least).then(|| {
+            format!("`{key}` needs {least} friends to begin with, not {count}. With fewer, full copies are safer: write `to:` instead")
+        });
+    };
+    let needed = usize::from(recorded.needed);
     (friends.len() <= needed).then(|| {
         format!(
             "`{key}` names {} friends, but this backup was cut so that {needed} give it back, and a new one counts only at \

@@ -39,6 +39,8 @@ pub struct HomeSpec {
     /// `backup.up:`; empty: no limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backup_up: Vec<UploadLimit>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backup_places: BTreeMap<HomeName, BackupPlaceSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub heating: HomeHeating,
     /// `registries:`, by host.
@@ -50,6 +52,24 @@ pub struct HomeSpec {
     /// `gateway:`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<crate::gateway::GatewaySpec>,
+}
+
+/// An entry of `backup_places:`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPlaceSpec {
+    pub address: crate::place_address::PlaceAddress,
+    /// A password, the secret key of a bucket, or a private key for SSH.
+    pub password: Option<SecretName>,
+    /// The keys of an SFTP server, each as `TYPE BASE64`.
+    pub host_keys: Vec<String>,
+}
+
+impl BackupPlaceSpec {
+    /// The key in a line of `ssh-keyscan`, of `known_hosts` or of a `.pub` file.
+    pub fn host_key_in(line: &str) -> Option<String> {
+        let words = Vec::from_iter(line.split_whitespace());
+        words.windows(2).find(|pair| pair[1].starts_with("AAAA")).map(|pair| pair.join(" "))
+    }
 }
 
 /// What is as it was before its key existed is not stored, so that older versions store the same.

@@ -38,10 +38,10 @@ pub use bare_service::STOP_GRACE_DEFAULT_S;
 pub use comfort::{ComfortSpan, ComfortSpec, DAY_MINUTES, WEEK_MINUTES, Weekdays};
 pub(crate) use declaration::is_default;
 pub use declaration::{
-    AddressSpec, BuildSpec, CertificateSpec, EnvValue, HealthSpec, HeatClass, Heats, HomeSpec,
-    MailAccountSpec, MailSpec, MountSpec, OnDegraded, PROBE_EVERY_DEFAULT_S, PlaceSpec, PlacementSpec,
-    PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, SecretName, SensorSpec, ServiceSpec, VAULT_PORT,
-    VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec,
+    AddressSpec, BackupPlaceSpec, BuildSpec, CertificateSpec, EnvValue, HealthSpec, HeatClass, Heats,
+    HomeSpec, MailAccountSpec, MailSpec, MountSpec, OnDegraded, PROBE_EVERY_DEFAULT_S, PlaceSpec,
+    PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, SecretName, SensorSpec, ServiceSpec,
+    VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec,
 };
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, HouseLimit, MqttSpec, PriceSpec,

@@ -26,6 +26,11 @@ impl HomeSpec {
         {
             used.entry(&secret.0).or_default().push(path);
         }
+        for (name, secret) in
+            self.backup_places.iter().filter_map(|(name, it)| Some((name, it.password.as_ref()?)))
+        {
+            used.entry(&secret.0).or_default().push(format!("backup_places.{name}.password"));
+        }
         for (host, login) in &self.registries {
             used.entry(&login.password.0).or_default().push(format!("registries.{host}.password"));
         }

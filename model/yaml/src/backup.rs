@@ -73,7 +73,17 @@ fn mode(node: &Node, path: &str, findings: &mut Findings) -> Option<BackupMode> 
 fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeName>> {
     let mut friends: Vec<HomeName> = Vec::new();
     for item in items(node, path, findings) {
-        let friend: HomeName = name(text(item, path, findings)?, item.place, findings)?;
+        let given = text(item, path, findings)?;
+        if given.contains(['/', ':']) {
+            if given.contains('@') {
+                findings.conceal(item.place);
+            }
+            findings.error(item.place, format!("`{path}` takes names, and this is an address")).help(
+                "remove it, and run `thermidor add backup`, which gives that place a name and writes it here",
+            );
+            return None;
+        }
+        let friend: HomeName = name(given, item.place, findings)?;
         if friends.contains(&friend) {
             findings.error(item.place, format!("`{path}` names {friend} twice")).help("once is enough");
             return None;
@@ -83,7 +93,7 @@ fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeN
     if friends.is_empty() {
         findings
             .error(node.place, format!("`{path}` names no friend"))
-            .help("name a friend (`thermidor friend ls`), or leave `backup:` out");
+            .help("name a place or a friend (`thermidor friend ls`), or leave `backup:` out");
         return None;
     }
     Some(friends)
@@ -92,7 +102,8 @@ fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeN
 fn spread(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeName>> {
     let friends = friends(node, path, findings)?;
     let (count, least, most) = (friends.len(), FRIENDS.start(), FRIENDS.end());
-    if !FRIENDS.contains(&count) {
+    // A backup that has begun may lose a friend.
+    if !(least - 1..=*most).contains(&count) {
         let help = match count < *least {
             true => "with fewer friends full copies are safer: write `to:` instead",
             false => "choose those that are most often online",

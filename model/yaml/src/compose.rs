@@ -150,6 +150,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "energy",
     "filler",
     "jobs",
+    "backup_places",
     "registries",
     "stores",
     "page",

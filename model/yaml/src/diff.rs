@@ -1,6 +1,7 @@
 //! What `apply` would change, shown before it is done.
 
 mod apps;
+mod backup_places;
 mod changes;
 mod gateway;
 pub(crate) mod heating;
@@ -72,7 +73,9 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     page::compare(old.and_then(|old| old.page.as_ref()), new.page.as_ref(), &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
+    backup_places::compare(old, new, &mut out);
     overrides(new, state, &mut out);
+    out.refusals.extend(new.places_refusal(state));
     out.refusals.extend(unknown_subpath(new, state));
     out.refusals.extend(unknown_to_a_member(new, state));
     out.refusals.extend(unknown_apps(new, state));

@@ -116,6 +116,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify::read(k, n, findings));
     let silence = fields.take("silence").map(|n| notify::silence(n, findings)).unwrap_or_default();
     let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));
+    let backup_places = super::backup_places::read(section(&mut fields, "backup_places", findings), findings);
     let heating = HomeHeating {
         mqtt: fields.take_entry("mqtt").and_then(|(k, n)| mqtt::read(k, n, findings)),
         outdoor: sensor::take(&mut fields, "outdoor", SensorUse::Temperature, findings),
@@ -147,6 +148,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         notify,
         silence,
         backup_up,
+        backup_places,
         heating,
         registries,
         page: None,

@@ -4,6 +4,7 @@
 use super::{HomeKey, Identity, IdentityError};
 use std::collections::BTreeMap;
 use thermidor_model::State;
+use thermidor_model::state::Sealed;
 use zeroize::Zeroizing;
 
 /// The keys that a home's radiators have and its state does not contain. They have no Debug, so that they can't be
@@ -17,6 +18,20 @@ pub struct ExportedKeys {
 }
 
 impl ExportedKeys {
+    /// Opens a secret of the exported state.
+    pub fn open(&self, name: &str, sealed: &Sealed) -> Result<Zeroizing<Vec<u8>>, IdentityError> {
+        self.key_of_number(sealed.key)?.open(name, sealed)
+    }
+
+    /// Seals a secret under the home key of that number.
+    pub fn seal(&self, number: u64, name: &str, secret: &[u8]) -> Result<Sealed, IdentityError> {
+        Ok(Sealed { key: number, ..self.key_of_number(number)?.seal(name, secret)? })
+    }
+
+    fn key_of_number(&self, number: u64) -> Result<HomeKey, IdentityError> {
+        HomeKey::from_bytes(&self.home_keys.get(&number).ok_or(IdentityError::NotYet(number))?[..])
+    }
+
     /// Checks that these are the keys of the home with this state, and that none is missing.
     pub(crate) fn check(&self, state: &State) -> Result<BTreeMap<u64, HomeKey>, IdentityError> {
         let keys: BTreeMap<u64, HomeKey> = self

@@ -17,6 +17,26 @@ pub struct BackupList {
     /// The last of each kind. A line's `ended` may be that of a later task. Earlier versions report none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_requests: Vec<EndedRequest>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deletions: Vec<DeletedBackups>,
+}
+
+/// What the last `backup forget` of a subject has deleted at a friend or place.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct DeletedBackups {
+    pub subject: String,
+    pub friend: String,
+    pub begun_ms: UnixMs,
+    pub count: usize,
+}
+
+/// What the test of a new place has found.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PreparedPlace {
+    /// The disk or share of a folder.
+    pub device: Option<String>,
+    pub free_bytes: Option<u64>,
+    pub is_append_only: bool,
 }
 
 impl BackupList {
@@ -235,6 +255,9 @@ pub struct ServiceBackupStatus {
     /// Whether a spread backup bears no more loss.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fragile: bool,
+    /// Whether it is late or untried only because the first backup or restore test is still to come.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pending: bool,
     /// The part of `text` about a spread backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<String>,
@@ -256,6 +279,7 @@ impl ServiceBackupStatus {
             person: stands.person,
             untried: stands.untried,
             fragile: stands.fragile,
+            pending: (stands.late || stands.untried) && stands.problem.is_none(),
             spread: stands.spread,
             text: stands.text,
         }
@@ -263,6 +287,6 @@ impl ServiceBackupStatus {
 
     /// Whether it is a warning. One friend may have lost something although the backups at the others are in time.
     pub fn is_warning(&self) -> bool {
-        self.late || self.person || self.untried || self.fragile
+        !self.pending && (self.late || self.person || self.untried || self.fragile)
     }
 }

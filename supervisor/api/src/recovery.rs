@@ -65,6 +65,9 @@ pub struct UnconfirmedKitLine {
     /// Whether the friend lends space. This home never connects to one that does not, so it can't announce the kit
     /// there.
     pub lends: bool,
+    /// Whether it is a place, which gets the kit without a person, and has no words.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub place: bool,
 }
 
 /// The result of `kit replace`.
@@ -130,6 +133,7 @@ pub fn unconfirmed_kits(state: &State) -> Vec<UnconfirmedKitLine> {
         home: state.name_at(friend).map(ToString::to_string).unwrap_or_default(),
         words: waits.words.clone(),
         announced_ms: waits.announced_ms,
+        place: state.is_place(friend),
         lends: state.friends.get(friend).is_some_and(|known| !known.identity.addresses.is_empty()),
     };
     waiting.map(line).collect()
@@ -153,7 +157,12 @@ pub fn kit_claims(state: &State) -> Vec<Problem> {
 
 /// What to do about a friend that has not confirmed the new kit.
 pub fn unconfirmed_kit_text(line: &UnconfirmedKitLine) -> String {
-    let UnconfirmedKitLine { friend, home, words, announced_ms, lends } = line;
+    let UnconfirmedKitLine { friend, home, words, announced_ms, lends, place } = line;
+    if *place {
+        return format!(
+            "{friend} gets the new kit by itself once it can be written; `thermidor backup ls` shows what is in the way"
+        );
+    }
     if !lends {
         return format!(
             "{friend} still uses the old kit, and can't be informed of the new one because it lends no space: run \

@@ -2,7 +2,7 @@
 
 use crate::answer::{Ask, Done, requests};
 use crate::backup_change::ChangeRequest;
-use crate::backups::{BackupList, BackupTask, StartedTasks};
+use crate::backups::{BackupList, BackupTask, PreparedPlace, StartedTasks};
 use crate::energy::EnergyReport;
 use crate::friends::{FriendInvitation, FriendList, PairedHome};
 use crate::mail::MailRequest;
@@ -23,7 +23,7 @@ use thermidor_model::energy_ledger::CalendarMonth;
 use thermidor_model::name::HomeName;
 use thermidor_model::page::PageRole;
 use thermidor_model::restore::RestoreOptions;
-use thermidor_model::spec::HomeSpec;
+use thermidor_model::spec::{BackupPlaceSpec, HomeSpec};
 use thermidor_model::{NodeId, RadiatorName, ServiceName, SnapshotName, VolumeName};
 
 /// A target whose temperature or end the home has chosen.
@@ -156,6 +156,13 @@ requests! {
         Promote { volume: VolumeName, radiator: RadiatorName } -> Done,
         /// The state of all backups.
         Backups -> BackupList,
+        /// Tests a place for backups from this radiator, and claims it for the home.
+        PreparePlace {
+            name: HomeName,
+            place: Box<BackupPlaceSpec>,
+            /// `None`: the sealed one.
+            password: Option<String>,
+        } -> PreparedPlace,
         /// Makes a backup, reads part of one back, or tests its restore.
         RunBackup {
             /// `None`: everything that home.yaml backs up.

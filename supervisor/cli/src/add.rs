@@ -1,5 +1,7 @@
 //! `thermidor add`: writes a service into home.yaml, applies that, and waits until the service answers.
 
+mod backup;
+mod backup_target;
 pub(super) mod draft;
 pub(super) mod floating_address;
 mod gateway;
@@ -12,6 +14,7 @@ mod store_app;
 mod store_command;
 pub(super) mod store_page;
 mod stores;
+pub(super) mod vault;
 
 use self::floating_address::AddressFlag;
 use self::home_file::{HomeFile, extended};
@@ -32,11 +35,13 @@ use thermidor_yaml::Addition;
 
 #[derive(Debug, Args)]
 pub struct AddArgs {
-    /// What to add: mail, yacy (a search engine), jobs, gateway (for a friend's closed home), or an app of a store.
+    /// What to add: mail, backup, yacy (a search engine), jobs, gateway (for a friend's closed home), or an app of a store.
     #[arg(required_unless_present = "list")]
     service: Option<String>,
     #[command(flatten)]
     answers: AddAnswers,
+    #[command(flatten)]
+    backup: backup::BackupFlags,
     #[command(flatten)]
     floating: AddressFlag,
     /// The home.yaml that gets the service; created if there is none.
@@ -44,7 +49,7 @@ pub struct AddArgs {
     file: PathBuf,
     #[command(flatten)]
     consent: Consent,
-    /// Do not wait until the service answers.
+    /// Do not wait until the service answers, or until the first backup is done.
     #[arg(long)]
     no_wait: bool,
     /// How long to wait until the service answers. A small machine may have to build its image first.
@@ -59,6 +64,20 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let usage = |text: String| Err(CommandError { exit: 2, ..CommandError::new(text) });
     match Recipe::from_str(wanted, false) {
         _ if args.app.list => args.app.print_list(paths, &args.file, wanted),
+        _ if wanted == "backup" && args.app.store.is_none() => {
+            let (mut answers, mut app) = (AddAnswers::default(), store_command::StoreFlags::default());
+            answers.gateway.public.clone_from(&args.answers.gateway.public);
+            app.name.clone_from(&args.app.name);
+            if answers != args.answers || app != args.app {
+                return usage("a backup takes only `--to`, `--name`, `--public` and `--lend`".into());
+            }
+            let AddArgs { backup: flags, file, consent, no_wait, .. } = args;
+            let (name, public) = (app.name.as_deref(), answers.gateway.public.as_deref());
+            backup::AddBackup { flags, name, public, file, consent, no_wait: *no_wait }.run(paths)
+        }
+        _ if args.backup != Default::default() => {
+            usage("`--to` and `--lend` are for `thermidor add backup`".into())
+        }
         Ok(recipe) if args.app == Default::default() => add_recipe(paths, recipe, args),
         Ok(_) if args.app.store.is_none() => {
             usage(format!("{wanted} is built in, and takes none of the options for apps of a store"))

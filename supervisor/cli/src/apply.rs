@@ -289,9 +289,8 @@ impl Proposal {
         self.spec.missing_secrets(&known.collect()).iter().for_each(|words| eprintln!("warning: {words}"));
         let of_backups =
             self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));
-        let of_spread =
-            crate::spread_friends::unusable(&self.spec, &self.state).into_iter().map(|(_, words)| words);
-        of_backups.chain(of_spread).for_each(|words| eprintln!("warning: {words}"));
+        let of_names = crate::unusable_backups::of(&self.spec, &self.state).into_iter().map(|it| it.warning);
+        of_backups.chain(of_names).for_each(|words| eprintln!("warning: {words}"));
         self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
         self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
         self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));

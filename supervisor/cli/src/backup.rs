@@ -2,6 +2,7 @@
 
 mod change;
 mod join;
+mod password;
 
 use crate::output::{Format, Output, local_time, print_line, print_list, table};
 use clap::Subcommand;
@@ -23,7 +24,7 @@ const GONE: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// List the backups of each service at each friend.
+    /// List the backups of each service at each place and friend.
     Ls {
         /// Name of a service, or `home-itself`: list all of its backups, not only the last ones.
         service: Option<String>,
@@ -34,16 +35,16 @@ pub enum BackupCommand {
     Run {
         /// Name of the service, or `home-itself`; everything if omitted.
         service: Option<String>,
-        /// Name of the friend; all friends that home.yaml names for it if omitted.
-        #[arg(long, value_name = "FRIEND")]
+        /// Name of the place or friend; all that home.yaml names for it if omitted.
+        #[arg(long, value_name = "NAME")]
         to: Option<HomeName>,
     },
     /// Check the last backup by reading a part of it back.
     Check {
         /// Name of the service, or `home-itself`; everything if omitted.
         service: Option<String>,
-        /// Name of the friend; all friends that home.yaml names for it if omitted.
-        #[arg(long, value_name = "FRIEND")]
+        /// Name of the place or friend; all that home.yaml names for it if omitted.
+        #[arg(long, value_name = "NAME")]
         from: Option<HomeName>,
         /// Test a full restore: start a second, isolated copy of the service on the restored data.
         ///
@@ -51,12 +52,12 @@ pub enum BackupCommand {
         #[arg(long)]
         drill: bool,
     },
-    /// Delete backups at friends: all of a service that is no longer backed up there, or the older ones.
+    /// Delete backups: all of a service that is no longer backed up there, or the older ones.
     ///
-    /// Lists what is lost, and asks. The friend keeps the data for two more weeks, but it no longer counts against the
+    /// Lists what is lost, and asks. A place deletes at once. A friend keeps the data for two more weeks, but it no longer counts against the
     /// quota.
     Forget(change::ForgetArgs),
-    /// Repair the backups of a service at a friend that has lost or damaged a part of them.
+    /// Repair the backups of a service at a place or friend that has lost or damaged a part of them.
     ///
     /// Sends again what the service still has. Older backups that lack anything else are deleted. Asks first.
     Repair(change::RepairArgs),
@@ -64,6 +65,10 @@ pub enum BackupCommand {
     ///
     /// It needs no home, and only reads the folders. Of five friends, any three are enough.
     Join(join::JoinFoldersArgs),
+    /// Print the password with which restic itself opens the backups at a place or friend.
+    ///
+    /// It needs no home, only the recovery kit.
+    Password(password::PasswordArgs),
 }
 
 pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
@@ -80,6 +85,7 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
         BackupCommand::Forget(args) => change::forget(paths, args),
         BackupCommand::Repair(args) => change::repair(paths, args),
         BackupCommand::Join(args) => join::main(&args),
+        BackupCommand::Password(args) => password::main(&args),
     }
 }
 
@@ -149,14 +155,11 @@ fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
     }
     match format {
         Format::Table if list.items.is_empty() => {
-            eprintln!(
-                "There are no backups. Pair with a friend (`thermidor friend invite`), then add `backup:` to a \
-                 service in home.yaml."
-            );
+            eprintln!("There are no backups. `thermidor add backup` sets them up.");
             Ok(())
         }
         Format::Table => {
-            let header = ["SERVICE", "FRIEND", "LAST", "PROVED", "RESTORE TESTED", "SAMPLES", "STATE"];
+            let header = ["SERVICE", "AT", "LAST", "PROVED", "RESTORE TESTED", "SAMPLES", "STATE"];
             print_line(&table(header, list.items.iter().map(row)));
             list.items.iter().filter_map(spread_text).for_each(|text| print_line(&text));
             Ok(())
@@ -173,7 +176,7 @@ fn subject(text: &str) -> Result<Subject, CommandError> {
     ServiceName::new(text).map(Subject::Service).map_err(|e| CommandError::new(e.to_string()))
 }
 
-fn order(
+pub(crate) fn order(
     paths: &Paths,
     service: Option<&str>,
     to: Option<HomeName>,
@@ -181,22 +184,43 @@ fn order(
 ) -> Result<(), CommandError> {
     let subject = service.map(subject).transpose()?;
     let state: State = client::ask(paths, request::State)?;
-    let spec = state.spec().filter(|_| to.as_ref().is_none_or(|place| state.is_spread(place)));
-    let mut unusable = spec.map(|spec| crate::spread_friends::unusable(spec, &state)).unwrap_or_default();
-    unusable.retain(|(name, _)| service.is_none_or(|wanted| wanted == name.as_str()));
-    unusable.iter().for_each(|(_, words)| eprintln!("warning: {words}"));
-    let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to, task })?;
+    let mut unusable = state.spec().map(|spec| crate::unusable_backups::of(spec, &state)).unwrap_or_default();
+    unusable.retain(|it| {
+        service.is_none_or(|name| name == it.service.as_str())
+            && to.as_ref().is_none_or(|to| *to == it.target)
+    });
+    unusable.iter().for_each(|it| eprintln!("warning: {}", it.warning));
+    let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to: to.clone(), task })?;
     eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
-    let spread = HomeName::spread();
-    unusable
-        .retain(|(name, _)| !ordered.pairs.iter().any(|it| it.0 == name.as_str() && it.1 == spread.as_str()));
-    let mut failed = Vec::from_iter(unusable.iter().map(|(name, _)| format!("{name} at {spread}")));
+    for (name, spec) in state.spec().filter(|_| service.is_none()).into_iter().flat_map(|spec| &spec.services)
+    {
+        let is_meant = |at: &HomeName| state.takes_backups(at) && to.as_ref().is_none_or(|to| to == at);
+        if spec.backup.iter().flat_map(|it| &it.to).any(is_meant)
+            && ordered.pairs.iter().all(|it| it.0 != name.as_str())
+        {
+            eprintln!(
+                "{name} gets its first backup once it runs. If it has data already, run `thermidor backup run {name}`."
+            );
+        }
+    }
+    unusable.retain(|it| {
+        !ordered.pairs.iter().any(|pair| pair.0 == it.service.as_str() && pair.1 == it.target.as_str())
+    });
+    let mut failed = Vec::from_iter(unusable.iter().map(|it| format!("{} at {}", it.service, it.target)));
     failed.dedup();
     for (subject, friend, at_ms) in &ordered.pairs {
         match wait(|| client::ask(paths, request::Backups), subject, friend, *at_ms, Some(task))? {
             (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
                 Some(test_restore) => println!("{subject} at {friend}: done: {}", test_restore.text),
-                None => println!("{subject} at {friend}: done"),
+                None if task == BackupTask::Make => {
+                    println!("{subject} at {friend}: done{}", size_text(paths, subject, friend)?)
+                }
+                None => {
+                    println!("{subject} at {friend}: done");
+                    line.failure.iter().for_each(|why| {
+                        eprintln!("warning: the last attempt at a new backup has failed: {why}")
+                    });
+                }
             },
             (_, Some(why)) => {
                 eprintln!("{subject} at {friend}: {why}");
@@ -205,6 +229,17 @@ fn order(
         }
     }
     if failed.is_empty() { Ok(()) } else { Err(CommandError::new(format!("failed: {}", failed.join(", ")))) }
+}
+
+/// What the last backup contains.
+fn size_text(paths: &Paths, name: &str, friend: &str) -> Result<String, CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let size = state.backups.get(&subject(name)?).and_then(|records| records.get(friend)?.size);
+    Ok(size
+        .map(|it| {
+            format!(": {} {}, {}", it.files, if it.files == 1 { "file" } else { "files" }, bytes(it.bytes))
+        })
+        .unwrap_or_default())
 }
 
 /// Waits until the task for one subject and friend has ended. Returns their backup then, and why the task failed, if it
@@ -223,13 +258,17 @@ fn wait(
     loop {
         let list = ask()?;
         let line = list.items.iter().find(|l| l.subject == subject && l.friend == friend);
-        let line = line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend")))?;
+        let line =
+            line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend or a place")))?;
         // Later tasks may replace the result. They are waited for, since `forget` and `repair` refuse to run beside them.
         own = own.or_else(|| Some((line.clone(), list.ended_request(line, task?, at_ms)?.failure.clone())));
         let ended = line
             .ended
             .as_ref()
             .filter(|(ended, _)| *ended >= at_ms && (task.is_none() || line.state != BackupState::Runs));
+        if on_terminal {
+            eprint!("\r\x1b[K");
+        }
         if let Some((_, why)) = ended {
             return Ok(own.unwrap_or_else(|| (line.clone(), why.clone())));
         }
@@ -265,7 +304,7 @@ mod tests {
             let items =
                 vec![BackupLine { state, ended: Some((begun_ms + 10, failure.clone())), ..line.clone() }];
             let ended = EndedRequest { subject: line.subject, friend: line.friend, task, begun_ms, failure };
-            Ok(BackupList { items, silent: vec![], ended_requests: vec![ended] })
+            Ok(BackupList { items, ended_requests: vec![ended], ..BackupList::default() })
         };
         let ends = [
             (0, None, BackupState::Runs),

@@ -20,7 +20,7 @@ pub fn list(paths: &Paths, subject: Subject, format: Format) -> Result<(), Comma
         eprintln!("No backup of {subject} was found. `thermidor backup ls` shows where they are to go.");
         return Ok(());
     }
-    let header = ["SNAPSHOT", "MADE", "FRIEND", "SIZE", "FILES", "CHANGE", "STATE"];
+    let header = ["SNAPSHOT", "MADE", "AT", "SIZE", "FILES", "CHANGE", "STATE"];
     print_line(&table(header, history.items.iter().map(row)));
     if let Subject::Service(service) = subject {
         eprintln!("`thermidor restore {service} --snapshot SNAPSHOT` restores one of them.");

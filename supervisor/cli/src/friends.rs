@@ -3,6 +3,8 @@
 mod invite_wait;
 mod remove;
 
+use crate::add::vault;
+use crate::apply::Consent;
 use crate::output::{Format, Output, confirmed, local_time, print, print_line, table};
 use clap::Subcommand;
 use serde::Serialize;
@@ -83,7 +85,11 @@ pub enum FriendCommand {
 
 pub fn main(paths: &Paths, verb: FriendCommand) -> Result<(), CommandError> {
     match verb {
-        FriendCommand::Invite { ttl, no_wait, name, yes } => invite(paths, &ttl, name, no_wait, yes),
+        FriendCommand::Invite { ttl, no_wait, name, yes } => {
+            crate::arguments::duration_s(&ttl)?;
+            offer_vault(paths, yes, "This home has no vault for a friend to connect to. Set one up?")?;
+            invite(paths, &ttl, name, no_wait, yes).map(suggest_backup)
+        }
         FriendCommand::Accept { code, addresses, name, yes } => accept(paths, code, addresses, name, yes),
         FriendCommand::Confirm { home, words, yes } => confirm(paths, &home, words.as_deref(), yes),
         FriendCommand::Ls(output) => list(paths, output.format),
@@ -100,13 +106,30 @@ fn friends(paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
     client::ask(paths, request::Friends { look })
 }
 
-fn invite(
+fn offer_vault(paths: &Paths, yes: bool, question: &str) -> Result<(), CommandError> {
+    if yes || vault::has_vault(&client::ask(paths, request::State)?) || !confirmed(question)? {
+        return Ok(());
+    }
+    vault::add(
+        paths,
+        "home.yaml".as_ref(),
+        [None; 2],
+        &Consent { dry_run: false, yes: false, keep_overrides: true },
+    )
+}
+
+fn suggest_backup(friend: Option<HomeName>) {
+    friend.iter().for_each(|name| eprintln!("`thermidor add backup --to {name}` backs this home up there."));
+}
+
+/// Returns the new friend, once it is confirmed.
+pub(crate) fn invite(
     paths: &Paths,
     ttl: &str,
     name: Option<HomeName>,
     no_wait: bool,
     yes: bool,
-) -> Result<(), CommandError> {
+) -> Result<Option<HomeName>, CommandError> {
     let ttl_s = crate::arguments::duration_s(ttl)?;
     let before = friends(paths, false)?;
     let given: FriendInvitation = client::ask(paths, request::InviteFriend { ttl_s, name })?;
@@ -120,7 +143,7 @@ fn invite(
         );
     }
     if no_wait {
-        return Ok(());
+        return Ok(None);
     }
     eprintln!(
         "Waiting for them. After Ctrl-C the code stays valid; `thermidor friend ls` shows who used it."
@@ -165,6 +188,13 @@ fn accept(
         return Err(CommandError::new("the code and the address are swapped: the code comes first")
             .with_hint(format!("run `thermidor friend accept {last} {addresses}`")));
     }
+    if Code::read(&code).is_ok() {
+        offer_vault(
+            paths,
+            yes,
+            "This home has no vault, so it can't keep that friend's backups. Set one up first?",
+        )?;
+    }
     let met: PairedHome = client::ask(paths, request::AcceptFriend { code, addresses, name })?;
     if met.addresses.is_empty() {
         eprintln!(
@@ -172,11 +202,16 @@ fn accept(
             met.home
         );
     }
-    compare(paths, &met.home, &met.words, yes)
+    compare(paths, &met.home, &met.words, yes).map(suggest_backup)
 }
 
 /// Shows the words, and confirms the friend once the user agrees that both people read the same ones.
-fn compare(paths: &Paths, home: &str, words: &[String; 4], yes: bool) -> Result<(), CommandError> {
+fn compare(
+    paths: &Paths,
+    home: &str,
+    words: &[String; 4],
+    yes: bool,
+) -> Result<Option<HomeName>, CommandError> {
     eprintln!("Connected to {home}. The other person must see the same words:");
     print_line(&format!("    {}", words.join(" ")));
     let later = format!(
@@ -184,19 +219,19 @@ fn compare(paths: &Paths, home: &str, words: &[String; 4], yes: bool) -> Result<
     );
     if !yes && !std::io::stdin().is_terminal() {
         eprintln!("{later}");
-        return Ok(());
+        return Ok(None);
     }
     if !yes && !confirmed("Does the other person see the same words?")? {
         eprintln!(
             "Not confirmed. If the words differ, somebody intercepts the connection: run `thermidor friend rm {home}` \
              here, and have the other home remove this one too. {later}"
         );
-        return Ok(());
+        return Ok(None);
     }
     let home = crate::arguments::home_name(home).map_err(CommandError::new)?;
     client::ask(paths, request::ConfirmFriend { home: home.clone(), words: words.clone() })?;
     eprintln!("{home} is now a friend.");
-    Ok(())
+    Ok(Some(home))
 }
 
 fn known(paths: &Paths, home: &HomeName, look: bool) -> Result<FriendLine, CommandError> {

@@ -89,7 +89,7 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
     eprintln!(
         "This creates a new recovery kit; print it at once. Each friend must confirm it, after you have read its \
          words to them by voice. Until a friend confirms, only the old kit opens the backups there; afterwards, only \
-         the new one. Keep both until the last friend has confirmed."
+         the new one. Keep both until the last friend has confirmed, and each place has had a backup."
     );
     if !yes && !confirmed("Replace the recovery kit?")? {
         return Err(CommandError::new("nothing was changed")
@@ -110,8 +110,9 @@ pub fn status_text(kit: &KitLine) -> String {
     );
     let tried =
         kit.rehearsed_ms.map_or_else(|| "never tested".to_owned(), |at| format!("tested {}", day(at)));
-    let held = match kit.waits.len() {
-        0 => String::new(),
+    let held = match kit.waits.iter().filter(|it| !it.place).count() {
+        0 if kit.waits.is_empty() => String::new(),
+        0 => "; a place still has the old one: `thermidor kit show`".to_owned(),
         1 => "; 1 friend must still confirm it: `thermidor kit show`".to_owned(),
         count => format!("; {count} friends must still confirm it: `thermidor kit show`"),
     };

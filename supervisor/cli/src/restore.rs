@@ -1,4 +1,4 @@
-//! `restore`: restores a service's data from a friend's backup, into the home or into a folder.
+//! `restore`: restores a service's data from a backup, into the home or into a folder.
 
 pub(super) mod mail_devices;
 pub(super) mod progress_bar;
@@ -35,8 +35,8 @@ pub struct RestoreArgs {
     /// the program in the container sees it, such as /data/photos; web:/data/photos names the container of an app too.
     #[arg(conflicts_with_all = ["path", "keep", "undo", "cancel"])]
     part: Option<String>,
-    /// Name of the friend; the one with the newest backup if omitted.
-    #[arg(long, value_parser = crate::arguments::home_name, value_name = "FRIEND")]
+    /// Name of the place or friend; the one with the newest backup if omitted.
+    #[arg(long, value_parser = crate::arguments::home_name, value_name = "NAME")]
     from: Option<HomeName>,
     /// Snapshot to restore, as `backup ls SERVICE` lists it; the newest if omitted.
     #[arg(long, value_name = "ID", conflicts_with = "as_of")]
@@ -62,10 +62,10 @@ pub struct RestoreArgs {
     /// Undo the last restore: the files that it replaced come back, and the current ones are set aside. A second --undo swaps them again.
     #[arg(long, conflicts_with_all = ["cancel", "from", "snapshot", "as_of", "path", "to"])]
     undo: bool,
-    /// Stop a restore that has changed nothing yet.
+    /// Stop a restore that has replaced nothing yet.
     ///
     /// In a recovered home, a service that waits for its data then starts EMPTY. On a terminal you are asked first; a
-    /// script is not. The backups stay with your friends, and a later restore brings the data back.
+    /// script is not. The backups stay, and a later restore brings the data back.
     #[arg(long, conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
     cancel: bool,
     /// Do not ask for confirmation.
@@ -99,9 +99,6 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         }
         None => args.path,
     };
-    // A part without a leading slash or a container is a mailbox.
-    let is_mailbox = args.part.as_ref().is_some_and(|part| !part.starts_with('/') && !part.contains(':'));
-    let puts_beside = path.is_some() && !is_mailbox && deleted_since_s.is_none();
     let wish = RestoreOptions {
         from: args.from,
         snapshot: args.snapshot,
@@ -165,13 +162,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         return Ok(());
     }
     wait_until_heard(paths, &service, &ask, &before)?;
-    follow(paths, &service, &ask, &before)?;
-    if puts_beside {
-        eprintln!(
-            "Nothing was overwritten: if a file differs, the backup's version is beside it, as NAME.restored-DATE."
-        );
-    }
-    Ok(())
+    follow(paths, &service, &ask, &before)
 }
 
 /// Says which files `--keep` deletes, and asks. If none are set aside, the home refuses the request.
@@ -251,12 +242,15 @@ fn end_text(
         (RestoreRequest::Cancel, Some(restore)) if restore.stage.holds() => {
             format!("The restore of {service} is cancelled, and {service} starts with empty volumes")
         }
+        (RestoreRequest::Cancel, Some(restore)) if restore.stage == RestoreStage::Merging => {
+            format!("The restore of {service} is cancelled; the files that are back stay")
+        }
         (RestoreRequest::Cancel, _) => {
             format!("The restore of {service} is cancelled; its data is unchanged")
         }
         (RestoreRequest::Keep, Some(restore)) => {
             let (used, aside) = restore.files_used_and_aside();
-            format!("{service} keeps {used}. Deleted are {aside}")
+            format!("{service} keeps {used}. The home has deleted {aside}")
         }
         (RestoreRequest::Keep | RestoreRequest::Undo, _) => {
             format!("The files of {service} that were set aside are deleted")
@@ -475,9 +469,13 @@ mod tests {
             end_text(&mail(), &ask, &state_with(1, stage, turn), &State::default()).unwrap()
         };
         let kept = |turn| said(RestoreRequest::Keep, RestoreStage::Swapped, turn);
-        assert!(kept(0).starts_with("mail keeps the restored files. Deleted are the files from before"));
         assert!(
-            kept(1).starts_with("mail keeps the files from before the restore. Deleted are the restored")
+            kept(0).starts_with("mail keeps the restored files. The home has deleted the files from before")
+        );
+        assert!(
+            kept(1).starts_with(
+                "mail keeps the files from before the restore. The home has deleted the restored"
+            )
         );
         assert_eq!(kept(2), kept(0));
         assert!(said(RestoreRequest::Cancel, FILLING, 0).ends_with("cancelled; its data is unchanged"));

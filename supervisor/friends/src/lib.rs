@@ -4,5 +4,6 @@
 
 pub mod backups;
 pub mod friends;
+pub mod places;
 pub mod recovery_kit;
 pub mod restores;

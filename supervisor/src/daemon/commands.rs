@@ -145,8 +145,14 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(propose(command).await?)
         }
         Request::Backups(reply) => reply.with(backups::list(node).await?),
+        Request::PreparePlace { name, place, password, reply } => {
+            let kit = recovery_kit::ensure_kit(node).await?;
+            reply.with(
+                thermidor_friends::places::prepare(node, &paths.data, kit, (&name, &place), password).await?,
+            )
+        }
         Request::RunBackup { subject, to, task, reply } => {
-            reply.with(backups::start_backups(node, &state, subject, to, task.into()).await?)
+            reply.with(backups::start_backups(node, leader, &state, subject, to, task.into()).await?)
         }
         Request::ChangeBackups { request, reply } => {
             reply.with(backups::start_change(node, &state, request).await?)

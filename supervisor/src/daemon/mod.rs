@@ -195,6 +195,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { c.leader.answer_removal(ask).await })
         .with(|c, _, _: ShowView| async move { c.leader.view() })
         .with(|c, _, ask| async move { backups::answer(&c.backups.queue, ask) })
+        .with(|c, _, ask| async move { thermidor_friends::places::answer(&c.node, ask).await })
         .with(|c, _, ask| async move { c.backups.holds.answer(ask).await })
         .with(|c, _, ask: ShowProgress| async move { unfailing(restores::answer(&c.restores, &ask)) })
         .with(|c, _, ask| async move { friends::answer(&c.paths, ask).await })

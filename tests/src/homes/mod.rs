@@ -11,6 +11,7 @@ pub mod new_image;
 pub mod output;
 pub mod packaged;
 pub mod page;
+pub mod places;
 pub mod provider;
 pub mod recovery;
 pub mod thief;

@@ -4,6 +4,7 @@ mod apps;
 mod apps_disk;
 mod apps_examples;
 mod apps_uploads;
+mod backup_disk;
 mod build_context;
 mod cancelled_restore;
 mod cli;

@@ -258,6 +258,7 @@ impl Circle {
             home: home("bob"),
             generation: 0,
             vault: HomeName::spread(),
+            is_place: false,
             subject: Subject::Service(ServiceName::new("photos").unwrap()),
             folder_name: FOLDER.into(),
             challenges: self.dir.path().join("unused"),

@@ -69,11 +69,12 @@ async fn any_three_folders_give_the_same_repository_with_join_and_with_zfec() {
     assert!(files_below(&restored) == files_below(&bob.photos()));
 
     fs::write(out("words".into()), bob.kit.words().unwrap().join(" ")).unwrap();
-    let printed = output(
-        python(program_of_the_manual(2)).arg(FOLDER).stdin(fs::File::open(out("words".into())).unwrap()),
-    );
-    let password = bob.kit.password(&HomeName::spread(), &Folder::new(FOLDER).unwrap()).unwrap();
-    assert_eq!(String::from_utf8(printed).unwrap().trim(), password.expose());
+    let spread = bob.kit.password(&HomeName::spread(), &Folder::new(FOLDER).unwrap());
+    for (name, password) in [(FOLDER, spread), ("lac", bob.kit.repository(&HomeName::new("lac").unwrap()))] {
+        let words = fs::File::open(out("words".into())).unwrap();
+        let printed = output(python(program_of_the_manual(2)).arg(name).stdin(words));
+        assert_eq!(String::from_utf8(printed).unwrap().trim(), password.unwrap().expose());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

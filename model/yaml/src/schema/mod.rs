@@ -72,6 +72,8 @@ struct Home {
     filler: Option<TextOr<Vec<TextOr<Filler>>>>,
     /// Computing for the jobs of friends. Default: none.
     jobs: Option<work::Lending>,
+    /// Disks, servers and buckets that take backups, by name. `thermidor add backup` prepares one and writes its entry.
+    backup_places: Option<BTreeMap<String, BackupPlace>>,
     /// Logins at registries of images, by host: `ghcr.io`, or `docker.io` for Docker Hub.
     registries: Option<BTreeMap<String, Registry>>,
     /// The app stores that `thermidor add` reads, in this order: folders, GitHub repositories, or URLs of `.tar.gz`
@@ -123,8 +125,20 @@ enum Router {
 
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
+struct BackupPlace {
+    /// `/mnt/usb`, `sftp:USER@HOST:/PATH`, `s3:https://KEY_ID@HOST/BUCKET` or `rest:https://USER@HOST/FOLDER`.
+    address: String,
+    /// `secret:NAME`: the password, the bucket's secret key, or a private key for SSH.
+    #[schemars(regex(pattern = "^secret:"))]
+    password: Option<String>,
+    /// All public keys of an SFTP server.
+    host_keys: Option<Vec<String>>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 struct HomeBackup {
-    /// Bytes a second that a radiator sends to all friends together: `1m`, or by times of the day:
+    /// Bytes a second that a radiator sends to all friends and servers together: `1m`, or by times of the day:
     /// `{ "07:00-23:00": 256k }`. Default: no limit.
     up: Option<TextOr<BTreeMap<String, String>>>,
 }
@@ -217,7 +231,7 @@ struct Service {
 struct Backup {
     /// Interval between backups: `1h`.
     every: String,
-    /// Friends that keep a full copy each. Required unless there is `spread`.
+    /// Places and friends that keep a full copy each. Required unless there is `spread`.
     to: Option<Vec<String>>,
     /// 4 to 16 friends that keep a share each. Any two of them may be lost.
     spread: Option<Vec<String>>,

@@ -87,6 +87,11 @@ fn a_spread_backup_needs_this_version_and_more_friends_than_it_was_cut_for() {
     state.feature_level = 10;
     assert_eq!(four.backup_refusals(&state), [""; 0]);
     let wiki = ServiceName::new("wiki").unwrap();
+    assert!(spread("a, b, c").backup_refusals(&state)[0].contains("needs 4 friends to begin with"));
+    let of_four = Some(Box::new(SpreadRecord { needed: 2, ..SpreadRecord::default() }));
+    let of_four = [(HomeName::spread(), BackupRecord { spread: of_four, ..BackupRecord::default() })];
+    state.backups.insert(Subject::Service(wiki.clone()), of_four.into());
+    assert_eq!(spread("a, b, c").backup_refusals(&state), [""; 0]);
     let record = SpreadRecord::for_friends(None, &six.services[&wiki].backup.as_ref().unwrap().spread);
     let record = BackupRecord { spread: Some(Box::new(record)), ..BackupRecord::default() };
     state.backups.insert(Subject::Service(wiki), [(HomeName::spread(), record)].into());
@@ -97,4 +102,33 @@ fn a_spread_backup_needs_this_version_and_more_friends_than_it_was_cut_for() {
     );
     let shown = format!("{:?}", thermidor_yaml::difference(Some(&six), &four, &state));
     assert!(shown.contains("every 1h spread over a and b and c and d, tried every"), "{shown}");
+}
+
+#[test]
+fn a_gateway_knows_that_only_it_leads_to_its_friend() {
+    let vault = "vault: { recipe: vault, settings: { lend: 1g, addresses: [porte.example.org], passes: { alpes: [80] } }, volumes: ['vault:/srv/vault'] }";
+    let declared = thermidor_model::state::Declared {
+        revision: 1,
+        text: String::new(),
+        spec: spec(vault, "vault: { size: 3g }"),
+    };
+    let is_only_way = |second: &str| {
+        let (key, alpes) = (PublicKey([1; 32]), HomeName::new("alpes").unwrap());
+        let addresses = vec!["porte.example.org/alpes".into(), second.into()];
+        let identity = FriendIdentity { key, transport: key, generation: 1, addresses, calls_us: None };
+        let friend = Friend {
+            identity,
+            words: Default::default(),
+            confirmed_ms: Some(1),
+            claims: None,
+            kit_claims: vec![],
+        };
+        State {
+            declared: Some(declared.clone()),
+            friends: [(alpes.clone(), friend)].into(),
+            ..State::default()
+        }
+        .is_only_way_to(&alpes)
+    };
+    assert!(is_only_way("192.168.1.5:7746") && !is_only_way("alpes.example.org"));
 }

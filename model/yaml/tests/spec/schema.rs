@@ -124,6 +124,11 @@ fn the_schema_has_the_keys_that_are_read() {
         ),
         ("/$defs/Volume", format!("home: a\nvolumes: {{ v: {{ {z} }} }}\n"), "volumes.v"),
         ("/$defs/HomeBackup", format!("home: a\nbackup: {{ {z} }}\n"), "backup"),
+        (
+            "/$defs/BackupPlace",
+            format!("home: a\nbackup_places: {{ usb: {{ {z} }} }}\n"),
+            "backup_places.usb",
+        ),
         ("/$defs/Registry", format!("home: a\nregistries: {{ a.io: {{ {z} }} }}\n"), "registries.a.io"),
         ("/$defs/Notify", format!("home: a\nnotify: {{ {z} }}\n"), "notify"),
         ("/$defs/Smtp", format!("home: a\nnotify: {{ smtp: {{ {z} }} }}\n"), "notify.smtp"),

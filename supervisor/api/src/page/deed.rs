@@ -67,6 +67,8 @@ pub enum Deed {
         service: ServiceName,
         path: String,
         as_of: Option<String>,
+        /// Counts only without `as_of`.
+        deleted_since: Option<String>,
     },
     UndoRestore {
         service: ServiceName,
@@ -177,8 +179,9 @@ impl Deed {
             Self::UndoUpdate { service } => format!("update {service} --undo --yes"),
             Self::BackUp { service: Some(service) } => format!("backup run {service}"),
             Self::BackUp { service: None } => "backup run".to_owned(),
-            Self::Restore { service, path, as_of } => {
-                (option, last) = (as_of.as_ref().map(|time| ("as-of", time)), Some(path));
+            Self::Restore { service, path, as_of, deleted_since } => {
+                let since = deleted_since.as_ref().map(|time| ("deleted-since", time));
+                (option, last) = (as_of.as_ref().map(|time| ("as-of", time)).or(since), Some(path));
                 format!("restore {service} --yes --no-wait")
             }
             Self::UndoRestore { service } => format!("restore {service} --undo --yes"),
@@ -246,6 +249,7 @@ mod tests {
             service: thermidor_model::testing::mail(),
             path: path.into(),
             as_of: Some(as_of.into()),
+            deleted_since: Some("7d".into()),
         };
         assert_eq!(restore("--to=/etc", "--keep").arguments()[4..], ["--as-of=--keep", "--", "--to=/etc"]);
         assert_eq!(

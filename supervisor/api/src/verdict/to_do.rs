@@ -4,7 +4,7 @@ use super::{has_code, is_unreachable};
 use crate::format::listed;
 use crate::states::{RadiatorState, RadiatorUse};
 use crate::status::HomeStatus;
-use thermidor_model::spec::{HomeSpec, RecipeSpec, Reminder};
+use thermidor_model::spec::{HomeSpec, Reminder};
 use thermidor_model::{Problem, ProblemCode, State};
 
 pub(super) fn of(home: &HomeStatus, state: Option<&State>) -> Vec<Problem> {
@@ -27,24 +27,30 @@ fn have(names: &[&str]) -> Option<String> {
         .then(|| format!("{} {}", listed(names), if names.len() == 1 { "has" } else { "have" }))
 }
 
-/// A vault holds only backups, the web server gets its certificates again, and a job can run again.
 fn no_backup(state: &State, spec: &HomeSpec) -> Option<Problem> {
-    let unsaved = spec.services.iter().filter(|(name, service)| {
-        let is_replaceable =
-            matches!(service.recipe, Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs));
-        service.backup.is_none() && !is_replaceable && state.volumes_of(name).next().is_some()
-    });
-    let subject = have(&unsaved.map(|(name, _)| name.as_str()).collect::<Vec<_>>())?;
-    let hint = match state.friends.is_empty() {
-        true => "pair with another home: `thermidor friend invite`",
-        false => "add `backup:` with `thermidor edit`",
-    };
-    Some(Problem::new(ProblemCode::NoBackup, format!("{subject} no backup")).with_hint(hint))
+    let unsaved = spec.services_with_data().filter(|name| spec.services[*name].backup.is_none());
+    let text = have(&unsaved.map(|name| name.as_str()).collect::<Vec<_>>())
+        .map(|subject| format!("{subject} no backup"));
+    let text = text.or_else(|| only_behind_this_home(state, spec))?;
+    Some(Problem::new(ProblemCode::NoBackup, text).with_hint("run `thermidor add backup`"))
+}
+
+fn only_behind_this_home(state: &State, spec: &HomeSpec) -> Option<String> {
+    let mut backups =
+        spec.services.iter().filter_map(|(name, service)| Some((name, service.backup.as_ref()?)));
+    let (name, backup) = backups.find(|(_, backup)| backup.places().all(|at| state.is_only_way_to(&at)))?;
+    Some(format!(
+        "the backups of {name} at {} are reached only through this home, so a recovery needs a visit there or that disk",
+        listed(&Vec::from_iter(backup.to.iter().map(|it| it.as_str())))
+    ))
 }
 
 /// Without backups there is nothing that a kit could recover.
 fn no_kit(home: &HomeStatus) -> Option<Problem> {
-    let is_printed = home.kit.as_ref().is_some_and(|kit| kit.printed_ms.is_some() || kit.split.is_some());
+    let is_printed = home
+        .kit
+        .as_ref()
+        .is_some_and(|kit| kit.printed_ms.or(kit.rehearsed_ms).is_some() || kit.split.is_some());
     let text = "no recovery kit is printed, so the backups can't be read if all radiators are lost";
     (!home.backups.is_empty() && !is_printed)
         .then(|| Problem::new(ProblemCode::NoKit, text).with_hint("run `thermidor kit print`"))

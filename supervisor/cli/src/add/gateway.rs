@@ -25,9 +25,9 @@ pub struct GatewayAnswers {
     /// The closed home whose gateway this one becomes; asked for if omitted.
     #[arg(long = "for", value_name = "HOME")]
     home: Option<String>,
-    /// The name or address at which the internet reaches this gateway; asked for if it is not known.
+    /// The name or address at which the internet reaches this gateway or vault; asked for if it is not known.
     #[arg(long, value_name = "HOST")]
-    public: Option<String>,
+    pub public: Option<String>,
     /// The ports to pass on besides the vault's, such as `80,443`, or `none`; asked for if omitted. With port 25 the
     /// gateway also sends that home's mail.
     #[arg(long, value_name = "LIST")]
@@ -153,10 +153,7 @@ fn public_address(given: Option<&str>, spec: &HomeSpec, state: &State) -> Result
     let own = spec.address.map(|it| it.ip).or(only_member.map(|member| member.address.ip()));
     let own = own.filter(|ip| is_public(*ip)).map(|ip| ip.to_string());
     answer("add", "Public name or address of this gateway", "--public", given.or(own.as_deref()), |given| {
-        if given.is_empty() || !given.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c)) {
-            return Err(format!("`{given}` is not a host: write it as in porte.example.org"));
-        }
-        match are_private(&[given.to_owned()]) {
+        match are_private(&[host(given)?]) {
             true => {
                 Err(format!("the internet does not reach {given}: give the router's public name or address"))
             }
@@ -187,4 +184,11 @@ fn ports(given: Option<&str>, home: &HomeName, spec: &HomeSpec) -> Result<BTreeS
             }
         })),
     })
+}
+
+pub(super) fn host(given: &str) -> Result<String, String> {
+    match !given.is_empty() && given.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c)) {
+        true => Ok(given.to_owned()),
+        false => Err(format!("`{given}` is not a host: write it as in porte.example.org")),
+    }
 }

@@ -101,13 +101,13 @@ pub fn print_origin(entry: &StoreEntry) {
     entry.warnings().iter().for_each(|words| eprintln!("warning: {words}"));
 }
 
-/// The friends that have other backups of the home, or else all.
+/// The places and friends that have other backups of the home, or else all.
 fn backup_line(old: &HomeSpec, state: &State) -> Option<String> {
     let confirmed =
         state.friends.iter().filter(|(_, friend)| friend.is_confirmed()).map(|(name, _)| name.clone());
     let (to, spread) = match old.services.values().find_map(|service| service.backup.clone()) {
         Some(backup) => (backup.to, backup.spread),
-        None => (confirmed.collect(), Vec::new()),
+        None => (old.backup_places.keys().cloned().chain(confirmed).collect(), Vec::new()),
     };
     let key = |key: &str, friends: Vec<HomeName>| match friends.is_empty() {
         true => String::new(),

@@ -34,9 +34,9 @@ pub struct StoreFlags {
     /// Use this store instead of `stores:` in home.yaml: a folder, a GitHub repository, or a .tar.gz archive.
     #[arg(long, value_name = "PATH|URL")]
     pub store: Option<String>,
-    /// Name of the app and of its folder; the store's name if omitted.
+    /// Name of the app and of its folder; the store's name if omitted. For a backup, the name of the new place.
     #[arg(long)]
-    name: Option<String>,
+    pub name: Option<String>,
     /// Host name of the app, or `none` to publish its port; NAME.lan by default.
     #[arg(long, value_name = "HOST")]
     web: Option<String>,

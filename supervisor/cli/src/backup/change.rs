@@ -15,8 +15,8 @@ use thermidor_model::name::HomeName;
 pub struct ForgetArgs {
     /// Name of the service, or `home-itself`.
     service: String,
-    /// Name of the friend; all that have backups of it if omitted.
-    #[arg(long, value_name = "FRIEND")]
+    /// Name of the place or friend; all that have backups of it if omitted.
+    #[arg(long, value_name = "NAME")]
     at: Option<HomeName>,
     /// Delete only the backups from before a date or a duration ago, such as 90d; the newest one stays.
     #[arg(long, value_name = "TIME")]
@@ -30,8 +30,8 @@ pub struct ForgetArgs {
 pub struct RepairArgs {
     /// Name of the service, or `home-itself`.
     service: String,
-    /// Name of the friend.
-    #[arg(long, value_name = "FRIEND")]
+    /// Name of the place or friend.
+    #[arg(long, value_name = "NAME")]
     at: HomeName,
     /// Do not ask.
     #[arg(long, short)]
@@ -75,21 +75,37 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
         );
         for (_, _, at_ms) in started.pairs {
             let (line, why) = wait(|| client::ask(paths, request::Backups), name, friend, at_ms, None)?;
-            println!("{name} at {friend}: {}", why.as_deref().unwrap_or(outcome(request.change, &line)));
+            let deletions = client::ask(paths, request::Backups)?.deletions;
+            let own =
+                deletions.iter().find(|it| it.subject == name && it.friend == friend && it.begun_ms >= at_ms);
+            let done = outcome(request.change, &line, own.map(|it| it.count));
+            println!("{name} at {friend}: {}", why.as_ref().unwrap_or(&done));
             failed.extend(why.map(|_| format!("{name} at {friend}")));
         }
     }
     if failed.is_empty() { Ok(()) } else { Err(CommandError::new(format!("failed: {}", failed.join(", ")))) }
 }
 
-fn outcome(change: BackupChange, line: &BackupLine) -> &'static str {
-    match change {
-        BackupChange::Repair => "repaired; `thermidor events` shows what was deleted",
-        _ if line.state == BackupState::BeingDeleted => {
-            "deleted. A friend frees at most half of a home's data in two weeks; the rest follows automatically"
+/// `count` is how many backups were deleted, if that is known.
+fn outcome(change: BackupChange, line: &BackupLine, count: Option<usize>) -> String {
+    let mut text = match (change, count) {
+        (BackupChange::Repair, _) => return "repaired; `thermidor events` shows what was deleted".into(),
+        (BackupChange::ForgetBefore(time), Some(0)) if line.made_ms.is_some_and(|made| made < time) => {
+            "nothing was deleted, because the newest backup stays".into()
         }
-        _ => "deleted",
+        (BackupChange::ForgetBefore(_), Some(0)) => "no backup is that old".into(),
+        (_, Some(0)) => "deleted what was left there, which was no complete backup".into(),
+        (_, None) => "deleted".into(),
+        (_, Some(1)) => "deleted 1 backup".into(),
+        (_, Some(count)) => format!("deleted {count} backups"),
+    };
+    if line.state == BackupState::BeingDeleted {
+        text += ". A friend frees at most half of a home's data in two weeks; the rest follows automatically";
     }
+    if line.failure.is_some() {
+        text += &format!(". The last backup has failed; `thermidor backup run {}` tries again", line.subject);
+    }
+    text
 }
 
 /// One sentence for each thing that is lost.
@@ -120,7 +136,7 @@ fn losses(name: &str, friends: &[&str], change: BackupChange, lines: &[BackupLin
     let others: Vec<&str> =
         kept().map(|line| line.friend.as_str()).filter(|other| !friends.contains(other)).collect();
     let elsewhere = match others[..] {
-        [] => format!("No other friend has a backup of {name}."),
+        [] => format!("No other place or friend has a backup of {name}."),
         _ => format!("The backups at {} are not touched.", others.join(" and ")),
     };
     friends.iter().map(at).chain([elsewhere]).collect()
@@ -142,7 +158,7 @@ mod tests {
             one[0].starts_with("All backups of films at alpes are deleted for good; the last one is from 19")
         );
         assert_eq!(one[1], "The backups at plaine are not touched.");
-        assert_eq!(said(&["alpes", "plaine"])[2], "No other friend has a backup of films.");
+        assert_eq!(said(&["alpes", "plaine"])[2], "No other place or friend has a backup of films.");
         assert!(said(&["lac"])[0].contains("knows of no complete backup of films at lac"));
     }
 }

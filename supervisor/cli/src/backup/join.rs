@@ -103,7 +103,7 @@ fn password(kit: &Path, folders: &[PathBuf]) -> Result<Secret, CommandError> {
         CommandError::new(
             "the password depends on the folder's name in the vaults, and no FOLDER has such a name",
         )
-        .with_hint("give one of them its name back, such as `photos.spread`")
+        .with_hint("give one of them its name back, such as `photos.spread`. A full copy needs no joining: see `thermidor backup password --help`")
     })?;
     let paper =
         EnteredKit::read(&crate::recover::read_paper(kit)?).map_err(|e| CommandError::new(e.to_string()))?;

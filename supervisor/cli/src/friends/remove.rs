@@ -11,6 +11,17 @@ use thermidor_model::name::HomeName;
 pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool) -> Result<(), CommandError> {
     let list = friends(paths, true)?;
     let parting = RemovalTarget::of(&list, home, delete_data)?;
+    let state = client::ask(paths, request::State)?;
+    if state.spec().and_then(|spec| spec.gateway.as_ref()).is_some_and(|gateway| gateway.via == *home) {
+        eprintln!(
+            "{home} is this home's gateway: without it, the internet no longer reaches the mail, web sites and vault here."
+        );
+    }
+    if state.is_gateway_of(home) && state.friends.contains_key(home) {
+        eprintln!(
+            "This home is the gateway of {home}: without it, the internet no longer reaches the mail, web sites and vault there."
+        );
+    }
     if !yes {
         for line in parting.lost(list.vault_trouble.as_deref()) {
             eprintln!("{line}");

@@ -1,11 +1,15 @@
 //! Recovery with real restic and friends' vaults as they run in containers, and everything that can fail there.
 
+use super::search::{plausible_now, with_ways};
 use super::*;
 use std::path::PathBuf;
 use std::time::Duration;
 use tempfile::TempDir;
+use thermidor_backup::home_export::{FOLDER, HomeExport};
 use thermidor_backup::restic::Source;
+use thermidor_backup::restic::{Repository, Restic, ResticSettings};
 use thermidor_backup::transport::{Forwarder, OwnCertificate, Pin};
+use thermidor_backup::vault::Folder;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::testing::{RADIATORS, mail, serving_home};
 use thermidor_raft::{Identity, InitOptions};
@@ -113,6 +117,7 @@ impl RecoverFixture {
 
     fn wanted(&self, friends: &[&Friend]) -> RecoverGoal {
         RecoverGoal {
+            places: Vec::new(),
             kit: self.kit.clone(),
             friends: friends.iter().map(|f| vec![f.address.clone()]).collect(),
             listed: Vec::new(),

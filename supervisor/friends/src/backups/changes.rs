@@ -125,10 +125,14 @@ fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, 
                      `--older-than 90d`",
                 ));
             }
+            (BackupChange::ForgetAll, true) if *subject == Subject::HomeItself && state.is_place(friend) => {
+                return Err(CommandError::new("each place keeps a backup of the home itself").with_hint(format!(
+"to delete old ones, add `--older-than 90d`; to give up {friend}, remove it from home.yaml and delete the folder `thermidor` there")));
+            }
             (BackupChange::ForgetAll, true) => {
                 return Err(CommandError::new(format!("{subject} is still backed up to {friend}")).with_hint(format!(
                     "to delete all of its backups there, first remove {friend} from `backup: to:` in home.yaml; to delete \
-                     old ones, add `--older-than 90d`; to choose another friend, add `--at FRIEND`"
+                     old ones, add `--older-than 90d`; to choose another place or friend, add `--at NAME`"
                 )));
             }
             (BackupChange::ForgetAll, false)

@@ -21,7 +21,7 @@ pub(super) fn delete_orphans(
     if state.home.is_none() {
         return;
     }
-    let friends: BTreeSet<HomeName> = state.friends.keys().cloned().collect();
+    let friends: BTreeSet<HomeName> = state.friends_and_places().cloned().collect();
     if tidied.as_ref() == Some(&friends) {
         return;
     }
@@ -31,6 +31,7 @@ pub(super) fn delete_orphans(
         inner.ordered.retain(|((_, place), _)| exists(place));
         inner.ended_requests.retain(|((_, place), _), _| exists(place));
         inner.ended.retain(|(_, place), _| exists(place));
+        inner.deletions.retain(|(_, place), _| exists(place));
         inner.left.retain(|(_, place), _| exists(place));
     }
     let folder = paths.data.join("backup").join("challenges");

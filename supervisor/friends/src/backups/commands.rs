@@ -3,13 +3,13 @@
 
 use super::due::is_wanted;
 use super::queue::{BackupQueue, TaskEnd};
-use super::wanted::{backup_candidates, declared, records, wanted_backups};
+use super::wanted::{backup_candidates, declared, not_yet_run, records, wanted_backups};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_api::backups::{BackupLine, BackupList, EndedRequest, ServiceBackupStatus, StartedTasks};
+use thermidor_api::backups::{BackupLine, BackupList, DeletedBackups, EndedRequest, StartedTasks};
 use thermidor_api::states::BackupState;
 use thermidor_backup::job::{Forget, is_unfinished};
 use thermidor_backup::restic::Progress;
@@ -18,10 +18,9 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupRecord, Subject};
-use thermidor_model::friends::NotLending;
 use thermidor_model::name::HomeName;
-use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::{Role, State};
+use thermidor_radiator::leader::Leader;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_raft::Node;
 
@@ -83,6 +82,8 @@ pub struct BackupProgress {
     ended: Vec<(Subject, HomeName, TaskEnd)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     ended_requests: Vec<EndedRequest>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    deletions: Vec<DeletedBackups>,
 }
 
 impl BackupProgress {
@@ -117,6 +118,7 @@ pub fn answer(queue: &BackupQueue, asked: BackupRequest) -> Result<BackupProgres
         running: running.chain(waiting).collect(),
         ended: ended.collect(),
         ended_requests: inner.ended_requests.values().cloned().collect(),
+        deletions: inner.deletions.values().cloned().collect(),
     })
 }
 
@@ -133,7 +135,7 @@ async fn ask_all(
 }
 
 /// The pairs that radiators work on or were asked for, except those that are left out or silent.
-pub(super) async fn running(node: &Node, state: &State, left_out: &BTreeSet<NodeId>) -> BTreeSet<JobKey> {
+pub(crate) async fn running(node: &Node, state: &State, left_out: &BTreeSet<NodeId>) -> BTreeSet<JobKey> {
     let answers = ask_all(node, state, left_out).await.into_iter().filter_map(|(_, answer)| answer.ok());
     answers.flat_map(|doing| doing.running).map(|(subject, friend, ..)| (subject, friend)).collect()
 }
@@ -174,8 +176,9 @@ pub async fn list(node: &Node) -> Result<BackupList, CommandError> {
     for doing in answered {
         let busy = doing.running.iter().map(|(subject, friend, ..)| (subject, friend));
         let all = busy.chain(doing.ended_lately());
-        let of_friends =
-            all.filter(|(_, friend)| state.friends.contains_key(*friend) || state.is_spread(friend));
+        let of_friends = all.filter(|(_, friend)| {
+            state.friends_and_places().any(|it| it == *friend) || state.is_spread(friend)
+        });
         pairs.extend(of_friends.map(|(subject, friend)| (subject.clone(), friend.clone())));
     }
     let mut list = BackupList::default();
@@ -206,13 +209,19 @@ pub(super) fn ensure_not_superseded(state: &State) -> Result<(), CommandError> {
 /// Requests backups, proofs or test restores now: the [`StartedTasks`].
 pub async fn start_backups(
     node: &Node,
+    leader: &Leader,
     state: &State,
     subject: Option<Subject>,
     to: Option<HomeName>,
     task: Task,
 ) -> Result<StartedTasks, CommandError> {
     ensure_not_superseded(state)?;
-    let pairs = wanted(state, subject.as_ref(), to.as_ref())?;
+    let mut pairs = wanted(state, subject.as_ref(), to.as_ref())?;
+    // A service that can't start may have data all the same, so whoever names it gets a backup.
+    if subject.is_none() {
+        let empty = not_yet_run(state, leader).await;
+        pairs.retain(|(subject, _)| !empty.contains(subject));
+    }
     let leader = node.leadership().borrow().leader;
     let mut ordered = StartedTasks { pairs: Vec::new() };
     for (subject, friend) in pairs {
@@ -257,6 +266,7 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
         list.items.iter().position(|l| l.subject == subject.as_str() && l.friend == friend.as_str())
     };
     list.ended_requests.extend(doing.ended_requests);
+    list.deletions.extend(doing.deletions);
     for (subject, friend, done, total) in doing.running {
         if let Some(at) = find(list, &subject, &friend) {
             list.items[at].state = BackupState::Runs;
@@ -274,18 +284,8 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
 }
 
 pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), CommandError> {
-    let why = match state.why_not_lending(friend) {
-        Some(NotLending::Unpaired) if state.is_spread(friend) => return Ok(()),
-        Some(NotLending::Unpaired) => {
-            format!("there is no friend {friend}: `thermidor friend ls` lists all friends")
-        }
-        Some(NotLending::Unconfirmed) => {
-            format!("{friend} is not confirmed: run `thermidor friend confirm {friend}` first")
-        }
-        Some(NotLending::NoSpace) => format!("{friend} lends no space"),
-        None => return Ok(()),
-    };
-    Err(CommandError::new(why))
+    let refusal = state.why_no_backups(friend).filter(|_| !state.is_spread(friend));
+    refusal.map_or(Ok(()), |(why, hint)| Err(CommandError::advised(why, ": ", hint)))
 }
 
 /// The pairs that a request means, or why there are none.
@@ -304,8 +304,12 @@ fn wanted(
             return Err(CommandError::advised(
                 format!("home.yaml declares no backup of {service}"),
                 ": ",
-                "add `backup: { every: 1h, to: [alice] }`",
+                "run `thermidor add backup`",
             ));
+        }
+        if state.awaits_first_data(service) {
+            let text = format!("{service} has never run, so it has nothing to back up");
+            return Err(CommandError::advised(text, ": ", "`thermidor status` shows what it waits for"));
         }
     }
     let mut pairs = Vec::new();
@@ -328,67 +332,12 @@ fn wanted(
     }
     if pairs.is_empty() {
         return Err(CommandError::advised(
-            "there is nothing to back up: no service has a `backup:` to a confirmed friend that lends space",
+            "there is nothing to back up: no service has a `backup:` to a place, or to a confirmed friend that lends space",
             ". ",
-            "see `thermidor friend ls` and `backup:` in home.yaml",
+            "run `thermidor add backup`",
         ));
     }
     Ok(pairs)
-}
-
-/// The state of each wanted backup, for `status`, and warnings about friends that cannot take one yet.
-pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>) {
-    let (known, now) = (records(state), unix_ms());
-    let wishes = wanted_backups(state);
-    let statuses: Vec<_> = wishes.iter().map(|wish| ServiceBackupStatus::of(wish, &known, now)).collect();
-    let mut warnings = Vec::new();
-    for (wish, status) in wishes.iter().zip(&statuses).filter(|(_, status)| status.is_warning()) {
-        let problem = Problem::new(ProblemCode::BackupAtRisk, format!("backup: {}", status.text));
-        warnings.push(match &wish.subject {
-            Subject::Service(service) => problem.about(service),
-            Subject::HomeItself => problem,
-        });
-    }
-    for (service, spec) in declared(state) {
-        let has_begun = state.recorded_spread(&Subject::Service(service.clone())).is_some();
-        for friend in spec.to.iter().chain(&spec.spread) {
-            let result =
-                if spec.spread.contains(friend) && !has_begun { ", so no friend gets shares" } else { "" };
-            let unusable =
-                |text: String| Problem::new(ProblemCode::FriendUnusable, text + result).about(friend);
-            match state.why_not_lending(friend) {
-                Some(NotLending::Unpaired) => warnings.push(
-                    unusable(format!("{service} can't be backed up to {friend}, which is not a friend yet"))
-                        .advise(": ", "run `thermidor friend invite`"),
-                ),
-                Some(NotLending::Unconfirmed) => {
-                    warnings.push(unusable(format!("{friend} is paired but not confirmed")).advise(
-                        ": ",
-                        format!("compare the words, then run `thermidor friend confirm {friend}`"),
-                    ))
-                }
-                Some(NotLending::NoSpace) => {
-                    warnings.push(unusable(format!(
-                        "{service} can't be backed up to {friend}, which lends no space"
-                    )));
-                }
-                None => {}
-            }
-        }
-    }
-    // One for each friend. The record of a backup that is no longer made would keep its warning for ever.
-    let spread = Some(HomeName::spread()).filter(|name| state.is_spread(name));
-    for friend in state.friends.keys().chain(&spread) {
-        let there = wishes.iter().filter(|wish| wish.friends.contains(friend));
-        let mut kept = there.filter_map(|wish| state.backups.get(&wish.subject)?.get(friend));
-        let text = kept.find_map(|record| record.clock_warning(friend));
-        warnings.extend(text.map(|text| Problem::new(ProblemCode::FriendClock, text).about(friend)));
-    }
-    warnings.extend(super::changes::ways_to_room(state));
-    let overlent = state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state));
-    warnings.extend(overlent.map(|text| Problem::new(ProblemCode::Overlent, text)));
-    warnings.dedup();
-    (statuses, warnings)
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use thermidor_backup::schedule::{
 };
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupMode, BackupRecord, Subject};
-use thermidor_model::friends::Friend;
 use thermidor_model::state::State;
 
 /// How often a vault is asked whether it accepts the rest of a deletion.
@@ -40,8 +39,9 @@ pub(super) struct ScheduleInputs<'a> {
     pub leader: Option<NodeId>,
     /// Radiators that have been silent for long.
     pub gone: &'a BTreeSet<NodeId>,
-    /// What other radiators work on: one that began a long upload finishes it although the service has moved.
-    pub elsewhere: &'a BTreeSet<JobKey>,
+    /// What is not begun unless a person asks: the backups of services that have never run, and what other radiators work
+    /// on. One that began a long upload finishes it although the service has moved.
+    pub left_out: &'a BTreeSet<JobKey>,
     /// When this daemon started, and the present, in Unix ms.
     pub awake: u64,
     pub now: u64,
@@ -90,7 +90,7 @@ impl ScheduleInputs<'_> {
         // First uploads take turns: each leaves its place when its snapshot is given up.
         due.sort_by_key(|decision| self.queue.left.get(&pair_of(decision)).filter(|_| is_first(decision)));
         due.extend(self.unfinished_deletions(&wishes, &records));
-        due.retain(|decision| !self.elsewhere.contains(&pair_of(decision)));
+        due.retain(|decision| !self.left_out.contains(&pair_of(decision)));
         let next =
             self.queue.ordered.iter().filter(|(pair, task)| self.queue.next_request(pair) == Some(*task));
         let requested = next.map(|((subject, friend), task)| {
@@ -131,7 +131,7 @@ impl ScheduleInputs<'_> {
             backup_candidates(self.state, &wish.subject, self.leader, self.gone).first() == Some(&self.me)
         };
         let mine: Vec<_> = wishes.iter().filter(is_mine).cloned().collect();
-        let busy = self.queue.running.keys().chain(self.elsewhere).cloned().collect();
+        let busy = self.queue.running.keys().chain(self.left_out).cloned().collect();
         let next = decide(&mine, records, &busy, self.awake, self.now, &TimeZone::system());
         let (mut due, later): (Vec<_>, Vec<_>) =
             next.into_iter().partition(|decision| decision.at <= self.now);
@@ -168,8 +168,7 @@ impl ScheduleInputs<'_> {
         }
         let is_due = |pair: &JobKey| {
             !is_wanted(wishes, pair)
-                && (self.state.friends.get(&pair.1).is_some_and(Friend::lends)
-                    || self.state.is_spread(&pair.1))
+                && (self.state.takes_backups(&pair.1) || self.state.is_spread(&pair.1))
                 && self
                     .queue
                     .left
@@ -218,11 +217,11 @@ mod tests {
         state
     }
 
-    fn begun(state: &State, queue: &QueueState, leader: NodeId, elsewhere: &[JobKey]) -> Vec<String> {
-        let (gone, elsewhere) = (&BTreeSet::new(), &elsewhere.iter().cloned().collect());
+    fn begun(state: &State, queue: &QueueState, leader: NodeId, left_out: &[JobKey]) -> Vec<String> {
+        let (gone, left_out) = (&BTreeSet::new(), &left_out.iter().cloned().collect());
         let (leader, instant) = (Some(leader), Instant::now());
         let inputs =
-            ScheduleInputs { state, queue, me: ME, leader, gone, elsewhere, awake: 0, now: NOW, instant };
+            ScheduleInputs { state, queue, me: ME, leader, gone, left_out, awake: 0, now: NOW, instant };
         let text = |run: &Run| {
             let friends: Vec<_> = run.friends.iter().map(|(one, _)| one.decision.friend.as_str()).collect();
             format!("{:?} {} {}", run.task, run.subject, friends.join(" "))
@@ -235,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_that_runs_here_or_elsewhere_keeps_only_its_own_friend_busy() {
+    fn a_backup_that_runs_here_or_left_out_keeps_only_its_own_friend_busy() {
         let (state, mut queue) = (two_friends([2 * HOUR, 2 * HOUR]), QueueState::default());
         assert!(
             matches!(&begun(&state, &queue, 1, &[])[..], [one] if one.contains("alice") && one.contains("carol"))

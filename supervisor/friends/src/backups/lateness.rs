@@ -155,7 +155,7 @@ fn never_begun(
         let (kind, named) =
             if spec.spread.is_empty() { ("backup", &spec.to) } else { ("spread backup", &spec.spread) };
         let has_begun = places.any(|place| spec.spread.is_empty() || state.is_spread(place));
-        let lacking = named.iter().find(|name| state.why_not_lending(name).is_some());
+        let lacking = named.iter().find(|name| !state.takes_backups(name));
         if let Some(friend) = lacking.filter(|_| !has_begun) {
             let text = format!(
                 "{service} gets no {kind}, because {friend} is not a confirmed friend that lends space. See `thermidor status`"

@@ -1,4 +1,4 @@
-//! Backups to friends. The radiator where it disturbs least backs up a service, the leader the home itself. The crate
+//! Backups to places and friends. The radiator where it disturbs least backs up a service, the leader the home itself. The crate
 //! `backup` decides from the records in the home's state what is due; this module carries it out.
 
 mod challenges;
@@ -9,8 +9,11 @@ mod due;
 mod folder_copy;
 mod holds;
 pub mod lateness;
+mod problems;
 pub(crate) mod queue;
+mod retention;
 mod source;
+mod spoiled_links;
 mod spread;
 mod stage;
 mod test_restore;
@@ -19,9 +22,11 @@ mod worker;
 
 pub(super) use challenges::challenge_file;
 pub use changes::start_change;
-pub use commands::{BackupRequest, answer, backup_statuses, list, start_backups};
+pub(super) use commands::running;
+pub use commands::{BackupRequest, answer, list, start_backups};
 pub(super) use folder_copy::copy_folder;
 pub use holds::{HoldRequest, Holds};
+pub use problems::backup_statuses;
 pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 
 use due::ScheduleInputs;
@@ -33,6 +38,7 @@ use thermidor_backup::schedule::JobKey;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
+use thermidor_model::name::HomeName;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
 use thermidor_model::{NodeId, ServiceName};
@@ -69,11 +75,15 @@ pub async fn run(backups: Backups) {
         let state = backups.node.state().borrow();
         cleanup::delete_orphans(&backups.queue, &backups.paths, &state, &mut tidied);
         let gone = backups.gone(&state).await;
-        let mut elsewhere = BTreeSet::new();
-        if backups.look(&gone, &elsewhere, awake).1.iter().any(|run| !run.is_requested()) {
-            elsewhere = commands::running_elsewhere(&backups.node, &state, &gone).await;
+        let mut left_out = BTreeSet::new();
+        if backups.look(&gone, &left_out, awake).1.iter().any(|run| !run.is_requested()) {
+            left_out = commands::running_elsewhere(&backups.node, &state, &gone).await;
+            for subject in wanted::not_yet_run(&state, &backups.leader).await {
+                let targets = state.friends_and_places().cloned().chain([HomeName::spread()]);
+                left_out.extend(targets.map(|at| (subject.clone(), at)));
+            }
         }
-        let (state, runs) = backups.look(&gone, &elsewhere, awake);
+        let (state, runs) = backups.look(&gone, &left_out, awake);
         for run in runs {
             let (backups, state) = (backups.clone(), state.clone());
             let work = worker::BackupJob::begin(&backups.queue, &state, run);
@@ -127,11 +137,11 @@ impl Backups {
         }
     }
 
-    /// The home's state, and what to begin now. `elsewhere` is what other radiators work on.
+    /// The home's state, and what to begin now.
     fn look(
         &self,
         gone: &BTreeSet<NodeId>,
-        elsewhere: &BTreeSet<JobKey>,
+        left_out: &BTreeSet<JobKey>,
         awake: u64,
     ) -> (Arc<State>, Vec<due::Run>) {
         let leader = self.node.leadership().borrow().leader;
@@ -140,7 +150,7 @@ impl Backups {
         let state = self.node.state().borrow();
         let (me, now, instant) = (self.node.id(), unix_ms(), Instant::now());
         let runs =
-            ScheduleInputs { state: &state, queue: &queue, me, leader, gone, elsewhere, awake, now, instant }
+            ScheduleInputs { state: &state, queue: &queue, me, leader, gone, left_out, awake, now, instant }
                 .runs();
         (state, runs)
     }

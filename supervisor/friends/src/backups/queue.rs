@@ -4,7 +4,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
-use thermidor_api::backups::{BackupTask, EndedRequest};
+use thermidor_api::backups::{BackupTask, DeletedBackups, EndedRequest};
 use thermidor_backup::restic::{Progress, Restic, ResticError, ResticSettings};
 use thermidor_backup::schedule::{JobKey, Place, Task};
 use thermidor_host::paths::Paths;
@@ -27,6 +27,7 @@ pub struct QueueState {
     pub ordered: Vec<(JobKey, Task)>,
     pub ended: BTreeMap<JobKey, TaskEnd>,
     pub ended_requests: BTreeMap<(JobKey, BackupTask), EndedRequest>,
+    pub deletions: BTreeMap<JobKey, DeletedBackups>,
     /// When each pair last left its place, also if its task is not finished.
     pub left: BTreeMap<JobKey, Instant>,
     /// The names of the snapshots that running backups read.
@@ -39,7 +40,7 @@ pub struct QueueState {
 
 impl QueueState {
     /// Adds a request, unless the same one is waiting.
-    pub(super) fn request(&mut self, pair: JobKey, task: Task) {
+    pub(crate) fn request(&mut self, pair: JobKey, task: Task) {
         let request = (pair, task);
         if !self.ordered.contains(&request) {
             self.ordered.push(request);

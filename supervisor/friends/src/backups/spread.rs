@@ -153,6 +153,7 @@ async fn forget_shares(
         home: connection.home.clone(),
         generation: state.generation,
         vault: friend.clone(),
+        is_place: false,
         subject: subject.clone(),
         folder_name: folder.to_string(),
         challenges: challenge_file(parts.data, folder.as_str(), friend),

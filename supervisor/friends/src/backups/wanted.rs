@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_backup::schedule::{BackupSchedule, JobKey};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, RETRY_DEFAULT_MS, Subject};
-use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{Role, State, Volume};
 use thermidor_model::{NodeId, ServiceName};
+use thermidor_radiator::leader::Leader;
 
 /// Interval of a backup that is due at once, ms: not 0, so that the loop does not spin.
 const SOON: u64 = 1;
@@ -29,12 +29,12 @@ pub fn subjects_at(state: &State, friend: &HomeName) -> BTreeSet<Subject> {
     known.map(|(subject, _)| subject.clone()).chain(wished.map(|wish| wish.subject)).collect()
 }
 
-/// The wanted backups: of each service what home.yaml declares, at those friends that lend space, and of the home
-/// itself at each of these friends.
+/// The wanted backups: of each service what home.yaml declares, at places and at friends that lend space, and of
+/// the home itself at each place and each of these friends.
 pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
-    let lends = |friend: &&HomeName| state.friends.get(*friend).is_some_and(Friend::lends);
+    let lends = |friend: &&HomeName| state.takes_backups(friend);
     let mut wishes = Vec::new();
-    let mut all: BTreeSet<&HomeName> = BTreeSet::new();
+    let mut all: BTreeSet<&HomeName> = state.backup_places().map(|(name, _)| name).collect();
     for (service, spec) in declared(state) {
         let mut friends: Vec<HomeName> = spec.to.iter().filter(lends).cloned().collect();
         // The first backup fixes how many friends are needed, so a mistake in the list must not reach it.
@@ -87,6 +87,28 @@ pub fn retry_ms(state: &State) -> u64 {
 pub fn declared(state: &State) -> impl Iterator<Item = (&ServiceName, &BackupSpec)> {
     let services = state.spec().into_iter().flat_map(|spec| &spec.services);
     services.filter_map(|(name, spec)| Some((name, spec.backup.as_ref()?)))
+}
+
+/// The services that are to get their first backup, and have not run yet. That backup would be empty.
+pub async fn not_yet_run(state: &State, leader: &Leader) -> BTreeSet<Subject> {
+    let is_new = |name: &&ServiceName| {
+        let mut records =
+            state.backups.get(&Subject::Service((*name).clone())).into_iter().flat_map(|all| all.values());
+        records.all(|record| record.made.is_none())
+    };
+    let mut new = Vec::from_iter(declared(state).map(|(name, _)| name).filter(is_new));
+    if !new.is_empty()
+        && let Some(view) = leader.ask_view().await
+    {
+        let has_run = |name: &ServiceName| {
+            let mut instances = view.reports.values().filter_map(|report| report.instances.get(name));
+            instances.any(|it| it.running || it.ended_count > 0 || it.serving.has_succeeded)
+                || state.overrides.stopped.contains(name)
+                || state.declared_app(name).is_some_and(|app| app.is_folder)
+        };
+        new.retain(|name| state.awaits_first_data(name) || !has_run(name));
+    }
+    new.into_iter().cloned().map(Subject::Service).collect()
 }
 
 /// A hash that changes with the home itself: with what people declared, made or paired, and nothing that changes

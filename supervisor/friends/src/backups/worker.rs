@@ -3,17 +3,18 @@
 
 use super::due::{Run, is_wanted};
 use super::queue::{BackupQueue, RunningTask};
+use super::retention::{self, lost_at};
 use super::source::BackupSource;
 use super::stage::BackupStage;
 use super::wanted::{content_hash, wanted_backups};
-use super::{Backups, changes, spread, test_restore};
+use super::{Backups, changes, spoiled_links, spread, test_restore};
 use crate::friends::spread_connection::{connect_to_place, connect_to_spread};
 use crate::friends::vault_connection::{confirmation_hint, connect_to_vault, passes_of};
 use std::time::{Duration, Instant};
-use thermidor_api::format::timestamp;
+use thermidor_api::backups::DeletedBackups;
 use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
-use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
-use thermidor_backup::schedule::{JobKey, Task};
+use thermidor_backup::restic::{Progress, Restic};
+use thermidor_backup::schedule::{JobKey, Task, settle};
 use thermidor_backup::transport::DialError;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
@@ -104,7 +105,6 @@ impl BackupJob {
             Ok(prepared) => prepared,
             Err(e) => {
                 let why = format!("{e:#}");
-                tracing::warn!(subject = %self.subject, "can't start the backup: {why}");
                 for pair in self.pairs {
                     let was = pair.known(state);
                     pair.finish(&backups.node, &was, failed(&was, FailureEnds::ByItself, why.clone())).await;
@@ -158,7 +158,12 @@ impl PairTask {
 
     /// Records the result, and then tells whoever waits for it.
     async fn finish(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
-        let why = came_to(self.task, was, &record).map(|failure| failure.why.clone());
+        let Self { subject, friend, task, .. } = self;
+        let (record, why) = settle(*task, was, record);
+        match &why {
+            None => tracing::info!(%subject, %friend, ?task, "done"),
+            Some(why) => tracing::warn!(%subject, %friend, ?task, "{why}"),
+        }
         self.note(node, was, record).await;
         let requested = self.is_requested.then_some(self.task);
         self.queue.lock().note_end(self.key(), requested, self.begun_ms, (unix_ms(), why));
@@ -264,16 +269,13 @@ impl JobContext<'_> {
             } else if record.failure.is_none() {
                 // What has arrived is not sent again. The backup is still due, and a person who waits goes on waiting.
                 tracing::info!(%subject, %friend, "{loss}; it goes on from a new one");
+                record.failure.clone_from(&was.failure);
                 pair.note(node, &was, record).await;
                 if pair.is_requested {
                     pair.queue.lock().request(pair.key(), task);
                 }
                 return;
             }
-        }
-        match came_to(task, &was, &record) {
-            None => tracing::info!(%subject, %friend, ?task, "done"),
-            Some(failure) => tracing::warn!(%subject, %friend, ?task, "{}", failure.why),
         }
         pair.finish(node, &was, record).await;
     }
@@ -307,10 +309,22 @@ impl JobContext<'_> {
                         Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
                     }
                 }
+                let before = round.snapshot_count().await.ok();
                 let mut record = round.forget(what, lost_at(state, &pair.subject), was, unix_ms).await;
                 // A vault deletes at most half of a home's data at a time. The other shares follow like the rest of a copy.
                 record.tidied = shares.tidied.or(record.tidied);
-                if record.failure.is_none() {
+                let count = before
+                    .zip(round.snapshot_count().await.ok())
+                    .map(|(before, left)| before.saturating_sub(left));
+                if let Some(count) = count.filter(|_| what != Forget::Rest) {
+                    let (subject, friend, begun_ms) =
+                        (pair.subject.to_string(), pair.friend.to_string(), pair.begun_ms);
+                    pair.queue
+                        .lock()
+                        .deletions
+                        .insert(pair.key(), DeletedBackups { subject, friend, begun_ms, count });
+                }
+                if record.failure.is_none() && (what == Forget::Everything || count != Some(0)) {
                     changes::tell_forgotten(&backups.node, &pair.key(), what).await;
                 }
                 record
@@ -353,16 +367,21 @@ impl JobContext<'_> {
             // The backup that is being restored may have expired, and what is deleted could return with an absent friend.
             round.back_up_files(&files, was, unix_ms).await
         } else {
-            let before = lost_at(state, &pair.subject).and_then(timestamp);
             round
                 .back_up_and_tidy(
                     &files,
-                    &RetentionPolicy { before, ..RetentionPolicy::default() },
+                    &retention::policy(state, &pair.subject, &pair.friend),
                     was,
                     unix_ms,
                 )
                 .await
         };
+        // Once a day.
+        if record.tidied != was.tidied
+            && let Err(e) = spoiled_links::warn(node, self.restic, &pair.subject, &stage.dir).await
+        {
+            tracing::warn!(subject = %pair.subject, "can't look for links that restic would spoil: {e:#}");
+        }
         if pair.subject == Subject::HomeItself && record.made == Some(source.taken) {
             record.content = Some(content_hash(state));
         }
@@ -400,7 +419,24 @@ impl JobContext<'_> {
                 return failed(was, passes_of(&e), format!("{e:#}{}", hint.unwrap_or_default()));
             }
         };
-        if (work.task.needs_source() || matches!(work.task, Task::Forget(_))) && connection.read_only {
+        let is_place = connection.place().is_some();
+        // One damaged repository must not hold up the others, and a repair or a deletion may be what it waits for.
+        let has_old_head = was.head.is_some() && was.old_keys.is_empty();
+        if is_place
+            && connection.read_only
+            && has_old_head
+            && !matches!(work.task, Task::Repair | Task::Forget(_))
+        {
+            return failed(
+                was,
+                FailureEnds::ByItself,
+                "it is being changed over to the new recovery kit".into(),
+            );
+        }
+        if !is_place
+            && (work.task.needs_source() || matches!(work.task, Task::Forget(_)))
+            && connection.read_only
+        {
             let why = format!(
                 "{friend} accepts no backup until somebody there confirms the recovery of this home: \
                  run `thermidor friend confirm {home}` there"
@@ -411,7 +447,8 @@ impl JobContext<'_> {
             restic: self.restic,
             at: connection.local_address(),
             kit: &connection.kit,
-            home,
+            home: if is_place { connection.home.clone() } else { home },
+            is_place,
             generation: state.generation,
             vault: friend.clone(),
             subject: work.subject.clone(),
@@ -439,11 +476,14 @@ impl JobContext<'_> {
             record = job => record,
             // restic would retry for minutes, although that cannot help.
             why = connection.wait_for_refusal() => {
+                if is_place {
+                    return failed(was, FailureEnds::ByItself, why);
+                }
                 backups.refused.notify_one();
                 return failed(was, FailureEnds::ByAPerson, why);
             }
         };
-        if matches!(work.task, Task::TestRestore | Task::Fill) {
+        if matches!(work.task, Task::TestRestore | Task::Fill) || record.failure == was.failure {
             return record;
         }
         // restic reports only that the vault is unreachable; the connection knows why.
@@ -467,41 +507,12 @@ fn failed(was: &BackupRecord, passes: FailureEnds, why: String) -> BackupRecord 
     was.after_failure(unix_ms(), passes, why)
 }
 
-/// Until when backups contained what a service has not got back since the home was recovered.
-fn lost_at(state: &State, subject: &Subject) -> Option<UnixMs> {
-    let Subject::Service(service) = subject else { return None };
-    state.unrestored_since(service)
-}
-
-/// Why a task failed, if it did. A test restore has a failure of its own beside that of the backups; a friend that was
-/// not reached is a failure of both.
-fn came_to<'a>(task: Task, was: &BackupRecord, record: &'a BackupRecord) -> Option<&'a BackupFailure> {
-    match task {
-        Task::TestRestore if record.failure == was.failure => record.drill.as_ref()?.failure.as_ref(),
-        Task::Fill if record.failure == was.failure => None,
-        _ => record.failure.as_ref(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::io;
     use std::time::Duration;
     use thermidor_backup::transport::ConnectError;
-
-    #[test]
-    fn a_failed_backup_is_no_failure_of_the_test_restore() {
-        let was = failed(&BackupRecord::default(), FailureEnds::ByAPerson, "the vault is full".into());
-        let well = was.after_test_restore(Default::default(), None, 1);
-        assert_eq!(came_to(Task::TestRestore, &was, &well), None);
-        assert_eq!(came_to(Task::Backup, &was, &well).unwrap().why, "the vault is full");
-        let short =
-            was.after_test_restore(Default::default(), Some((FailureEnds::ByAPerson, "3 of 57".into())), 1);
-        assert_eq!(came_to(Task::TestRestore, &was, &short).unwrap().why, "3 of 57");
-        let away = failed(&was, FailureEnds::ByItself, "nobody answers".into());
-        assert_eq!(came_to(Task::TestRestore, &was, &away).unwrap().why, "nobody answers");
-    }
 
     #[test]
     fn an_upload_that_outlasts_its_snapshot_goes_on_and_needs_no_person() {

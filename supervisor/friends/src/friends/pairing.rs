@@ -56,8 +56,7 @@ pub async fn invite_friend(
         return Err(CommandError::advised(
             "this home has no vault for a friend to connect to",
             ": ",
-            "declare a service of the recipe vault in home.yaml, or let the other home invite and run `thermidor \
-             friend accept` here",
+            "`thermidor add backup --to friend` sets one up",
         ));
     };
     let addresses = own_addresses(&state);

@@ -1,12 +1,13 @@
-//! Connects to a place that has backups: a friend's vault, or all friends of a spread backup at once.
+//! Connects to whatever has backups: a disk or server, a friend's vault, or all friends of a spread backup at once.
 
 use super::vault_connection::{confirmation_hint, connect_to_vault, connect_with_kit, passes_of};
 use crate::backups::challenge_file;
-use crate::recovery_kit::{kit, previous_kit};
+use crate::recovery_kit::{kit, kit_for, previous_kit};
 use anyhow::Context as _;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::path::Path;
+use thermidor_backup::place::{OwnPlace, PlaceServer, vault_copy_link};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::spread::{HolderAccess, SpreadServer, SpreadSetup};
 use thermidor_backup::transport::DialError;
@@ -20,7 +21,7 @@ use thermidor_raft::Node;
 
 /// Every place that may have backups of a subject.
 pub fn places_of(state: &State, subject: &Subject) -> Vec<HomeName> {
-    let lenders = state.friends.iter().filter(|(_, friend)| friend.lends()).map(|(name, _)| name.clone());
+    let lenders = state.friends_and_places().filter(|name| state.takes_backups(name)).cloned();
     lenders.chain(state.spread_of(subject).map(|_| HomeName::spread())).collect()
 }
 
@@ -32,6 +33,18 @@ pub async fn connect_to_place(
     place: &HomeName,
 ) -> anyhow::Result<VaultConnection> {
     let state = node.state().borrow();
+    let lacks_data =
+        |service| state.blocked_by_restore(service).is_some() || state.unrestored_since(service).is_some();
+    if matches!(subject, Subject::Service(service) if lacks_data(service))
+        && let Some(kit) = kit_for(node, &state, place)?
+    {
+        let link = vault_copy_link(data, place);
+        if let Some(copy) =
+            tokio::task::spawn_blocking(move || OwnPlace::in_vault_folder(&link, &kit)).await??
+        {
+            return Ok(VaultConnection::to_place(PlaceServer::open(copy, None, None).await?));
+        }
+    }
     if !state.is_spread(place) {
         return connect_to_vault(node, place).await;
     }

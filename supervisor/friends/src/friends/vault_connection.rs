@@ -1,8 +1,10 @@
 //! Connects to a friend's vault with its pinned key, the recovery kit that it knows, and the home's upload limit.
 
-use crate::recovery_kit::kit_for;
+use crate::places;
+use crate::recovery_kit::{kit, kit_for, previous_kit};
 use anyhow::Context as _;
 use std::sync::LazyLock;
+use thermidor_backup::place::{PlaceServer, Store};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::transport::{
     ConnectError, DialError, Pin, Throttle, TransportKey, Uplink, VaultStream, dial_work,
@@ -46,9 +48,19 @@ pub(crate) fn passes_of(error: &anyhow::Error) -> FailureEnds {
     }
 }
 
-/// Connects to a friend's vault, authenticated by its pinned key, with the recovery kit that the friend knows.
+/// Connects to a place, or to a friend's vault by its pinned key, with the recovery kit that is known there.
 pub async fn connect_to_vault(node: &Node, friend: &HomeName) -> anyhow::Result<VaultConnection> {
     let state = node.state().borrow();
+    if state.is_place(friend) {
+        let kits = Vec::from_iter(kit(node)?.into_iter().chain(previous_kit(node, &state)?));
+        let place = places::open(node, &state, friend, &kits).await?;
+        let throttle = (!matches!(place.store, Store::Folder(_))).then(|| declared_throttle(node));
+        let server = PlaceServer::open(place, Some(places::writer(&state)), throttle).await?;
+        let mut connection = VaultConnection::to_place(server);
+        // Its heads are being signed again.
+        connection.read_only = state.accepts_only_old_kit(friend) && kits.first() == Some(&connection.kit);
+        return Ok(connection);
+    }
     let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
     connect(&state, friend, &kit, declared_throttle(node)).await
 }

@@ -167,7 +167,8 @@ pub async fn print_kit(node: &Node) -> Result<KitPrint, CommandError> {
     let kit = ensure_kit(node).await?;
     let state = node.state().borrow();
     let home = state.home.clone().ok_or_else(|| CommandError::new("this home is not created yet"))?;
-    let page = kit.page(&home, &today(), &printed_friends(&state)).map_err(|e| refused(&e))?;
+    let page = kit.page(&home, &today(), &printed_friends(&state)).map_err(|e| refused(&e))?
+        + &printed_notes(&state);
     let words = kit.words().map_err(|e| refused(&e))?.map(str::to_owned).to_vec();
     record_printed(node, Some(unix_ms()), None).await;
     Ok(KitPrint { version: VERSION, page, words })
@@ -192,4 +193,17 @@ pub(super) fn printed_friends(state: &State) -> Vec<Friend> {
     keepers
         .map(|(home, friend)| Friend { home: home.clone(), addresses: friend.identity.addresses.clone() })
         .collect()
+}
+
+/// What the page says after its list of friends.
+pub(super) fn printed_notes(state: &State) -> String {
+    let behind = state.friends.keys().filter(|friend| state.is_only_way_to(friend));
+    let mut notes = String::from_iter(behind.map(|friend| {
+        format!("\n{friend} is reached only through this home. Recover inside its network with\n--friend, or from a copy of its vault's folder with --from.\n")
+    }));
+    if state.backup_places().next().is_some() {
+        notes += "\nThese places keep backups. Add --from ADDRESS to the command. A server needs its\npassword too, so write that here.\n";
+        notes.extend(state.backup_places().map(|(name, place)| format!("  {name}  {}\n", place.address)));
+    }
+    notes
 }

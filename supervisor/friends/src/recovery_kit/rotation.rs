@@ -1,8 +1,8 @@
 //! Brings a new recovery kit to the friends: lets it open the backups there, announces it, and once somebody there has
 //! confirmed it, signs again what the previous kit had signed and removes the previous key.
 
-use super::super::backups::{challenge_file, home_backup_radiator, subjects_at};
-use super::super::friends::vault_connection::{connect_with_kit, pinned_key};
+use super::super::backups::{challenge_file, home_backup_radiator, running, subjects_at};
+use super::super::friends::vault_connection::{connect_to_vault, connect_with_kit, pinned_key};
 use super::{kit, previous_kit};
 use crate::backups::queue::BackupQueue;
 use crate::friends::spread_connection::{access, connect_to_spread, spread_folder};
@@ -15,6 +15,7 @@ use thermidor_backup::job::VaultJob;
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::recovery_kit::rotation::Announcement;
 use thermidor_backup::restic::Restic;
+use thermidor_backup::schedule::Task;
 use thermidor_backup::spread::sign_again;
 use thermidor_backup::transport::{VaultStream, dial_vault};
 use thermidor_backup::vault::{VaultClient, VaultClientError};
@@ -105,11 +106,15 @@ async fn bring_kit_to_friends(
     }
     let waiting = state.kit_change.iter().flat_map(|change| change.waiting.keys());
     for friend in waiting {
-        let Some(known) = state.friends.get(friend).filter(|known| known.lends()) else { continue };
         let home = state.name_at(friend).cloned().context("this home is not created yet")?;
         let change = Change { node, paths, restic, state, home, before: &before, new: &new, key };
-        if let Err(e) = change.come_to(friend, known, admitted).await {
-            info!(%friend, "this friend does not have the new recovery kit yet: {e:#}");
+        let visited = match state.friends.get(friend) {
+            Some(known) if known.lends() => change.come_to(friend, known, admitted).await,
+            Some(_) => continue,
+            None => change.come_to_place(friend, queue).await,
+        };
+        if let Err(e) = visited {
+            info!(%friend, "it does not have the new recovery kit yet: {e:#}");
         }
     }
     Ok(())
@@ -126,7 +131,7 @@ impl Change<'_> {
         match self.dial(known, self.new).await {
             Ok(to) => {
                 anyhow::ensure!(!to.welcome.read_only, "it has not confirmed the recovery of this home yet");
-                return self.hand_over(friend).await;
+                return self.hand_over(connect_with_kit(self.state, friend, self.new).await?).await;
             }
             Err(e) => debug!(%friend, "it has not confirmed the new recovery kit yet: {e:#}"),
         }
@@ -138,6 +143,23 @@ impl Change<'_> {
             warn!(%friend, "the new recovery kit can't open the backups there yet: {e:#}");
         }
         self.announce(friend, to).await
+    }
+
+    /// A place needs nobody's confirmation: its new claim takes the place of that.
+    async fn come_to_place(&self, name: &HomeName, queue: &BackupQueue) -> anyhow::Result<()> {
+        let busy = running(self.node, self.state, &BTreeSet::new()).await;
+        anyhow::ensure!(busy.iter().all(|(_, at)| at != name), "a backup is using it");
+        let connection = connect_to_vault(self.node, name).await?;
+        if let Some(place) = connection.place().filter(|place| place.kit != *self.new) {
+            for subject in subjects_at(self.state, name) {
+                self.round(&connection, name, &subject).add_password(self.before).await?;
+            }
+            place.hand_over_to(self.new, crate::places::writer(self.state)).await?;
+        }
+        self.hand_over(connect_to_vault(self.node, name).await?).await?;
+        // The backoff from the time when its disk was away must not delay the export that the new kit opens.
+        queue.lock().request((Subject::HomeItself, name.clone()), Task::Backup);
+        Ok(())
     }
 
     async fn dial(&self, known: &Friend, kit: &Kit) -> anyhow::Result<VaultStream> {
@@ -228,8 +250,8 @@ impl Change<'_> {
     }
 
     /// Finishes the change at a friend that has confirmed the new kit. If this is interrupted, all of it is done again.
-    async fn hand_over(&self, friend: &HomeName) -> anyhow::Result<()> {
-        let connection = connect_with_kit(self.state, friend, self.new).await?;
+    async fn hand_over(&self, connection: VaultConnection) -> anyhow::Result<()> {
+        let (friend, mut failures) = (&connection.vault, Vec::new());
         for subject in subjects_at(self.state, friend) {
             let round = self.round(&connection, friend, &subject);
             if !round.add_password_despite_locks(self.before).await? {
@@ -251,10 +273,9 @@ impl Change<'_> {
                 let subject = subject.clone();
                 self.note(Command::NoteBackup { subject, friend: friend.clone(), was, record }).await?;
             }
-            if let Some(failure) = failure {
-                anyhow::bail!("{subject}: {}", failure.why);
-            }
+            failures.extend(failure.map(|failure| format!("{subject}: {}", failure.why)));
         }
+        anyhow::ensure!(failures.is_empty(), "{}", failures.join("; "));
         self.hand_shares_over(&connection).await?;
         self.note(Command::TookKit { friend: friend.clone(), key: self.key }).await?;
         info!(%friend, "it has confirmed the new recovery kit");
@@ -272,7 +293,8 @@ impl Change<'_> {
             restic: self.restic,
             at: connection.local_address(),
             kit: self.new,
-            home: self.home.clone(),
+            home: connection.place().map_or(&self.home, |place| &place.home).clone(),
+            is_place: connection.place().is_some(),
             generation: self.state.generation,
             vault: friend.clone(),
             subject: subject.clone(),

@@ -1,7 +1,7 @@
 //! The recovery kit in shares, one page for each person. The shares are not stored: the home records only that they
 //! exist.
 
-use super::{ensure_kit, printed_friends, record_printed, today};
+use super::{ensure_kit, printed_friends, printed_notes, record_printed, today};
 use thermidor_api::CommandError;
 use thermidor_api::recovery::{KitShares, SharePage};
 use thermidor_api::status::VERSION;
@@ -24,7 +24,8 @@ pub async fn split_kit(node: &Node, among: &[String], needed: usize) -> Result<K
     let mut split = String::new();
     for (share, person) in shares.iter().zip(persons) {
         split = share.id.to_string();
-        let page = share.page(&person, &home, &date, &friends).map_err(|e| refused(&e))?;
+        let page =
+            share.page(&person, &home, &date, &friends).map_err(|e| refused(&e))? + &printed_notes(&state);
         pages.push(SharePage { person, number: share.number, page });
     }
     let noted = KitSplit { at_ms: unix_ms(), needed: terms.needed() as u8, of: terms.of() as u8 };

@@ -63,13 +63,14 @@ pub fn validate_request(
     mut wish: RestoreOptions,
 ) -> Result<RestoreOptions, CommandError> {
     if let Some(friend) = &wish.from
+        && !state.is_place(friend)
         && !state.friends.get(friend).is_some_and(|f| f.is_confirmed())
         && !(state.is_spread(friend) && state.spread_of(&Subject::Service(service.clone())).is_some())
     {
         return Err(CommandError::advised(
-            format!("{friend} is not a friend"),
+            format!("{friend} is not a friend or a place"),
             ": ",
-            "`thermidor friend ls` lists all friends",
+            "`thermidor backup ls` shows where the backups are",
         ));
     }
     if let Some(id) = wish.snapshot.as_deref().filter(|id| SnapshotId::new(id).is_none()) {

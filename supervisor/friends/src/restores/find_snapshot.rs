@@ -84,7 +84,7 @@ impl Restores {
             None => places_of(state, &Subject::Service(service.clone())),
         };
         if friends.is_empty() {
-            bail!("no friend of this home lends space for backups: `thermidor friend ls` lists the friends");
+            bail!("this home has no place for backups, and no friend that lends space");
         }
         let known = state.backups.get(&Subject::Service(service.clone()));
         let known = |friend: &HomeName| known.and_then(|records| records.get(friend));

@@ -78,7 +78,9 @@ pub async fn run(restores: Restores) {
             if !same {
                 // The next attempt goes on from what this one has written, unless the code below deletes that.
                 task.handle.abort();
-                if !home.restores.contains_key(service) && task.stage.is_before_the_swap() {
+                if !home.restores.contains_key(service)
+                    && matches!(task.stage, RestoreStage::Filling { .. } | RestoreStage::Merging)
+                {
                     given_up.push(service.clone());
                 }
             }
@@ -115,10 +117,20 @@ impl Restores {
     async fn work_on(&self, home: &State, service: &ServiceName, restore: &Restore) {
         let (number, stage) = (restore.number, restore.stage);
         let mut rest = AGAIN.min(Duration::from_millis(retry_ms(home)));
-        let order = match self.do_stage(home, service, restore).await {
-            Ok(earlier) => {
+        let done = if stage == RestoreStage::Merging && home.has(Feature::BackupPlaces) {
+            self.merge(home, service, restore).await.map(|summary| RestoreOrder::Merged { number, summary })
+        } else {
+            self.do_stage(home, service, restore).await.map(|earlier| RestoreOrder::Done {
+                number,
+                stage,
+                earlier,
+            })
+        };
+        let is_done = done.is_ok();
+        let order = match done {
+            Ok(order) => {
                 info!(%service, ?stage, "finished a stage of its restore");
-                RestoreOrder::Done { number, stage, earlier }
+                order
             }
             Err(e) if e.is::<MissingPath>() && home.has(Feature::RestoresEnd) && !stage.holds() => {
                 let why = format!("{e:#}");
@@ -139,7 +151,6 @@ impl Restores {
                 RestoreOrder::Trouble { number, why, never_kept }
             }
         };
-        let is_done = matches!(order, RestoreOrder::Done { .. });
         // The attempt may have cleared the trouble that was recorded before it.
         let recorded = self.node.state().borrow().restores.get(service).map(|now| now.trouble.clone());
         let is_known = matches!(&order, RestoreOrder::Trouble { why, .. } if Some(why) == recorded.as_ref());

@@ -77,7 +77,7 @@ impl Restores {
             RestoreStage::Filling { held } => {
                 self.despite_starts(state, service, || self.fill(state, service, restore, held)).await
             }
-            RestoreStage::Merging => self.merge(state, service, restore).await.map(|()| false),
+            RestoreStage::Merging => self.merge(state, service, restore).await.map(|_| false),
             RestoreStage::Swapping | RestoreStage::Undoing => {
                 // If the service was starting when it was held, its container appears first.
                 tokio::time::sleep(SETTLED).await;
@@ -119,7 +119,14 @@ impl Restores {
         Ok(earlier)
     }
 
-    async fn merge(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<()> {
+    /// Returns what has come back, for people.
+    pub(super) async fn merge(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wanted: &Restore,
+    ) -> anyhow::Result<String> {
+        let mut all = restore::MergeResult::default();
         let label = timestamp(wanted.begun_ms).unwrap_or_default().strftime("%Y-%m-%d").to_string();
         for place in places(&self.paths, state, service) {
             let (restored, label) = (Path::new(restore::STAGING).join(place.in_snapshot()), label.clone());
@@ -139,8 +146,19 @@ impl Restores {
             };
             let merged = place.run(merge).await?;
             tracing::info!(%service, volume = %place.volume, ?merged, "merged the restored files into the volume");
+            all += merged;
         }
-        Ok(())
+        Ok(match all.summary() {
+            // An earlier attempt has merged an unknown number.
+            _ if !wanted.trouble.is_empty() => "the restored files are merged in".into(),
+            Some(summary) => summary,
+            None if wanted.wish.deleted_since_s.is_some() => {
+                "nothing was missing; an earlier `--deleted-since` looks further back".into()
+            }
+            None => {
+                "nothing was missing; `--deleted-since 7d` also looks in the backups before that one".into()
+            }
+        })
     }
 
     /// Deletes what a restore keeps beside the data: everything, or only the restored files.

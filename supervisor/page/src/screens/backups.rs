@@ -42,7 +42,7 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
     html! {
         @if let Some(tested) = tested {
             section #backups .card lang="en" {
-                .top { h2 { "Backups at friends" } p { "Last " (DAYS_SHOWN) " days" } }
+                .top { h2 { "Backups" } p { "Last " (DAYS_SHOWN) " days" } }
                 ul.rows {
                     @for (friend, rows) in friends {
                         li { a href="/backups" {
@@ -78,8 +78,8 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
             @if scene.view.backups.is_empty() {
                 section.card {
                     h2 { "Nothing is backed up yet" }
-                    p { "The copies on your radiators don’t help against fire or theft. A friend’s home can keep encrypted backups." }
-                    (facts([("First, pair with a friend", Some("`thermidor friend invite`".into())), ("Then add to each app", Some("`backup: { to: [FRIEND], every: 6h }`".into()))]))
+                    p { "The copies on your radiators don’t help against fire or theft. A disk, a server or a friend’s home can keep encrypted backups." }
+                    (facts([("To set them up", Some("`thermidor add backup`".into()))]))
                 }
             }
         }
@@ -131,11 +131,12 @@ fn restores(scene: &Scene<'_>) -> Markup {
         @if let Some(Ok(service)) = saved.first().map(|name| name.parse()) {
             section #restore .card {
                 h2 { "Restore a file or folder" }
-                p.soft { "The service keeps running, and nothing is overwritten. What is missing comes back, and a file that differs is put beside the present one, as " code { "NAME.restored-DATE" } "." }
-                (action_with(scene, "Restore", &Deed::Restore { service, path: String::new(), as_of: None }, "thermidor restore SERVICE PATH", html! {
+                p.soft { "The service keeps running, and nothing is overwritten. What was deleted comes back. If you ask for an earlier time instead, a file that differs is put beside the present one, as " code { "NAME.restored-DATE" } "." }
+                (action_with(scene, "Restore", &Deed::Restore { service, path: String::new(), as_of: None, deleted_since: None }, "thermidor restore SERVICE PATH", html! {
                     label { "Service" select name="service" { @for name in &saved { option value=(name) { (scene.title(name)) } } } }
                     label { "Path, or mail account and folder" input name="path" required placeholder="/data/photos"; }
-                    label { "As of (optional)" input name="as_of" placeholder="yesterday, 3d or 2026-11-25"; }
+                    label { "Deleted since" input name="deleted_since" value="7d"; }
+                    label { "Or as it was at (optional)" input name="as_of" placeholder="yesterday, 3d or 2026-11-25"; }
                 }))
             }
         }

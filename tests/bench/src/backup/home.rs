@@ -3,17 +3,19 @@
 use crate::vault;
 use crate::vault::{ALICE, BOB, GENERATION};
 use anyhow::{Context, Result, bail};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_backup::job::{FrozenFiles, VaultJob};
+use thermidor_backup::place::{OwnPlace, PlaceServer, Store, Writer};
+use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::restic::{Progress, Restic, ResticSettings};
 use thermidor_backup::restore::{Contents, FetchProgress, Selection};
 use thermidor_backup::vault::VaultClient;
 use thermidor_model::ServiceName;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::HomeName;
+use thermidor_model::spec::BackupPlaceSpec;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
@@ -34,7 +36,8 @@ enum HomeStep {
 #[derive(Debug, clap::Args)]
 pub struct HomeOrders {
     step: HomeStep,
-    vault: SocketAddr,
+    /// The address of a vault, or the folder of a place.
+    to: String,
     /// The folder for caches and records.
     state: PathBuf,
     /// The folder to back up, or to restore into.
@@ -53,7 +56,15 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
     // A restore has nothing of what the backup has cached.
     let cache = state.join(format!("cache-{step:?}"));
     std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
-    let (forwarder, kit) = (vault::forwarder(orders.vault).await?, vault::bobs_kit()?);
+    let (kit, is_place) = (vault::bobs_kit()?, orders.to.starts_with('/'));
+    let (server, forwarder);
+    let at = if is_place {
+        server = open_place(orders, &kit).await?;
+        server.at()
+    } else {
+        forwarder = vault::forwarder(orders.to.parse()?).await?;
+        forwarder.at()
+    };
     let settings = match step {
         HomeStep::Init | HomeStep::Backup => ResticSettings::new(cache),
         HomeStep::Restore => ResticSettings::for_restore(cache),
@@ -61,11 +72,12 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
     let restic = Restic::find(settings).await?;
     let job = VaultJob {
         restic: &restic,
-        at: forwarder.at(),
+        at,
         kit: &kit,
         home: HomeName::new(BOB)?,
         generation: GENERATION,
         vault: HomeName::new(ALICE)?,
+        is_place,
         subject: Subject::Service(ServiceName::new(SERVICE)?),
         folder_name: SERVICE.into(),
         challenges: state.join("challenges.json"),
@@ -75,6 +87,18 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
         HomeStep::Backup => back_up(&job, files, &state.join("record.json")).await,
         HomeStep::Restore => restore(&job, files, &state.join("contents")).await,
     }
+}
+
+async fn open_place(orders: &HomeOrders, kit: &Kit) -> Result<PlaceServer> {
+    let spec = BackupPlaceSpec { address: orders.to.parse()?, password: None, host_keys: Vec::new() };
+    let (store, writer) = (Store::of(&spec, None).await?, Writer { generation: GENERATION, since: 0 });
+    let place = if let HomeStep::Init = orders.step {
+        std::fs::create_dir_all(Path::new(&orders.to).join("thermidor"))?;
+        OwnPlace::prepare(store, kit, &HomeName::new(BOB)?, &HomeName::new(ALICE)?, writer).await?
+    } else {
+        OwnPlace::open(store, std::slice::from_ref(kit)).await?
+    };
+    Ok(PlaceServer::open(place, Some(writer), None).await?)
 }
 
 /// A whole job: compare, back up, sign, prove.

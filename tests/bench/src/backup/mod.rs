@@ -17,18 +17,21 @@ use thermidor_tests::setting;
 
 pub const GROUP: Group = Group {
     name: "backup",
-    about: "backup and restore with a friend's vault, compared with plain restic and rest-server; their memory",
+    about: "backup and restore with a friend's vault and with a disk, compared with plain restic and rest-server; their memory",
     figures: &[
         "backup_large",
         "backup_large_rest_server",
         "backup_large_proved",
         "restore_large",
         "restore_large_rest_server",
+        "disk_large",
         "backup_small",
         "backup_small_rest_server",
         "backup_small_proved",
         "restore_small",
         "restore_small_rest_server",
+        "disk_small",
+        "disk_rss",
         "backup_restic_rss",
         "restore_fetcher_rss",
         "backup_vault_rss",
@@ -53,14 +56,18 @@ const UNCHANGED_MAX_KIB: f64 = 1024.0;
 /// Shares of a machine with 1 GB, in MiB. The fetcher is part of the daemon.
 const RESTIC_MAX_MIB: f64 = 512.0;
 const FETCHER_MAX_MIB: f64 = 256.0;
+/// Of restic and Thermidor together.
+const DISK_MAX_MIB: f64 = 256.0;
 
 const FOLDER: &str = "restic to a folder";
+const CHECKED: &str = "restic to a folder, with check";
 const REST_SERVER: &str = "restic to rest-server";
 
 /// All rounds with one kind of files.
 #[derive(Default)]
 struct BackupRounds {
     ours: Vec<RoundTrip>,
+    disk: Vec<RoundTrip>,
     folder: Vec<RoundTrip>,
     rest_server: Vec<RoundTrip>,
     /// After the first round.
@@ -105,14 +112,14 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     Ok(all)
 }
 
-/// Measures the three targets in turn; another one is the first in each round.
+/// Measures the four targets in turn; another one is the first in each round.
 fn compare(ground: &BenchEnvironment, source: &Path, server: &Path, rounds: usize) -> Result<BackupRounds> {
     let (wanted, mut all) = (files::fingerprint(source)?, BackupRounds::default());
     for round in 0..rounds {
-        for turn in round..round + 3 {
+        for turn in round..round + 4 {
             let place = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
             let folders = TripFolders { source, place: place.path() };
-            let (name, trips, trip) = match turn % 3 {
+            let (name, trips, trip) = match turn % 4 {
                 0 => (FOLDER, &mut all.folder, folders.with_folder()?),
                 1 => {
                     let (trip, vault) = folders.with_vault()?;
@@ -126,6 +133,7 @@ fn compare(ground: &BenchEnvironment, source: &Path, server: &Path, rounds: usiz
                     }
                     ("Thermidor", &mut all.ours, trip)
                 }
+                2 => ("Thermidor to a disk", &mut all.disk, folders.with_disk()?),
                 _ => (REST_SERVER, &mut all.rest_server, folders.with_rest_server(server)?),
             };
             ensure!(files::fingerprint(&folders.restored())? == wanted, "{name}: the restored files differ");
@@ -144,8 +152,10 @@ fn compare(ground: &BenchEnvironment, source: &Path, server: &Path, rounds: usiz
     Ok(all)
 }
 
-/// The five figures of time for one kind of files: medians.
-fn times(names: &[&'static str], all: &BackupRounds) -> [Figure; 5] {
+/// The six figures of time for one kind of files: medians.
+fn times(names: &[&'static str], all: &BackupRounds) -> [Figure; 6] {
+    let [disk, plain] =
+        [&all.disk, &all.folder].map(|trips| Vec::from_iter(trips.iter().map(|trip| trip.proved_s)));
     let figure = |name: &'static str, anchor: &str, theirs: &[RoundTrip], of: fn(&RoundTrip) -> f64| {
         let (ours, theirs): (Vec<f64>, Vec<f64>) =
             (all.ours.iter().map(of).collect(), theirs.iter().map(of).collect());
@@ -158,9 +168,12 @@ fn times(names: &[&'static str], all: &BackupRounds) -> [Figure; 5] {
     [
         figure(names[0], FOLDER, &all.folder, |trip| trip.backup.seconds),
         figure(names[1], REST_SERVER, &all.rest_server, |trip| trip.backup.seconds).with_goal(TIME_AIM),
-        figure(names[2], "restic to a folder, with check", &all.folder, |trip| trip.proved_s),
+        figure(names[2], CHECKED, &all.folder, |trip| trip.proved_s),
         figure(names[3], FOLDER, &all.folder, |trip| trip.restore.seconds),
         figure(names[4], REST_SERVER, &all.rest_server, |trip| trip.restore.seconds).with_goal(TIME_AIM),
+        Figure::new(names[5], "s", quantile(&disk, 0.5), disk)
+            .with_baseline(CHECKED, quantile(&plain, 0.5), plain)
+            .with_goal(TIME_AIM),
     ]
 }
 
@@ -177,13 +190,17 @@ fn figures(large: &BackupRounds, small: &BackupRounds, blobs_mib: Option<f64>) -
     let single =
         |name: &'static str, unit: &'static str, value: f64| Figure::new(name, unit, value, vec![value]);
     let mut all: Vec<Figure> = Vec::new();
-    for (names, rounds) in [(&GROUP.figures[..5], large), (&GROUP.figures[5..10], small)] {
+    for (names, rounds) in [(&GROUP.figures[..6], large), (&GROUP.figures[6..12], small)] {
         if !rounds.ours.is_empty() {
             all.extend(times(names, rounds));
         }
     }
     if !large.ours.is_empty() && !small.ours.is_empty() {
+        let both = Vec::from_iter(
+            large.disk.iter().chain(&small.disk).map(|trip| trip.backup.peak_mib + trip.server_mib),
+        );
         all.extend([
+            Figure::new("disk_rss", "MiB", quantile(&both, 1.0), both).with_goal(Bound::AtMost(DISK_MAX_MIB)),
             memory("backup_restic_rss", REST_SERVER, RESTIC_MAX_MIB, |trip| trip.backup.peak_mib),
             memory("restore_fetcher_rss", "restic restore", FETCHER_MAX_MIB, |trip| trip.restore.peak_mib),
             memory("backup_vault_rss", "rest-server", vault::MEMORY_MAX_MIB, |trip| trip.server_mib),
@@ -215,7 +232,13 @@ mod tests {
             vec![RoundTrip { backup: cost(1.0), proved_s, restore: cost(3.0), server_mib: factor }]
         };
         let unchanged = Some(UnchangedBackup { sent: 1024, received: 2048, seconds: 1.0 });
-        BackupRounds { ours: trips(4.0), folder: trips(1.0), rest_server: trips(2.0), unchanged }
+        BackupRounds {
+            ours: trips(4.0),
+            disk: trips(3.0),
+            folder: trips(1.0),
+            rest_server: trips(2.0),
+            unchanged,
+        }
     }
 
     #[test]
@@ -227,9 +250,10 @@ mod tests {
         assert_eq!(of("backup_small_proved"), Some((80.0, Some(4.0))));
         assert_eq!(of("restore_small_rest_server"), Some((120.0, Some(2.0))));
         assert_eq!(of("restore_fetcher_rss"), Some((40.0, Some(2.0))));
+        assert_eq!([of("disk_small"), of("disk_rss")], [Some((60.0, Some(3.0))), Some((33.0, None))]);
         assert_eq!(of("unchanged_received"), Some((2.0, None)));
         let large = figures(&rounds(1.0), &BackupRounds::default(), None);
         let names: Vec<&str> = large.iter().map(|figure| figure.name).collect();
-        assert_eq!(names, GROUP.figures_named("backup_large,restore_large").unwrap());
+        assert_eq!(names, GROUP.figures_named("backup_large,restore_large,disk_large").unwrap());
     }
 }

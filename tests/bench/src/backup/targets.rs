@@ -1,4 +1,4 @@
-//! A backup and a restore with each target: a friend's vault as Thermidor uses it, and plain restic with a folder or
+//! A backup and a restore with each target: a friend's vault and a disk as Thermidor uses them, and plain restic with a folder or
 //! with rest-server.
 
 use super::{files, home};
@@ -65,12 +65,27 @@ impl TripFolders<'_> {
 
     /// A step of `home`.
     pub fn home_step(&self, step: &str, vault: SocketAddr) -> Result<StepCost> {
+        Ok(self.step_to(step, &vault.to_string())?.0)
+    }
+
+    /// Also returns the peak memory of Thermidor's own process.
+    fn step_to(&self, step: &str, to: &str) -> Result<(StepCost, f64)> {
         let is_restore = step == "restore";
         let files = if is_restore { self.restored() } else { self.source.to_owned() };
         let mut command = self.command(std::env::current_exe()?);
-        command.args([home::COMMAND, step]).arg(vault.to_string()).arg(self.place.join("home")).arg(files);
+        command.args([home::COMMAND, step]).arg(to).arg(self.place.join("home")).arg(files);
         let (cost, own_mib) = self.timed(&mut command)?;
-        Ok(if is_restore { StepCost { peak_mib: own_mib.trim().parse()?, ..cost } } else { cost })
+        let own_mib = own_mib.trim().parse()?;
+        Ok((if is_restore { StepCost { peak_mib: own_mib, ..cost } } else { cost }, own_mib))
+    }
+
+    /// Thermidor's own process is the server.
+    pub fn with_disk(&self) -> Result<RoundTrip> {
+        let disk = std::path::absolute(self.place.join("disk"))?.display().to_string();
+        self.step_to("init", &disk)?;
+        let ((backup, server_mib), (restore, _)) =
+            (self.step_to("backup", &disk)?, self.step_to("restore", &disk)?);
+        Ok(RoundTrip { backup, proved_s: backup.seconds, restore, server_mib })
     }
 
     /// The vault is left running with the backup.

@@ -100,6 +100,7 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
         }
     };
     let job = VaultJob {
+        is_place: false,
         restic: &restic,
         at,
         kit: &kit,

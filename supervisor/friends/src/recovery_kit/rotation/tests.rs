@@ -47,6 +47,7 @@ impl KitHome {
             home: HomeName::new("maison").unwrap(),
             generation: 1,
             vault: lender.name.clone(),
+            is_place: false,
             subject: subject.clone(),
             folder_name: subject.to_string(),
             challenges: challenge_file(&self.paths.data, subject.as_str(), &lender.name),

@@ -1,0 +1,75 @@
+//! Carries out a deletion list at a place. It does so at once: a delay would protect nothing where the same login can
+//! delete everything.
+
+use super::claims::OwnPlace;
+use super::error::PlaceError;
+use super::files::StoredFile;
+use crate::vault::{BlobKind, BlobName, DeletionScope, Listing};
+use futures::{StreamExt, TryStreamExt, stream};
+
+const REMOVALS_AT_ONCE: usize = 4;
+
+impl OwnPlace {
+    /// Returns `false` if a backup has used the repository since the list was computed.
+    pub(super) async fn delete(
+        &self,
+        repository: &str,
+        named: &[(BlobKind, BlobName)],
+        scope: Option<DeletionScope>,
+    ) -> Result<bool, PlaceError> {
+        // A backup that ends meanwhile shows by its lock or by its snapshot.
+        const SIGNS_OF_USE: [BlobKind; 2] = [BlobKind::Locks, BlobKind::Snapshots];
+        let before = self.listing(repository, &BlobKind::ALL).await?;
+        if scope.as_ref().is_some_and(|scope| scope.listing != before.fingerprint()) {
+            return Ok(false);
+        }
+        if before.names(BlobKind::Keys).all(|key| named.contains(&(BlobKind::Keys, key))) {
+            return Err(PlaceError::failed("the last key of a repository is never deleted"));
+        }
+        for kind in [BlobKind::Keys, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data] {
+            let going = Vec::from_iter(named.iter().filter(|(of, _)| *of == kind).map(|(_, name)| *name));
+            // Only a backup that has read the old index can rely on these.
+            if matches!(kind, BlobKind::Index | BlobKind::Data) && !going.is_empty() {
+                let now = self.listing(repository, &SIGNS_OF_USE).await?;
+                if now.sizes.keys().any(|blob| !before.sizes.contains_key(blob)) {
+                    return Ok(false);
+                }
+            }
+            self.remove_all(repository, kind, going).await?;
+        }
+        if scope.is_some_and(|scope| scope.abandons) && self.remove_if_empty(repository).await? {
+            self.replace_head(repository, None).await?;
+        }
+        Ok(true)
+    }
+
+    /// Removes the config and the keys of a repository that has nothing else; returns whether that is so.
+    pub(super) async fn remove_if_empty(&self, repository: &str) -> Result<bool, PlaceError> {
+        let left = self.listing(repository, &BlobKind::ALL).await?;
+        let is_empty = left.sizes.keys().all(|(kind, _)| *kind == BlobKind::Keys);
+        if is_empty && !left.sizes.is_empty() {
+            self.store.remove(&StoredFile::config(repository)).await?;
+            self.remove_all(repository, BlobKind::Keys, left.names(BlobKind::Keys).collect()).await?;
+        }
+        Ok(is_empty)
+    }
+
+    async fn remove_all(
+        &self,
+        repository: &str,
+        kind: BlobKind,
+        names: Vec<BlobName>,
+    ) -> Result<(), PlaceError> {
+        let remove = |name| async move { self.store.remove(&StoredFile::blob(repository, kind, name)).await };
+        stream::iter(names).map(remove).buffer_unordered(REMOVALS_AT_ONCE).try_collect().await
+    }
+
+    async fn listing(&self, repository: &str, kinds: &[BlobKind]) -> Result<Listing, PlaceError> {
+        let mut listing = Listing::default();
+        for &kind in kinds {
+            let listed = self.store.list(repository, kind).await?;
+            listing.sizes.extend(listed.into_iter().map(|(name, size)| ((kind, name), size)));
+        }
+        Ok(listing)
+    }
+}

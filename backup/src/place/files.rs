@@ -1,0 +1,54 @@
+//! The files at a place. All of them have restic's layout, our own too, because rest-server stores nothing else.
+
+use super::error::PlaceError;
+use crate::vault::{BlobKind, BlobName};
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use serde::{Deserialize, Serialize};
+
+/// The folder below a place's address that has all repositories.
+pub(super) const TOP: &str = "thermidor";
+
+/// The content of a file while it travels.
+pub(super) type Pieces = BoxStream<'static, Result<Bytes, PlaceError>>;
+
+/// Names with their sizes.
+pub(super) type Listed = Vec<(BlobName, u64)>;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StoredFile {
+    pub repository: String,
+    /// `None` is the config.
+    pub blob: Option<(BlobKind, BlobName)>,
+}
+
+impl StoredFile {
+    pub fn blob(repository: &str, kind: BlobKind, name: BlobName) -> Self {
+        Self { repository: repository.into(), blob: Some((kind, name)) }
+    }
+
+    pub fn config(repository: &str) -> Self {
+        Self { repository: repository.into(), blob: None }
+    }
+
+    pub fn name(&self) -> String {
+        self.blob.map_or("config".into(), |(_, name)| name.to_string())
+    }
+
+    pub fn folder(&self) -> String {
+        match self.blob {
+            None => self.repository.clone(),
+            Some((BlobKind::Data, _)) => format!("{}/data/{}", self.repository, &self.name()[..2]),
+            Some((kind, _)) => format!("{}/{}", self.repository, kind.as_str()),
+        }
+    }
+
+    pub fn path(&self) -> String {
+        format!("{}/{}", self.folder(), self.name())
+    }
+}
+
+/// The folder in which a repository's uploads are until they are complete.
+pub(super) fn unfinished_folder(repository: &str) -> String {
+    format!("{repository}/tmp")
+}

@@ -1,0 +1,71 @@
+//! A place that is a folder, on this radiator or on another one.
+
+use super::error::PlaceError;
+use super::files::{Pieces, StoredFile, TOP};
+use super::folder_access::{FolderAction, FolderAnswer, FolderRequest, PIECE};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Brings a request to the radiator that has the folder.
+pub type FolderCarrier =
+    Arc<dyn Fn(FolderRequest) -> BoxFuture<'static, Result<FolderAnswer, PlaceError>> + Send + Sync>;
+
+#[derive(Clone)]
+pub struct FolderStore {
+    carrier: FolderCarrier,
+    /// Once it is known, nothing is done on a disk that lacks this file.
+    pub(super) claim: Option<StoredFile>,
+}
+
+impl FolderStore {
+    pub fn through(carrier: FolderCarrier) -> Self {
+        Self { carrier, claim: None }
+    }
+
+    pub(super) fn here(address: &str) -> Self {
+        Self::of_repositories(Path::new(address).join(TOP))
+    }
+
+    pub(super) fn of_repositories(top: PathBuf) -> Self {
+        Self::through(Arc::new(move |request| request.carry_out_in(top.clone()).boxed()))
+    }
+
+    pub(super) async fn ask(&self, action: FolderAction) -> Result<FolderAnswer, PlaceError> {
+        self.send(action, Bytes::new()).await
+    }
+
+    async fn send(&self, action: FolderAction, content: Bytes) -> Result<FolderAnswer, PlaceError> {
+        (self.carrier)(FolderRequest { claim: self.claim.clone(), action, content }).await
+    }
+
+    pub(super) fn read(&self, file: &StoredFile, range: Range<u64>) -> Pieces {
+        let (store, file, end) = (self.clone(), file.clone(), range.end);
+        let piece = move |offset| {
+            let (store, action) =
+                (store.clone(), FolderAction::Read { file: file.clone(), offset, length: end - offset });
+            async move { Ok(store.ask(action).await?.content) }
+        };
+        stream::iter(range.step_by(PIECE as usize)).then(piece).boxed()
+    }
+
+    pub(super) async fn write(&self, file: &StoredFile, mut pieces: Pieces) -> Result<(), PlaceError> {
+        let (upload, mut offset, mut is_last) = (rand::random(), 0, false);
+        while !is_last {
+            let mut content = Vec::new();
+            while (content.len() as u64) < PIECE && !is_last {
+                match pieces.try_next().await? {
+                    Some(piece) => content.extend_from_slice(&piece),
+                    None => is_last = true,
+                }
+            }
+            let action = FolderAction::Write { file: file.clone(), upload, offset, is_last };
+            offset += content.len() as u64;
+            self.send(action, content.into()).await?;
+        }
+        Ok(())
+    }
+}

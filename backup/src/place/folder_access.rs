@@ -1,0 +1,208 @@
+//! What the radiator with a backup disk does on it. Each request stands alone, so any radiator can send it, and the disk
+//! can be unmounted between two. It needs nothing that exFAT or a network share lacks, and follows no link.
+
+use super::error::{PlaceError, if_there, within};
+use super::files::{Listed, StoredFile, TOP, unfinished_folder};
+use crate::restore::OpenFolder;
+use crate::vault::verification::is_damage;
+use crate::vault::{BlobKind, BlobName};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rustix::fs::{Advice, fadvise};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_host::disk_space::DiskSpace;
+use thermidor_host::durable_file::remove_if_there;
+use tokio::sync::{Semaphore, oneshot};
+
+/// Bytes of a file in one request.
+pub(super) const PIECE: u64 = 512 << 10;
+/// A share that hangs keeps this many threads at most.
+const THREADS_MAX: usize = 16;
+
+static THREADS: Mutex<BTreeMap<PathBuf, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FolderRequest {
+    /// The file by which the right disk is recognised.
+    pub(super) claim: Option<StoredFile>,
+    pub(super) action: FolderAction,
+    /// What is written.
+    #[serde(skip)]
+    pub content: Bytes,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum FolderAction {
+    List {
+        repository: String,
+        kind: BlobKind,
+    },
+    Size(StoredFile),
+    Read {
+        file: StoredFile,
+        offset: u64,
+        length: u64,
+    },
+    /// Adds to the upload of that number. The last piece gives the file its name.
+    Write {
+        file: StoredFile,
+        upload: u64,
+        offset: u64,
+        is_last: bool,
+    },
+    Remove(StoredFile),
+    RemoveUnfinished {
+        repository: String,
+    },
+    FreeBytes,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct FolderAnswer {
+    pub(super) listed: Listed,
+    pub(super) size: u64,
+    /// What was read.
+    #[serde(skip)]
+    pub content: Bytes,
+}
+
+impl FolderRequest {
+    /// A slow USB stick needs that long to write restic's five packs.
+    pub const TIMEOUT: Duration = Duration::from_secs(110);
+
+    /// Carries it out on this machine, at the place with that address.
+    pub async fn carry_out(self, address: &str) -> Result<FolderAnswer, PlaceError> {
+        self.carry_out_in(Path::new(address).join(TOP)).await
+    }
+
+    pub(super) async fn carry_out_in(self, top: PathBuf) -> Result<FolderAnswer, PlaceError> {
+        let threads =
+            THREADS.lock().entry(top.clone()).or_insert_with(|| Semaphore::new(THREADS_MAX).into()).clone();
+        within(Self::TIMEOUT, async {
+            let permit = threads.acquire_owned().await.map_err(PlaceError::failed)?;
+            let (send, answer) = oneshot::channel();
+            // The runtime would wait for a thread of its own when the daemon ends.
+            std::thread::Builder::new().spawn(move || {
+                let _nobody_waits = send.send(self.run(&top));
+                drop(permit);
+            })?;
+            answer.await.map_err(PlaceError::failed)?
+        })
+        .await
+    }
+
+    fn run(self, path: &Path) -> Result<FolderAnswer, PlaceError> {
+        let not_mounted = || PlaceError::NotMounted(path.parent().unwrap_or(path).display().to_string());
+        let top = if_there(OpenFolder::open(path).map_err(Into::into))?.ok_or_else(not_mounted)?;
+        if let Some(claim) = &self.claim {
+            if_there(top.hold(claim.path()).map_err(Into::into))?.ok_or_else(not_mounted)?;
+        }
+        let mut answer = FolderAnswer::default();
+        let folder = |path: String| top.folder(path)?.ok_or(PlaceError::NotFound);
+        match self.action {
+            FolderAction::List { repository, kind } => {
+                list(
+                    &folder(format!("{repository}/{}", kind.as_str()))?,
+                    kind == BlobKind::Data,
+                    &mut answer.listed,
+                )?;
+            }
+            FolderAction::Size(file) => answer.size = top.hold(file.path())?.about.len(),
+            FolderAction::Read { file, offset, length } => {
+                let mut piece = vec![0; length.min(PIECE) as usize];
+                match top.file(file.path(), false)?.read_exact_at(&mut piece, offset) {
+                    Err(error) if is_damage(&error) => return Err(PlaceError::Unreadable),
+                    read => read?,
+                }
+                answer.content = piece.into();
+            }
+            FolderAction::Write { file, upload, offset, is_last } => {
+                let (unfinished, name) =
+                    (make_folder(&top, &unfinished_folder(&file.repository))?, upload.to_string());
+                let written = if offset == 0 {
+                    File::create_new(unfinished.entry(&name))?
+                } else {
+                    unfinished.file(&name, true)?
+                };
+                written.write_all_at(&self.content, offset)?;
+                if is_last {
+                    finish(
+                        written,
+                        &unfinished.entry(&name),
+                        &make_folder(&top, &file.folder())?,
+                        &file.name(),
+                    )?;
+                }
+            }
+            FolderAction::Remove(file) => {
+                let above = folder(file.folder())?;
+                fs::remove_file(above.entry(file.name()))?;
+                sync(&above)?;
+            }
+            FolderAction::RemoveUnfinished { repository } => {
+                let unfinished = folder(unfinished_folder(&repository))?;
+                unfinished
+                    .names()?
+                    .iter()
+                    .try_for_each(|name| remove_if_there(&unfinished.entry(name)).map(drop))?;
+            }
+            FolderAction::FreeBytes => {
+                // Some shares report no size at all.
+                let space = DiskSpace::of_file(top.as_file())?;
+                answer.size = if space.size == 0 { u64::MAX } else { space.free };
+            }
+        }
+        Ok(answer)
+    }
+}
+
+fn list(folder: &OpenFolder, has_subfolders: bool, listed: &mut Listed) -> io::Result<()> {
+    for name in folder.names()? {
+        if has_subfolders {
+            folder.folder(&name)?.map_or(Ok(()), |below| list(&below, false, listed))?;
+        } else if let Some(blob) = name.to_str().and_then(BlobName::read) {
+            listed.extend(folder.about(&name)?.filter(|it| it.is_file()).map(|it| (blob, it.len())));
+        }
+    }
+    Ok(())
+}
+
+fn finish(written: File, from: &Path, into: &OpenFolder, name: &str) -> io::Result<()> {
+    written.sync_all()?;
+    // A proof must read the disk, and not the page cache.
+    fadvise(&written, 0, None, Advice::DontNeed)?;
+    // SMB renames no open file.
+    drop(written);
+    fs::rename(from, into.entry(name))?;
+    sync(into)
+}
+
+pub(super) fn make_folder(top: &OpenFolder, path: &str) -> io::Result<OpenFolder> {
+    if let Some(there) = top.folder(path)? {
+        return Ok(there);
+    }
+    let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+    let above = if above.is_empty() { top.existing_folder("")? } else { make_folder(top, above)? };
+    match fs::create_dir(above.entry(name)) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+        _ => sync(&above)?,
+    }
+    above.existing_folder(name)
+}
+
+/// Some network file systems can't sync a folder.
+fn sync(folder: &OpenFolder) -> io::Result<()> {
+    match folder.as_file().sync_all() {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
+            Ok(())
+        }
+        synced => synced,
+    }
+}

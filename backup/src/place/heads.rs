@@ -1,0 +1,48 @@
+//! The signed heads of the repositories at a place. Each is stored as a lock of `REPOSITORY.heads`, since an append-only
+//! server lets nothing else be replaced.
+
+use super::claims::{OwnPlace, opened, vault_head};
+use super::error::PlaceError;
+use super::files::StoredFile;
+use crate::vault::{BlobKind, SignedStatement};
+
+fn heads_of(repository: &str) -> String {
+    format!("{repository}.heads")
+}
+
+impl OwnPlace {
+    /// The newest head, with its number if this kit has signed it.
+    pub(super) async fn head(
+        &self,
+        repository: &str,
+    ) -> Result<Option<(Option<u64>, SignedStatement)>, PlaceError> {
+        let all = match &self.vault_records {
+            Some(records) => Vec::from_iter(vault_head(records, repository)?),
+            None => {
+                let stored = self.store.statements(&heads_of(repository), BlobKind::Locks).await?;
+                stored.into_iter().filter_map(|(_, signed)| signed).collect()
+            }
+        };
+        let numbered =
+            all.into_iter().map(|signed| (opened(&signed, &self.kit).map(|head| head.number), signed));
+        Ok(numbered.max_by_key(|(number, _)| *number))
+    }
+
+    /// Stores the next head, if there is one, and then deletes those before it.
+    pub(super) async fn replace_head(
+        &self,
+        repository: &str,
+        next: Option<Vec<u8>>,
+    ) -> Result<(), PlaceError> {
+        let heads = heads_of(repository);
+        let earlier = self.store.list(&heads, BlobKind::Locks).await?;
+        if let Some(content) = next {
+            self.store.prepare(&heads).await?;
+            self.store.put(&heads, BlobKind::Locks, content).await?;
+        }
+        for (name, _) in earlier {
+            self.store.remove(&StoredFile::blob(&heads, BlobKind::Locks, name)).await?;
+        }
+        Ok(())
+    }
+}

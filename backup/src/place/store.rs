@@ -1,0 +1,159 @@
+//! What all kinds of place can do with files. A file appears complete or not at all.
+
+use super::error::{PlaceError, if_there, within};
+use super::files::{Listed, Pieces, StoredFile};
+use super::folder::FolderStore;
+use super::folder_access::FolderAction;
+use super::http::{self, SILENCE};
+use super::rclone::Rclone;
+use super::rest::RestServer;
+use crate::restic::Secret;
+use crate::vault::{BlobKind, BlobName, SignedStatement};
+use futures::{StreamExt, stream};
+use std::ops::Range;
+use std::time::Duration;
+use thermidor_model::place_address::PlaceKind;
+use thermidor_model::spec::BackupPlaceSpec;
+
+/// For the list of all packs, and for a head, which names them.
+const LONG_TIMEOUT: Duration = Duration::from_secs(600);
+
+pub enum Store {
+    Folder(FolderStore),
+    Rclone(Box<Rclone>),
+    Rest(RestServer),
+}
+
+impl Store {
+    /// A folder is looked for on this machine.
+    pub async fn of(place: &BackupPlaceSpec, password: Option<Secret>) -> Result<Self, PlaceError> {
+        let password = password.unwrap_or_else(|| Secret::new(""));
+        Ok(match place.address.kind() {
+            PlaceKind::Folder(path) => Self::Folder(FolderStore::here(path)),
+            PlaceKind::Sftp { user, host, port, path } => Self::Rclone(
+                Rclone::sftp((user, host, *port), path, &password, &place.host_keys).await?.into(),
+            ),
+            PlaceKind::S3 { key_id, endpoint, path, region } => {
+                Self::Rclone(Rclone::s3((key_id, endpoint, region.as_deref()), path, &password).await?.into())
+            }
+            PlaceKind::Rest { user, url } => {
+                Self::Rest(RestServer::new(url, user.clone().zip(Some(password)))?)
+            }
+        })
+    }
+
+    /// A folder that does not exist is empty.
+    pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<Listed, PlaceError> {
+        let listed = within(if kind == BlobKind::Data { LONG_TIMEOUT } else { SILENCE }, async {
+            match self {
+                Self::Folder(it) => {
+                    Ok(it.ask(FolderAction::List { repository: repository.into(), kind }).await?.listed)
+                }
+                Self::Rclone(it) => it.list(repository, kind).await,
+                Self::Rest(it) => it.list(repository, kind).await,
+            }
+        });
+        if_there(listed.await).map(Option::unwrap_or_default)
+    }
+
+    pub(super) async fn size(&self, file: &StoredFile) -> Result<u64, PlaceError> {
+        match self {
+            Self::Folder(it) => Ok(it.ask(FolderAction::Size(file.clone())).await?.size),
+            Self::Rclone(it) => within(SILENCE, it.size(file)).await,
+            Self::Rest(it) => within(SILENCE, it.size(file)).await,
+        }
+    }
+
+    pub(super) async fn read(&self, file: &StoredFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
+        match self {
+            _ if range.is_empty() => Ok(stream::empty().boxed()),
+            Self::Folder(it) => Ok(it.read(file, range)),
+            Self::Rclone(it) => within(SILENCE, it.read(file, range)).await,
+            Self::Rest(it) => within(SILENCE, it.read(file, range)).await,
+        }
+    }
+
+    /// It has no timeout: restic is stopped when it makes no progress.
+    pub(super) async fn write(&self, file: &StoredFile, size: u64, pieces: Pieces) -> Result<(), PlaceError> {
+        match self {
+            Self::Folder(it) => it.write(file, pieces).await,
+            Self::Rclone(it) => it.write(file, pieces).await,
+            Self::Rest(it) => it.write(file, size, pieces).await,
+        }
+    }
+
+    pub(super) async fn remove(&self, file: &StoredFile) -> Result<(), PlaceError> {
+        let removed = match self {
+            Self::Folder(it) => it.ask(FolderAction::Remove(file.clone())).await.map(drop),
+            Self::Rclone(it) => within(SILENCE, it.remove(&file.path())).await,
+            Self::Rest(it) => within(SILENCE, it.remove(file)).await,
+        };
+        if_there(removed).map(drop)
+    }
+
+    /// Makes a repository ready for uploads, and deletes those that were interrupted.
+    pub(super) async fn prepare(&self, repository: &str) -> Result<(), PlaceError> {
+        let prepared = match self {
+            Self::Folder(it) => {
+                it.ask(FolderAction::RemoveUnfinished { repository: repository.into() }).await.map(drop)
+            }
+            Self::Rclone(it) => within(SILENCE, it.remove_unfinished(repository)).await,
+            Self::Rest(it) => within(SILENCE, it.create(repository)).await,
+        };
+        if_there(prepared).map(drop)
+    }
+
+    /// `None`: the place does not tell.
+    pub async fn free_bytes(&self) -> Result<Option<u64>, PlaceError> {
+        match self {
+            Self::Folder(it) => {
+                Ok(Some(it.ask(FolderAction::FreeBytes).await?.size).filter(|free| *free < u64::MAX))
+            }
+            Self::Rclone(it) => within(SILENCE, async { Ok(it.free_bytes().await) }).await,
+            Self::Rest(_) => Ok(None),
+        }
+    }
+
+    pub(super) async fn is_append_only(&self, repository: &str) -> Result<bool, PlaceError> {
+        match self {
+            Self::Rest(it) => within(SILENCE, it.is_append_only(repository)).await,
+            Self::Folder(_) | Self::Rclone(_) => Ok(false),
+        }
+    }
+
+    /// Stores a small file under its hash.
+    pub(super) async fn put(
+        &self,
+        repository: &str,
+        kind: BlobKind,
+        content: Vec<u8>,
+    ) -> Result<StoredFile, PlaceError> {
+        let (file, size) = (StoredFile::blob(repository, kind, BlobName::of(&content)), content.len() as u64);
+        within(LONG_TIMEOUT, self.write(&file, size, stream::iter([Ok(content.into())]).boxed())).await?;
+        Ok(file)
+    }
+
+    /// The files of a folder, each with the statement in it unless it is damaged.
+    pub(super) async fn statements(
+        &self,
+        repository: &str,
+        kind: BlobKind,
+    ) -> Result<Vec<(StoredFile, Option<SignedStatement>)>, PlaceError> {
+        let mut all = Vec::new();
+        for (name, size) in self.list(repository, kind).await? {
+            let file = StoredFile::blob(repository, kind, name);
+            let content = match async { http::whole(self.read(&file, 0..size).await?).await }.await {
+                Err(PlaceError::Unreadable) => Vec::new(),
+                Err(PlaceError::NotFound) => {
+                    return Err(PlaceError::failed("another task has just changed it"));
+                }
+                content => content?,
+            };
+            all.push((
+                file,
+                serde_json::from_slice(&content).ok().filter(|_| BlobName::of(&content) == name),
+            ));
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,204 @@
+//! Jobs with the real restic at a place that is a folder.
+
+use crate::fixture::home;
+use crate::job::{Bob, clock, why};
+use jiff::{SignedDuration, Timestamp};
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
+use thermidor_backup::place::{OwnPlace, PlaceError, PlaceServer, Store, Writer};
+use thermidor_backup::recovery_kit::Kit;
+use thermidor_backup::restic::RetentionPolicy;
+use thermidor_model::backup::{BackupRecord, FailureEnds};
+use thermidor_model::spec::BackupPlaceSpec;
+use tokio::sync::watch;
+
+const DAY_MS: u64 = 86_400_000;
+const FIRST: Writer = Writer { generation: 1, since: 0 };
+
+async fn store(disk: &Path) -> Store {
+    let address = disk.to_str().unwrap().parse().unwrap();
+    Store::of(&BackupPlaceSpec { address, password: None, host_keys: Vec::new() }, None).await.unwrap()
+}
+
+async fn prepare(disk: &Path, kit: &Kit, writer: Writer) -> Result<(), PlaceError> {
+    fs::create_dir_all(disk.join("thermidor")).unwrap();
+    OwnPlace::prepare(store(disk).await, kit, &home("bob"), &home("alice"), writer).await.map(drop)
+}
+
+struct BobsDisk {
+    bob: Bob,
+    disk: PathBuf,
+    server: PlaceServer,
+    progress: watch::Sender<thermidor_backup::restic::Progress>,
+}
+
+impl BobsDisk {
+    async fn new() -> Self {
+        let bob = Bob::new().await;
+        let disk = bob.dir.path().join("usb");
+        prepare(&disk, &bob.kit, FIRST).await.unwrap();
+        let place = OwnPlace::open(store(&disk).await, std::slice::from_ref(&bob.kit)).await.unwrap();
+        let server = PlaceServer::open(place, Some(FIRST), None).await.unwrap();
+        Self { bob, disk, server, progress: watch::Sender::default() }
+    }
+
+    fn job(&self) -> VaultJob<'_> {
+        VaultJob { at: self.server.at(), is_place: true, ..self.bob.round() }
+    }
+
+    fn files(&self) -> FrozenFiles<'_> {
+        FrozenFiles {
+            dir: &self.bob.mail,
+            taken: clock(),
+            order: None,
+            by: 2,
+            is_scheduled: false,
+            progress: &self.progress,
+        }
+    }
+
+    async fn back_up(&self, was: &BackupRecord) -> BackupRecord {
+        let record = self.job().back_up_files(&self.files(), was, clock).await;
+        assert_eq!(record.failure, None, "{:?}", self.server.last_error());
+        record
+    }
+
+    fn stored(&self, folder: &str) -> Vec<PathBuf> {
+        fs::read_dir(self.disk.join("thermidor").join(folder)).unwrap().map(|it| it.unwrap().path()).collect()
+    }
+
+    /// Stock restic adds a backup that is some hours old.
+    fn add_earlier(&self, hours: i64) {
+        let time = (Timestamp::now() - SignedDuration::from_hours(hours)).strftime("%F %T").to_string();
+        let mut restic = std::process::Command::new("restic");
+        restic
+            .env("TZ", "UTC")
+            .env("RESTIC_PASSWORD", self.bob.kit.repository(&home("alice")).unwrap().expose());
+        restic.args(["backup", "-q", "--no-cache", "--host=bob", "--tag=mail", "--time", &time, "-r"]);
+        assert!(restic.arg(self.disk.join("thermidor/mail")).arg(&self.bob.mail).status().unwrap().success());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_jump_of_the_clock_makes_no_backup_older() {
+    let it = BobsDisk::new().await;
+    it.bob.restic.init(&it.job().repository(None).unwrap()).await.unwrap();
+    // Three backups, 40 hours apart, and then the clock has jumped by ten years.
+    let jump_hours = 3650 * 24 - 1;
+    [80, 40, 0].into_iter().for_each(|hours| it.add_earlier(jump_hours + hours));
+    let keep = RetentionPolicy {
+        all_days: 2,
+        daily_days: 0,
+        pause_max_ms: Some(2 * DAY_MS),
+        ..crate::job::ONE_A_DAY
+    };
+    let mut record = BackupRecord { made: Some(clock() - 3650 * DAY_MS), ..BackupRecord::default() };
+    // The second backup deletes the one that had expired before the jump.
+    for _ in 0..2 {
+        record = it.job().back_up_and_tidy(&it.files(), &keep, &record, clock).await;
+        assert_eq!((&record.failure, it.stored("mail/snapshots").len()), (&None, 4));
+    }
+    assert_eq!(it.job().prove(&record, clock).await.failure, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_deleted_where_another_home_or_a_later_generation_has_written() {
+    for expected in [PlaceError::Superseded, PlaceError::Foreign] {
+        let (it, stranger) = (BobsDisk::new().await, Kit::generate().unwrap());
+        let record = it.back_up(&BackupRecord::default()).await;
+        assert_eq!(prepare(&it.disk, &stranger, FIRST).await, Err(PlaceError::Foreign));
+        if expected == PlaceError::Superseded {
+            prepare(&it.disk, &it.bob.kit, Writer { generation: 2, since: 0 }).await.unwrap();
+        } else {
+            let other = it.bob.dir.path().join("other");
+            prepare(&other, &stranger, FIRST).await.unwrap();
+            assert!(
+                std::process::Command::new("cp")
+                    .arg("-rT")
+                    .args([&other, &it.disk])
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+        }
+        assert!(it.job().forget(Forget::Everything, None, &record, clock).await.failure.is_some());
+        assert_eq!((it.server.last_error(), it.stored("mail/snapshots").len()), (Some(expected), 1));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_is_found_and_repaired_and_a_swapped_disk_is_no_damage() {
+    let it = BobsDisk::new().await;
+    let record = it.back_up(&BackupRecord::default()).await;
+    for pack in it.stored("mail/data").iter().flat_map(|folder| folder.read_dir().unwrap()) {
+        let pack = pack.unwrap();
+        fs::write(pack.path(), vec![0; pack.metadata().unwrap().len() as usize]).unwrap();
+    }
+    let damaged = it.job().audit(&record, clock).await;
+    assert!(why(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
+    let (repaired, _) = it.job().repair(&it.files(), &damaged, clock).await;
+    assert_eq!(repaired.failure, None);
+
+    fs::rename(&it.disk, it.bob.dir.path().join("drawer")).unwrap();
+    prepare(&it.disk, &Kit::generate().unwrap(), FIRST).await.unwrap();
+    assert_eq!(why(&it.job().audit(&repaired, clock).await).1, FailureEnds::ByItself);
+    assert_eq!(why(&it.job().back_up_files(&it.files(), &repaired, clock).await).1, FailureEnds::ByItself);
+    assert_eq!(it.stored("").len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_creation_leaves_no_second_key_at_a_place_or_a_friend() {
+    let it = BobsDisk::new().await;
+    for (job, folder) in [(it.job(), it.disk.join("thermidor/mail")), (it.bob.round(), it.bob.kept())] {
+        it.bob.restic.init(&job.repository(None).unwrap()).await.unwrap();
+        fs::remove_file(folder.join("config")).unwrap();
+        let record = job.back_up_files(&it.files(), &BackupRecord::default(), clock).await;
+        assert_eq!((record.failure, folder.join("keys").read_dir().unwrap().count()), (None, 1));
+    }
+    assert_eq!(
+        it.job().forget(Forget::Everything, None, &BackupRecord::default(), clock).await,
+        BackupRecord::default()
+    );
+    assert!(
+        ["mail/keys", "mail/snapshots", "mail.heads/locks"].iter().all(|folder| it.stored(folder).is_empty())
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_is_named_exactly_if_restic_spoils_it() {
+    let (it, latin) = (BobsDisk::new().await, Path::new(std::ffi::OsStr::from_bytes(b"caf\xe9")));
+    std::os::unix::fs::symlink(latin, it.bob.mail.join("volumes/link")).unwrap();
+    let snapshot = it.back_up(&BackupRecord::default()).await.snapshot.unwrap().try_into().unwrap();
+    let restore = thermidor_backup::restic::Restore {
+        snapshot,
+        target: it.disk.join("back"),
+        only: None,
+        verify: false,
+    };
+    it.bob.restic.restore(&it.job().repository(None).unwrap(), &restore).await.unwrap();
+    let is_spoiled = restore.target.join("volumes/link").read_link().unwrap() != latin;
+    assert_eq!(
+        it.bob.restic.spoiled_link(&it.bob.mail).await.unwrap(),
+        is_spoiled.then(|| "volumes/link".into())
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_place_opens_with_a_damaged_claim_and_keeps_the_old_kit_as_long_as_asked() {
+    let (it, new) = (BobsDisk::new().await, Kit::generate().unwrap());
+    let record = it.back_up(&BackupRecord::default()).await;
+    fs::write(&it.stored("home.claims/keys")[0], "rot").unwrap();
+    assert!(VaultJob { kit: &new, ..it.job() }.add_password(&it.bob.kit).await.unwrap());
+    it.server.place().hand_over_to(&new, FIRST).await.unwrap();
+    let place = OwnPlace::open(store(&it.disk).await, std::slice::from_ref(&new)).await.unwrap();
+    let server = PlaceServer::open(place, Some(FIRST), None).await.unwrap();
+    let job = VaultJob { kit: &new, at: server.at(), ..it.job() };
+    let mut record = job.replace_kit(&it.bob.kit, &record, clock).await;
+    for (old_keys, keys) in [(true, 2), (false, 1)] {
+        let keep = RetentionPolicy { old_keys, ..RetentionPolicy::default() };
+        record = job.back_up_and_tidy(&it.files(), &keep, &record, clock).await;
+        assert_eq!((&record.failure, it.stored("mail/keys").len()), (&None, keys));
+    }
+}

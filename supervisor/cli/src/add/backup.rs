@@ -1,0 +1,216 @@
+//! `thermidor add backup`: tests a place, backs every service with data up to it, and prints the recovery kit.
+
+use super::backup_target::BackupTarget;
+use super::home_file::HomeFile;
+use super::new_service::FirstLogin;
+use super::password::Password;
+use super::vault;
+use crate::apply::{self, Consent, Proposal};
+use crate::checks::print_step;
+use crate::kit::{KitCommand, KitFormat};
+use crate::place_login::PlaceLogin;
+use clap::Args;
+use std::io::IsTerminal;
+use std::path::Path;
+use thermidor_api::backups::{BackupTask, PreparedPlace};
+use thermidor_api::{CommandError, client, format, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::{BackupPlaceSpec, HomeSpec};
+use thermidor_yaml::Entry;
+
+#[derive(Debug, Default, PartialEq, Args)]
+pub struct BackupFlags {
+    /// Where backups go; asked for if omitted. It is a folder, sftp:USER@HOST:/PATH, s3:https://KEY_ID@HOST/BUCKET,
+    /// rest:https://USER@HOST/FOLDER, the name of a place or friend, or `friend` for a new one. A password or a private
+    /// key is read from standard input.
+    #[arg(long, value_name = "PLACE")]
+    to: Option<String>,
+    /// The space that this home lends to each friend in return, such as 50g; asked for if it has no vault.
+    #[arg(long, value_name = "SIZE")]
+    lend: Option<String>,
+}
+
+pub struct AddBackup<'a> {
+    pub flags: &'a BackupFlags,
+    pub name: Option<&'a str>,
+    pub public: Option<&'a str>,
+    pub file: &'a Path,
+    pub consent: &'a Consent,
+    pub no_wait: bool,
+}
+
+impl AddBackup<'_> {
+    pub fn run(&self, paths: &Paths) -> Result<(), CommandError> {
+        let state: State = client::ask(paths, request::State)?;
+        let (old, _) = apply::validate(self.file, &HomeFile::of(self.file, &state)?.text)?;
+        let (name, login) = match BackupTarget::asked(self.flags.to.as_deref(), self.name, &old, &state)? {
+            BackupTarget::Known(name) => (name, None),
+            BackupTarget::NewPlace(name, address) => {
+                (name, Some(PlaceLogin::asked(address, self.consent.yes)?))
+            }
+            BackupTarget::NewFriend => match self.new_friend(paths, &state)? {
+                Some(name) => (name, None),
+                None => return Ok(()),
+            },
+        };
+        self.declare(paths, &name, login)?;
+        if self.consent.dry_run {
+            return Ok(());
+        }
+        let mut made = Ok(());
+        if self.no_wait {
+            eprintln!("`thermidor backup ls` shows the progress.");
+        } else {
+            made = crate::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
+            if made.is_err() && state.is_place(&name) && state.has_backups_at(&name) {
+                eprintln!(
+                    "If this is another disk than {name}, give its address and a new name with `--name`."
+                );
+            }
+        }
+        // A script's output may end up in a log.
+        if made.is_ok() && std::io::stdout().is_terminal() {
+            eprintln!(
+                "\nIf all radiators are lost, only this page opens the backups. Print it, or write its words down:\n"
+            );
+            return crate::kit::main(paths, &KitCommand::Print { form: KitFormat::Page });
+        }
+        eprintln!(
+            "If all radiators are lost, only the recovery kit opens the backups: run `thermidor kit print`."
+        );
+        made
+    }
+
+    /// `None`: the pairing is not finished.
+    fn new_friend(&self, paths: &Paths, state: &State) -> Result<Option<HomeName>, CommandError> {
+        if !vault::has_vault(state) {
+            vault::add(paths, self.file, [self.public, self.flags.lend.as_deref()], self.consent)?;
+        }
+        if self.consent.dry_run {
+            return Ok(None);
+        }
+        let name = self.name.and_then(|name| HomeName::new(name).ok());
+        // Agreeing to a change of home.yaml is not comparing the words.
+        let friend = crate::friends::invite(paths, "1h", name, self.no_wait, false)?;
+        if friend.is_none() {
+            eprintln!(
+                "Once both homes have confirmed, `thermidor add backup --to NAME` backs up to that friend."
+            );
+        }
+        Ok(friend)
+    }
+
+    fn declare(&self, paths: &Paths, name: &HomeName, login: Option<PlaceLogin>) -> Result<(), CommandError> {
+        let (file, state): (_, State) = (self.file, client::ask(paths, request::State)?);
+        if let Some((why, hint)) = state.why_no_backups(name).filter(|_| state.friends.contains_key(name)) {
+            return Err(CommandError::new(why)
+                .with_hint(format!("{hint}, and then `thermidor add backup --to {name}`")));
+        }
+        let home_file = HomeFile::of(file, &state)?;
+        let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
+        let text = match &login {
+            Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,
+            None => home_file.text.clone(),
+        };
+        let (text, spec) = with_all_services(file, text, name)?;
+        let proposal = Proposal::of(paths, file, text.clone(), self.consent.keep_overrides)?;
+        home_file.warn_if_old(&state, &proposal);
+        let password = login.and_then(|login| login.password).map(Password::Typed);
+        proposal.show(password.as_ref().map(|_| secret.secret.as_str()).as_slice());
+        if self.consent.dry_run {
+            return proposal.ensure_not_refused();
+        }
+        let has_changes = !proposal.difference.is_empty();
+        if has_changes {
+            proposal.confirm(self.consent)?;
+        }
+        // Another disk must not become a place that has backups already.
+        if let Some(place) = spec.backup_places.get(name).filter(|_| !state.has_backups_at(name)) {
+            let typed = password.as_ref().and_then(Password::text).map(str::to_owned);
+            let test =
+                request::PreparePlace { name: name.clone(), place: Box::new(place.clone()), password: typed };
+            print_step(&tested_text(name, client::wait_for(paths, test)?));
+        }
+        if has_changes {
+            home_file.declare(
+                paths,
+                proposal,
+                &text,
+                password.as_ref().map(|it| (&secret, it)).as_slice(),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+fn tested_text(
+    name: &HomeName,
+    PreparedPlace { device, free_bytes, is_append_only }: PreparedPlace,
+) -> String {
+    let mut text = format!("{name} can be written and read");
+    text.extend(device.map(|device| format!("; it is on {device}")));
+    text.extend(free_bytes.map(|free| format!("; {} are free", format::bytes(free))));
+    text.extend(is_append_only.then_some("; it is append-only, so no old backup is deleted there"));
+    text
+}
+
+fn unsafe_form(file: &Path, addition: &str) -> CommandError {
+    let file = file.display();
+    CommandError::new(format!("{file} has a form to which lines can't be added safely; nothing was changed"))
+        .with_hint(format!("{addition}, and run this again"))
+}
+
+fn with_place(
+    file: &Path,
+    text: &str,
+    name: &HomeName,
+    place: &BackupPlaceSpec,
+    secret: &str,
+) -> Result<String, CommandError> {
+    // As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
+    let quoted = |text: &str| serde_json::Value::from(text.replace('$', "$$"));
+    let mut lines = vec![format!("{name}:"), format!("  address: {}", quoted(&place.address.to_string()))];
+    lines.extend(place.address.needs_password().then(|| format!("  password: secret:{secret}")));
+    lines.extend(place.host_keys.first().map(|_| "  host_keys:".to_owned()));
+    lines.extend(place.host_keys.iter().map(|key| format!("    - {}", quoted(key))));
+    let grown = thermidor_yaml::extended(text, &[Entry { section: "backup_places", lines }]);
+    Ok(grown.ok_or_else(|| unsafe_form(file, "put each entry of `backup_places:` on a line of its own"))?.0)
+}
+
+/// The text in which each service with data is backed up to `name`, and what it declares.
+fn with_all_services(
+    file: &Path,
+    mut text: String,
+    name: &HomeName,
+) -> Result<(String, HomeSpec), CommandError> {
+    let (old, _) = apply::validate(file, &text)?;
+    let without_backups = |spec: &HomeSpec| {
+        let mut rest = spec.clone();
+        rest.services.values_mut().for_each(|service| service.backup = None);
+        rest
+    };
+    let mut spec = old.clone();
+    for service in old.services_with_data() {
+        let is_covered = |spec: &HomeSpec| {
+            let backup = spec.services.get(service).and_then(|it| it.backup.as_ref());
+            backup.is_some_and(|backup| backup.to.contains(name) || backup.spread.contains(name))
+        };
+        if !is_covered(&spec) {
+            (spec, text) = thermidor_yaml::with_backup_to(&text, service.as_str(), name.as_str())
+                .and_then(|grown| Some((apply::validate(file, &grown).ok()?.0, grown)))
+                .filter(|(new, _)| is_covered(new) && without_backups(new) == without_backups(&old))
+                .ok_or_else(|| {
+                    unsafe_form(
+                        file,
+                        &format!(
+                            "give {service} `backup: {}`",
+                            thermidor_yaml::usual_backup(&[name.as_str()])
+                        ),
+                    )
+                })?;
+        }
+    }
+    Ok((text, spec))
+}

@@ -1,0 +1,188 @@
+//! Opens the places of `backup_places:`. A disk is used through whichever radiator has it.
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::backups::PreparedPlace;
+use thermidor_backup::place::{
+    FolderAnswer, FolderRequest, FolderStore, OwnPlace, PlaceError, Store, Writer, prepare_folder,
+};
+use thermidor_backup::recovery_kit::Kit;
+use thermidor_backup::restic::Secret;
+use thermidor_model::NodeId;
+use thermidor_model::name::HomeName;
+use thermidor_model::place_address::PlaceKind;
+use thermidor_model::spec::BackupPlaceSpec;
+use thermidor_model::state::{Role, State};
+use thermidor_radiator::home_keys;
+use thermidor_radiator::member_call::{Body, BodyError, MemberCall, MemberError, call};
+use thermidor_raft::Node;
+
+const CALL_TIMEOUT: Duration = FolderRequest::TIMEOUT.saturating_add(Duration::from_secs(5));
+
+/// A request to the radiator that has a place's folder.
+pub struct FolderCall(HomeName, FolderRequest);
+
+pub struct FolderReply(Result<FolderAnswer, PlaceError>);
+
+impl MemberCall for FolderCall {
+    const NAME: &'static str = "backup-folder";
+    type Answer = FolderReply;
+}
+
+/// A line of JSON, and then a piece of a file.
+fn joined(head: &impl Serialize, content: &[u8]) -> Result<Bytes, BodyError> {
+    Ok([&serde_json::to_vec(head)?[..], b"\n", content].concat().into())
+}
+
+fn split<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), BodyError> {
+    let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(BodyError::Incomplete)?;
+    Ok((serde_json::from_slice(&bytes[..end])?, bytes.slice(end + 1..)))
+}
+
+impl Body for FolderCall {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        joined(&(&self.0, &self.1), &self.1.content)
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        let ((name, mut request), content) = split::<(HomeName, FolderRequest)>(&bytes)?;
+        request.content = content;
+        Ok(Self(name, request))
+    }
+}
+
+impl Body for FolderReply {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        joined(&self.0, self.0.as_ref().map_or(&[], |answer| &answer.content))
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        let (mut answer, content) = split::<Result<FolderAnswer, PlaceError>>(&bytes)?;
+        if let Ok(answer) = &mut answer {
+            answer.content = content;
+        }
+        Ok(Self(answer))
+    }
+}
+
+/// Answers another radiator. Only a folder that home.yaml names can be reached this way.
+pub async fn answer(node: &Node, FolderCall(name, request): FolderCall) -> anyhow::Result<FolderReply> {
+    let state = node.state().borrow();
+    let Some(PlaceKind::Folder(path)) = state.backup_place(&name).map(|place| place.address.kind()) else {
+        anyhow::bail!("it does not know the place {name} yet");
+    };
+    Ok(FolderReply(request.carry_out(path).await))
+}
+
+fn folder_at(node: &Node, radiator: NodeId, name: &HomeName, path: &str) -> Store {
+    let (node, name, path) = (node.clone(), name.clone(), path.to_owned());
+    Store::Folder(FolderStore::through(Arc::new(move |request| {
+        let (node, request, path) = (node.clone(), FolderCall(name.clone(), request), path.clone());
+        async move {
+            let silent = |why: MemberError| {
+                let radiator = node.state().borrow().name_of(radiator);
+                tracing::debug!(%radiator, "can't ask for a backup disk: {why}");
+                PlaceError::RadiatorSilent { radiator, path }
+            };
+            call(&node, radiator, &request, CALL_TIMEOUT).await.map_err(silent)?.0
+        }
+        .boxed()
+    })))
+}
+
+pub(crate) fn writer(state: &State) -> Writer {
+    Writer { generation: state.generation, since: state.generation_ms }
+}
+
+fn sealed_password(node: &Node, state: &State, place: &BackupPlaceSpec) -> anyhow::Result<Option<Secret>> {
+    let open = |name| home_keys::open_named(node, state, name).context("its password is not available");
+    Ok(place.password.as_ref().map(open).transpose()?.map(Secret::new))
+}
+
+/// Opens a place with the first of these kits that it knows.
+pub(crate) async fn open(
+    node: &Node,
+    state: &State,
+    name: &HomeName,
+    kits: &[Kit],
+) -> anyhow::Result<OwnPlace> {
+    let place = state.backup_place(name).with_context(|| format!("home.yaml has no place {name}"))?;
+    let opened = |store| async move { OwnPlace::open(store, kits).await?.named(name) };
+    let mut errors = match opened(Store::of(place, sealed_password(node, state, place)?).await?).await {
+        Ok(found) => return Ok(found),
+        Err(error) => vec![error],
+    };
+    if let PlaceKind::Folder(path) = place.address.kind() {
+        let others = state.members.iter().filter(|(id, it)| it.role == Role::Radiator && **id != node.id());
+        let mut attempts =
+            FuturesUnordered::from_iter(others.map(|(id, _)| opened(folder_at(node, *id, name, path))));
+        while let Some(attempt) = attempts.next().await {
+            match attempt {
+                Ok(found) => return Ok(found),
+                Err(error) => errors.push(error),
+            }
+        }
+    }
+    // What a radiator says about a disk that it has tells most.
+    errors.sort_by_key(|error| {
+        (matches!(error, PlaceError::NotMounted(_)), matches!(error, PlaceError::RadiatorSilent { .. }))
+    });
+    match errors.swap_remove(0) {
+        error @ (PlaceError::Unprepared | PlaceError::NotMounted(_)) if !state.has_backups_at(name) => {
+            anyhow::bail!("{error}. If it is a new place, `thermidor add backup --to {name}` prepares it")
+        }
+        error => Err(error.into()),
+    }
+}
+
+/// Tests a place from this radiator, and claims it for the home. Without `password` the sealed one is used.
+pub async fn prepare(
+    node: &Node,
+    data: &Path,
+    kit: Kit,
+    (name, place): (&HomeName, &BackupPlaceSpec),
+    password: Option<String>,
+) -> Result<PreparedPlace, CommandError> {
+    let state = node.state().borrow();
+    let prepared = async {
+        let home = state.home.as_ref().context("this home is not created yet")?;
+        let password =
+            password.map_or_else(|| sealed_password(node, &state, place), |it| Ok(Some(Secret::new(it))))?;
+        let mut device = None;
+        if let PlaceKind::Folder(path) = place.address.kind().clone() {
+            let data = data.to_owned();
+            device = Some(
+                tokio::task::spawn_blocking(move || prepare_folder(&path, &[Path::new("/"), &data]))
+                    .await??,
+            );
+        }
+        let own =
+            OwnPlace::prepare(Store::of(place, password).await?, &kit, home, name, writer(&state)).await?;
+        anyhow::Ok(PreparedPlace {
+            device,
+            free_bytes: own.store.free_bytes().await?,
+            is_append_only: own.is_append_only().await?,
+        })
+    };
+    prepared.await.map_err(|error| {
+        let refusal =
+            CommandError::new(format!("can't back up to {}: {error:#}; nothing was changed", place.address));
+        match error.downcast_ref() {
+            Some(PlaceError::OtherPlace(other)) => {
+                refusal.with_hint(format!("add `--name {other}` to go on with those"))
+            }
+            Some(PlaceError::Foreign) => refusal.with_hint(
+                "choose another folder there; `thermidor recover --help` shows how to get that home back",
+            ),
+            _ => refusal,
+        }
+    })
+}

@@ -1,0 +1,134 @@
+//! One USB disk serves a home of two radiators, whatever people do with it.
+
+use anyhow::{Result, ensure};
+use thermidor_lab::home::Home;
+use thermidor_lab::{Lab, Radiator};
+use thermidor_tests::homes::output::await_output;
+use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, recover, shell, typed, write_words};
+use thermidor_tests::homes::recovery::{in_notes, json_output};
+use thermidor_tests::options;
+
+const USB: &str = "/run/usb";
+const YAML: &str = "\
+home: maison
+radiators: { salon: { heats: room, power: 250 }, bureau: { heats: room, power: 250 } }
+services:
+  notes:
+    image: debian:trixie-slim
+    command: [ sleep, infinity ]
+    volumes: [ 'notes:/data' ]
+    stop_grace_period: 1s
+    place: { only: [salon] }
+  unborn:
+    image: localhost:1/none
+    volumes: [ 'unborn:/data' ]
+volumes: { notes: { size: 128m }, unborn: { size: 64m } }
+";
+
+/// The texts of the problems with backups.
+fn problems(home: &Home) -> Result<Vec<String>> {
+    let status = json_output(home, "salon", &["status", "-o", "json"])?;
+    let all = status["problems"].as_array().into_iter().flatten();
+    Ok(all.filter(|it| it["code"] == "backup-at-risk").map(|it| it["text"].to_string()).collect())
+}
+
+fn fails_with_one_problem(home: &Home, words: &str) -> Result<()> {
+    expect(typed(home.lab.radiator("salon")?, &["backup", "run"], "")?, false, words)?;
+    let problems = problems(home)?;
+    ensure!(matches!(&problems[..], [only] if only.contains(words)), "{problems:?}");
+    Ok(())
+}
+
+/// A scheduled task may be using the disk.
+fn unplug(machine: &Radiator) -> Result<()> {
+    shell(machine, &format!("until umount {USB}; do sleep 0.2; done")).map(drop)
+}
+
+fn write_notes(home: &Home) -> Result<String> {
+    in_notes(
+        home,
+        "salon",
+        "dd if=/dev/urandom of=/data/it bs=1M count=20 conv=fsync 2>/dev/null; sha256sum /data/it",
+    )
+}
+
+#[test]
+fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
+    let lab = Lab::new(&format!("usb-{}", std::process::id()), &["salon", "bureau", "neuf"], options(&[])?)?;
+    lab.engines_ready()?;
+    let mut home = Home::new(lab, "salon");
+    home.init("maison", "salon", &[])?;
+    home.join("bureau", &[])?;
+    home.start_units("bureau", true)?;
+    home.apply(YAML)?;
+    home.wait(120, "the notes to run", |status| status.runs_on("notes").is_some())?;
+    let (salon, bureau) = (home.lab.radiator("salon")?, home.lab.radiator("bureau")?);
+    let (disk, other) =
+        (UsbDisk::formatted(&home, "usb", "ext4")?, UsbDisk::formatted(&home, "other", "ext4")?);
+    write_notes(&home)?;
+
+    let empty = salon.dir().join("usb");
+    std::fs::create_dir(&empty)?;
+    expect(add_backup(salon, &[&empty.display().to_string()], "")?, false, "no disk or share is mounted")?;
+    ensure!(empty.read_dir()?.count() == 0);
+    disk.plug(salon, USB)?;
+    expect(add_backup(salon, &[USB], "")?, true, "notes at disk: done: 1 file, 20.0 MiB")?;
+    ensure!(problems(&home)?.is_empty(), "{:?}", problems(&home));
+
+    unplug(salon)?;
+    other.plug(bureau, USB)?;
+    fails_with_one_problem(&home, "its disk is not mounted at /run/usb")?;
+    expect(add_backup(bureau, &[USB], "")?, false, "its disk is not mounted")?;
+    ensure!(
+        [salon, bureau].map(|it| shell(it, &format!("ls {USB}")).ok())
+            == ["", "lost+found"].map(|it| Some(it.into()))
+    );
+
+    unplug(bureau)?;
+    disk.plug(bureau, USB)?;
+    write_notes(&home)?;
+    let yaml = std::fs::read_to_string(salon.dir().join("home.yaml"))?;
+    home.apply(&yaml.replace("every: 1h", "every: 1h, retry: 1s, drill: never"))?;
+    thermidor_lab::command::until(std::time::Duration::from_secs(180), "the next retry", || {
+        std::thread::sleep(std::time::Duration::from_millis(500));
+        Ok(problems(&home).ok().filter(Vec::is_empty))
+    })?;
+    expect(typed(salon, &["backup", "check"], "")?, true, "notes at disk: done")?;
+    ensure!(!shell(bureau, &format!("ls {USB}/thermidor"))?.contains("unborn"));
+
+    shell(bureau, &format!("until mount -o remount,ro {USB}; do sleep 0.2; done"))?;
+    fails_with_one_problem(&home, "it is read-only")?;
+    shell(bureau, &format!("mount -o remount,rw {USB}; fallocate -l 250M {USB}/films"))?;
+    let sum = write_notes(&home)?;
+    fails_with_one_problem(&home, "it is full")?;
+    let forget = |age| typed(salon, &["backup", "forget", "notes", "--older-than", age, "--yes"], "");
+    expect(forget("90d")?, true, "no backup is that old")?;
+    expect(forget("1s")?, true, "notes at disk: deleted ")?;
+    expect(typed(salon, &["backup", "check"], "")?, true, "done")?;
+    ensure!(problems(&home)?.len() == 1 && !home.run_here(&["events"])?.contains("works again"));
+    shell(bureau, &format!("rm {USB}/films"))?;
+
+    home.run_here(&["kit", "replace", "--yes"])?;
+    await_output(&home, "salon", &["events"], "the new recovery kit opens the backups at disk")?;
+    for subject in ["home-itself", "notes"] {
+        expect(typed(salon, &["backup", "run", subject], "")?, true, "at disk: done")?;
+    }
+    ensure!(
+        problems(&home)?.is_empty()
+            && shell(
+                bureau,
+                &format!("find {USB}/thermidor/notes/keys {USB}/thermidor/home-itself/keys -type f | wc -l")
+            )? == "2"
+    );
+    home.apply(&yaml.replace("to: [ disk ]", "to: [ disk, dsik ]"))?;
+    expect(typed(salon, &["backup", "run", "notes"], "")?, false, "there is no friend dsik")?;
+    let words = write_words(&home)?;
+    salon.power_off()?;
+    bureau.power_off()?;
+    disk.plug(home.lab.radiator("neuf")?, USB)?;
+    shell(home.lab.radiator("neuf")?, &format!("mount -o remount,ro {USB}"))?;
+    recover(&mut home, &words, USB, "")?;
+    home.wait(180, "the notes to run", |status| status.runs_on("notes").is_some())?;
+    ensure!(in_notes(&home, "neuf", "sha256sum /data/it")? == sum);
+    Ok(())
+}
