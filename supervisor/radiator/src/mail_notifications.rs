@@ -42,7 +42,7 @@ impl Digest {
 }
 
 /// Under these topics a note ends the trouble that was sent with the same key.
-const ENDED_BY_NOTE: [&str; 2] = ["heat", "late"];
+const ENDED_BY_NOTE: [&str; 4] = ["away", "heat", "late", "unpaired"];
 
 /// Whether a person gets a message about it.
 pub fn is_sent(event: &Event) -> bool {
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn the_note_that_ends_a_trouble_of_heating_or_a_late_backup_is_sent_too() {
         let mut state = State::default();
-        for key in ["heat/salon/sensor", "late/mail/alpes"] {
+        for key in ["heat/salon/sensor", "late/mail/alpes", "away/photos/lac", "unpaired/mail"] {
             for (weight, text) in [(Weight::Mail, "begun\n"), (Weight::Note, "ended\n")] {
                 tell(&mut state, 1_000, weight, key, text.trim());
                 let digest = due_mail(&state, 99_000).unwrap();
