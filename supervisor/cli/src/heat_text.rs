@@ -79,6 +79,17 @@ pub fn cold_hint(radiator: &RadiatorLine) -> Option<String> {
     })
 }
 
+/// Why a radiator makes no heat, whatever its target is.
+pub fn pause_note(radiator: &RadiatorLine) -> Option<String> {
+    let why = match radiator.heat.as_ref()?.activity {
+        Activity::WindowOpen => "a window is open",
+        Activity::TooHot => "it is too hot",
+        Activity::OnBattery => "it runs on battery",
+        _ => return None,
+    };
+    Some(format!("{} does not heat, because {why}.", radiator.name))
+}
+
 fn activity(activity: Activity, has_filler: Option<bool>) -> Option<&'static str> {
     Some(match activity {
         // The state says the one, the demand the other.

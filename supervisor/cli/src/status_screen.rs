@@ -212,6 +212,7 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
             is_heat_off
                 .then(|| format!("{0} heats only against frost until `thermidor heat on {0}`.", line.name)),
         );
+        notes.extend(crate::heat_text::pause_note(line));
         let waits = line.heat.as_ref().is_some_and(|heat| heat.element_waits);
         notes.extend(
             waits.then(|| format!("The heater of {} waits: the house is at `energy.limit`.", line.name)),

@@ -168,3 +168,10 @@ fn every_screen_fits_its_terminal_and_is_as_in_the_file() {
     let changed = kept.split("\n\n").zip(all.split("\n\n")).find(|(kept, now)| kept != now);
     assert!(kept == all, "{changed:#?}\nIf this is intended, run this test with UPDATE_EXPECT=1.");
 }
+
+#[test]
+fn a_room_that_gets_no_heat_says_why() {
+    let mut scene = Scene::new();
+    scene.report(2).heat.as_mut().unwrap().activity = thermidor_model::heat::Activity::WindowOpen;
+    assert!(notes(&scene.home(), NOW).contains(&"bureau does not heat, because a window is open.".into()));
+}
