@@ -37,6 +37,7 @@ pub mod memory;
 pub mod name;
 mod next_backup_order;
 mod open_enum;
+mod own_channels;
 pub mod page;
 pub mod place_address;
 pub mod problem;

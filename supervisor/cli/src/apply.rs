@@ -292,6 +292,7 @@ impl Proposal {
         let of_names = crate::unusable_backups::of(&self.spec, &self.state).into_iter().map(|it| it.warning);
         of_backups.chain(of_names).for_each(|words| eprintln!("warning: {words}"));
         self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
+        self.spec.own_channel_warnings(&self.state).iter().for_each(|words| eprintln!("warning: {words}"));
         self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
         self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
     }

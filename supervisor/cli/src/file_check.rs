@@ -70,6 +70,7 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
     notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
     apply::pack_contexts(file, &mut spec)?;
     certificates::read_keys(file, text, &spec)?;
+    spec.own_channel_warnings(&Default::default()).iter().for_each(|words| eprintln!("warning: {words}"));
     for (name, app) in
         spec.services.iter().filter_map(|(name, service)| Some((name, service.app.as_deref()?)))
     {

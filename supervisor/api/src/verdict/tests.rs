@@ -191,3 +191,23 @@ fn a_radiator_that_answers_after_a_power_off_is_offered_to_be_switched_on() {
     view.reports.remove(&3);
     assert_eq!(verdict(&state, &view, NOW).problems, []);
 }
+
+#[test]
+fn a_channel_through_the_home_itself_does_not_count() {
+    use thermidor_model::spec::{AddressSpec, EnvValue, NotifySpec, NotifyUrl};
+    let (mut state, view) = healthy();
+    let radiator = state.members[&1].address.to_string();
+    for (host, is_own) in
+        [("ntfy.example", false), ("marie@[fd00::50]:8080", true), ("Maison.local.", true), (&radiator, true)]
+    {
+        let spec = &mut state.declared.as_mut().unwrap().spec;
+        spec.address = Some(AddressSpec { ip: "fd00::50".parse().unwrap(), prefix: 64 });
+        let ntfy = Some(NotifyUrl { url: EnvValue::Plain(format!("https://{host}/topic")), token: None });
+        spec.notify = Some(NotifySpec { ntfy, ..NotifySpec::default() });
+        assert_eq!(
+            codes(&verdict(&state, &view, NOW).to_do).contains(&"nobody-to-notify".into()),
+            is_own,
+            "{host}"
+        );
+    }
+}

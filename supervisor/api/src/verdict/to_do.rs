@@ -13,7 +13,7 @@ pub(super) fn of(home: &HomeStatus, state: Option<&State>) -> Vec<Problem> {
     let item = |reminder| match reminder {
         Reminder::Backup => no_backup(state, spec),
         Reminder::Kit => no_kit(home),
-        Reminder::Notify => nobody_to_notify(spec),
+        Reminder::Notify => nobody_to_notify(state, spec),
         Reminder::Address => no_address(home, spec),
         Reminder::Undeclared => undeclared(home),
         Reminder::Target => unfollowed_target(home, state, spec),
@@ -56,10 +56,12 @@ fn no_kit(home: &HomeStatus) -> Option<Problem> {
         .then(|| Problem::new(ProblemCode::NoKit, text).with_hint("run `thermidor kit print`"))
 }
 
-fn nobody_to_notify(spec: &HomeSpec) -> Option<Problem> {
-    spec.notify.as_ref().is_none_or(|notify| !notify.reaches_somebody()).then(|| {
-        Problem::new(ProblemCode::NobodyToNotify, "nobody is told of problems")
-            .with_hint("add `notify:` with `thermidor edit`")
+fn nobody_to_notify(state: &State, spec: &HomeSpec) -> Option<Problem> {
+    (!spec.notifies_from_outside(state)).then(|| match spec.own_channel_warnings(state).pop() {
+        Some(text) => Problem::new(ProblemCode::NobodyToNotify, text)
+            .with_hint("name a server outside the home under `notify:` with `thermidor edit`"),
+        None => Problem::new(ProblemCode::NobodyToNotify, "nobody is told of problems")
+            .with_hint("add `notify:` with `thermidor edit`"),
     })
 }
 

@@ -1,0 +1,50 @@
+//! Notification channels that lead through the home itself, and so can't report that it is down.
+
+use crate::spec::{EnvValue, HomeSpec, NotifyUrl, RecipeSpec};
+use crate::state::{Role, State};
+use std::net::IpAddr;
+
+impl HomeSpec {
+    /// Whether a message can arrive while the home's services are down.
+    pub fn notifies_from_outside(&self, state: &State) -> bool {
+        self.channel_hosts().iter().any(|(_, host)| !host.is_some_and(|host| self.is_own_host(state, host)))
+    }
+
+    pub fn own_channel_warnings(&self, state: &State) -> Vec<String> {
+        let warning = |(key, host): (&str, Option<&str>)| {
+            let host = host.filter(|host| self.is_own_host(state, host))?;
+            Some(format!(
+                "`notify.{key}` can't report that this home is down, because {host} is the home itself"
+            ))
+        };
+        self.channel_hosts().into_iter().filter_map(warning).collect()
+    }
+
+    /// The key of each channel that carries messages, with its host unless that is a secret.
+    fn channel_hosts(&self) -> Vec<(&'static str, Option<&str>)> {
+        let Some(notify) = &self.notify else { return Vec::new() };
+        let urls = notify.urls().filter(|(key, _)| *key != "heartbeat").map(|(key, url)| (key, host_of(url)));
+        notify.smtp.iter().map(|smtp| ("smtp", Some(smtp.host.as_str()))).chain(urls).collect()
+    }
+
+    fn is_own_host(&self, state: &State, host: &str) -> bool {
+        if let Ok(ip) = host.parse::<IpAddr>() {
+            return self.address.as_ref().is_some_and(|address| address.ip == ip)
+                || state.members.values().any(|it| it.role == Role::Radiator && it.address.ip() == ip);
+        }
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let mut recipes = self.services.values().filter_map(|service| service.recipe.as_ref());
+        recipes.any(|recipe| matches!(recipe, RecipeSpec::Mail(mail) if mail.hostname == host))
+            || self.web_names().iter().any(|(_, name)| *name == host)
+            || host.strip_suffix(".local") == Some(self.home.as_str())
+    }
+}
+
+fn host_of(channel: &NotifyUrl) -> Option<&str> {
+    let EnvValue::Plain(url) = &channel.url else { return None };
+    let authority = url.split_once("://")?.1.split(['/', '?', '#']).next()?.rsplit('@').next()?;
+    match authority.strip_prefix('[') {
+        Some(ipv6) => ipv6.split(']').next(),
+        None => authority.split(':').next(),
+    }
+}
