@@ -8,6 +8,8 @@ mod reader;
 mod side_by_side;
 #[cfg(test)]
 mod sources_tests;
+#[cfg(test)]
+mod tests;
 mod volume_sizes;
 
 use super::checks::{firewall, is_witness};
@@ -81,7 +83,7 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
             true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
             false => e,
         })?;
-        let mut proposal = Proposal::of(paths, file, text, args.consent.keep_overrides)?;
+        let mut proposal = Proposal::new(paths, file, text, |_, _| args.consent.keep_overrides)?;
         if let Some(words) = old_copy::warning(paths, &proposal.state, file, &proposal.text) {
             eprintln!("warning: {words}");
         }
@@ -191,8 +193,18 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    /// Checks a text as the content of a file, which may not have it yet, and compares it with the home.
+    /// Checks a text as the content of a file, which may not have it yet, and compares it with the home. Targets that
+    /// people have set stay, unless the text changes the `comfort:` of such a room.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
+        Self::new(paths, file, text, |state, spec| keep_overrides || !changes_overridden_comfort(state, spec))
+    }
+
+    fn new(
+        paths: &Paths,
+        file: &Path,
+        text: String,
+        keeps_overrides: impl Fn(&State, &HomeSpec) -> bool,
+    ) -> Result<Self, CommandError> {
         let reader = HomeReader::new(file)?;
         let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
         let sources = reader.sources(&text, &parsed);
@@ -222,6 +234,7 @@ impl Proposal {
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
         let home: HomeStatus = client::ask(paths, request::Status)?;
+        let keep_overrides = keeps_overrides(&state, &spec);
         let mut difference = compared(old, &spec, &state, &home, keep_overrides);
         folders.add_to(&mut difference);
         if let Some(old) = old {
@@ -468,6 +481,13 @@ pub fn pack_contexts(
     Ok(packed)
 }
 
+fn changes_overridden_comfort(state: &State, new: &HomeSpec) -> bool {
+    state.overrides.targets_c.keys().any(|room| {
+        let [old, new] = [state.spec(), Some(new)].map(|spec| spec?.radiators.get(room)?.comfort.as_ref());
+        old != new
+    })
+}
+
 /// The changes that the new declaration makes. Overrides that are kept are none of them.
 fn compared(
     old: Option<&HomeSpec>,
@@ -504,85 +524,4 @@ fn agreed(question: &str, plain: bool) -> Result<bool, CommandError> {
         };
     }
     confirmed(question)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeMap;
-    use thermidor_model::testing::{box_volume, declare, done, serving_home};
-
-    fn home(services: &str) -> HomeSpec {
-        let text = format!(
-            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250, comfort: {{ target: 20 }} }} }}\n{services}"
-        );
-        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files);
-        read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
-    }
-
-    #[test]
-    fn a_compose_file_may_be_in_utf16() {
-        let dir = tempfile::tempdir().unwrap();
-        let compose = "\u{feff}services:\r\n  web:\r\n    image: example/wiki:1\r\n";
-        let saved: Vec<u8> = compose.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        std::fs::write(dir.path().join("compose.yaml"), saved).unwrap();
-        let text = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./compose.yaml }\n";
-        let (spec, _) = validate(&dir.path().join("home.yaml"), text).unwrap();
-        let app = spec.services.values().next().unwrap().app.as_ref().unwrap();
-        assert_eq!(app.parts["web"].image.as_deref(), Some("example/wiki:1"));
-    }
-
-    #[test]
-    fn a_folder_is_pointed_to_apps() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(read(folder.path()).unwrap_err().hint.unwrap().contains("apps: { NAME: "));
-    }
-
-    #[test]
-    fn keeping_overrides_is_no_consent_to_a_removal() {
-        let (old, new) = (home("services: { notes: { image: \"notes:1\" } }"), home(""));
-        let overrides =
-            Overrides { targets_c: [("salon".parse().unwrap(), 25.5)].into(), ..Overrides::default() };
-        let state = State { overrides, ..State::default() };
-        let status = HomeStatus::of(&state, None);
-        let compared = |new, keep| compared(Some(&old), new, &state, &status, keep);
-        assert!(compared(&old, false).needs_consent(), "it would clear an override");
-        assert!(compared(&old, true).is_empty());
-        assert!(compared(&new, true).needs_consent(), "it removes a service");
-    }
-
-    /// A home of three that serves, and the refusals to give its volume another size. Every disk has 4 GiB; the active
-    /// replica has `has_bytes`.
-    fn refusals(state: &State, has_bytes: u64, wanted_bytes: u64) -> Vec<String> {
-        let mut home = HomeStatus::of(state, None);
-        home.radiators.iter_mut().for_each(|r| r.disk_size_bytes = Some(4 << 30));
-        home.volumes[0].not_grown_bytes =
-            (has_bytes < state.volumes[&box_volume()].size_bytes).then_some(has_bytes);
-        let old = state.spec().unwrap();
-        let mut new = old.clone();
-        new.volumes.get_mut(&box_volume()).unwrap().size_bytes = wanted_bytes;
-        compared(Some(old), &new, state, &home, false).refusals
-    }
-
-    #[test]
-    fn a_size_that_no_disk_can_hold_is_refused_and_one_that_was_never_reached_is_taken_back() {
-        const GIB: u64 = 1 << 30;
-        let mut state = serving_home(3, 1);
-        let has = state.volumes[&box_volume()].size_bytes;
-        let refused = refusals(&state, has, 90 * GIB);
-        let words = "volume box can't have 90.0 GiB: the largest disk, that of salon, has 4.0 GiB in all; give it a \
-                     smaller `size:`";
-        assert_eq!(refused, [words]);
-        assert_eq!(refusals(&state, has, 3 * GIB), Vec::<String>::new());
-
-        // It was accepted before the disks were known.
-        let mut declared = state.spec().unwrap().clone();
-        declared.volumes.get_mut(&box_volume()).unwrap().size_bytes = 90 * GIB;
-        let grow = declare(&state, declared);
-        done(&mut state, grow);
-        assert_eq!(refusals(&state, has, 90 * GIB), Vec::<String>::new(), "nothing new");
-        assert_eq!(refusals(&state, has, has), Vec::<String>::new());
-        assert!(refusals(&state, has, has - 1)[0].contains("can't shrink"));
-        assert!(refusals(&state, 90 * GIB, has)[0].contains("can't shrink"));
-    }
 }

@@ -1,0 +1,91 @@
+//! Reading a home.yaml, and comparing it with the home.
+
+use super::*;
+use std::collections::BTreeMap;
+use thermidor_model::testing::{box_volume, declare, done, serving_home};
+
+fn home(services: &str) -> HomeSpec {
+    let text = format!(
+        "home: maison\nradiators: {{ salon: {{ heats: room, power: 250, comfort: {{ target: 20 }} }} }}\n{services}"
+    );
+    let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files);
+    read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
+}
+
+#[test]
+fn a_compose_file_may_be_in_utf16() {
+    let dir = tempfile::tempdir().unwrap();
+    let compose = "\u{feff}services:\r\n  web:\r\n    image: example/wiki:1\r\n";
+    let saved: Vec<u8> = compose.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(dir.path().join("compose.yaml"), saved).unwrap();
+    let text =
+        "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./compose.yaml }\n";
+    let (spec, _) = validate(&dir.path().join("home.yaml"), text).unwrap();
+    let app = spec.services.values().next().unwrap().app.as_ref().unwrap();
+    assert_eq!(app.parts["web"].image.as_deref(), Some("example/wiki:1"));
+}
+
+#[test]
+fn a_folder_is_pointed_to_apps() {
+    let folder = tempfile::tempdir().unwrap();
+    assert!(read(folder.path()).unwrap_err().hint.unwrap().contains("apps: { NAME: "));
+}
+
+#[test]
+fn keeping_overrides_is_no_consent_to_a_removal() {
+    let (old, new) = (home("services: { notes: { image: \"notes:1\" } }"), home(""));
+    let overrides =
+        Overrides { targets_c: [("salon".parse().unwrap(), 25.5)].into(), ..Overrides::default() };
+    let state = State { overrides, ..State::default() };
+    let status = HomeStatus::of(&state, None);
+    let compared = |new, keep| compared(Some(&old), new, &state, &status, keep);
+    assert!(compared(&old, false).needs_consent(), "it would clear an override");
+    assert!(compared(&old, true).is_empty());
+    assert!(compared(&new, true).needs_consent(), "it removes a service");
+}
+
+/// A home of three that serves, and the refusals to give its volume another size. Every disk has 4 GiB; the active
+/// replica has `has_bytes`.
+fn refusals(state: &State, has_bytes: u64, wanted_bytes: u64) -> Vec<String> {
+    let mut home = HomeStatus::of(state, None);
+    home.radiators.iter_mut().for_each(|r| r.disk_size_bytes = Some(4 << 30));
+    home.volumes[0].not_grown_bytes =
+        (has_bytes < state.volumes[&box_volume()].size_bytes).then_some(has_bytes);
+    let old = state.spec().unwrap();
+    let mut new = old.clone();
+    new.volumes.get_mut(&box_volume()).unwrap().size_bytes = wanted_bytes;
+    compared(Some(old), &new, state, &home, false).refusals
+}
+
+#[test]
+fn a_size_that_no_disk_can_hold_is_refused_and_one_that_was_never_reached_is_taken_back() {
+    const GIB: u64 = 1 << 30;
+    let mut state = serving_home(3, 1);
+    let has = state.volumes[&box_volume()].size_bytes;
+    let refused = refusals(&state, has, 90 * GIB);
+    let words = "volume box can't have 90.0 GiB: the largest disk, that of salon, has 4.0 GiB in all; give it a \
+                     smaller `size:`";
+    assert_eq!(refused, [words]);
+    assert_eq!(refusals(&state, has, 3 * GIB), Vec::<String>::new());
+
+    // It was accepted before the disks were known.
+    let mut declared = state.spec().unwrap().clone();
+    declared.volumes.get_mut(&box_volume()).unwrap().size_bytes = 90 * GIB;
+    let grow = declare(&state, declared);
+    done(&mut state, grow);
+    assert_eq!(refusals(&state, has, 90 * GIB), Vec::<String>::new(), "nothing new");
+    assert_eq!(refusals(&state, has, has), Vec::<String>::new());
+    assert!(refusals(&state, has, has - 1)[0].contains("can't shrink"));
+    assert!(refusals(&state, 90 * GIB, has)[0].contains("can't shrink"));
+}
+
+#[test]
+fn only_an_edit_of_its_comfort_ends_the_target_of_a_room() {
+    let mut state = serving_home(3, 1);
+    state.declared.as_mut().unwrap().spec = home("");
+    state.overrides.targets_c.insert("salon".parse().unwrap(), 25.5);
+    let mut new = home("services: { notes: { image: notes } }");
+    assert!(!changes_overridden_comfort(&state, &new));
+    new.radiators.get_mut("salon").unwrap().comfort.as_mut().unwrap().target_c = 19.0;
+    assert!(changes_overridden_comfort(&state, &new));
+}
