@@ -189,6 +189,9 @@ pub struct Serving {
     pub has_succeeded: bool,
     /// Since its radiator last saw it start or stop, ms.
     pub unchanged_ms: u64,
+    /// The last revision of home.yaml that its containers were found to match; 0: they are to be replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crawler: Option<CrawlerReport>,
 }

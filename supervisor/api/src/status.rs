@@ -137,6 +137,9 @@ pub struct ServiceLine {
     /// It is paused or stopped while a backup captures its volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub held_for_backup: bool,
+    /// Its containers may still be those of an earlier home.yaml.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outdated: bool,
     /// Since its container last started or stopped, ms; only for the daemon's verdict.
     #[serde(skip)]
     pub unchanged_ms: u64,
@@ -405,6 +408,10 @@ fn service_line(
                 || (it.healthy.is_none() && probe.is_none() && declared.is_some_and(ServiceSpec::is_probed))
         }),
         held_for_backup: instance.is_some_and(|it| it.serving.held_for_backup),
+        outdated: instance
+            .and_then(|it| it.serving.revision)
+            .zip(state.declared.as_ref())
+            .is_some_and(|(matched, declared)| matched < declared.revision),
         unchanged_ms: instance.map_or(0, |it| it.serving.unchanged_ms),
         has_ports: declared.is_some_and(|spec| !publications(spec).is_empty()),
         can_fail_over: has_heir && !state.volumes_of(name).any(|(_, volume)| needs_all(volume)),

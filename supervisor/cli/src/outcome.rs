@@ -130,12 +130,27 @@ pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
     }
 }
 
+/// Until a service answers with its present definition. Whether the old containers work says nothing about that.
+fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
+    let Some(line) = line(home, name).filter(|line| line.outdated) else { return runs(home, name, None) };
+    let is_stuck = merged_problems(home)
+        .iter()
+        .any(|it| it.service() == Some(name) && it.code == ProblemCode::StepFailed);
+    let is_of_old =
+        !is_stuck && matches!(Condition::of(home, line), Condition::Crashing | Condition::Unhealthy);
+    match runs(home, name, None) {
+        failed @ Progress::Failed(_) if !is_of_old => failed,
+        waiting @ Progress::Waiting(_) => waiting,
+        _ => Progress::Waiting(format!("{name} still has its old containers")),
+    }
+}
+
 /// Until all of these answer that no person has stopped.
 pub fn all_run(home: &HomeStatus, names: &[String]) -> Progress {
     let is_wanted = |name: &&String| line(home, name).is_none_or(|line| line.down_on_purpose != Some(true));
     let mut done = Vec::new();
     for name in names.iter().filter(is_wanted) {
-        match runs(home, name, None) {
+        match runs_as_declared(home, name) {
             Progress::Done(words) => done.push(words),
             other => return other,
         }

@@ -230,6 +230,7 @@ impl Containers {
     }
 
     async fn list(&self) -> ListingEnd {
+        let revision = self.node.state().borrow().declared.as_ref().map_or(0, |declared| declared.revision);
         let plans = self.specs.all_plans();
         let asked = Instant::now();
         let listed = match self.engine.list().await {
@@ -314,7 +315,7 @@ impl Containers {
         let news = told(&found.containers) != told(&seen)
             || found.engine_trouble.is_some()
             || found.parts_to_replace != to_replace;
-        found.parts_to_replace = to_replace;
+        (found.parts_to_replace, found.compared_revision) = (to_replace, revision);
         found.apps.note_list_time(asked.elapsed());
         found.update_containers(seen, Instant::now());
         drop(found);

@@ -5,6 +5,7 @@ mod apps_backup;
 mod apps_folder;
 mod apps_together;
 mod apps_uploads_long;
+mod apps_verdict;
 mod backup_places;
 mod damage;
 mod database_under_load;
