@@ -85,7 +85,7 @@ async fn follow(containers: &Containers, state: &State, app: &ServiceName, with_
 }
 
 /// Containers of an earlier declaration may not mount the folder.
-fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
+pub(crate) fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
     let plans = containers.specs.app_plans();
     let Some(Ok(plan)) = plans.get(app) else { return false };
     let (hash, observed) = (plan.hash(), containers.shared.lock());

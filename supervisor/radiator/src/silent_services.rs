@@ -51,7 +51,9 @@ pub async fn run(node: Node, shared: SharedObserved) {
             }
         }
         for (service, silent_for) in watches.overdue(&served, Instant::now()) {
-            restart(&node, &shared, &state, service, silent_for).await;
+            let why =
+                format!("{service} has not answered for {}", rounded_duration(silent_for.as_millis() as u64));
+            restart(&node, &shared, &state, service, &why).await;
         }
     }
 }
@@ -120,17 +122,16 @@ fn add_ended_parts(findings: &mut PortFindings, served: &[Served], found: &Obser
 }
 
 /// The event comes first, because it counts the restarts.
-async fn restart(
+pub(crate) async fn restart(
     node: &Node,
     shared: &SharedObserved,
     state: &State,
     service: ServiceName,
-    silent_for: Duration,
+    why: &str,
 ) {
     let key = restart_key(state, &service, unix_ms());
     let Some(key) = key.filter(|_| !shared.lock().to_restart.contains(&service)) else { return };
-    let (here, lasted) = (state.name_of(node.id()), rounded_duration(silent_for.as_millis() as u64));
-    let text = format!("{service} has not answered for {lasted}, so {here} restarts it");
+    let text = format!("{why}, so {} restarts it", state.name_of(node.id()));
     warn!("{text}");
     match node.propose(Command::Tell { weight: Weight::Mail, key, text }, within(TELL_MAX)).await {
         Ok(Outcome::Refused(why)) => warn!(%service, "can't record its restart: {why}"),

@@ -2,8 +2,7 @@
 
 use anyhow::{Result, ensure};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, form_patient_with_examples, in_part, wait_until_whole,
-    write_project_file,
+    declare_apps, eventually, form_patient_with_examples, in_part, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::places::shell;
 
@@ -37,5 +36,45 @@ fn apply_reports_on_the_new_containers_however_slowly_the_old_ones_stop() -> Res
             "{command}: {said}"
         );
     }
+    Ok(())
+}
+
+#[test]
+fn a_share_that_hangs_is_a_problem_and_one_that_is_mounted_again_restarts_the_app() -> Result<()> {
+    let home = form_patient_with_examples("apps-nas", &["salon"])?;
+    let salon = home.lab.radiator("salon")?;
+    shell(salon, "mkdir -p /run/server /run/media/nas; echo reel >/run/server/film")?;
+    let mount = || {
+        shell(
+            salon,
+            "setsid rclone --config= mount --allow-other /run/server /run/media/nas >/run/rclone.log 2>&1 & \
+             echo $!; until [ -e /run/media/nas/film ]; do sleep 0.1; done",
+        )
+    };
+    let server = mount()?;
+    write_project_file(
+        &home,
+        "films/compose.yaml",
+        "services: { web: { image: 'python:3.11-slim', init: true, command: sleep 1d, volumes: [/run/media/nas:/films] } }",
+    )?;
+    declare_apps(&home, &["films: { compose: ./apps/films, size: 64m, host: [ /run/media/nas ] }"])?;
+    wait_until_whole(&home, "films")?;
+    let warns = |words: &str, is_so| {
+        eventually(words, || {
+            let said = home.run_here(&["status", "-o", "json"])?;
+            ensure!(said.contains(words) == is_so, "{said}");
+            Ok(())
+        })
+    };
+
+    shell(salon, &format!("kill -STOP {server}"))?;
+    warns("gets no answer from /run/media/nas", true)?;
+    shell(salon, &format!("kill -KILL {server}; umount -l /run/media/nas"))?;
+    warns("no file system mounted at /run/media/nas", true)?;
+    ensure!(!home.run_here(&["events"])?.contains("restarts it"));
+    mount()?;
+    ensure!(eventually("the film", || in_part(&home, "films", "web", "cat /films/film"))?.trim() == "reel");
+    warns("device-missing", false)?;
+    ensure!(home.run_here(&["events"])?.matches("restarts it").count() == 1);
     Ok(())
 }

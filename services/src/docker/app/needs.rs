@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_host::mountinfo::{MountEntry, mount_containing};
 use thermidor_model::ServiceName;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::host_needs::{host_paths, lack_words};
@@ -85,6 +86,15 @@ impl Engine {
         paths: Vec<String>,
     ) -> Result<BTreeMap<String, Option<FolderLook>>, EngineError> {
         self.search(app, paths, |path| look_at(path).ok()).await
+    }
+
+    /// The mounts that have these folders of an app; `None`: the path is missing.
+    pub async fn mounts_of_folders(
+        &self,
+        app: &ServiceName,
+        paths: Vec<String>,
+    ) -> Result<BTreeMap<String, Option<MountEntry>>, EngineError> {
+        self.search(app, paths, |path| mount_containing(&path.canonicalize().ok()?).ok()?).await
     }
 
     /// A path may be on a file server that does not answer. Then one thread waits for it, and nothing else.

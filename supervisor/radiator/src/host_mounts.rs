@@ -1,0 +1,86 @@
+//! Watches the disks and shares under the apps that run here. A share can hang, and a container keeps the mount that it
+//! was started with, even once that is dead and the radiator has a new one.
+
+use crate::containers::Containers;
+use crate::silent_services::restart;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use thermidor_host::mountinfo;
+use thermidor_host::ticks::tick;
+use thermidor_model::spec::MountSource;
+use thermidor_model::{Problem, ProblemCode, ServiceName, State};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// A sleeping disk has spun up by then.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs for as long as the daemon lives.
+pub async fn run(containers: Containers) {
+    let mut silent_since = BTreeMap::<ServiceName, Instant>::new();
+    loop {
+        tick(INTERVAL).await;
+        let state = containers.node.state().borrow();
+        let (before, mut problems) = (std::mem::take(&mut silent_since), Vec::new());
+        for app in state.services.keys().filter(|app| !state.host_folders_of(app).is_empty()) {
+            if !crate::host_folders::runs_as_declared(&containers, app) {
+                continue;
+            }
+            let problem = |text| Problem::new(ProblemCode::DeviceMissing, text).about(app);
+            let least = state.least_in_host_folders(app, containers.node.id());
+            let paths = Vec::from_iter(least.keys().cloned());
+            let found = async {
+                let looks = containers.engine.look_at_folders(app, paths.clone()).await.ok()?;
+                Some((looks, containers.engine.mounts_of_folders(app, paths.clone()).await.ok()?))
+            };
+            let Some((looks, mounts)) = found.await else {
+                let since = before.get(app).copied().unwrap_or_else(Instant::now);
+                silent_since.insert(app.clone(), since);
+                if since.elapsed() >= SILENCE_TIMEOUT {
+                    let text = format!("{app} gets no answer from {}", paths.join(" or "));
+                    problems.push(
+                        problem(text).advise(": ", "check that disk or file server, or mount it again"),
+                    );
+                }
+                continue;
+            };
+            // An app that could not start again is better left running.
+            let could_start = looks.iter().all(|(path, look)| {
+                look.as_ref()
+                    .zip(least[path].as_ref())
+                    .is_some_and(|(look, least)| look.lack(least, path).is_none())
+            });
+            if could_start && let Some(path) = replaced_mount(&containers, &state, app, &mounts) {
+                let why = format!("{app} still has an earlier mount of {path}");
+                restart(&containers.node, &containers.shared, &state, app.clone(), &why).await;
+                if !containers.shared.lock().to_restart.contains(app) {
+                    problems.push(problem(why).advise(": ", format!("run `thermidor restart {app}`")));
+                }
+            }
+        }
+        containers.shared.lock().set_problems(ProblemCode::DeviceMissing, problems);
+    }
+}
+
+/// A folder at which a running part has another file system than the radiator.
+fn replaced_mount<'a>(
+    containers: &Containers,
+    state: &'a State,
+    app: &ServiceName,
+    of_radiator: &BTreeMap<String, Option<mountinfo::MountEntry>>,
+) -> Option<&'a str> {
+    state.declared_app(app)?.parts.iter().find_map(|(name, part)| {
+        let pid = containers.shared.lock().containers.get(app)?.found.parts.get(name)?.pid?;
+        let of_part = mountinfo::of_process(pid).ok()?;
+        part.mounts.iter().find_map(|mount| {
+            let MountSource::Host { path, .. } = &mount.source else { return None };
+            let outside = of_radiator.get(path)?.as_ref()?;
+            // The part may have mounted something of its own on top.
+            let mut inside = of_part.iter().filter(|it| it.point == Path::new(&mount.path)).peekable();
+            inside.peek()?;
+            inside
+                .all(|it| (it.minor, &it.source) != (outside.minor, &outside.source))
+                .then_some(path.as_str())
+        })
+    })
+}
