@@ -36,6 +36,8 @@ impl HomeSpec {
         let mut recipes = self.services.values().filter_map(|service| service.recipe.as_ref());
         recipes.any(|recipe| matches!(recipe, RecipeSpec::Mail(mail) if mail.hostname == host))
             || self.web_names().iter().any(|(_, name)| *name == host)
+            || self.page.as_ref().is_some_and(|page| page.names.contains(&host))
+            || self.radiators.contains_key(host.trim_end_matches(".local"))
             || host.strip_suffix(".local") == Some(self.home.as_str())
     }
 }

@@ -197,9 +197,13 @@ fn a_channel_through_the_home_itself_does_not_count() {
     use thermidor_model::spec::{AddressSpec, EnvValue, NotifySpec, NotifyUrl};
     let (mut state, view) = healthy();
     let radiator = state.members[&1].address.to_string();
-    for (host, is_own) in
-        [("ntfy.example", false), ("marie@[fd00::50]:8080", true), ("Maison.local.", true), (&radiator, true)]
-    {
+    for (host, is_own) in [
+        ("ntfy.example", false),
+        ("marie@[fd00::50]:8080", true),
+        ("Maison.local.", true),
+        ("salon:81", true),
+        (&radiator, true),
+    ] {
         let spec = &mut state.declared.as_mut().unwrap().spec;
         spec.address = Some(AddressSpec { ip: "fd00::50".parse().unwrap(), prefix: 64 });
         let ntfy = Some(NotifyUrl { url: EnvValue::Plain(format!("https://{host}/topic")), token: None });
