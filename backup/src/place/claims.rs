@@ -3,7 +3,7 @@
 //! the present one can't tell from those of another home.
 
 use super::error::PlaceError;
-use super::files::StoredFile;
+use super::files::RepositoryFile;
 use super::folder::FolderStore;
 use super::http;
 use super::store::Store;
@@ -40,7 +40,7 @@ pub struct OwnPlace {
 
 struct Claims {
     /// The latest one that the kit has signed.
-    own: Option<(Writer, StoredFile, Statement)>,
+    own: Option<(Writer, RepositoryFile, Statement)>,
     others: u64,
 }
 

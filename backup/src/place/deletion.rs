@@ -3,7 +3,7 @@
 
 use super::claims::OwnPlace;
 use super::error::PlaceError;
-use super::files::StoredFile;
+use super::files::RepositoryFile;
 use crate::vault::{BlobKind, BlobName, DeletionScope, Listing};
 use futures::{StreamExt, TryStreamExt, stream};
 
@@ -48,7 +48,7 @@ impl OwnPlace {
         let left = self.listing(repository, &BlobKind::ALL).await?;
         let is_empty = left.sizes.keys().all(|(kind, _)| *kind == BlobKind::Keys);
         if is_empty && !left.sizes.is_empty() {
-            self.store.remove(&StoredFile::config(repository)).await?;
+            self.store.remove(&RepositoryFile::config(repository)).await?;
             self.remove_all(repository, BlobKind::Keys, left.names(BlobKind::Keys).collect()).await?;
         }
         Ok(is_empty)
@@ -60,7 +60,8 @@ impl OwnPlace {
         kind: BlobKind,
         names: Vec<BlobName>,
     ) -> Result<(), PlaceError> {
-        let remove = |name| async move { self.store.remove(&StoredFile::blob(repository, kind, name)).await };
+        let remove =
+            |name| async move { self.store.remove(&RepositoryFile::blob(repository, kind, name)).await };
         stream::iter(names).map(remove).buffer_unordered(REMOVALS_AT_ONCE).try_collect().await
     }
 

@@ -13,16 +13,16 @@ pub(super) const TOP: &str = "thermidor";
 pub(super) type Pieces = BoxStream<'static, Result<Bytes, PlaceError>>;
 
 /// Names with their sizes.
-pub(super) type Listed = Vec<(BlobName, u64)>;
+pub(super) type NamesAndSizes = Vec<(BlobName, u64)>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct StoredFile {
+pub(super) struct RepositoryFile {
     pub repository: String,
     /// `None` is the config.
     pub blob: Option<(BlobKind, BlobName)>,
 }
 
-impl StoredFile {
+impl RepositoryFile {
     pub fn blob(repository: &str, kind: BlobKind, name: BlobName) -> Self {
         Self { repository: repository.into(), blob: Some((kind, name)) }
     }

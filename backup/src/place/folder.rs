@@ -1,7 +1,7 @@
 //! A place that is a folder, on this radiator or on another one.
 
 use super::error::PlaceError;
-use super::files::{Pieces, StoredFile, TOP};
+use super::files::{Pieces, RepositoryFile, TOP};
 use super::folder_access::{FolderAction, FolderAnswer, FolderRequest, PIECE};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -18,7 +18,7 @@ pub type FolderCarrier =
 pub struct FolderStore {
     carrier: FolderCarrier,
     /// Once it is known, nothing is done on a disk that lacks this file.
-    pub(super) claim: Option<StoredFile>,
+    pub(super) claim: Option<RepositoryFile>,
 }
 
 impl FolderStore {
@@ -42,7 +42,7 @@ impl FolderStore {
         (self.carrier)(FolderRequest { claim: self.claim.clone(), action, content }).await
     }
 
-    pub(super) fn read(&self, file: &StoredFile, range: Range<u64>) -> Pieces {
+    pub(super) fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Pieces {
         let (store, file, end) = (self.clone(), file.clone(), range.end);
         let piece = move |offset| {
             let (store, action) =
@@ -52,7 +52,7 @@ impl FolderStore {
         stream::iter(range.step_by(PIECE as usize)).then(piece).boxed()
     }
 
-    pub(super) async fn write(&self, file: &StoredFile, mut pieces: Pieces) -> Result<(), PlaceError> {
+    pub(super) async fn write(&self, file: &RepositoryFile, mut pieces: Pieces) -> Result<(), PlaceError> {
         let (upload, mut offset, mut is_last) = (rand::random(), 0, false);
         while !is_last {
             let mut content = Vec::new();

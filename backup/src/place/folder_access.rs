@@ -2,7 +2,7 @@
 //! can be unmounted between two. It needs nothing that exFAT or a network share lacks, and follows no link.
 
 use super::error::{PlaceError, if_there, within};
-use super::files::{Listed, StoredFile, TOP, unfinished_folder};
+use super::files::{NamesAndSizes, RepositoryFile, TOP, unfinished_folder};
 use crate::restore::OpenFolder;
 use crate::vault::verification::is_damage;
 use crate::vault::{BlobKind, BlobName};
@@ -31,7 +31,7 @@ static THREADS: Mutex<BTreeMap<PathBuf, Arc<Semaphore>>> = Mutex::new(BTreeMap::
 #[derive(Debug, Serialize, Deserialize)]
 pub struct FolderRequest {
     /// The file by which the right disk is recognised.
-    pub(super) claim: Option<StoredFile>,
+    pub(super) claim: Option<RepositoryFile>,
     pub(super) action: FolderAction,
     /// What is written.
     #[serde(skip)]
@@ -44,20 +44,20 @@ pub(super) enum FolderAction {
         repository: String,
         kind: BlobKind,
     },
-    Size(StoredFile),
+    Size(RepositoryFile),
     Read {
-        file: StoredFile,
+        file: RepositoryFile,
         offset: u64,
         length: u64,
     },
     /// Adds to the upload of that number. The last piece gives the file its name.
     Write {
-        file: StoredFile,
+        file: RepositoryFile,
         upload: u64,
         offset: u64,
         is_last: bool,
     },
-    Remove(StoredFile),
+    Remove(RepositoryFile),
     RemoveUnfinished {
         repository: String,
     },
@@ -66,7 +66,7 @@ pub(super) enum FolderAction {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct FolderAnswer {
-    pub(super) listed: Listed,
+    pub(super) listed: NamesAndSizes,
     pub(super) size: u64,
     /// What was read.
     #[serde(skip)]
@@ -163,7 +163,7 @@ impl FolderRequest {
     }
 }
 
-fn list(folder: &OpenFolder, has_subfolders: bool, listed: &mut Listed) -> io::Result<()> {
+fn list(folder: &OpenFolder, has_subfolders: bool, listed: &mut NamesAndSizes) -> io::Result<()> {
     for name in folder.names()? {
         if has_subfolders {
             folder.folder(&name)?.map_or(Ok(()), |below| list(&below, false, listed))?;

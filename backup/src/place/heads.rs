@@ -3,7 +3,7 @@
 
 use super::claims::{OwnPlace, opened, vault_head};
 use super::error::PlaceError;
-use super::files::StoredFile;
+use super::files::RepositoryFile;
 use crate::vault::{BlobKind, SignedStatement};
 
 fn heads_of(repository: &str) -> String {
@@ -41,7 +41,7 @@ impl OwnPlace {
             self.store.put(&heads, BlobKind::Locks, content).await?;
         }
         for (name, _) in earlier {
-            self.store.remove(&StoredFile::blob(&heads, BlobKind::Locks, name)).await?;
+            self.store.remove(&RepositoryFile::blob(&heads, BlobKind::Locks, name)).await?;
         }
         Ok(())
     }

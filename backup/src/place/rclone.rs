@@ -2,7 +2,7 @@
 //! `serve restic`, which hides the reasons of errors, and in Debian 12 leaves half a file on an SFTP server after a power cut.
 
 use super::error::{PlaceError, within};
-use super::files::{Listed, Pieces, StoredFile, TOP, unfinished_folder};
+use super::files::{NamesAndSizes, Pieces, RepositoryFile, TOP, unfinished_folder};
 use super::http;
 use crate::restic::{ResticPriority, Secret, wrapped_command};
 use crate::vault::{BlobKind, BlobName};
@@ -196,23 +196,23 @@ impl Rclone {
         Ok(self.call::<RcloneAnswer>("list", json!({ "remote": folder, "opt": options })).await?.list)
     }
 
-    pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<Listed, PlaceError> {
+    pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {
         let entries = self.entries(&format!("{repository}/{}", kind.as_str())).await?;
         Ok(entries.iter().filter_map(|it| Some((BlobName::read(&it.name)?, it.size))).collect())
     }
 
-    pub(super) async fn size(&self, file: &StoredFile) -> Result<u64, PlaceError> {
+    pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
         let answer: RcloneAnswer =
             self.call("stat", json!({ "remote": file.path(), "opt": { "filesOnly": true } })).await?;
         Ok(answer.item.ok_or(PlaceError::NotFound)?.size)
     }
 
-    pub(super) async fn read(&self, file: &StoredFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
+    pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
         let request = self.client.get(format!("{}/[{REMOTE}]/{}", self.url, file.path()));
         self.send(http::with_range(request, &range)).await.map(http::pieces)
     }
 
-    pub(super) async fn write(&self, file: &StoredFile, pieces: Pieces) -> Result<(), PlaceError> {
+    pub(super) async fn write(&self, file: &RepositoryFile, pieces: Pieces) -> Result<(), PlaceError> {
         let random = format!("{:032x}", rand::random::<u128>());
         if self.is_bucket {
             return self.upload(&file.folder(), &file.name(), &random, pieces).await;

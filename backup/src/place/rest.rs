@@ -1,7 +1,7 @@
 //! A place that is a rest-server. It speaks restic's protocol itself, so requests are passed on.
 
 use super::error::{PlaceError, if_there};
-use super::files::{Listed, Pieces, StoredFile, TOP};
+use super::files::{NamesAndSizes, Pieces, RepositoryFile, TOP};
 use super::http;
 use crate::restic::Secret;
 use crate::vault::response::V2;
@@ -36,7 +36,7 @@ impl RestServer {
         }
     }
 
-    fn about(&self, method: Method, file: &StoredFile) -> RequestBuilder {
+    fn about(&self, method: Method, file: &RepositoryFile) -> RequestBuilder {
         let kind = file.blob.map(|(kind, _)| format!("{}/", kind.as_str())).unwrap_or_default();
         self.request(method, &format!("{}/{kind}{}", file.repository, file.name()))
     }
@@ -45,26 +45,31 @@ impl RestServer {
         send(self.request(Method::POST, &format!("{repository}/?create=true"))).await.map(drop)
     }
 
-    pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<Listed, PlaceError> {
+    pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {
         let request = self.request(Method::GET, &format!("{repository}/{}/", kind.as_str()));
         let entries: Option<Vec<RestEntry>> =
             http::json(send(request.header(header::ACCEPT, V2)).await?).await?;
         Ok(entries.iter().flatten().filter_map(|it| Some((BlobName::read(&it.name)?, it.size))).collect())
     }
 
-    pub(super) async fn size(&self, file: &StoredFile) -> Result<u64, PlaceError> {
+    pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
         let response = send(self.about(Method::HEAD, file)).await?;
         let size =
             response.headers().get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
         size.ok_or_else(|| PlaceError::failed("it does not tell the size of a file"))
     }
 
-    pub(super) async fn read(&self, file: &StoredFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
+    pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
         // The server ignores a range of the config, of which restic asks for none.
         send(http::with_range(self.about(Method::GET, file), &range)).await.map(http::pieces)
     }
 
-    pub(super) async fn write(&self, file: &StoredFile, size: u64, pieces: Pieces) -> Result<(), PlaceError> {
+    pub(super) async fn write(
+        &self,
+        file: &RepositoryFile,
+        size: u64,
+        pieces: Pieces,
+    ) -> Result<(), PlaceError> {
         let request = self.about(Method::POST, file).header(header::CONTENT_LENGTH, size);
         match send(request.body(http::body(pieces))).await {
             // It refuses a file that it has, as after an answer that was lost.
@@ -73,13 +78,15 @@ impl RestServer {
         }
     }
 
-    pub(super) async fn remove(&self, file: &StoredFile) -> Result<(), PlaceError> {
+    pub(super) async fn remove(&self, file: &RepositoryFile) -> Result<(), PlaceError> {
         send(self.about(Method::DELETE, file)).await.map(drop)
     }
 
     /// Asks it to delete a file that can't exist.
     pub(super) async fn is_append_only(&self, repository: &str) -> Result<bool, PlaceError> {
-        match if_there(self.remove(&StoredFile::blob(repository, BlobKind::Data, BlobName::of(b""))).await) {
+        match if_there(
+            self.remove(&RepositoryFile::blob(repository, BlobKind::Data, BlobName::of(b""))).await,
+        ) {
             Err(PlaceError::Denied(_)) => Ok(true),
             removed => removed.map(|_| false),
         }

@@ -2,7 +2,7 @@
 
 use super::claims::{OwnPlace, Writer, opened};
 use super::error::{PlaceError, if_there};
-use super::files::{Pieces, StoredFile};
+use super::files::{Pieces, RepositoryFile};
 use super::http;
 use crate::transport::{Throttle, listen_with_small_buffers, local_user, serve_connections};
 use crate::vault::download::{ByteRange, wanted};
@@ -226,8 +226,8 @@ impl PlaceSession {
     ) -> Result<PlaceReply, PlaceError> {
         let store = &self.place.store;
         let file = match resource {
-            Resource::Blob(kind, name) => StoredFile::blob(repository, kind, name),
-            _ => StoredFile::config(repository),
+            Resource::Blob(kind, name) => RepositoryFile::blob(repository, kind, name),
+            _ => RepositoryFile::config(repository),
         };
         if !parts.method.is_safe() {
             self.prepare(repository).await?;
@@ -277,7 +277,7 @@ impl PlaceSession {
     }
 
     /// Sends a file, the requested range of it, or only its length.
-    async fn send(self: &Arc<Self>, file: &StoredFile, parts: &Parts) -> Result<PlaceReply, PlaceError> {
+    async fn send(self: &Arc<Self>, file: &RepositoryFile, parts: &Parts) -> Result<PlaceReply, PlaceError> {
         let size = self.place.store.size(file).await?;
         let (status, range) = match wanted(&parts.headers, size) {
             _ if parts.method == Method::HEAD => {
@@ -322,14 +322,14 @@ impl PlaceSession {
             }
             (Endpoint::Challenge, &Method::POST) => {
                 let Question { kind, name, offset, length, nonce } = parsed(&body)?;
-                let file = StoredFile::blob(repository, kind, name);
+                let file = RepositoryFile::blob(repository, kind, name);
                 let end = place.store.size(&file).await?.min(offset.saturating_add(length));
                 let range = http::whole(place.store.read(&file, offset..end).await?).await?;
                 json(&Answer { hash: *blake3::keyed_hash(&nonce, &range).as_bytes() })
             }
             (Endpoint::Verify, &Method::POST) => {
                 let VerifyRequest { kind, name } = parsed(&body)?;
-                match self.hash(&StoredFile::blob(repository, kind, name)).await {
+                match self.hash(&RepositoryFile::blob(repository, kind, name)).await {
                     Err(PlaceError::NotFound | PlaceError::Unreadable) => {
                         json(&VerifyReply { intact: false })
                     }
@@ -340,7 +340,7 @@ impl PlaceSession {
         }
     }
 
-    async fn hash(&self, file: &StoredFile) -> Result<BlobName, PlaceError> {
+    async fn hash(&self, file: &RepositoryFile) -> Result<BlobName, PlaceError> {
         let store = &self.place.store;
         let (mut pieces, mut hash) =
             (store.read(file, 0..store.size(file).await?).await?, Context::new(&SHA256));

@@ -1,7 +1,7 @@
 //! What all kinds of place can do with files. A file appears complete or not at all.
 
 use super::error::{PlaceError, if_there, within};
-use super::files::{Listed, Pieces, StoredFile};
+use super::files::{NamesAndSizes, Pieces, RepositoryFile};
 use super::folder::FolderStore;
 use super::folder_access::FolderAction;
 use super::http::{self, SILENCE};
@@ -43,7 +43,7 @@ impl Store {
     }
 
     /// A folder that does not exist is empty.
-    pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<Listed, PlaceError> {
+    pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {
         let listed = within(if kind == BlobKind::Data { LONG_TIMEOUT } else { SILENCE }, async {
             match self {
                 Self::Folder(it) => {
@@ -56,7 +56,7 @@ impl Store {
         if_there(listed.await).map(Option::unwrap_or_default)
     }
 
-    pub(super) async fn size(&self, file: &StoredFile) -> Result<u64, PlaceError> {
+    pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
         match self {
             Self::Folder(it) => Ok(it.ask(FolderAction::Size(file.clone())).await?.size),
             Self::Rclone(it) => within(SILENCE, it.size(file)).await,
@@ -64,7 +64,7 @@ impl Store {
         }
     }
 
-    pub(super) async fn read(&self, file: &StoredFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
+    pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
         match self {
             _ if range.is_empty() => Ok(stream::empty().boxed()),
             Self::Folder(it) => Ok(it.read(file, range)),
@@ -74,7 +74,12 @@ impl Store {
     }
 
     /// It has no timeout: restic is stopped when it makes no progress.
-    pub(super) async fn write(&self, file: &StoredFile, size: u64, pieces: Pieces) -> Result<(), PlaceError> {
+    pub(super) async fn write(
+        &self,
+        file: &RepositoryFile,
+        size: u64,
+        pieces: Pieces,
+    ) -> Result<(), PlaceError> {
         match self {
             Self::Folder(it) => it.write(file, pieces).await,
             Self::Rclone(it) => it.write(file, pieces).await,
@@ -82,7 +87,7 @@ impl Store {
         }
     }
 
-    pub(super) async fn remove(&self, file: &StoredFile) -> Result<(), PlaceError> {
+    pub(super) async fn remove(&self, file: &RepositoryFile) -> Result<(), PlaceError> {
         let removed = match self {
             Self::Folder(it) => it.ask(FolderAction::Remove(file.clone())).await.map(drop),
             Self::Rclone(it) => within(SILENCE, it.remove(&file.path())).await,
@@ -127,8 +132,9 @@ impl Store {
         repository: &str,
         kind: BlobKind,
         content: Vec<u8>,
-    ) -> Result<StoredFile, PlaceError> {
-        let (file, size) = (StoredFile::blob(repository, kind, BlobName::of(&content)), content.len() as u64);
+    ) -> Result<RepositoryFile, PlaceError> {
+        let (file, size) =
+            (RepositoryFile::blob(repository, kind, BlobName::of(&content)), content.len() as u64);
         within(LONG_TIMEOUT, self.write(&file, size, stream::iter([Ok(content.into())]).boxed())).await?;
         Ok(file)
     }
@@ -138,10 +144,10 @@ impl Store {
         &self,
         repository: &str,
         kind: BlobKind,
-    ) -> Result<Vec<(StoredFile, Option<SignedStatement>)>, PlaceError> {
+    ) -> Result<Vec<(RepositoryFile, Option<SignedStatement>)>, PlaceError> {
         let mut all = Vec::new();
         for (name, size) in self.list(repository, kind).await? {
-            let file = StoredFile::blob(repository, kind, name);
+            let file = RepositoryFile::blob(repository, kind, name);
             let content = match async { http::whole(self.read(&file, 0..size).await?).await }.await {
                 Err(PlaceError::Unreadable) => Vec::new(),
                 Err(PlaceError::NotFound) => {

@@ -378,6 +378,9 @@ fn a_merge_duplicates_no_maildir_message() {
             ("marie/.Gone/dovecot-uidlist", "of then"),
         ],
     );
+    for part in ["new", "tmp"] {
+        std::fs::create_dir(from.join("marie/.Gone").join(part)).unwrap();
+    }
     let done = merge(&from, &into, DAY).unwrap();
     let mut expected = live.to_vec();
     expected.extend([
@@ -390,8 +393,9 @@ fn a_merge_duplicates_no_maildir_message() {
         ("marie/.Gone/dovecot-uidlist", "of then"),
     ]);
     let mut expected = alone(&expected);
-    expected.insert("marie/.Archive/new/".into(), String::new());
-    expected.insert("marie/.Archive/tmp/".into(), String::new());
+    for empty in ["Archive/new", "Archive/tmp", "Gone/new", "Gone/tmp"] {
+        expected.insert(format!("marie/.{empty}/"), String::new());
+    }
     assert_eq!(below(&into), expected);
     assert_eq!(done, MergeResult { added: 5, messages: 4, there: 3, beside: 0 });
     let again = merge(&from, &into, DAY).unwrap();

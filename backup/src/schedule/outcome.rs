@@ -4,6 +4,8 @@ use super::{BackupFailure, BackupRecord, FailureEnds, Task};
 use crate::job::Forget;
 use thermidor_model::backup::Evidence;
 
+const EARLIER: &str = ". Before that: ";
+
 /// The record to keep after a task has returned `record`, and why the task itself has failed, if it has.
 pub fn settle(task: Task, was: &BackupRecord, mut record: BackupRecord) -> (BackupRecord, Option<String>) {
     let earlier = was.failure.clone();
@@ -29,7 +31,14 @@ pub fn settle(task: Task, was: &BackupRecord, mut record: BackupRecord) -> (Back
             match earlier
                 .filter(|it| (it.passes, own.passes) == (FailureEnds::ByAPerson, FailureEnds::ByItself))
             {
-                Some(graver) => Some(BackupFailure { ended_by, at: own.at, count: own.count, ..graver }),
+                Some(graver) => {
+                    let why = format!(
+                        "{}{EARLIER}{}",
+                        own.why,
+                        graver.why.rsplit(EARLIER).next().unwrap_or_default()
+                    );
+                    Some(BackupFailure { ended_by, why, at: own.at, count: own.count, ..graver })
+                }
                 None => Some(BackupFailure { ended_by, ..own }),
             }
         }
@@ -79,7 +88,9 @@ mod tests {
     #[test]
     fn absence_does_not_hide_what_needs_a_person() {
         let kept =
-            failed(Task::Backup, &sound().after_failure(1, ByAPerson, "damaged".into())).failure.unwrap();
-        assert_eq!((kept.why.as_str(), kept.passes, kept.at), ("damaged", ByAPerson, 2));
+            failed(Task::Backup, &failed(Task::Ask, &sound().after_failure(1, ByAPerson, "damaged".into())))
+                .failure
+                .unwrap();
+        assert_eq!((kept.why.as_str(), kept.passes, kept.at), ("away. Before that: damaged", ByAPerson, 2));
     }
 }

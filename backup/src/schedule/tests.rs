@@ -115,7 +115,9 @@ fn a_vault_is_audited_between_backups() {
     assert_eq!(next(asked(NOW + 1), NOW + 6 * HOUR + 1), one("alice", Task::Ask, 0));
     // Due backups come first, and a failure's wait is respected.
     assert_eq!(next(asked(NOW + 1), NOW + DAY).1, Task::Backup);
-    let failed = failed(asked(NOW), NOW + 6 * HOUR, 1, FailureEnds::ByAPerson);
+    let mut failed = failed(asked(NOW), NOW + 6 * HOUR, 1, FailureEnds::ByAPerson);
+    assert_eq!(next(failed.clone(), NOW + 6 * HOUR), one("alice", Task::Backup, PERSON));
+    failed.failure.as_mut().unwrap().ended_by = Evidence::SpotCheck;
     assert_eq!(next(failed, NOW + 6 * HOUR), one("alice", Task::Ask, PERSON));
     // A clock was set back: the real time of the record is unknown.
     assert_eq!(next(asked(NOW + 400 * DAY), NOW + 1), one("alice", Task::Ask, 0));

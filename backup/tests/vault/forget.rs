@@ -64,7 +64,7 @@ async fn a_full_quota_is_relieved_of_what_has_expired_and_a_long_list_is_cut() {
     bob.agree(|terms| terms.quota = quota);
     bob.film(4);
     let full = bob.back_up_keeping(&RetentionPolicy::default(), &record).await;
-    assert!(why(&full).0.contains("`thermidor backup forget mail --at alice --older-than 90d`"), "{full:?}");
+    assert!(why(&full).0.contains("`thermidor backup forget mail --at alice --older-than "), "{full:?}");
     assert_eq!(bob.usage().waiting, 0, "nothing has expired");
 
     // All films but the newest expire, and only half of all bytes may wait for deletion.

@@ -1,12 +1,12 @@
 //! One USB disk serves a home of two radiators, whatever people do with it.
 
 use anyhow::{Result, ensure};
+use thermidor_lab::Radiator;
 use thermidor_lab::home::Home;
-use thermidor_lab::{Lab, Radiator};
+use thermidor_lab::home_images;
 use thermidor_tests::homes::output::await_output;
 use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, recover, shell, typed, write_words};
 use thermidor_tests::homes::recovery::{in_notes, json_output};
-use thermidor_tests::options;
 
 const USB: &str = "/run/usb";
 const YAML: &str = "\
@@ -54,8 +54,7 @@ fn write_notes(home: &Home) -> Result<String> {
 
 #[test]
 fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
-    let lab = Lab::new(&format!("usb-{}", std::process::id()), &["salon", "bureau", "neuf"], options(&[])?)?;
-    lab.engines_ready()?;
+    let lab = thermidor_tests::lab("usb", &["salon", "bureau", "neuf"], &home_images())?;
     let mut home = Home::new(lab, "salon");
     home.init("maison", "salon", &[])?;
     home.join("bureau", &[])?;

@@ -21,13 +21,12 @@ fn apply_reports_on_the_new_containers_however_slowly_the_old_ones_stop() -> Res
     let salon = home.lab.radiator("salon")?;
     for (command, works) in [("sleep infinty", false), ("sleep 1d", true)] {
         write(command)?;
-        let apply = salon
-            .thermidor_command(&["apply", "--yes", &salon.dir().join("home.yaml").to_string_lossy()], 300)?;
-        let ended = std::process::Command::new("python3")
+        let ended = salon
+            .command("python3")?
             .args(["-c", "import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)"])
-            .arg(apply.get_program())
-            .args(apply.get_args())
-            .envs(apply.get_envs().filter_map(|(name, value)| Some((name, value?))))
+            .arg(thermidor_tests::program("thermidor")?)
+            .args(["apply", "--yes"])
+            .arg(salon.dir().join("home.yaml"))
             .output()?;
         let said = String::from_utf8_lossy(&ended.stdout);
         ensure!(

@@ -188,9 +188,21 @@ fn mail_comes_back_from_the_folder_of_a_friends_vault() -> Result<()> {
 
     salon.power_off()?;
     let copy = home.lab.dir().join("copy").display().to_string();
-    home.run_on("nas", &["cp", "vault:/srv/vault/friends/maison", &copy])?;
+    let program = thermidor_tests::program("thermidor")?;
+    shell(
+        nas,
+        &format!(
+            "mkdir {copy}; {} exec -T vault -- tar -cC /srv/vault friends/maison | tar -xoC {copy}",
+            program.display()
+        ),
+    )?;
     nas.power_off()?;
-    check_with_restic(home.lab.radiator("neuf")?, &words, &copy, &format!("{copy}/repo/mail"))?;
+    check_with_restic(
+        home.lab.radiator("neuf")?,
+        &words,
+        &copy,
+        &format!("{copy}/friends/maison/repo/mail"),
+    )?;
     recover(&mut home, &words, &copy, "")?;
     ensure!(mailbox(&home)? == before);
     Ok(())

@@ -45,9 +45,9 @@ fn backups_need_a_friend_and_a_time() {
     one(&backup("{ every: 1h, to: [alice, alice] }"), "4:38", &["names alice twice"]);
     one(&backup("{ every: 1h }"), "4:5", &["`services.web.backup` needs `to:`"]);
     one(
-        &backup("{ every: 1h, spread: [a, b, c] }"),
+        &backup("{ every: 1h, spread: [a, b] }"),
         "4:34",
-        &["needs 4 to 16 friends, not 3", "write `to:` instead"],
+        &["needs 4 to 16 friends, not 2", "write `to:` instead"],
     );
     one(&backup("{ every: 1h, spread: [a, b, c, a] }"), "4:44", &["names a twice"]);
     one(&backup("{ every: 1s, to: [alice] }"), "4:22", &["services.web.backup.every"]);

@@ -153,7 +153,7 @@ impl ExportSearch<'_> {
                 let places = Vec::from_iter(
                     home.state
                         .backup_places()
-                        .filter(|(name, _)| answers.is_unasked(name) && !answers.logins.contains_key(name)),
+                        .filter(|(name, _)| answers.is_unasked(name) && !answers.logins.contains_key(*name)),
                 );
                 if !others.is_empty() || !places.is_empty() {
                     answers.offers.push(offer);

@@ -308,14 +308,8 @@ pub(super) mod tests {
         );
         assert_eq!((&all[1].subject, all[1].every), (&Subject::HomeItself, SOON));
         let (_, warnings) = backup_statuses(&state);
-        assert!(
-            warnings.iter().any(|w| w.to_string().contains("carol, which is not a friend yet")),
-            "{warnings:?}"
-        );
-        assert!(
-            warnings.iter().any(|w| w.to_string().contains("no backup has been proved yet")),
-            "{warnings:?}"
-        );
+        assert!(warnings.iter().any(|w| w.to_string().contains("there is no friend carol")), "{warnings:?}");
+        assert_eq!(warnings.len(), 1, "a first backup that is still to come is no problem");
         state.friends.get_mut(&home("alice")).unwrap().confirmed_ms = None;
         assert_eq!(wanted_backups(&state), []);
     }
