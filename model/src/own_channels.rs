@@ -29,12 +29,14 @@ impl HomeSpec {
 
     fn is_own_host(&self, state: &State, host: &str) -> bool {
         if let Ok(ip) = host.parse::<IpAddr>() {
-            return self.address.as_ref().is_some_and(|address| address.ip == ip)
+            return ip.is_loopback()
+                || self.address.as_ref().is_some_and(|address| address.ip == ip)
                 || state.members.values().any(|it| it.role == Role::Radiator && it.address.ip() == ip);
         }
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let mut recipes = self.services.values().filter_map(|service| service.recipe.as_ref());
         recipes.any(|recipe| matches!(recipe, RecipeSpec::Mail(mail) if mail.hostname == host))
+            || host == "localhost"
             || self.web_names().iter().any(|(_, name)| *name == host)
             || self.page.as_ref().is_some_and(|page| page.names.contains(&host))
             || self.radiators.contains_key(host.trim_end_matches(".local"))

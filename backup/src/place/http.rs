@@ -31,6 +31,9 @@ pub(super) fn client(url: &str) -> Result<Client, PlaceError> {
 
 pub(super) fn unreachable(error: reqwest::Error) -> PlaceError {
     let cause = std::iter::successors(Some(&error as &dyn Error), |&it| it.source()).last().unwrap_or(&error);
+    if cause.to_string().contains("InvalidContentType") {
+        return PlaceError::failed("the server does not speak TLS, so its address needs `http://`");
+    }
     PlaceError::Failed(format!("it can't be reached ({cause})"))
 }
 

@@ -35,6 +35,8 @@ fn disks_of(source: &str) -> BTreeSet<PathBuf> {
     let device = Path::new(source).canonicalize().ok().filter(|path| path.starts_with("/dev"));
     match device.as_deref().and_then(Path::file_name) {
         Some(name) => disks_below(&Path::new("/sys/class/block").join(name)),
+        // The datasets of a ZFS pool share its disks.
+        None if !source.starts_with('/') => Path::new(source).iter().take(1).map(PathBuf::from).collect(),
         None => [source.into()].into(),
     }
 }
@@ -63,6 +65,7 @@ mod tests {
         }
         std::os::unix::fs::symlink("../../sda/sda2", at("dm-0/slaves/sda2")).unwrap();
         assert_eq!(disks_below(&at("dm-0")), disks_below(&at("sda/sda1")));
+        assert_eq!(disks_of("rpool/ROOT/debian"), disks_of("rpool/home"));
         assert!(disks_below(&at("sdb")).is_disjoint(&disks_below(&at("dm-0"))));
     }
 }

@@ -114,7 +114,7 @@ pub(super) fn from_output(words: &[String], repository: &Repository) -> ResticEr
         return ResticError::WrongPassword;
     }
     if has("already locked") {
-        return ResticError::Locked(short());
+        return ResticError::Locked("another task is using it, or was interrupted".into());
     }
     if has("config file already exists") || has("repository master key and config already initialized") {
         return ResticError::Exists;

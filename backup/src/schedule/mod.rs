@@ -95,7 +95,7 @@ pub struct Decision {
 
 /// When to try again after a failure.
 fn next_attempt(wish: &BackupSchedule, failure: &BackupFailure) -> u64 {
-    let wait = match failure.passes {
+    let wait = match outcome::last_cause_passes(failure) {
         FailureEnds::ByItself => {
             wish.retry.saturating_mul(1 << failure.count.saturating_sub(1).min(16)).min(RETRY_MAX_MS)
         }

@@ -6,6 +6,11 @@ use thermidor_model::backup::Evidence;
 
 const EARLIER: &str = ". Before that: ";
 
+/// How the cause of the last attempt passes. An earlier one may still need a person.
+pub(super) fn last_cause_passes(failure: &BackupFailure) -> FailureEnds {
+    if failure.why.contains(EARLIER) { FailureEnds::ByItself } else { failure.passes }
+}
+
 /// The record to keep after a task has returned `record`, and why the task itself has failed, if it has.
 pub fn settle(task: Task, was: &BackupRecord, mut record: BackupRecord) -> (BackupRecord, Option<String>) {
     let earlier = was.failure.clone();
@@ -92,5 +97,6 @@ mod tests {
                 .failure
                 .unwrap();
         assert_eq!((kept.why.as_str(), kept.passes, kept.at), ("away. Before that: damaged", ByAPerson, 2));
+        assert_eq!(last_cause_passes(&kept), ByItself);
     }
 }

@@ -176,7 +176,8 @@ impl State {
             let text = match self.backup_places().next() {
                 None => "no friend accepts the old recovery kit now: its paper opens nothing, destroy it",
                 Some(_) => {
-                    "the home no longer uses the old recovery kit: destroy its paper once `thermidor backup run` has succeeded"
+                    "the home no longer uses the old recovery kit: destroy its paper once `thermidor backup run` has succeeded, \
+                     unless you keep backups that `thermidor backup ls` does not list"
                 }
             };
             self.record_event(at, Weight::Mail, "kit", text.into());

@@ -160,7 +160,7 @@ pub fn unconfirmed_kit_text(line: &UnconfirmedKitLine) -> String {
     let UnconfirmedKitLine { friend, home, words, announced_ms, lends, place } = line;
     if *place {
         return format!(
-            "{friend} gets the new kit by itself once it can be written; `thermidor backup ls` shows what is in the way"
+            "{friend} gets the new kit by itself within minutes, so keep it connected; if not, see `thermidor backup ls`"
         );
     }
     if !lends {
@@ -169,8 +169,7 @@ pub fn unconfirmed_kit_text(line: &UnconfirmedKitLine) -> String {
              `thermidor friend rm` in both homes, then pair again"
         );
     }
-    let told =
-        if announced_ms.is_some() { "" } else { " (not announced there yet, because it did not answer)" };
+    let told = if announced_ms.is_some() { "" } else { " (not announced there yet)" };
     format!(
         "{friend} must confirm the new kit{told}: its person runs `thermidor friend confirm {home}`, which must show: \
          {}",

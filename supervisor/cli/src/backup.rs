@@ -218,7 +218,7 @@ pub(crate) fn order(
                 None => {
                     println!("{subject} at {friend}: done");
                     line.failure.iter().for_each(|why| {
-                        eprintln!("warning: the last attempt at a new backup has failed: {why}")
+                        eprintln!("warning: the last attempt at a new backup at {friend} has failed: {why}")
                     });
                 }
             },
@@ -227,6 +227,11 @@ pub(crate) fn order(
                 failed.push(format!("{subject} at {friend}"));
             }
         }
+    }
+    for (place, _) in state.backup_places().filter(|(name, _)| state.accepts_only_old_kit(name)) {
+        eprintln!(
+            "warning: {place} did not have the new recovery kit yet: keep it connected until `thermidor kit show` no longer names it, and back up again"
+        );
     }
     if failed.is_empty() { Ok(()) } else { Err(CommandError::new(format!("failed: {}", failed.join(", ")))) }
 }
@@ -282,7 +287,13 @@ fn wait(
             return Ok(own.unwrap_or_else(|| (line.clone(), Some(why))));
         }
         if let (Some((done, total)), true) = (line.progress, on_terminal) {
-            eprint!("\r{subject} to {friend}: {} of {}   ", bytes(done), bytes(total));
+            match total {
+                0 => eprint!("\r{subject} at {friend}: working …"),
+                _ if done >= total => {
+                    eprint!("\r{subject} at {friend}: {} were read, verifying …", bytes(total))
+                }
+                _ => eprint!("\r{subject} at {friend}: {} of {}", bytes(done), bytes(total)),
+            }
             // The line is drawn again in half a second.
             let _ = std::io::stderr().flush();
         }

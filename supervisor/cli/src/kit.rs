@@ -89,7 +89,7 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
     eprintln!(
         "This creates a new recovery kit; print it at once. Each friend must confirm it, after you have read its \
          words to them by voice. Until a friend confirms, only the old kit opens the backups there; afterwards, only \
-         the new one. Keep both until the last friend has confirmed, and each place has had a backup."
+         the new one. Keep both until `thermidor kit show` waits for nobody, and a backup has succeeded after that."
     );
     if !yes && !confirmed("Replace the recovery kit?")? {
         return Err(CommandError::new("nothing was changed")

@@ -152,7 +152,7 @@ enum CliCommand {
     },
     /// Recover a home after all radiators are lost.
     ///
-    /// It needs the recovery kit and a friend's backup.
+    /// It needs the recovery kit and a backup.
     Recover(recover::RecoverArgs),
     /// Manage friends: homes that keep one another's backups.
     Friend {

@@ -10,7 +10,7 @@ use thermidor_api::format::listed;
 use thermidor_api::status::{HomeStatus, ServiceLine};
 use thermidor_api::verdict::{Condition, merged_problems};
 use thermidor_host::paths::Paths;
-use thermidor_model::ProblemCode;
+use thermidor_model::{Problem, ProblemCode};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
@@ -80,6 +80,10 @@ impl Wait {
     }
 }
 
+fn failed(problem: &Problem) -> Progress {
+    Progress::Failed(CommandError { hint: problem.hint.clone(), ..CommandError::new(&problem.text) })
+}
+
 fn line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {
     home.services.iter().find(|line| line.name == name)
 }
@@ -99,10 +103,7 @@ pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
         about(&[ServiceDown, ServiceEnded, ServiceSick, PartUnwell, StepFailed, DataAwaited])
             .filter(|_| condition != Condition::Running)
     {
-        return Progress::Failed(CommandError {
-            hint: problem.hint.clone(),
-            ..CommandError::new(&problem.text)
-        });
+        return failed(problem);
     }
     let place = active.map(|radiator| format!(" on {radiator}")).unwrap_or_default();
     match condition {
@@ -133,9 +134,15 @@ pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
 /// Until a service answers with its present definition. Whether the old containers work says nothing about that.
 fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
     let Some(line) = line(home, name).filter(|line| line.outdated) else { return runs(home, name, None) };
-    let is_stuck = merged_problems(home)
-        .iter()
-        .any(|it| it.service() == Some(name) && it.code == ProblemCode::StepFailed);
+    let problems = merged_problems(home);
+    let is_its_key =
+        |text: &str| ["apps", "services"].iter().any(|key| text.contains(&format!("`{key}.{name}.")));
+    if let Some(problem) =
+        problems.iter().find(|it| it.code == ProblemCode::SecretMissing && is_its_key(&it.text))
+    {
+        return failed(problem);
+    }
+    let is_stuck = problems.iter().any(|it| it.service() == Some(name) && it.code == ProblemCode::StepFailed);
     let is_of_old =
         !is_stuck && matches!(Condition::of(home, line), Condition::Crashing | Condition::Unhealthy);
     match runs(home, name, None) {
@@ -162,7 +169,6 @@ pub fn all_run(home: &HomeStatus, names: &[String]) -> Progress {
 mod tests {
     use super::*;
     use thermidor_api::states::{RadiatorState, ServiceState};
-    use thermidor_model::Problem;
     use thermidor_model::testing::{mail, serving_home};
 
     #[test]
@@ -185,5 +191,18 @@ mod tests {
             runs(&home, "mail", None),
             Progress::Failed(CommandError::new("mail has ended").with_hint("look"))
         );
+    }
+
+    #[test]
+    fn old_containers_that_stay_for_lack_of_a_secret_are_no_success() {
+        let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(3, 1), None) };
+        home.radiators.iter_mut().for_each(|line| line.state = RadiatorState::On);
+        (home.services[0].state, home.services[0].outdated) = (ServiceState::Runs, true);
+        assert!(matches!(runs_as_declared(&home, "mail"), Progress::Waiting(_)));
+        home.add_problems([Problem::new(
+            ProblemCode::SecretMissing,
+            "`services.mail.environment.KEY`: there is no secret key",
+        )]);
+        assert!(matches!(runs_as_declared(&home, "mail"), Progress::Failed(_)));
     }
 }

@@ -139,6 +139,9 @@ pub(crate) async fn open(
         error @ (PlaceError::Unprepared | PlaceError::NotMounted(_)) if !state.has_backups_at(name) => {
             anyhow::bail!("{error}. If it is a new place, `thermidor add backup --to {name}` prepares it")
         }
+        PlaceError::OtherPlace(other) => {
+            anyhow::bail!("it is not at {}, where the place {other} is instead", place.address)
+        }
         error => Err(error.into()),
     }
 }
@@ -176,6 +179,9 @@ pub async fn prepare(
         let refusal =
             CommandError::new(format!("can't back up to {}: {error:#}; nothing was changed", place.address));
         match error.downcast_ref() {
+            Some(PlaceError::OtherPlace(other)) if state.is_place(other) => refusal.with_hint(format!(
+                "if {other} has moved there, change `backup_places.{other}.address` with `thermidor edit`"
+            )),
             Some(PlaceError::OtherPlace(other)) => {
                 refusal.with_hint(format!("add `--name {other}` to go on with those"))
             }

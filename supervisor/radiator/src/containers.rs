@@ -315,7 +315,9 @@ impl Containers {
         let news = told(&found.containers) != told(&seen)
             || found.engine_trouble.is_some()
             || found.parts_to_replace != to_replace;
-        (found.parts_to_replace, found.compared_revision) = (to_replace, revision);
+        found.matched_revisions =
+            current.into_iter().filter(|it| !to_replace.contains_key(it)).map(|it| (it, revision)).collect();
+        found.parts_to_replace = to_replace;
         found.apps.note_list_time(asked.elapsed());
         found.update_containers(seen, Instant::now());
         drop(found);

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_host::mountinfo;
 use thermidor_host::ticks::tick;
-use thermidor_model::spec::MountSource;
+use thermidor_model::spec::{MountSource, Restart};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -23,7 +23,9 @@ pub async fn run(containers: Containers) {
         let state = containers.node.state().borrow();
         let (before, mut problems) = (std::mem::take(&mut silent_since), Vec::new());
         for app in state.services.keys().filter(|app| !state.host_folders_of(app).is_empty()) {
-            if !crate::host_folders::runs_as_declared(&containers, app) {
+            if !crate::host_folders::runs_as_declared(&containers, app)
+                || containers.shared.lock().stopping.contains(app)
+            {
                 continue;
             }
             let problem = |text| Problem::new(ProblemCode::DeviceMissing, text).about(app);
@@ -50,9 +52,12 @@ pub async fn run(containers: Containers) {
                     .zip(least[path].as_ref())
                     .is_some_and(|(look, least)| look.lack(least, path).is_none())
             });
-            if could_start && let Some(path) = replaced_mount(&containers, &state, app, &mounts) {
+            if could_start && let Some((path, policy)) = replaced_mount(&containers, &state, app, &mounts) {
                 let why = format!("{app} still has an earlier mount of {path}");
-                restart(&containers.node, &containers.shared, &state, app.clone(), &why).await;
+                let is_paused = containers.shared.lock().paused_for_backup.contains(app);
+                if policy != Restart::No && !is_paused {
+                    restart(&containers.node, &containers.shared, &state, app.clone(), &why).await;
+                }
                 if !containers.shared.lock().to_restart.contains(app) {
                     problems.push(problem(why).advise(": ", format!("run `thermidor restart {app}`")));
                 }
@@ -62,13 +67,13 @@ pub async fn run(containers: Containers) {
     }
 }
 
-/// A folder at which a running part has another file system than the radiator.
+/// A folder at which a running part has another file system than the radiator, and that part's `restart:`.
 fn replaced_mount<'a>(
     containers: &Containers,
     state: &'a State,
     app: &ServiceName,
     of_radiator: &BTreeMap<String, Option<mountinfo::MountEntry>>,
-) -> Option<&'a str> {
+) -> Option<(&'a str, Restart)> {
     state.declared_app(app)?.parts.iter().find_map(|(name, part)| {
         let pid = containers.shared.lock().containers.get(app)?.found.parts.get(name)?.pid?;
         let of_part = mountinfo::of_process(pid).ok()?;
@@ -80,7 +85,7 @@ fn replaced_mount<'a>(
             inside.peek()?;
             inside
                 .all(|it| (it.minor, &it.source) != (outside.minor, &outside.source))
-                .then_some(path.as_str())
+                .then_some((path.as_str(), part.restart))
         })
     })
 }

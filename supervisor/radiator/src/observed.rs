@@ -133,8 +133,8 @@ pub struct Observed {
     pub app_stops: BTreeMap<ServiceName, u64>,
     /// The parts that get a new container while their app keeps running, and counts as current.
     pub parts_to_replace: BTreeMap<ServiceName, BTreeSet<PartName>>,
-    /// The revision of home.yaml with which the containers were last compared.
-    pub compared_revision: u64,
+    /// The revision of home.yaml that the containers of each service were last found to match.
+    pub matched_revisions: BTreeMap<ServiceName, u64>,
     /// The parts whose clients have to wait, each with a random number for its start.
     pub closed_gates: BTreeMap<(ServiceName, PartName), u64>,
     /// What the features have found wrong here.
@@ -423,10 +423,8 @@ impl Observed {
     pub fn instance(&self, service: &ServiceName, now: Instant) -> Option<Instance> {
         let mut instance = self.instance_by_engine_and_probe(service, now)?;
         let unchanged = self.changed_at.get(service).map(|at| now.duration_since(*at)).unwrap_or_default();
-        let is_as_declared = self.containers.get(service).is_some_and(|seen| seen.current)
-            && !self.parts_to_replace.contains_key(service);
         instance.serving = Serving {
-            revision: Some(if is_as_declared { self.compared_revision } else { 0 }),
+            revision: Some(self.matched_revisions.get(service).copied().unwrap_or(0)),
             awaits_answer: self.probes.get(service).is_some_and(Health::is_awaited),
             held_for_backup: self.paused_for_backup.contains(service)
                 || self.stopped_for_backup.contains(service),

@@ -68,12 +68,18 @@ fn a_share_that_hangs_is_a_problem_and_one_that_is_mounted_again_restarts_the_ap
 
     shell(salon, &format!("kill -STOP {server}"))?;
     warns("gets no answer from /run/media/nas", true)?;
-    shell(salon, &format!("kill -KILL {server}; umount -l /run/media/nas"))?;
+    shell(salon, "umount --lazy --no-canonicalize /run/media/nas")?;
     warns("no file system mounted at /run/media/nas", true)?;
     ensure!(!home.run_here(&["events"])?.contains("restarts it"));
     mount()?;
-    ensure!(eventually("the film", || in_part(&home, "films", "web", "cat /films/film"))?.trim() == "reel");
+    thermidor_tests::homes::output::await_output(&home, "salon", &["events"], "restarts it")?;
+    ensure!(
+        eventually("the film", || in_part(&home, "films", "web", "timeout -s KILL 5 cat /films/film"))?
+            .trim()
+            == "reel"
+    );
     warns("device-missing", false)?;
+    shell(salon, &format!("kill -KILL {server}"))?;
     ensure!(home.run_here(&["events"])?.matches("restarts it").count() == 1);
     Ok(())
 }

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 use thermidor_host::cgroup::app_group;
+use thermidor_host::mountinfo::{MountEntry, mount_containing};
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::AbortHandle;
 
@@ -43,7 +44,7 @@ pub(in crate::docker) struct AppMemory {
     /// With the time of the question.
     pub(super) facts: Mutex<Option<(Instant, Arc<EngineFacts>)>>,
     /// Searches for paths of the radiator that have not ended in time.
-    pub(super) hung: Mutex<HashMap<String, AbortHandle>>,
+    pub(super) hung: Mutex<HashMap<String, HungSearch>>,
     /// By the name of a part's container: the folders that were empty at its last start.
     pub(super) were_empty: Mutex<HashMap<String, Vec<BindMount>>>,
     /// By the name of a part's container: when it last failed to start with its log driver.
@@ -62,4 +63,23 @@ impl AppMemory {
         };
         lock.lock_owned().await
     }
+}
+
+/// A look at paths that has not returned, with the mount that each of them had.
+#[derive(Debug)]
+pub(super) struct HungSearch(AbortHandle, Vec<(Option<MountEntry>, String)>);
+
+impl HungSearch {
+    pub(super) fn new(search: AbortHandle, paths: Vec<String>) -> Self {
+        Self(search, paths.into_iter().map(|path| (mount_of(&path), path)).collect())
+    }
+
+    /// It may wait for ever on a hard NFS mount that was replaced meanwhile.
+    pub(super) fn goes_on(&self) -> bool {
+        !self.0.is_finished() && self.1.iter().all(|(mount, path)| mount_of(path) == *mount)
+    }
+}
+
+fn mount_of(path: &str) -> Option<MountEntry> {
+    mount_containing(path.as_ref()).ok().flatten()
 }

@@ -1,9 +1,10 @@
 //! Checks that this radiator has the devices, paths, runtimes and graphics cards that an app needs.
 
-use super::memory::EngineFacts;
+use super::memory::{EngineFacts, HungSearch};
 use super::plan::AppPlan;
 use crate::docker::{Engine, EngineError};
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -88,13 +89,20 @@ impl Engine {
         self.search(app, paths, |path| look_at(path).ok()).await
     }
 
-    /// The mounts that have these folders of an app; `None`: the path is missing.
+    /// The mounts that have these folders of an app; `None`: that is unknown.
     pub async fn mounts_of_folders(
         &self,
         app: &ServiceName,
         paths: Vec<String>,
     ) -> Result<BTreeMap<String, Option<MountEntry>>, EngineError> {
-        self.search(app, paths, |path| mount_containing(&path.canonicalize().ok()?).ok()?).await
+        let visible = |path: &Path| {
+            let minor = rustix::fs::minor(path.metadata().ok()?.dev());
+            // The table also has mounts that a later one hides. Each subvolume of btrfs has a number of its own.
+            mount_containing(&path.canonicalize().ok()?)
+                .ok()?
+                .filter(|it| it.minor == minor || it.kind == "btrfs")
+        };
+        self.search(app, paths, visible).await
     }
 
     /// A path may be on a file server that does not answer. Then one thread waits for it, and nothing else.
@@ -109,16 +117,17 @@ impl Engine {
         }
         let app = self.container(app);
         let silent = EngineError::Unfit(format!("one of these paths does not answer: {}", paths.join(", ")));
-        if self.apps.hung.lock().get(&app).is_some_and(|search| !search.is_finished()) {
+        if self.apps.hung.lock().get(&app).is_some_and(HungSearch::goes_on) {
             return Err(silent);
         }
+        let searched = paths.clone();
         let mut search = tokio::task::spawn_blocking(move || {
             paths.iter().map(|path| (path.clone(), find(Path::new(path)))).collect::<BTreeMap<String, T>>()
         });
         match tokio::time::timeout(self.config.limits.ask, &mut search).await {
             Ok(found) => found.map_err(|_| silent),
             Err(_) => {
-                self.apps.hung.lock().insert(app, search.abort_handle());
+                self.apps.hung.lock().insert(app, HungSearch::new(search.abort_handle(), searched));
                 Err(silent)
             }
         }

@@ -66,7 +66,7 @@ impl AddBackup<'_> {
             made = crate::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
             if made.is_err() && state.is_place(&name) && state.has_backups_at(&name) {
                 eprintln!(
-                    "If this is another disk than {name}, give its address and a new name with `--name`."
+                    "This address belongs to the place `{name}`. For a new disk there, add `--name` with a new name."
                 );
             }
         }

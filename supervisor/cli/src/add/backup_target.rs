@@ -32,8 +32,10 @@ impl BackupTarget {
         spec: &HomeSpec,
         state: &State,
     ) -> Result<Self, CommandError> {
-        let name =
-            name.map(HomeName::new).transpose().map_err(|e| CommandError::new(format!("--name: {e}")))?;
+        let name = name
+            .map(HomeName::new)
+            .transpose()
+            .map_err(|e| CommandError::new(format!("--name: {e}").replace("home name", "name")))?;
         let friends = state.friends.keys().filter(|friend| state.takes_backups(friend));
         let known = Vec::from_iter(spec.backup_places.keys().chain(friends).map(HomeName::as_str));
         if to.is_none() {
@@ -51,7 +53,9 @@ impl BackupTarget {
 
     fn of(given: &str, name: Option<&HomeName>, spec: &HomeSpec, state: &State) -> Result<Self, String> {
         let is_taken = |name: &HomeName| {
-            spec.backup_places.contains_key(name) || state.friends_and_places().any(|it| it == name)
+            name.as_str() == FRIEND
+                || spec.backup_places.contains_key(name)
+                || state.friends_and_places().any(|it| it == name)
         };
         if let Some(known) = HomeName::new(given)
             .ok()
@@ -61,10 +65,13 @@ impl BackupTarget {
         }
         let address = match given.parse::<PlaceAddress>() {
             Err(_) if given == FRIEND => return Ok(Self::NewFriend),
+            _ if ["/dev/", "//", "smb:", "nfs:"].iter().any(|start| given.starts_with(start)) => {
+                return Err("this is no folder: mount it, and give the path of its mount point".into());
+            }
             Err(why @ AddressError::Kind) => {
                 return Err(format!("no place or friend has that name, and {why}"));
             }
-            parsed => parsed.map_err(|why| why.to_string())?,
+            parsed => parsed.map_err(|why| format!("this is no valid address: {why}"))?,
         };
         let mut same = spec.backup_places.iter().filter(|(_, place)| place.address.kind() == address.kind());
         if let Some((known, _)) = same.find(|(known, _)| name.is_none_or(|name| name == *known)) {

@@ -137,7 +137,7 @@ fn losses(name: &str, friends: &[&str], change: BackupChange, lines: &[BackupLin
         kept().map(|line| line.friend.as_str()).filter(|other| !friends.contains(other)).collect();
     let elsewhere = match others[..] {
         [] => format!("No other place or friend has a backup of {name}."),
-        _ => format!("The backups at {} are not touched.", others.join(" and ")),
+        _ => format!("The backups at {} are not touched.", thermidor_api::format::listed(&others)),
     };
     friends.iter().map(at).chain([elsewhere]).collect()
 }

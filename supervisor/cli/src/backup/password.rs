@@ -29,6 +29,9 @@ pub(super) fn main(args: &PasswordArgs) -> Result<(), CommandError> {
         _ => Err(crate::recover::place_address(&args.at)?),
     };
     let kit = EnteredKit::read(&crate::recover::read_paper(&args.kit)?).map_err(refused)?.kit;
+    if named.is_ok() {
+        eprintln!("This password fits only if `{}` is spelled as it was in home.yaml.", args.at);
+    }
     let name = named.or_else(|address| {
         let login = PlaceLogin::asked(address, false)?;
         let name = async { crate::recover::connect_to_place(&login, &kit).await.map(|it| it.vault) };

@@ -18,6 +18,13 @@ pub(crate) async fn connect_to_place(login: &PlaceLogin, kit: &Kit) -> anyhow::R
     let store = Store::of(&login.place, login.password.as_ref().map(Secret::new)).await?;
     let place = match (OwnPlace::open(store, std::slice::from_ref(kit)).await, login.place.address.kind()) {
         (Err(PlaceError::NotMounted(_) | PlaceError::Unprepared), PlaceKind::Folder(path)) => {
+            if let Some(top) = Path::new(path)
+                .ancestors()
+                .find(|it| it.join("thermidor/home.claims").is_dir())
+                .filter(|top| Path::new(path).starts_with(top.join("thermidor")))
+            {
+                anyhow::bail!("this is inside a place, whose address is {}", top.display());
+            }
             OwnPlace::in_vault_folder(Path::new(path), kit)?
                 .context("there are no backups: it contains neither a place's folder `thermidor` nor a vault's folder `friends`")?
         }

@@ -191,6 +191,7 @@ impl ExportSearch<'_> {
             });
         }
         answers.troubles.extend(answers.empty);
+        answers.troubles.extend(self.as_of.map(|_| "`--as-of` has left out all later backups".into()));
         Err(refused(format!(
             "no place or friend has a usable backup of the home; nothing was changed here. {}",
             answers.troubles.join("; ")
@@ -219,7 +220,10 @@ impl ExportSearch<'_> {
                 answers.logins.insert(answer.0.clone(), login.clone());
                 answers.add(answer);
             }
-            Err(why) => answers.trouble(format!("{}: {why}", login.place.address)),
+            Err(why) => {
+                let whose = name.map(|name| format!("{name} at ")).unwrap_or_default();
+                answers.trouble(format!("{whose}{}: {why}", login.place.address));
+            }
         }
     }
 
@@ -287,7 +291,10 @@ impl ExportSearch<'_> {
         if snapshots.is_empty() {
             return Ok((vault, home, Vec::new()));
         }
-        eprintln!("{vault} has a backup of {home} from {}.", snapshots[0].0.time);
+        eprintln!(
+            "{vault} has a backup of {home} from {}.",
+            snapshots[0].0.time.strftime("%Y-%m-%d %H:%M UTC")
+        );
         let friends =
             VaultClient::clock_at(connection.local_address(), &home, &vault).await.unwrap_or_default();
         // A snapshot from the future was made by a clock that was ahead.

@@ -219,7 +219,7 @@ pub async fn start_backups(
     let mut pairs = wanted(state, subject.as_ref(), to.as_ref())?;
     // A service that can't start may have data all the same, so whoever names it gets a backup.
     if subject.is_none() {
-        let empty = not_yet_run(state, leader).await;
+        let empty = not_yet_run(state, leader, true).await;
         pairs.retain(|(subject, _)| !empty.contains(subject));
     }
     let leader = node.leadership().borrow().leader;

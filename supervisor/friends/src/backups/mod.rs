@@ -78,7 +78,7 @@ pub async fn run(backups: Backups) {
         let mut left_out = BTreeSet::new();
         if backups.look(&gone, &left_out, awake).1.iter().any(|run| !run.is_requested()) {
             left_out = commands::running_elsewhere(&backups.node, &state, &gone).await;
-            for subject in wanted::not_yet_run(&state, &backups.leader).await {
+            for subject in wanted::not_yet_run(&state, &backups.leader, false).await {
                 let targets = state.friends_and_places().cloned().chain([HomeName::spread()]);
                 left_out.extend(targets.map(|at| (subject.clone(), at)));
             }

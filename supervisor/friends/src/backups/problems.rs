@@ -95,11 +95,15 @@ fn failing_place(state: &State, wishes: &[BackupSchedule], place: &HomeName) -> 
 
 /// Keys of a replaced recovery kit that no coming backup will delete.
 fn open_to_old_kit(state: &State, wishes: &[BackupSchedule], place: &HomeName) -> Option<Problem> {
+    // A backup that began sooner after the export may not have known of it.
+    const MARGIN_MS: u64 = 600_000;
+    let export = state.backup_record(&Subject::HomeItself, place);
+    let deletable_since = export.made.filter(|_| export.old_keys.is_empty()).map(|made| made + MARGIN_MS);
     state.backups.iter().find_map(|(subject, records)| {
-        let record = records.get(place).filter(|it| !it.old_keys.is_empty() && state.kit_change.is_none())?;
+        let record = records.get(place).filter(|it| !it.old_keys.is_empty() && !state.accepts_only_old_kit(place))?;
         let hint = if !super::due::is_wanted(wishes, &(subject.clone(), place.clone())) {
             format!("if you no longer need them, run `thermidor backup forget {subject} --at {place}`")
-        } else if *subject == Subject::HomeItself && record.content == Some(content_hash(state)) {
+        } else if *subject == Subject::HomeItself && record.content == Some(content_hash(state)) || deletable_since.is_some_and(|since| record.made > Some(since)) {
             format!("if it is append-only, allow deletions there while you run `thermidor backup run --to {place}` twice")
         } else {
             return None;

@@ -8,9 +8,9 @@ use rustix::mount::{UnmountFlags, mount_bind, unmount};
 use std::io;
 use std::path::{Path, PathBuf};
 use thermidor_backup::home_export::{HomeExport, make_private};
+use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::durable_file;
 use thermidor_model::backup::Subject;
-use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
 use thermidor_radiator::build_contexts::BuildContexts;
 use thermidor_raft::Node;
@@ -32,14 +32,18 @@ impl BackupStage {
         build_contexts: &BuildContexts,
         state: &State,
         subject: &Subject,
-        friend: &HomeName,
+        connection: &VaultConnection,
         source: &BackupSource,
     ) -> anyhow::Result<Self> {
+        let friend = &connection.vault;
         let stage = Self { dir: place(data).join(format!("{subject}.{friend}")) };
         if *subject == Subject::HomeItself {
             let whole = build_contexts.state_for_export(state).await;
             make_private(&stage.dir)?;
-            let (state, kit) = home_export(node, &whole, state.accepts_only_old_kit(friend))?;
+            // A place has the new kit from its claim on, even if a damaged repository keeps the change from ending.
+            let has_new_claim = connection.place().is_some() && connection.read_only;
+            let (state, kit) =
+                home_export(node, &whole, state.accepts_only_old_kit(friend) && !has_new_claim)?;
             let keys = node.identity().export_keys(&state)?;
             let home =
                 HomeExport { state, home_keys: keys.home_keys, authority_key_pem: keys.authority_key_pem };

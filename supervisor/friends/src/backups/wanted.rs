@@ -6,6 +6,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, RETRY_DEFAULT_MS, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{Role, State, Volume};
+use thermidor_model::telemetry::Serving;
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_radiator::leader::Leader;
 
@@ -90,7 +91,9 @@ pub fn declared(state: &State) -> impl Iterator<Item = (&ServiceName, &BackupSpe
 }
 
 /// The services that are to get their first backup, and have not run yet. That backup would be empty.
-pub async fn not_yet_run(state: &State, leader: &Leader) -> BTreeSet<Subject> {
+/// Unless a person has asked, a service that is still starting gets some minutes to write its files.
+pub async fn not_yet_run(state: &State, leader: &Leader, is_asked: bool) -> BTreeSet<Subject> {
+    let is_starting = |it: &Serving| !is_asked && it.awaits_answer && it.unchanged_ms < 600_000;
     let is_new = |name: &&ServiceName| {
         let mut records =
             state.backups.get(&Subject::Service((*name).clone())).into_iter().flat_map(|all| all.values());
@@ -102,8 +105,9 @@ pub async fn not_yet_run(state: &State, leader: &Leader) -> BTreeSet<Subject> {
     {
         let has_run = |name: &ServiceName| {
             let mut instances = view.reports.values().filter_map(|report| report.instances.get(name));
-            instances.any(|it| it.running || it.ended_count > 0 || it.serving.has_succeeded)
-                || state.overrides.stopped.contains(name)
+            instances.any(|it| {
+                it.running && !is_starting(&it.serving) || it.ended_count > 0 || it.serving.has_succeeded
+            }) || state.overrides.stopped.contains(name)
                 || state.declared_app(name).is_some_and(|app| app.is_folder)
         };
         new.retain(|name| state.awaits_first_data(name) || !has_run(name));

@@ -343,7 +343,7 @@ impl JobContext<'_> {
     ) -> BackupRecord {
         let (node, state) = (&self.backups.node, self.state);
         let (data, contexts) = (&self.backups.paths.data, &self.backups.build_contexts);
-        let set_up = BackupStage::set_up(node, data, contexts, state, &pair.subject, &pair.friend, source);
+        let set_up = BackupStage::set_up(node, data, contexts, state, &pair.subject, connection, source);
         let stage = match set_up.await {
             Ok(stage) => stage,
             Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
