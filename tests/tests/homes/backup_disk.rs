@@ -56,7 +56,7 @@ fn write_notes(home: &Home) -> Result<String> {
 fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
     let lab = thermidor_tests::lab("usb", &["salon", "bureau", "neuf"], &home_images())?;
     let mut home = Home::new(lab, "salon");
-    home.init("maison", "salon", &[])?;
+    home.init("maison", "salon", &["--slow=3"])?;
     home.join("bureau", &[])?;
     home.start_units("bureau", true)?;
     home.apply(YAML)?;

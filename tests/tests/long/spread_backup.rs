@@ -122,7 +122,7 @@ fn first_backup(home: &Home) -> Result<()> {
     write_note(home, "first")?;
     home.apply(&maison_yaml("    backup: { every: 12h, spread: [alpes, plaine, lac, port, coline] }\n"))?;
     let said = home.expect_refusal_on("salon", &["backup", "run", "notes"])?;
-    ensure!(said.contains("names coline, which is not a confirmed friend"), "{said}");
+    ensure!(said.contains("names coline, but there is no friend coline"), "{said}");
     spread_every(home, "12h")?;
     wait_for_spread(
         home,

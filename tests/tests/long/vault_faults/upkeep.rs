@@ -83,7 +83,7 @@ pub fn service_of_several_volumes(homes: &FriendHomes) -> Result<()> {
     homes.set_backup_interval(LONG_INTERVAL)?;
     let asked = homes.run_failing(&["backup", "forget", &name])?;
     ensure!(
-        asked.contains("No other friend has a backup") && asked.contains("nothing was changed"),
+        asked.contains("No other place or friend has a backup") && asked.contains("nothing was changed"),
         "{asked}"
     );
     let done = homes.run_ok(&["backup", "forget", &name, "--yes"])?;
