@@ -23,7 +23,7 @@ impl Demo {
     fn copy_on_ferme(&self, from: &Path, to: &Path) -> Result<()> {
         let ferme = self.home.lab.radiator(FERME)?;
         let script = format!(
-            "rm -rf '{to}' && cp -a '{from}' '{to}' && sync",
+            "rm -rf '{to}' && cp -a '{from}' '{to}' && sync -f '{to}'",
             from = from.display(),
             to = to.display()
         );

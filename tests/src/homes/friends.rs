@@ -328,7 +328,7 @@ impl FriendHomes {
 
     /// Writes a file of random data, and syncs it to all replicas.
     pub fn write(&self, name: &str, mib: u64) -> Result<()> {
-        self.in_notes(&format!("head -c {} /dev/urandom > /data/{name}; sync", mib << 20)).map(drop)
+        self.in_notes(&format!("head -c {} /dev/urandom > /data/{name}; sync -f /data", mib << 20)).map(drop)
     }
 
     /// The SHA-256 of each of the notes' files.
@@ -419,6 +419,6 @@ pub fn files(dir: &Path) -> Result<Vec<(PathBuf, u64)>> {
 pub fn fill_script(dir: &str) -> String {
     format!(
         "cd '{dir}'; n=0; for size in 64M 8M 1M 64K 4K; do while fallocate -l $size filler.$n 2>/dev/null; do \
-         n=$((n+1)); done; done; sync"
+         n=$((n+1)); done; done; sync -f ."
     )
 }

@@ -34,7 +34,8 @@ pub fn create_homes_with_lender(test: &str, backup: &str, terms: &str, lender: &
     lab.engines_ready()?;
     let mut home = Home::new(lab, "salon");
     let chalet = home.lab.radiator("chalet")?.address();
-    let fill = "test -e /data/it || head -c 2000000 /dev/urandom > /data/it; sync; exec sleep infinity";
+    let fill =
+        "test -e /data/it || head -c 2000000 /dev/urandom > /data/it; sync -f /data; exec sleep infinity";
     let maison = format!(
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n  notes:\n    \
          image: debian:trixie-slim\n    command: [ sh, -c, \"{fill}\" ]\n    volumes: [ \"notes:/data\" ]\n    \

@@ -75,7 +75,7 @@ fn two_homes_become_friends_back_up_to_one_another_and_part() {
 
     // Maison has data to back up; alpes accepts 512 KiB/s.
     let fill = format!(
-        "test -e /data/it || {{ head -c {DATA} /dev/urandom > /data/it; sync; }}; exec sleep infinity"
+        "test -e /data/it || {{ head -c {DATA} /dev/urandom > /data/it; sync -f /data; }}; exec sleep infinity"
     );
     let maison = format!(
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n{}  notes:\n    \

@@ -13,7 +13,7 @@ fn a_restore_takes_the_newest_backup_that_is_complete() {
     wait_for_backup(&home, "salon", "notes").unwrap();
 
     let salon = home.lab.radiator("salon").unwrap();
-    in_notes(&home, "salon", "echo new > /data/it; chmod 000 /data/it; sync").unwrap();
+    in_notes(&home, "salon", "echo new > /data/it; chmod 000 /data/it; sync -f /data").unwrap();
     wrap_restic(salon, WEAKEN).unwrap();
     let said = home.expect_refusal_on("salon", &["backup", "run", "notes"]).unwrap();
     assert!(said.contains("could not be read"), "{said}");

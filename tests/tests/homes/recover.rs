@@ -142,7 +142,7 @@ fn live(home: &Home, sum: &str) -> Result<()> {
         });
         told.with_context(|| format!("{last} instead of {what}"))
     };
-    in_notes(home, "neuf", "echo changed > /data/it; echo since > /data/since; sync")?;
+    in_notes(home, "neuf", "echo changed > /data/it; echo since > /data/since; sync -f /data")?;
     let changed = in_notes(home, "neuf", "sha256sum /data/it; cat /data/since")?;
     home.run_on("neuf", &["restore", "notes", "--from", "alpes"])?;
     is(sum)?;

@@ -11,7 +11,7 @@ const WITHOUT: &str = "home: maison\nradiators: { salon: { heats: room, power: 2
 
 /// Damages the notes and restores them; then they must equal the backup.
 fn spoil_and_restore(home: &Home, sum: &str) -> Result<()> {
-    in_notes(home, "salon", "echo spoilt > /data/it; sync")?;
+    in_notes(home, "salon", "echo spoilt > /data/it; sync -f /data")?;
     home.run_on("salon", &["restore", "notes"])?;
     until(Duration::from_secs(40), "the restored notes", || {
         std::thread::sleep(Duration::from_millis(500));

@@ -95,7 +95,7 @@ fn own_line(homes: &FriendHomes) -> Result<()> {
         homes.set_backup_interval(LONG_INTERVAL)?;
         proved(homes, backup)
     })?;
-    homes.in_notes("rm /data/limited; sync")?;
+    homes.in_notes("rm /data/limited; sync -f /data")?;
     homes.set_terms("alpes", SLOW)
 }
 
@@ -192,7 +192,7 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     homes.run_ok(&["backup", "run", NOTES, "--to", "alpes"])?;
     homes.set_terms("alpes", "lend: 64m, down: 1m")?;
     let backed_up = homes.checksums()?;
-    homes.in_notes("echo changed > /data/1; rm /data/2; echo new > /data/new; sync")?;
+    homes.in_notes("echo changed > /data/1; rm /data/2; echo new > /data/new; sync -f /data")?;
     let now = homes.checksums()?;
     ensure!(now != backed_up, "nothing has changed");
     let staging = homes.volume()?.join(".thermidor-restore");

@@ -53,7 +53,7 @@ fn beside(home: &mut Home) -> Result<String> {
     ensure!(in_notes(home, "neuf", "sha256sum /data/it")? == sum, "other notes came back");
 
     // Before the confirmation the friend accepts backups only from the old home.
-    in_notes(home, "salon", "echo before > /data/before; sync")?;
+    in_notes(home, "salon", "echo before > /data/before; sync -f /data")?;
     home.run_on("salon", &["backup", "run", "notes"])?;
     let said = home.expect_refusal_on("neuf", &["backup", "run", "notes"])?;
     ensure!(said.contains("until somebody there confirms the recovery"), "{said}");
@@ -71,7 +71,7 @@ fn snapshots(home: &Home) -> Result<usize> {
 /// The friend confirms while the old home is uploading: this upload is cut off and discarded, and the next one is
 /// refused. Returns the checksum of the old home's notes.
 fn refused(home: &Home) -> Result<String> {
-    in_notes(home, "salon", "head -c 8000000 /dev/urandom > /data/late; sync")?;
+    in_notes(home, "salon", "head -c 8000000 /dev/urandom > /data/late; sync -f /data")?;
     let late = in_notes(home, "salon", "sha256sum /data/late")?;
     let before = snapshots(home)?;
     let tmp = home.lab.radiator("chalet")?.paths()?.volume("vault").join("mnt/friends/maison/tmp");
@@ -135,7 +135,7 @@ fn alone(home: &Home, sum: &str) -> Result<()> {
     let status = json_output(home, "neuf", &["status", "-o", "json"])?;
     ensure!(status["generation"] == 2 && status["outlived"].is_null(), "{status}");
     let before = snapshots(home)?;
-    in_notes(home, "neuf", "echo since > /data/since; sync")?;
+    in_notes(home, "neuf", "echo since > /data/since; sync -f /data")?;
     home.run_on("neuf", &["backup", "run", "notes"])?;
     ensure!(snapshots(home)? == before + 1, "{before} snapshots as before");
     home.run_on("neuf", &["backup", "check", "notes", "--from", "alpes"]).map(drop)

@@ -80,7 +80,7 @@ fn goes_on(homes: &FriendHomes, acknowledged: &BTreeSet<String>, before: Option<
 
 fn restored(homes: &FriendHomes) -> Result<()> {
     let backed_up = homes.checksums()?;
-    homes.in_notes("rm /data/much; echo changed > /data/1; sync")?;
+    homes.in_notes("rm /data/much; echo changed > /data/1; sync -f /data")?;
     homes.run_ok(&["restore", NOTES, "--from", "alpes"])?;
     homes.wait_for_checksums(&backed_up)?;
     homes.run_ok(&["restore", NOTES, "--keep"]).map(drop)

@@ -50,7 +50,7 @@ fn make(binary: &Path, folder: &Path) -> Result<()> {
     home.run_here(&["backup", "run", "home-itself"])?;
     let answers = json_outputs(&home)?;
     write("answers.json", &(serde_json::to_string_pretty(&answers)? + "\n"))?;
-    in_notes(&home, &active, "sync")?;
+    in_notes(&home, &active, "sync -f /data")?;
 
     for machine in MAISON.into_iter().chain([CHALET]) {
         home.lab.radiator(machine)?.power_off()?;
@@ -83,9 +83,13 @@ fn fill(home: &Home) -> Result<String> {
     ensure!(added.status.success(), "{added:?}");
     home.run_here(&["target", "salon", "21"])?;
     let active = notes_run(home, &MAISON)?;
-    in_notes(home, &active, &format!("echo {RESTORED} > /data/letter; seq 5000 > /data/numbers; sync"))?;
+    in_notes(
+        home,
+        &active,
+        &format!("echo {RESTORED} > /data/letter; seq 5000 > /data/numbers; sync -f /data"),
+    )?;
     home.run_here(&["backup", "run"])?;
-    in_notes(home, &active, &format!("echo {SET_ASIDE} > /data/letter; sync"))?;
+    in_notes(home, &active, &format!("echo {SET_ASIDE} > /data/letter; sync -f /data"))?;
     home.run_here(&["restore", "notes", "--from", "alpes"])?;
     let active = notes_run(home, &MAISON)?;
     let letter = in_notes(home, &active, "cat /data/letter")?;

@@ -80,7 +80,7 @@ fn disk_full_there(homes: &FriendHomes) -> Result<()> {
     homes.run_ok(&["restore", NOTES, "--from", "plaine", "--to", &dir.to_string_lossy()])?;
     let there = std::fs::read(dir.join(NOTES).join("1")).context("a file from the full vault")?;
     ensure!(there.len() == 1 << 20, "{} bytes", there.len());
-    ferme.run("sh", &["-c", &format!("rm -f '{vault}'/filler.*; sync")])?;
+    ferme.run("sh", &["-c", &format!("rm -f '{vault}'/filler.*; sync -f '{vault}'")])?;
     taken_by_plaine(homes)
 }
 
@@ -149,7 +149,7 @@ fn an_old_state(homes: &FriendHomes) -> Result<()> {
     ensure!(checked.contains("it was rolled back"), "{checked}");
     homes.run_ok(&["backup", "check", NOTES, "--from", "alpes"])?;
     // A restore uses the newest backup of any friend, which is now alpes'.
-    homes.in_notes("rm /data/newest; echo changed > /data/1; sync")?;
+    homes.in_notes("rm /data/newest; echo changed > /data/1; sync -f /data")?;
     homes.run_ok(&["restore", NOTES])?;
     homes.wait_for_checksums(&newest)?;
     homes.run_ok(&["restore", NOTES, "--keep"])?;
@@ -163,7 +163,7 @@ fn an_old_state(homes: &FriendHomes) -> Result<()> {
 fn copy(homes: &FriendHomes, from: &Path, to: &Path) -> Result<()> {
     let ferme = homes.radiator("plaine")?;
     ferme.run("cp", &["-a", &from.display().to_string(), &to.display().to_string()])?;
-    ferme.run("sync", &[])?;
+    ferme.run("sync", &["-f", &to.display().to_string()])?;
     Ok(())
 }
 
@@ -172,7 +172,7 @@ fn no_room_here(homes: &FriendHomes) -> Result<()> {
     homes.run_ok(&RUN)?;
     let now = homes.checksums()?;
     homes.in_notes(
-        "free=$(df -B1 --output=avail /data | tail -1); fallocate -l $((free - 8388608)) /data/filler; sync",
+        "free=$(df -B1 --output=avail /data | tail -1); fallocate -l $((free - 8388608)) /data/filler; sync -f /data",
     )?;
     let text = homes.run_failing(&["restore", NOTES, "--from", "alpes"])?;
     ensure!(text.contains("has no room for both") && text.contains("Raise its `size`"), "{text}");
@@ -181,7 +181,7 @@ fn no_room_here(homes: &FriendHomes) -> Result<()> {
     ensure!(files(&staging)?.is_empty(), "something was brought");
     homes.run_ok(&["restore", NOTES, "--cancel"])?;
     homes.wait_for("nothing to be left beside the data", || Ok((!staging.exists()).then_some(())))?;
-    homes.in_notes("rm /data/filler; sync")?;
+    homes.in_notes("rm /data/filler; sync -f /data")?;
     homes.wait_for_checksums(&now)
 }
 
@@ -190,7 +190,7 @@ fn no_room_here(homes: &FriendHomes) -> Result<()> {
 fn full_meanwhile(homes: &FriendHomes) -> Result<()> {
     homes.set_terms("alpes", "lend: 64m, down: 1m")?;
     let backed_up = homes.checksums()?;
-    homes.in_notes("echo changed > /data/1; sync")?;
+    homes.in_notes("echo changed > /data/1; sync -f /data")?;
     let now = homes.checksums()?;
     let staging = homes.volume()?.join(".thermidor-restore");
     homes.run_ok(&["restore", NOTES, "--from", "alpes", "--no-wait"])?;
@@ -203,7 +203,7 @@ fn full_meanwhile(homes: &FriendHomes) -> Result<()> {
     ensure!(words.contains("notes became full") && words.contains("`size`"), "{words}");
     ensure!(files(&staging)?.is_empty(), "what was brought takes the service's room");
     ensure!(homes.checksums()? == now, "the service's data were touched");
-    homes.in_notes("rm /data/filler.*; sync")?;
+    homes.in_notes("rm /data/filler.*; sync -f /data")?;
     homes.wait_for("the restore to finish automatically", || {
         Ok((homes.restore()?["waits_for_a_person"] == true).then_some(()))
     })?;
