@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use std::fs;
+use thermidor_api::{client, request::State};
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
 use thermidor_lab::{CLIENT, switch};
@@ -17,6 +18,24 @@ const UPLOAD_BYTES: u64 = 100 << 20;
 pub fn write_project(home: &Home) -> Result<()> {
     write_project_file(home, "page/compose.yaml", COMPOSE)?;
     write_project_file(home, "page/app.py", include_str!("../../../../services/tests/it/web/app.py"))
+}
+
+/// A connection ends if the address, the web server or the app gets a new lease, as after a stall of the lab. A request may
+/// fail for no other reason.
+fn undisturbed(home: &Home, request: impl Fn() -> Result<String>) -> Result<String> {
+    let epochs = || -> Result<_> {
+        let state =
+            client::ask(&home.lab.radiator("salon")?.paths()?, State).map_err(|e| anyhow::anyhow!(e.text))?;
+        Ok([state.address.epoch, state.services["web"].epoch, state.services["page"].epoch])
+    };
+    let before = epochs()?;
+    request().or_else(|failure| {
+        let moved = eventually("a new lease", || {
+            Some(epochs()?).filter(|now| *now != before).context("there is none")
+        });
+        println!("the epochs were {before:?}, and are {moved:?}");
+        if moved.is_ok() { eventually("the request", request) } else { Err(failure) }
+    })
 }
 
 pub fn everything_passes(home: &Home) -> Result<()> {
@@ -47,7 +66,10 @@ pub fn everything_passes(home: &Home) -> Result<()> {
 
     let page = format!("page.lan {} https", switch::address(CLIENT));
     assert_eq!(eventually("the page", || curl("--fail https://page.lan/"))?, page);
-    assert_eq!(curl("-T large https://page.lan/large")?, UPLOAD_BYTES.to_string());
+    assert_eq!(
+        undisturbed(home, || curl("--fail -T large https://page.lan/large"))?,
+        UPLOAD_BYTES.to_string()
+    );
     assert_eq!(
         as_client(&format!("echo warm | python3 -I socket.py {floating} page.lan root"))?,
         "open\nwarm"
@@ -60,8 +82,9 @@ pub fn everything_passes(home: &Home) -> Result<()> {
     for radiator in home.lab.radiators() {
         radiator.run("ip", &["route", "add", OUTSIDER, "dev", "eth0"])?;
     }
-    let refusal =
-        curl(&format!("--interface {OUTSIDER} -o /dev/null -w '%{{http_code}}' https://page.lan/"))?;
+    let refusal = undisturbed(home, || {
+        curl(&format!("--interface {OUTSIDER} -o /dev/null -w '%{{http_code}}' https://page.lan/"))
+    })?;
     assert_eq!(refusal, "403");
     Ok(())
 }
