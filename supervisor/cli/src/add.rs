@@ -21,7 +21,7 @@ use self::home_file::{HomeFile, extended};
 use self::new_service::{AddAnswers, Recipe};
 use self::password::Password;
 use self::startup_wait::StartupWait;
-use super::apply::{self, Consent, Proposal};
+use super::apply::{self, Consent};
 use super::arguments::duration_s;
 use super::outcome::Wait;
 use clap::{Args, ValueEnum};
@@ -101,15 +101,14 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     let state: State = client::ask(paths, request::State)?;
     let home: HomeStatus = client::ask(paths, request::Status)?;
     let file = &args.file;
-    let home_file = HomeFile::of(file, &state)?;
+    let home_file = HomeFile::complete(paths, file, &state, args.consent.dry_run)?;
     let text = &home_file.text;
     let (old, _) = apply::validate(file, text)?;
     if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| recipe == Recipe::Gateway) {
         recipe.ensure_own_flags(&args.answers)?;
         let passage = gateway::NewPassage::asked(&args.answers.gateway, &old, &state)?;
         let (text, lines) = passage.added_to(file, text, vault)?;
-        let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
-        home_file.warn_if_old(&state, &proposal);
+        let proposal = home_file.proposal(paths, &text, &args.consent)?;
         proposal.show(&[]);
         if args.consent.dry_run {
             print!("{lines}");
@@ -136,8 +135,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     let new_service = recipe.new_service(recipe.name(), &args.answers, &old, &state, &home)?;
     let (text, additions) = extended(file, text, &old, &new_service)?;
     let (text, address) = args.floating.add_to(file, text, &state, &args.consent)?;
-    let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
-    home_file.warn_if_old(&state, &proposal);
+    let proposal = home_file.proposal(paths, &text, &args.consent)?;
     let login = new_service.login.as_ref();
     proposal.show(&Vec::from_iter(login.map(|login| login.secret.as_str())));
     if args.consent.dry_run {

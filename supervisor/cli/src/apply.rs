@@ -14,6 +14,7 @@ mod volume_sizes;
 
 use super::checks::{firewall, is_witness};
 use super::{certificates, text_file};
+use crate::home_yaml::local_files::{BorrowedFiles, LocalFiles, missing_projects};
 use crate::outcome::{self, Wait};
 use crate::output::confirmed;
 use apps::{AppFolders, PendingCopies};
@@ -83,10 +84,8 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
             true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
             false => e,
         })?;
+        let text = old_copy::offer_update(paths, file, text, &args.consent)?;
         let mut proposal = Proposal::new(paths, file, text, |_, _| args.consent.keep_overrides)?;
-        if let Some(words) = old_copy::warning(paths, &proposal.state, file, &proposal.text) {
-            eprintln!("warning: {words}");
-        }
         proposal.find_edits(paths, args)?;
         carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()))?;
     }
@@ -168,9 +167,24 @@ fn with_hint_of_sources(paths: &Paths, reader: &HomeReader<'_>, error: CommandEr
     // Errors in the file are reported without a daemon too.
     match client::ask(paths, request::Sources) {
         Ok(Some(kept)) if reader.has_missed_one_of(&kept) => error
-            .with_hint("the home keeps the files that were applied last: `thermidor home-yaml --to FOLDER` writes them out"),
+            .with_hint("the home keeps the files that were applied last: `thermidor home-yaml --update` adds those that are missing here"),
         _ => error,
     }
+}
+
+/// Takes the projects that the text names at their old paths, and that this machine lacks, from the home's copy.
+fn borrow_projects(
+    paths: &Paths,
+    state: &State,
+    file: &Path,
+    text: &str,
+) -> Result<BorrowedFiles, CommandError> {
+    let (mut missing, reader) = (missing_projects(state, file), HomeReader::new(file)?);
+    if missing.is_empty() || reader.check_briefly(text).is_ok() {
+        return Ok(BorrowedFiles::default());
+    }
+    missing.retain(|folder| reader.has_looked_in(folder));
+    LocalFiles::of(paths, state, file)?.borrow(|path| missing.iter().any(|folder| path.starts_with(folder)))
 }
 
 /// The text of a home.yaml that was checked, and what it would change.
@@ -190,6 +204,8 @@ pub struct Proposal {
     pub copies: PendingCopies,
     followed: Vec<FollowedApp>,
     edits: EditedFolders,
+    /// The apps whose projects come from the home's copy.
+    from_home: Vec<ServiceName>,
 }
 
 impl Proposal {
@@ -205,13 +221,16 @@ impl Proposal {
         text: String,
         keeps_overrides: impl Fn(&State, &HomeSpec) -> bool,
     ) -> Result<Self, CommandError> {
+        let state: Result<State, CommandError> = client::ask(paths, request::State);
+        let borrowed = state
+            .as_ref()
+            .map_or(Ok(BorrowedFiles::default()), |it| borrow_projects(paths, it, file, &text))?;
         let reader = HomeReader::new(file)?;
         let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
         let sources = reader.sources(&text, &parsed);
         let ParsedHome { mut spec, notices, variables } = parsed;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
         let mut contexts = pack_contexts(file, &mut spec)?;
-        let state: Result<State, CommandError> = client::ask(paths, request::State);
         let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
         let mut state =
             state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
@@ -252,7 +271,8 @@ impl Proposal {
             eprintln!("warning: {words}");
         }
         let copies = folders.copies;
-        Ok(Self {
+        let mut proposal = Self {
+            from_home: Vec::new(),
             file: file.to_owned(),
             text,
             spec,
@@ -266,7 +286,27 @@ impl Proposal {
             copies,
             followed: folders.followed,
             edits: EditedFolders::default(),
-        })
+        };
+        proposal.note_borrowed(&borrowed);
+        Ok(proposal)
+    }
+
+    pub fn note_borrowed(&mut self, borrowed: &BorrowedFiles) {
+        for app in self.followed.iter_mut().filter(|app| borrowed.has(&app.project)) {
+            app.folders.clear();
+            self.from_home.push(app.name.clone());
+        }
+        if !borrowed.is_empty() {
+            self.keep_folder();
+        }
+    }
+
+    /// `text` is that to which a command has added.
+    pub fn warn_if_old(&self, paths: &Paths, text: &str) -> Result<(), CommandError> {
+        old_copy::of_all(paths, &self.state, &self.file, text)?
+            .iter()
+            .for_each(|words| eprintln!("warning: {words}"));
+        Ok(())
     }
 
     /// Only `apply` itself sends edits: other commands change home.yaml, and nothing beside it.
@@ -287,6 +327,9 @@ impl Proposal {
     /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` are secrets that will
     /// be set before.
     pub fn show(&self, to_come: &[&str]) {
+        for app in &self.from_home {
+            eprintln!("The project of {app} is not on this machine, so it comes from the home's copy.");
+        }
         let mut shown = self.difference.clone();
         shown.changes.extend(self.edits.changes());
         if shown.is_empty() || !shown.changes.is_empty() {
@@ -404,15 +447,15 @@ impl Proposal {
         // The paths in the declaration are of that folder.
         self.keep_folder();
         let Self { file, text, sources, kept_sources, state, .. } = self;
-        old_copy::note_applied(paths, &file, &text);
         let is_possible = state.seals_declarations() && !is_witness(paths);
         let Some(declared) = state.declared.filter(|_| is_possible) else { return false };
         if declared.text == text && kept_sources.as_ref() == Some(&sources) {
+            old_copy::note_applied(paths, &file, &text);
             return true;
         }
         let again = request::Apply {
             revision_was: declared.revision,
-            text,
+            text: text.clone(),
             spec: Box::new(declared.spec),
             keep_overrides: true,
             contexts: BTreeMap::new(),
@@ -420,7 +463,10 @@ impl Proposal {
         };
         let sent = client::wait_for(paths, again);
         match &sent {
-            Ok(_) => eprintln!("The home keeps a sealed copy of these files now."),
+            Ok(_) => {
+                eprintln!("The home keeps a sealed copy of these files now.");
+                old_copy::note_applied(paths, &file, &text);
+            }
             Err(e) => eprintln!("warning: the home has no copy of these files yet: {}", e.text),
         }
         sent.is_ok()

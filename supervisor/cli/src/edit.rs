@@ -1,9 +1,9 @@
 //! `thermidor edit`: changes the home's own home.yaml in an editor, on any radiator.
 
 use crate::add::draft::Draft;
+use crate::add::home_file::HomeFile;
 use crate::apply::{self, Consent};
 use crate::arguments::refused;
-use crate::checks::is_witness;
 use crate::home_yaml;
 use crate::outcome::Wait;
 use crate::output::confirmed;
@@ -31,17 +31,13 @@ pub struct EditArgs {
 pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
-    if is_witness(paths) {
-        return Err(
-            CommandError::new("a witness can't open the home's files").with_hint("run this on a radiator")
-        );
-    }
+    home_yaml::ensure_no_witness(paths)?;
     // The run folder is in memory, and these files have passwords in clear.
     let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
     let own = home_yaml::own_file(paths, &state)?;
     let file = match &own {
         Some(file) => file.clone(),
-        None => home_yaml::write_tree(paths, &state, &scratch.path().join("home"))?,
+        None => home_yaml::write_scratch(paths, &state, scratch.path())?,
     };
     let mut draft =
         tempfile::Builder::new().prefix("home-").suffix(".yaml").tempfile_in(&paths.run).map_err(refused)?;
@@ -51,6 +47,11 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
         let text = match edited(draft.path()) {
             Ok(text) if text == declared.text => {
                 eprintln!("No changes.");
+                if declared.spec.services.values().any(|it| it.app.is_some()) {
+                    eprintln!(
+                        "If you have changed an app's own files, run `thermidor apply` in the folder of your home.yaml."
+                    );
+                }
                 return Ok(());
             }
             Ok(text) => text,
@@ -60,7 +61,8 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
             Ok(copy) => copy,
             Err(error) => break error,
         };
-        match apply::Proposal::of(paths, &file, text, args.keep_overrides) {
+        let complete = HomeFile::complete(paths, &file, &state, false);
+        match complete.and_then(|_borrowed| apply::Proposal::of(paths, &file, text, args.keep_overrides)) {
             Ok(proposal) if proposal.revision() != declared.revision => {
                 break CommandError::new(
                     "home.yaml was changed from elsewhere meanwhile; nothing was changed",

@@ -1,11 +1,14 @@
 //! `thermidor home-yaml`: prints the home.yaml that was applied last, or writes it out with all that `apply` has read.
 
+mod common_versions;
+pub(super) mod local_files;
 pub(super) mod source_tree;
 
 use super::apply::{self, Proposal};
 use super::arguments::refused;
 use crate::standard_streams::{quietly, write_output};
 use clap::Args;
+use local_files::{LocalFiles, Standing};
 use source_tree::SourceTree;
 use std::path::{Path, PathBuf};
 use thermidor_api::sources::SourceFiles;
@@ -22,11 +25,20 @@ pub struct HomeYamlArgs {
     /// file that is named by an absolute path goes back there, unless one is there already.
     #[arg(long, value_name = "FOLDER")]
     to: Option<PathBuf>,
+    /// Bring this home.yaml and its projects up to date instead. Your edits that are not applied yet are kept, and no file
+    /// is deleted.
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "home.yaml", conflicts_with = "to")]
+    update: Option<PathBuf>,
 }
 
 pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let declared = declared(&state)?;
+    if let Some(file) = &args.update {
+        update(paths, &state, &if file.is_dir() { file.join("home.yaml") } else { file.clone() })?;
+        eprintln!("The files are up to date. Env files among them may have passwords in clear.");
+        return Ok(());
+    }
     match &args.to {
         Some(folder) => write_out(paths, &state, folder),
         None => {
@@ -41,6 +53,24 @@ pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
     }
 }
 
+pub fn ensure_no_witness(paths: &Paths) -> Result<(), CommandError> {
+    match crate::checks::is_witness(paths) {
+        true => {
+            Err(CommandError::new("a witness can't open the home's files")
+                .with_hint("run this on a radiator"))
+        }
+        false => Ok(()),
+    }
+}
+
+/// Returns whether all edits are still in their files.
+pub fn update(paths: &Paths, state: &State, file: &Path) -> Result<bool, CommandError> {
+    ensure_no_witness(paths)?;
+    let is_clean = LocalFiles::of(paths, state, file)?.update()?;
+    apply::note_applied(paths, file, &declared(state)?.text);
+    Ok(is_clean)
+}
+
 pub fn declared(state: &State) -> Result<&Declared, CommandError> {
     state.declared.as_ref().ok_or_else(|| {
         CommandError::new("no home.yaml was applied yet").with_hint(
@@ -50,7 +80,7 @@ pub fn declared(state: &State) -> Result<&Declared, CommandError> {
 }
 
 /// Returns the path of home.yaml.
-pub fn write_tree(paths: &Paths, state: &State, folder: &Path) -> Result<PathBuf, CommandError> {
+fn write_tree(paths: &Paths, state: &State, folder: &Path) -> Result<PathBuf, CommandError> {
     let sources = apply::kept_sources(paths, state)?.unwrap_or_else(|| {
         eprintln!(
             "warning: an earlier version has applied home.yaml, and has kept no Compose files or env files. The next \
@@ -58,20 +88,36 @@ pub fn write_tree(paths: &Paths, state: &State, folder: &Path) -> Result<PathBuf
         );
         SourceFiles { name: "home.yaml".into(), ..SourceFiles::default() }
     });
+    let file = tree(paths, state, &sources)?.write(folder).map_err(refused)?;
+    apply::note_applied(paths, &file, &declared(state)?.text);
+    Ok(file)
+}
+
+/// The same for a scratch folder. Files with absolute paths are read in their places, so those must be up to date.
+pub fn write_scratch(paths: &Paths, state: &State, scratch: &Path) -> Result<PathBuf, CommandError> {
+    LocalFiles::of(paths, state, &scratch.join("home/home.yaml"))?.catch_up()?;
+    write_tree(paths, state, &scratch.join("home"))
+}
+
+fn tree<'a>(paths: &Paths, state: &State, sources: &'a SourceFiles) -> Result<SourceTree<'a>, CommandError> {
     let packed = |hash: &str| match state.contexts.get(hash) {
         Some(bytes) => Some(bytes.to_vec()),
         None => ContextFiles::of(paths).read(hash),
     };
-    let tree = SourceTree::of(declared(state)?, &sources, &packed).map_err(refused)?;
-    tree.write(folder).map_err(refused)
+    SourceTree::of(declared(state)?, sources, &packed).map_err(refused)
 }
 
-/// The file that was applied last, if it is on this machine and unchanged.
+/// The file that was applied last, if it is on this machine and has no edits of its own. It may be out of date.
 pub fn own_file(paths: &Paths, state: &State) -> Result<Option<PathBuf>, CommandError> {
     let declared = declared(state)?;
     let kept =
         apply::kept_sources(paths, state)?.map(|sources| Path::new(&sources.folder).join(sources.name));
-    Ok(kept.filter(|file| apply::read(file).is_ok_and(|text| text == declared.text)))
+    let Some((text, file)) = kept.and_then(|file| Some((apply::read(&file).ok()?, file))) else {
+        return Ok(None);
+    };
+    let files = LocalFiles::of(paths, state, &file)?;
+    let is_unedited = files.merged(&text).is_some_and(|text| text == declared.text);
+    Ok((is_unedited && files.those(&[Standing::BothChanged]).is_empty()).then_some(file))
 }
 
 /// Writes the home's files into a scratch folder, and makes theirs the working folder, so that messages have short paths.
@@ -82,7 +128,7 @@ pub fn enter_copy(
     hint: &str,
 ) -> Result<(tempfile::TempDir, PathBuf), CommandError> {
     let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
-    let written = write_tree(paths, state, &scratch.path().join("home"))?;
+    let written = write_scratch(paths, state, scratch.path())?;
     std::env::set_current_dir(written.parent().unwrap_or(scratch.path())).map_err(refused)?;
     let (file, text) =
         (PathBuf::from(written.file_name().unwrap_or_default()), declared(state)?.text.clone());

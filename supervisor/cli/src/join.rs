@@ -198,8 +198,7 @@ fn to_declare(state: &State, radiator: &RadiatorName) -> String {
         None => "`thermidor add mail`, here or on another radiator, gives the home a mail server, `thermidor mail setup DOMAIN` one for the internet".into(),
         Some(spec) if spec.radiators.contains_key(radiator) => "see `thermidor status`".into(),
         Some(_) => format!(
-            "add `{radiator}: {{ heats: room, power: 250 }}` to `radiators:` in home.yaml and run `thermidor apply \
-             home.yaml`, so that it runs services. `thermidor home-yaml > home.yaml` gets that file on any radiator"
+            "add `{radiator}: {{ heats: room, power: WATTS }}` under `radiators:` with `thermidor edit`, so that it runs services"
         ),
     }
 }

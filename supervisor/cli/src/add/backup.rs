@@ -5,7 +5,7 @@ use super::home_file::HomeFile;
 use super::new_service::FirstLogin;
 use super::password::Password;
 use super::vault;
-use crate::apply::{self, Consent, Proposal};
+use crate::apply::{self, Consent};
 use crate::checks::print_step;
 use crate::kit::{KitCommand, KitFormat};
 use crate::place_login::PlaceLogin;
@@ -44,7 +44,10 @@ pub struct AddBackup<'a> {
 impl AddBackup<'_> {
     pub fn run(&self, paths: &Paths) -> Result<(), CommandError> {
         let state: State = client::ask(paths, request::State)?;
-        let (old, _) = apply::validate(self.file, &HomeFile::of(self.file, &state)?.text)?;
+        let (old, _) = apply::validate(
+            self.file,
+            &HomeFile::complete(paths, self.file, &state, self.consent.dry_run)?.text,
+        )?;
         let (name, login) = match BackupTarget::asked(self.flags.to.as_deref(), self.name, &old, &state)? {
             BackupTarget::Known(name) => (name, None),
             BackupTarget::NewPlace(name, address) => {
@@ -108,15 +111,14 @@ impl AddBackup<'_> {
             return Err(CommandError::new(why)
                 .with_hint(format!("{hint}, and then `thermidor add backup --to {name}`")));
         }
-        let home_file = HomeFile::of(file, &state)?;
+        let home_file = HomeFile::complete(paths, file, &state, self.consent.dry_run)?;
         let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
         let text = match &login {
             Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,
             None => home_file.text.clone(),
         };
         let (text, spec) = with_all_services(file, text, name)?;
-        let proposal = Proposal::of(paths, file, text.clone(), self.consent.keep_overrides)?;
-        home_file.warn_if_old(&state, &proposal);
+        let proposal = home_file.proposal(paths, &text, self.consent)?;
         let password = login.and_then(|login| login.password).map(Password::Typed);
         proposal.show(password.as_ref().map(|_| secret.secret.as_str()).as_slice());
         if self.consent.dry_run {

@@ -17,7 +17,7 @@ pub struct Draft {
 }
 
 impl Draft {
-    pub fn of(file: &Path, text: &str) -> Result<Self, CommandError> {
+    pub fn of(file: &Path, text: impl AsRef<[u8]>) -> Result<Self, CommandError> {
         let failed = |e: std::io::Error| {
             CommandError::new(format!("can't write {}: {e}; nothing was changed", file.display()))
         };
@@ -31,7 +31,7 @@ impl Draft {
             .permissions(Permissions::from_mode(MODE))
             .tempfile_in(folder)
             .map_err(failed)?;
-        draft.write_all(text.as_bytes()).and_then(|()| draft.as_file().sync_all()).map_err(failed)?;
+        draft.write_all(text.as_ref()).and_then(|()| draft.as_file().sync_all()).map_err(failed)?;
         if let Ok(old) = fs::metadata(&target) {
             chown(draft.path(), Some(old.uid()), Some(old.gid())).map_err(failed)?;
             draft.as_file().set_permissions(old.permissions()).map_err(failed)?;

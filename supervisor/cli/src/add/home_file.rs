@@ -4,8 +4,9 @@ use super::draft::Draft;
 use super::new_service::{FirstLogin, NewService};
 use super::password::Password;
 use crate::apply;
-use crate::apply::Proposal;
+use crate::apply::{Consent, Proposal};
 use crate::checks::print_step;
+use crate::home_yaml::local_files::{BorrowedFiles, LocalFiles};
 use std::fmt::Write as _;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
@@ -19,27 +20,42 @@ pub struct HomeFile<'a> {
     /// If there is no file: what the home has declared, or a new declaration of its radiators.
     pub text: String,
     pub is_new: bool,
+    /// What the file had when it was read.
+    saved: String,
+    borrowed: BorrowedFiles,
 }
 
 impl<'a> HomeFile<'a> {
     pub fn of(path: &'a Path, state: &State) -> Result<Self, CommandError> {
-        if path.try_exists().unwrap_or(true) {
-            return Ok(Self { path, text: apply::read(path)?, is_new: false });
-        }
-        let text = state.declared.as_ref().map_or_else(|| founded(state), |d| d.text.clone());
-        Ok(Self { path, text, is_new: true })
+        let is_new = !path.try_exists().unwrap_or(true);
+        let text = match is_new {
+            true => state.declared.as_ref().map_or_else(|| founded(state), |d| d.text.clone()),
+            false => apply::read(path)?,
+        };
+        Ok(Self { path, saved: text.clone(), text, is_new, borrowed: BorrowedFiles::default() })
     }
 
-    /// An old copy of the file would undo what was applied since.
-    pub fn warn_if_old(&self, state: &State, proposal: &Proposal) {
-        if state.declared.as_ref().is_some_and(|d| d.text != self.text) && proposal.difference.needs_consent()
-        {
-            let name = self.path.display();
-            eprintln!(
-                "warning: {name} is not the file that was applied last, and its other changes are applied too. If it is an \
-                 old copy, answer no and run `thermidor home-yaml > {name}`"
-            );
+    /// The same with all that the home has got from elsewhere, so that adding to it undoes nothing.
+    pub fn complete(
+        paths: &Paths,
+        path: &'a Path,
+        state: &State,
+        is_dry_run: bool,
+    ) -> Result<Self, CommandError> {
+        let (file, files) = (Self::of(path, state)?, LocalFiles::of(paths, state, path)?);
+        if !is_dry_run {
+            files.catch_up()?;
         }
+        let text = files.merged(&file.text).unwrap_or(file.text);
+        Ok(Self { text, borrowed: files.borrow(|_| true)?, ..file })
+    }
+
+    /// The plan for a new text of this file.
+    pub fn proposal(&self, paths: &Paths, text: &str, consent: &Consent) -> Result<Proposal, CommandError> {
+        let mut proposal = Proposal::of(paths, self.path, text.to_owned(), consent.keep_overrides)?;
+        proposal.note_borrowed(&self.borrowed);
+        proposal.warn_if_old(paths, &self.text)?;
+        Ok(proposal)
     }
 
     /// Fails if the file has changed since it was read.
@@ -47,7 +63,7 @@ impl<'a> HomeFile<'a> {
         let (file, name) = (self.path, self.path.display());
         let is_as_before = match self.is_new {
             true => !file.exists(),
-            false => apply::read(file)? == self.text,
+            false => apply::read(file)? == self.saved,
         };
         if !is_as_before {
             let text = format!("{name} was changed meanwhile; nothing was changed by this command");
@@ -121,9 +137,8 @@ fn carry_out(
 /// The first home.yaml of a home.
 fn founded(state: &State) -> String {
     let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
-    let mut text = format!(
-        "# What this home runs. After a change: `thermidor apply home.yaml`.\n\nhome: {home}\n\nradiators:\n"
-    );
+    let mut text =
+        format!("# What this home runs. Change it with `thermidor edit`.\n\nhome: {home}\n\nradiators:\n");
     let radiators = state.members.values().filter(|member| member.role == Role::Radiator);
     for (count, member) in radiators.enumerate() {
         let (heats, power) = match count {

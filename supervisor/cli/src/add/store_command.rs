@@ -4,7 +4,7 @@ use super::floating_address::AddressFlag;
 use super::home_file::HomeFile;
 use super::store_app::{NewApp, choices, free_name, print_origin, site_of};
 use super::stores::Stores;
-use crate::apply::{self, Consent, Proposal};
+use crate::apply::{self, Consent};
 use crate::arguments::refused;
 use crate::outcome::{Wait, all_run};
 use crate::output::{confirmed, print_line, table};
@@ -107,13 +107,8 @@ impl StoreFlags {
         wait: Wait,
     ) -> Result<(), CommandError> {
         let state: State = client::ask(paths, request::State)?;
-        let home_file = HomeFile::of(file, &state)?;
-        let (old, _) = apply::validate(file, &home_file.text).map_err(|error| match home_file.is_new {
-            true => error.with_hint(
-                "run this in the folder of your home.yaml; `thermidor home-yaml --to FOLDER` writes one",
-            ),
-            false => error,
-        })?;
+        let home_file = HomeFile::complete(paths, file, &state, consent.dry_run)?;
+        let (old, _) = apply::validate(file, &home_file.text)?;
         let entry = self.stores(paths, &home_file)?.entry(id)?;
         let name = free_name(self.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
         print_origin(&entry);
@@ -131,14 +126,10 @@ impl StoreFlags {
         self.ensure_consent(app.demands(file)?, consent)?;
 
         let propose = || -> Result<_, CommandError> {
-            Ok((
-                app.folder_beside(file)?,
-                Proposal::of(paths, file, app.text.clone(), consent.keep_overrides)?,
-            ))
+            Ok((app.folder_beside(file)?, home_file.proposal(paths, &app.text, consent)?))
         };
         // The folder is gone again during the question, so Ctrl-C leaves nothing behind.
         let (_, shown) = propose()?;
-        home_file.warn_if_old(&state, &shown);
         app.show(paths, &shown);
         if consent.dry_run {
             return shown.ensure_not_refused();

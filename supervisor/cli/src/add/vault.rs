@@ -3,7 +3,7 @@
 use super::gateway::vault_in;
 use super::home_file::{HomeFile, extended};
 use super::new_service::{Endpoint, NewService, remarked};
-use crate::apply::{self, Consent, Proposal};
+use crate::apply::{self, Consent};
 use crate::outcome::{self, Wait};
 use crate::question::answer;
 use std::path::Path;
@@ -28,7 +28,7 @@ pub fn add(
     consent: &Consent,
 ) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    let home_file = HomeFile::of(file, &state)?;
+    let home_file = HomeFile::complete(paths, file, &state, consent.dry_run)?;
     let (old, _) = apply::validate(file, &home_file.text)?;
     eprintln!("Friends connect to this home's vault, on port 7746, and keep their backups in it.");
     let mut settings = Vec::new();
@@ -60,8 +60,7 @@ pub fn add(
     let service = ServiceName::new(NAME).map_err(|e| CommandError::new(e.to_string()))?;
     let vault = NewService { service, entries, login: None, endpoint: Endpoint::AfterPairing(String::new()) };
     let (text, _) = extended(file, &home_file.text, &old, &vault)?;
-    let proposal = Proposal::of(paths, file, text.clone(), consent.keep_overrides)?;
-    home_file.warn_if_old(&state, &proposal);
+    let proposal = home_file.proposal(paths, &text, consent)?;
     proposal.show(&[]);
     proposal.warn_of_firewall(paths);
     if consent.dry_run {

@@ -1,5 +1,6 @@
 //! Reads a home.yaml with the files and variables that it leads to, and remembers which those were.
 
+use crate::home_yaml::local_files::whole;
 use crate::text_file;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -111,6 +112,13 @@ impl<'a> HomeReader<'a> {
             Err(UnreadableHome::EnvFile(_)) => Err(CommandError::new("can't read .env")),
             Err(UnreadableHome::Spec(errors)) => Err(CommandError::new(errors.to_string())),
         }
+    }
+
+    pub fn has_looked_in(&self, folder: &Path) -> bool {
+        self.read
+            .borrow()
+            .keys()
+            .any(|path| whole(&self.folder.join(path)).is_ok_and(|it| it.starts_with(folder)))
     }
 
     /// Whether it has looked in vain for one of these files.

@@ -22,8 +22,8 @@ const ELSEWHERE: &str = "elsewhere";
 const SHELL_HEAD: &str =
     "# What `thermidor apply` got from its shell when it read these files. It reads this file too.\n";
 
-struct TreeEntry {
-    body: EntryBody,
+pub(super) struct TreeEntry {
+    pub body: EntryBody,
     is_executable: bool,
     /// Those of a file that an app mounts. Any other is for its owner alone.
     attributes: Option<FileAttributes>,
@@ -32,11 +32,11 @@ struct TreeEntry {
 pub struct SourceTree<'a> {
     sources: &'a SourceFiles,
     /// By the path from the folder of home.yaml, or by an absolute one.
-    entries: BTreeMap<PathBuf, TreeEntry>,
+    pub(super) entries: BTreeMap<PathBuf, TreeEntry>,
 }
 
 /// Without `.`, and with `..` only at the beginning of a relative path.
-fn cleaned(path: &Path) -> PathBuf {
+pub(super) fn cleaned(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for step in path.components() {
         match (step, clean.components().next_back()) {
@@ -200,7 +200,7 @@ impl<'a> SourceTree<'a> {
 }
 
 impl TreeEntry {
-    fn is_at(&self, path: &Path) -> bool {
+    pub fn is_at(&self, path: &Path) -> bool {
         match &self.body {
             EntryBody::Folder => path.is_dir(),
             EntryBody::Link(target) => fs::read_link(path).is_ok_and(|there| there == target.as_path()),
@@ -216,7 +216,7 @@ impl TreeEntry {
         }
     }
 
-    fn create(&self, path: &Path) -> io::Result<()> {
+    pub fn create(&self, path: &Path) -> io::Result<()> {
         fs::create_dir_all(path.parent().unwrap_or(path))?;
         match &self.body {
             EntryBody::Folder => fs::create_dir_all(path),
@@ -228,7 +228,7 @@ impl TreeEntry {
         }
     }
 
-    fn set_attributes(&self, path: &Path) -> io::Result<()> {
+    pub fn set_attributes(&self, path: &Path) -> io::Result<()> {
         let (Some(attributes), Some(folder), Some(name)) =
             (&self.attributes, path.parent(), path.file_name())
         else {

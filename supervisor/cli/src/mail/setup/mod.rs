@@ -16,7 +16,7 @@ use crate::add::new_service::{AddAnswers, FirstLogin, Recipe, account_line, doma
 use crate::add::password::Password;
 use crate::add::preflight;
 use crate::apply;
-use crate::apply::{Consent, Proposal};
+use crate::apply::Consent;
 use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -76,7 +76,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
             .with_hint("upgrade those that `thermidor status` names"));
     }
     let home: HomeStatus = client::ask(paths, request::Status)?;
-    let home_file = HomeFile::of(&args.file, &state)?;
+    let home_file = HomeFile::complete(paths, &args.file, &state, args.consent.dry_run)?;
     let mut draft = MailDraft::of(&home_file.text, &service, &args, &state, &home)?;
     let spec = draft.add_features(&args)?;
     (draft.settings.text, _) =
@@ -95,8 +95,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
     let spec = draft.add_answers(Vec::new(), relay)?;
 
     let text = &draft.settings.text;
-    let proposal = Proposal::of(paths, &args.file, text.clone(), args.consent.keep_overrides)?;
-    home_file.warn_if_old(&state, &proposal);
+    let proposal = home_file.proposal(paths, &text, &args.consent)?;
     proposal.show(&draft.new_secrets()?);
     if args.consent.dry_run {
         print!("{}", new_lines(&args, &home_file, text));
@@ -201,7 +200,7 @@ impl<'a> MailDraft<'a> {
             return Err(CommandError::new(format!(
                 "the home has the service {service}, but {name} lacks it; nothing was changed"
             ))
-            .with_hint(format!("if that is an old copy, run `thermidor home-yaml > {name}`")));
+            .with_hint(format!("if that is an old copy, run `thermidor home-yaml --update {name}`")));
         }
         if let Some(other) = old.services.keys().find(|other| settings_of(&old, other).is_ok()) {
             return Err(CommandError::new(format!(

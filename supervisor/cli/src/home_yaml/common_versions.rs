@@ -1,0 +1,83 @@
+//! Remembers which version of each file on this machine the home last had too. That tells a file that is merely out of
+//! date from one that a person has edited. It keeps only hashes, because the files have passwords.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use thermidor_host::durable_file;
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+
+/// In the data folder.
+const RECORD: &str = "common-versions.json";
+
+/// By absolute paths.
+#[derive(Default, Serialize, Deserialize)]
+pub struct CommonVersions {
+    /// Another home, or one that was recovered, does not descend from these versions.
+    home: String,
+    pub files: BTreeMap<PathBuf, String>,
+    /// Of each home.yaml, as [`line_hashes`] gives it.
+    pub texts: BTreeMap<PathBuf, String>,
+    /// The revision at which no file around each home.yaml was out of date.
+    pub revisions: BTreeMap<PathBuf, u64>,
+}
+
+pub fn hash(bytes: impl AsRef<[u8]>) -> String {
+    blake3::hash(bytes.as_ref()).to_hex()[..32].to_owned()
+}
+
+pub fn line_hashes(text: &str) -> String {
+    text.lines().map(|line| hash(line) + "\n").collect()
+}
+
+impl CommonVersions {
+    /// Without a usable record every file that differs counts as edited, which loses nothing.
+    pub fn load(paths: &Paths, state: &State) -> Self {
+        let home = hash(format!("{}{}", state.generation, state.authority_pem));
+        let kept = std::fs::read(paths.data.join(RECORD))
+            .ok()
+            .and_then(|it| serde_json::from_slice::<Self>(&it).ok());
+        kept.filter(|it| it.home == home).unwrap_or(Self { home, ..Self::default() })
+    }
+
+    pub fn save(&mut self, paths: &Paths) -> std::io::Result<()> {
+        let lasts = |path: &PathBuf| path.to_str().is_some() && path.parent().is_some_and(Path::exists);
+        self.files.retain(|path, _| lasts(path));
+        self.texts.retain(|path, _| lasts(path));
+        self.revisions.retain(|path, _| lasts(path));
+        durable_file::write_atomic(&paths.data.join(RECORD), &serde_json::to_vec(self)?)
+    }
+
+    /// The text of a home.yaml with the home's changes. `None`: both have changed the same lines, or that is unknown.
+    pub fn merged(&self, file: &Path, own: &str, of_home: &str) -> Option<String> {
+        let (ours, theirs) = (line_hashes(own), line_hashes(of_home));
+        let merged = if ours == theirs {
+            ours.clone()
+        } else {
+            diffy::merge(self.texts.get(file)?, &ours, &theirs).ok()?
+        };
+        if merged == ours || merged == theirs {
+            return Some(if merged == ours { own } else { of_home }.to_owned());
+        }
+        let lines: BTreeMap<String, &str> =
+            own.lines().chain(of_home.lines()).map(|it| (hash(it), it)).collect();
+        let end = if own.contains("\r\n") { "\r\n" } else { "\n" };
+        merged.lines().map(|it| Some(format!("{}{end}", lines.get(it)?))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_to_different_lines_are_merged_and_no_others() {
+        let (file, mut known) = (Path::new("/home.yaml"), CommonVersions::default());
+        assert_eq!(known.merged(file, "a\n", "b\n"), None);
+        known.texts.insert(file.into(), line_hashes("a\nb\nc\n"));
+        assert_eq!(known.merged(file, "a\nb\nc", "a\nc\n").unwrap(), "a\nc\n");
+        assert_eq!(known.merged(file, "A\r\nb\r\nc", "a\nb\nc\nd\n").unwrap(), "A\r\nb\r\nc\r\nd\r\n");
+        assert_eq!(known.merged(file, "A\nb\nc\n", "Z\nb\nc\n"), None);
+    }
+}

@@ -1,0 +1,261 @@
+//! The files around a home.yaml on this machine, compared with the home's copy, which is the truth.
+
+use super::common_versions::{CommonVersions, hash, line_hashes};
+use super::source_tree::{TreeEntry, cleaned};
+use crate::add::draft::Draft;
+use crate::apply;
+use crate::arguments::refused;
+use crate::checks::is_witness;
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+use thermidor_api::CommandError;
+use thermidor_app_data::archive::EntryBody;
+use thermidor_app_data::origins::resolve;
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+use thermidor_model::spec::SHELL_FILE;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    Same,
+    /// Only this machine's has changed.
+    Edited,
+    Deleted,
+    /// Only the home's has.
+    Behind,
+    NeverHere,
+    BothChanged,
+    /// It differs, and nothing is known of its past.
+    Unknown,
+}
+
+pub struct LocalFiles<'a> {
+    paths: &'a Paths,
+    state: &'a State,
+    /// The absolute path of home.yaml.
+    file: PathBuf,
+    /// What the home keeps beside home.yaml, by its place on this machine.
+    entries: BTreeMap<PathBuf, TreeEntry>,
+    known: CommonVersions,
+}
+
+/// Files and folders that are on this machine only until this is dropped, in the order of their creation.
+#[derive(Default)]
+pub struct BorrowedFiles(Vec<PathBuf>);
+
+impl BorrowedFiles {
+    pub fn has(&self, path: &Path) -> bool {
+        whole(path).is_ok_and(|path| self.0.contains(&path))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Drop for BorrowedFiles {
+    fn drop(&mut self) {
+        for path in self.0.iter().rev() {
+            if let Err(e) = fs::remove_file(path).or_else(|_| fs::remove_dir(path)) {
+                eprintln!("warning: {} was written from the home's copy, and stays: {e}", path.display());
+            }
+        }
+    }
+}
+
+pub fn whole(path: &Path) -> Result<PathBuf, CommandError> {
+    std::path::absolute(path).map(|path| cleaned(&path)).map_err(refused)
+}
+
+fn is_missing(path: &Path) -> bool {
+    path.symlink_metadata().is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound)
+}
+
+fn unwritable(path: &Path) -> impl Fn(std::io::Error) -> CommandError {
+    move |e| CommandError::new(format!("can't write {}: {e}", path.display()))
+}
+
+/// The folders of the home's apps that this machine lacks.
+pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
+    let apps =
+        state.spec().into_iter().flat_map(|spec| spec.services.values()).filter_map(|it| it.app.as_ref());
+    let folders = apps.filter_map(|app| whole(&resolve(file.parent()?, &app.folder)).ok());
+    folders.filter(|folder| is_missing(folder)).collect()
+}
+
+/// Whether nothing was applied since these files were last found up to date. It reads none of them.
+pub fn is_current(paths: &Paths, state: &State, file: &Path) -> bool {
+    let known = whole(file).ok().and_then(|file| CommonVersions::load(paths, state).revisions.remove(&file));
+    known == state.declared.as_ref().map(|it| it.revision)
+}
+
+impl<'a> LocalFiles<'a> {
+    /// A witness and a home of an earlier version have no files beside home.yaml.
+    pub fn of(paths: &'a Paths, state: &'a State, file: &Path) -> Result<Self, CommandError> {
+        let (file, mut entries) = (whole(file)?, BTreeMap::new());
+        if state.declared.is_some()
+            && !is_witness(paths)
+            && let Some(sources) = apply::kept_sources(paths, state)?
+        {
+            let mut kept = super::tree(paths, state, &sources)?.entries;
+            kept.remove(Path::new(&sources.name));
+            entries
+                .extend(kept.into_iter().map(|(path, entry)| (cleaned(&file.with_file_name(path)), entry)));
+            entries.remove(&file);
+        }
+        Ok(Self { paths, state, file, entries, known: CommonVersions::load(paths, state) })
+    }
+
+    /// The text of home.yaml with the home's changes, if they can be merged.
+    pub fn merged(&self, text: &str) -> Option<String> {
+        let declared = self.state.declared.as_ref().filter(|_| !is_witness(self.paths))?;
+        self.known.merged(&self.file, text, &declared.text)
+    }
+
+    fn standing(&self, path: &Path, entry: &TreeEntry) -> Standing {
+        let is_as_known = |known: &String| {
+            fs::read(path).is_ok_and(|it| hash(it) == *known)
+                || apply::read(path).is_ok_and(|it| hash(it) == *known)
+        };
+        match (self.known.files.get(path), &entry.body) {
+            _ if entry.is_at(path) => Standing::Same,
+            (None, _) if is_missing(path) => Standing::NeverHere,
+            _ if is_missing(path) => Standing::Deleted,
+            // A link, or something of another kind, is never replaced.
+            (_, EntryBody::Folder | EntryBody::Link(_)) => Standing::Edited,
+            _ if !path.is_file() => Standing::Edited,
+            (None, _) => Standing::Unknown,
+            (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
+            (Some(known), _) if is_as_known(known) => Standing::Behind,
+            _ => Standing::BothChanged,
+        }
+    }
+
+    pub fn those(&self, wanted: &[Standing]) -> Vec<&Path> {
+        let found = self.entries.iter().filter(|(path, entry)| wanted.contains(&self.standing(path, entry)));
+        found.map(|(path, _)| path.as_path()).collect()
+    }
+
+    /// The files that would undo a change if they were applied as they are.
+    pub fn outdated(&self) -> Vec<&Path> {
+        let (mut all, missing) = (
+            self.those(&[Standing::Behind, Standing::BothChanged]),
+            missing_projects(self.state, &self.file),
+        );
+        let is_lost = |path: &&Path| {
+            matches!(self.entries[*path].body, EntryBody::File(_))
+                && !path.ends_with(SHELL_FILE)
+                && !missing.iter().any(|it| path.starts_with(it))
+        };
+        if self.known.texts.contains_key(&self.file) {
+            all.extend(self.those(&[Standing::NeverHere]).into_iter().filter(is_lost));
+        }
+        all
+    }
+
+    fn replace(&self, path: &Path) -> Result<(), CommandError> {
+        let entry = &self.entries[path];
+        if let EntryBody::File(bytes) = &entry.body {
+            Draft::of(path, &bytes[..])?.save()?;
+            eprintln!("Updated {} from the home's copy.", path.display());
+        }
+        entry.set_attributes(path).map_err(unwritable(path))
+    }
+
+    /// Replaces the files that only the home has changed.
+    pub fn catch_up(&self) -> Result<(), CommandError> {
+        self.those(&[Standing::Behind]).into_iter().try_for_each(|path| self.replace(path))
+    }
+
+    /// Writes the files that are missing here and wanted. They belong to the owner of their folder.
+    pub fn borrow(&self, is_wanted: impl Fn(&Path) -> bool) -> Result<BorrowedFiles, CommandError> {
+        let mut made = BorrowedFiles::default();
+        let missing =
+            Vec::from_iter(self.entries.iter().filter(|(path, _)| is_missing(path) && is_wanted(path)));
+        for (path, entry) in &missing {
+            let new = Vec::from_iter(path.ancestors().take_while(|it| is_missing(it)));
+            made.0.extend(new.iter().rev().map(PathBuf::from));
+            entry.create(path).map_err(unwritable(path))?;
+            for path in new.iter().rev() {
+                let above = path.with_file_name(".").metadata().map_err(unwritable(path))?;
+                lchown(path, Some(above.uid()), Some(above.gid())).map_err(unwritable(path))?;
+            }
+        }
+        missing
+            .iter()
+            .rev()
+            .try_for_each(|(path, entry)| entry.set_attributes(path).map_err(unwritable(path)))?;
+        Ok(made)
+    }
+
+    /// Records that home.yaml has all of this text of the home, and which of the other files are the home's.
+    pub fn note(mut self, text: &str) -> Result<(), CommandError> {
+        for (path, entry) in &self.entries {
+            if let EntryBody::File(bytes) = &entry.body
+                && entry.is_at(path)
+            {
+                self.known.files.insert(path.clone(), hash(&bytes[..]));
+            }
+        }
+        self.known.texts.insert(self.file.clone(), line_hashes(text));
+        if let Some(declared) =
+            self.state.declared.as_ref().filter(|it| it.text == text && self.outdated().is_empty())
+        {
+            self.known.revisions.insert(self.file.clone(), declared.revision);
+        }
+        self.known.save(self.paths).map_err(unwritable(&self.paths.data))
+    }
+
+    /// Brings all files up to date, and keeps edits that are not applied yet. A file whose edits can't be kept is first
+    /// copied to a new folder. Returns whether there was none.
+    pub fn update(self) -> Result<bool, CommandError> {
+        let (file, of_home) = (&self.file, &super::declared(self.state)?.text);
+        let own = (!is_missing(file)).then(|| apply::read(file)).transpose()?;
+        let merged = self.merged(own.as_ref().unwrap_or(of_home));
+        let text = merged.as_ref().unwrap_or(of_home);
+        let draft = (own.as_ref() != Some(text)).then(|| Draft::of(file, text)).transpose()?;
+        let clashing = self.those(&[Standing::BothChanged, Standing::Unknown]);
+        let displaced =
+            Vec::from_iter(clashing.iter().copied().chain(merged.is_none().then_some(file.as_path())));
+        let is_clean = displaced.is_empty();
+        if !is_clean {
+            self.set_aside(&displaced)?;
+        }
+        clashing.into_iter().try_for_each(|path| self.replace(path))?;
+        self.catch_up()?;
+        // Whoever applies from here has the shell's variables, which may be passwords.
+        let is_tracked = self.known.texts.contains_key(file);
+        let added = std::mem::take(&mut self.borrow(|path| !(is_tracked && path.ends_with(SHELL_FILE)))?.0);
+        added.iter().filter(|it| !it.is_dir()).for_each(|path| eprintln!("Added {}.", path.display()));
+        if let Some(draft) = draft {
+            draft.save()?;
+            eprintln!("Updated {} from the home's copy.", file.display());
+        }
+        self.note(of_home)?;
+        Ok(is_clean)
+    }
+
+    fn set_aside(&self, files: &[&Path]) -> Result<(), CommandError> {
+        let top = self.file.with_file_name("");
+        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+        let folder = tempfile::Builder::new()
+            .prefix("replaced-")
+            .permissions(mode)
+            .tempdir_in(&top)
+            .map_err(unwritable(&top))?
+            .keep();
+        for file in files {
+            let copy = folder.join(file.strip_prefix(&top).or(file.strip_prefix("/")).map_err(refused)?);
+            let copied = fs::create_dir_all(copy.with_file_name("")).and_then(|()| fs::copy(file, &copy));
+            copied.and_then(|_| fs::File::open(&copy)?.sync_all()).map_err(unwritable(&copy))?;
+            eprintln!(
+                "warning: {} can't be merged with the home's; your version is now {}",
+                file.display(),
+                copy.display()
+            );
+        }
+        Ok(())
+    }
+}
