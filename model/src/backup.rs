@@ -187,6 +187,9 @@ pub struct BackupFailure {
     /// What has to succeed to end it.
     #[serde(default, skip_serializing_if = "Evidence::is_backup")]
     pub ended_by: Evidence,
+    /// An earlier cause needs a person, but that of the last attempt passes by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub last_passes: bool,
 }
 
 impl BackupFailure {
@@ -198,7 +201,16 @@ impl BackupFailure {
     pub fn next(before: Option<&BackupFailure>, at: UnixMs, passes: FailureEnds, why: String) -> Self {
         let since = before.map_or(at, |failure| failure.since.min(at));
         let count = before.map_or(0, |failure| failure.count).saturating_add(1);
-        Self { at, since, count, passes, why, quota_used: false, ended_by: Evidence::Backup }
+        Self {
+            at,
+            since,
+            count,
+            passes,
+            why,
+            quota_used: false,
+            ended_by: Evidence::Backup,
+            last_passes: false,
+        }
     }
 }
 
@@ -353,8 +365,11 @@ impl BackupRecord {
             self.order = None;
         }
         if level < Feature::BackupPlaces.level() {
-            self.failure =
-                self.failure.map(|failure| BackupFailure { ended_by: Evidence::Backup, ..failure });
+            self.failure = self.failure.map(|failure| BackupFailure {
+                ended_by: Evidence::Backup,
+                last_passes: false,
+                ..failure
+            });
         }
         if level < Feature::Problems.level() {
             self.failure = self.failure.map(|failure| BackupFailure { quota_used: false, ..failure });

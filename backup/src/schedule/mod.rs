@@ -182,7 +182,7 @@ fn next_task(
         return (Task::Backup, backup, format!("{subject} was last backed up to {friend} {age} ago"));
     }
     if record.proven.is_none_or(|proven| proven < made) {
-        return (Task::Prove, made, format!("the last backup of {subject} at {friend} is not proved yet"));
+        return (Task::Prove, made, format!("the last backup of {subject} at {friend} is not verified yet"));
     }
     if let Some(failure) = &record.failure {
         let task = match failure.ended_by {

@@ -8,7 +8,7 @@ const EARLIER: &str = ". Before that: ";
 
 /// How the cause of the last attempt passes. An earlier one may still need a person.
 pub(super) fn last_cause_passes(failure: &BackupFailure) -> FailureEnds {
-    if failure.why.contains(EARLIER) { FailureEnds::ByItself } else { failure.passes }
+    if failure.last_passes { FailureEnds::ByItself } else { failure.passes }
 }
 
 /// The record to keep after a task has returned `record`, and why the task itself has failed, if it has.
@@ -42,7 +42,14 @@ pub fn settle(task: Task, was: &BackupRecord, mut record: BackupRecord) -> (Back
                         own.why,
                         graver.why.rsplit(EARLIER).next().unwrap_or_default()
                     );
-                    Some(BackupFailure { ended_by, why, at: own.at, count: own.count, ..graver })
+                    Some(BackupFailure {
+                        ended_by,
+                        why,
+                        at: own.at,
+                        count: own.count,
+                        last_passes: true,
+                        ..graver
+                    })
                 }
                 None => Some(BackupFailure { ended_by, ..own }),
             }

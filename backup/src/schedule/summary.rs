@@ -44,14 +44,14 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
     let mut text = match best {
         _ if wish.friends.is_empty() => format!("{}: no backups are configured", wish.subject),
         None if wish.friends.iter().any(is_ahead) => format!(
-            "{}: the age of the last proved backup is unknown, since a clock was ahead then; a new backup is due",
+            "{}: the age of the last verified backup is unknown, since a clock was ahead then; a new backup is due",
             wish.subject
         ),
-        None => format!("{}: no backup has been proved yet", wish.subject),
+        None => format!("{}: no backup has been verified yet", wish.subject),
         Some((age, friend)) => {
             let warning = if late { ", which is too old" } else { "" };
             format!(
-                "{}: the last proved backup is {} old, at {friend}{warning}",
+                "{}: the last verified backup is {} old, at {friend}{warning}",
                 wish.subject,
                 duration_text(age)
             )

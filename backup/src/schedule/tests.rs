@@ -204,7 +204,7 @@ fn a_failing_friend_does_not_delay_backups_to_others() {
     assert_eq!(stands.failing, [home("alice")]);
     assert_eq!(
         stands.text,
-        "mail: the last proved backup is 1 h old, at carol; alice has failed for less than a minute (6 times): \
+        "mail: the last verified backup is 1 h old, at carol; alice has failed for less than a minute (6 times): \
          the friend's vault can't be reached; `thermidor backup run mail --to alice` tries again at once"
     );
 }
@@ -355,7 +355,7 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
 fn missing_and_unproved_backups_are_shown() {
     let stands = summarize(&wish(HOUR, &["alice"]), &records_of(&[]), NOW);
     assert_eq!((stands.age, stands.late, stands.problem), (None, true, None));
-    assert!(stands.text.starts_with("mail: no backup has been proved yet; "), "{}", stands.text);
+    assert!(stands.text.starts_with("mail: no backup has been verified yet; "), "{}", stands.text);
     let stands = summarize(&wish(HOUR, &[]), &records_of(&[]), NOW);
     assert_eq!((stands.late, stands.text.as_str()), (false, "mail: no backups are configured"));
     // A backup that was made but not proved does not count.

@@ -45,7 +45,7 @@ impl State {
         self.removed_images.extend(images);
         let images = match holders.is_empty() {
             true => "it had no data".into(),
-            false => format!("its images are being deleted on {}", holders.join(", ")),
+            false => format!("its copies are being deleted on {}", holders.join(", ")),
         };
         self.record_event(
             at,

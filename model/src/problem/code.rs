@@ -103,6 +103,8 @@ crate::open_enum! {
         ServiceSilent = "service-silent",
         /// A published port leads nowhere, while the rest of its service answers.
         PortClosed = "port-closed",
+        /// A site answers only with server errors.
+        SiteFailing = "site-failing",
         /// Webmail does not answer, while its mail service runs.
         Webmail = "webmail",
         FriendUnreachable = "friend-unreachable",
@@ -143,7 +145,7 @@ crate::open_enum! {
 }
 
 impl ProblemCode {
-    pub(super) fn severity(&self) -> Severity {
+    pub fn severity(&self) -> Severity {
         use ProblemCode::*;
         match self {
             Refused
@@ -164,6 +166,7 @@ impl ProblemCode {
             | ServiceSick
             | ServiceSlow
             | ServiceSilent
+            | SiteFailing
             | ServiceEnded
             | VolumeDamaged
             | PartUnwell

@@ -21,7 +21,10 @@ pub struct Problem {
     pub code: ProblemCode,
     pub subject: ProblemSubject,
     pub severity: Severity,
-    /// What is wrong.
+    /// At most 60 characters, in plain words. Each problem of a verdict has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    /// What is wrong, in detail.
     pub text: String,
     /// What to do, beginning in lower case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -32,12 +35,18 @@ pub struct Problem {
     /// What joins text and hint to one sentence; `None`: the sentence is only the text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separator: Option<String>,
-    /// What it means for the household, in whole sentences.
+    /// What it means for the household, in one sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meaning: Option<String>,
     /// When it began, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_ms: Option<UnixMs>,
+    /// The other radiators and services that it concerns.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub affects: Vec<ProblemSubject>,
+    /// The problem from which it follows, as `CODE` or `CODE/KIND/NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
@@ -64,6 +73,19 @@ pub enum ProblemSubject {
     Other,
 }
 
+impl ProblemSubject {
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Home | Self::Other => None,
+            Self::Radiator { name }
+            | Self::Service { name }
+            | Self::Volume { name }
+            | Self::Friend { name }
+            | Self::Secret { name } => Some(name),
+        }
+    }
+}
+
 impl Problem {
     /// A problem of the whole home, without a hint.
     pub fn new(code: ProblemCode, text: impl Into<String>) -> Self {
@@ -78,11 +100,31 @@ impl Problem {
             separator: None,
             meaning: None,
             since_ms: None,
+            title: None,
+            affects: Vec::new(),
+            cause: None,
         }
     }
 
     pub fn about(self, subject: impl Into<ProblemSubject>) -> Self {
         Self { subject: subject.into(), ..self }
+    }
+
+    pub fn affecting(mut self, others: impl IntoIterator<Item = impl Into<ProblemSubject>>) -> Self {
+        for other in others.into_iter().map(Into::into) {
+            if !self.concerns(&other) {
+                self.affects.push(other);
+            }
+        }
+        self
+    }
+
+    pub fn subjects(&self) -> impl Iterator<Item = &ProblemSubject> {
+        std::iter::once(&self.subject).chain(&self.affects)
+    }
+
+    pub fn concerns(&self, subject: &ProblemSubject) -> bool {
+        self.subjects().any(|it| it == subject)
     }
 
     /// Adds what to do, which is shown apart from the text. The hint marks its command with backticks.
@@ -127,10 +169,21 @@ impl Problem {
 
     /// What is wrong, what that means and what to do, each with its full stop.
     pub fn sentences(&self) -> Vec<String> {
-        let mut hint = self.hint.clone();
-        hint.iter_mut().filter_map(|hint| hint.get_mut(..1)).for_each(str::make_ascii_uppercase);
-        let all = [Some(self.text.clone()), self.meaning.clone(), hint].into_iter().flatten();
-        all.map(|text| if text.ends_with(['.', '?']) { text } else { text + "." }).collect()
+        [Some(with_full_stop(&self.text)), self.meaning.clone(), self.remedy()]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// The hint as a sentence.
+    pub fn remedy(&self) -> Option<String> {
+        let mut hint = with_full_stop(self.hint.as_ref()?);
+        hint.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+        Some(hint)
+    }
+
+    pub fn heading(&self) -> &str {
+        self.title.as_ref().unwrap_or(&self.text)
     }
 
     /// The name of the service that it is about.
@@ -140,6 +193,10 @@ impl Problem {
             _ => None,
         }
     }
+}
+
+pub fn with_full_stop(text: &str) -> String {
+    if text.ends_with(['.', '?']) { text.to_owned() } else { format!("{text}.") }
 }
 
 /// Whether a command deletes data or overrides a safeguard, so that no script may run it because a problem names it.

@@ -1,4 +1,4 @@
-//! Finds the advice at the end of a refusal that has come as one string.
+//! Finds the advice at the end of a refusal or a problem that has come as one string.
 
 /// How advice begins, in lower case. A verb that is also a noun in errors ("write error") has its next word with it.
 const OPENINGS: &str = "`thermidor |did you mean |add |ask |bring |check that |check with |choose |compare |copy it |\

@@ -3,7 +3,7 @@
 //! Older versions sent and stored sentences where this one has codes and fields. The phrases in [`older`] and `events` are
 //! theirs, and stay when a message is reworded. [`reasons`] has what every version sends as text.
 
-mod advice;
+pub mod advice;
 pub(crate) mod events;
 pub mod older;
 pub mod reasons;

@@ -29,3 +29,13 @@ pub fn is_only_reason(why: &str, command: &str) -> bool {
 pub fn why_unchecked(finding: &str) -> Option<&str> {
     finding.split_once(" could not be checked: ")?.1.split(". ").next()
 }
+
+/// Whether an event about a backup ends the failure that was recorded under the same key.
+pub fn is_backup_working(event: &str) -> bool {
+    event.ends_with(" works again")
+}
+
+/// What was wrong, from an event that goes on with its meaning and its remedy.
+pub fn first_sentence(event: &str) -> &str {
+    event.split_once(". ").map_or(event, |(first, _)| first)
+}

@@ -44,7 +44,14 @@ impl HomeSpec {
             let meant = nearest(name, known.iter().copied());
             let meant = meant.map_or_else(String::new, |near| format!(" (did you mean `secret:{near}`?)"));
             let text = format!("`{}`: there is no secret {name}{meant}", paths.join("`, `"));
+            let users = paths.iter().filter_map(|path| match Vec::from_iter(path.split('.'))[..] {
+                ["apps" | "services", service, ..] => {
+                    Some(ProblemSubject::Service { name: service.to_owned() })
+                }
+                _ => None,
+            });
             Problem::new(ProblemCode::SecretMissing, text)
+                .affecting(users)
                 .about(ProblemSubject::Secret { name: name.to_owned() })
                 .advise(": ", format!("run `thermidor secret set {name}`"))
         };

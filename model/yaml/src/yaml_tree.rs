@@ -201,6 +201,8 @@ pub(super) fn syntax_error(message: &str, place: Place, text: &str, findings: &m
         problem.help("indent with spaces, not with tabs");
     } else if line.contains('\u{a0}') {
         problem.help("this line has a no-break space, as web pages do: type its spaces again");
+    } else if let Some(at) = text.lines().take(place.line).position(|line| line.contains(":\u{a0}")) {
+        problem.help(format!("line {} has a no-break space, as web pages do: type its spaces again", at + 1));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Looks at the certificate that the web server shows for a site, and finds in its log why it has none.
+//! Looks at the certificate and the answer of a site, and finds in the web server's log why it has no certificate.
 
 use super::{ProbeError, connect, within};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -38,7 +38,7 @@ pub fn fault(certificate: Option<&SiteCertificate>, now_ms: UnixMs) -> Option<St
     }
 }
 
-/// Nothing is sent over the connection, and the roots of an ACME authority are not known here.
+/// No secret is sent over the connection, and the roots of an ACME authority are not known here.
 #[derive(Debug)]
 struct AnyCertificate;
 
@@ -72,6 +72,22 @@ pub async fn certificate(
             }
         };
         stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(described).transpose()
+    })
+    .await
+}
+
+/// The status with which a site answers a GET.
+pub async fn status(address: SocketAddr, name: &str, path: &str, limit: Duration) -> Result<u16, ProbeError> {
+    let config = thermidor_tls::client(Arc::new(AnyCertificate), None).map_err(ProbeError::Tls)?;
+    let server = ServerName::try_from(name.to_owned()).map_err(|e| ProbeError::invalid(name, e))?;
+    let request = hyper::Request::get(path).header("host", name).header("user-agent", "thermidor-probe");
+    let request = request.body(Default::default()).map_err(|e| ProbeError::invalid(path, e))?;
+    within(limit, async {
+        let stream = TlsConnector::from(Arc::new(config)).connect(server, connect(address).await?).await;
+        let status =
+            crate::http_client::status(stream.map_err(|e| ProbeError::connection(address, e))?, request)
+                .await;
+        Ok(status.map_err(|e| ProbeError::connection(address, e))?.as_u16())
     })
     .await
 }

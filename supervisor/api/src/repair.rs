@@ -37,8 +37,10 @@ pub fn checked_text(volume: &VolumeName, checked: Checked) -> String {
 }
 
 pub fn damage_problem(volume: &VolumeName, service: &ServiceName, damage: &Damage) -> Problem {
-    let problem =
-        |text| Problem::new(ProblemCode::VolumeDamaged, format!("the file system of {volume} {text}"));
+    let problem = |text| {
+        Problem::new(ProblemCode::VolumeDamaged, format!("the file system of {volume} {text}"))
+            .affecting([service])
+    };
     let Damage::Unrepaired(obstacle) = damage else {
         let under_way = problem(format!("is being checked and repaired, and {service} is stopped meanwhile"));
         return Problem { severity: Severity::Notice, ..under_way.about(volume) };

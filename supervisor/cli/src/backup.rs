@@ -159,7 +159,7 @@ fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
             Ok(())
         }
         Format::Table => {
-            let header = ["SERVICE", "AT", "LAST", "PROVED", "RESTORE TESTED", "SAMPLES", "STATE"];
+            let header = ["SERVICE", "AT", "LAST", "VERIFIED", "RESTORE TESTED", "SAMPLES", "STATE"];
             print_line(&table(header, list.items.iter().map(row)));
             list.items.iter().filter_map(spread_text).for_each(|text| print_line(&text));
             Ok(())

@@ -45,7 +45,7 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
     if let Some((home, verdict)) = home.as_ref().zip(all.verdict.as_ref()).filter(|_| format == Format::Table)
     {
         let terminal = Terminal::of_output();
-        let problems = verdict.problems.iter().map(|it| status_screen::problem_text(it, terminal, unix_ms()));
+        let problems = status_screen::problems(verdict, terminal, unix_ms());
         let head = status_screen::headline(home, verdict, terminal);
         [head]
             .into_iter()

@@ -370,7 +370,7 @@ fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
     }
     match format {
         Format::Table => {
-            let header = ["FRIEND", "STATE", "LENT", "USED", "LAST BACKUP HERE", "OURS THERE", "PROVED"];
+            let header = ["FRIEND", "STATE", "LENT", "USED", "LAST BACKUP HERE", "OURS THERE", "VERIFIED"];
             print_line(&table(header, list.items.iter().map(row).chain(list.left.iter().map(remove::row))));
             Ok(())
         }

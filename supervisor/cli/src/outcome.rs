@@ -10,7 +10,7 @@ use thermidor_api::format::listed;
 use thermidor_api::status::{HomeStatus, ServiceLine};
 use thermidor_api::verdict::{Condition, merged_problems};
 use thermidor_host::paths::Paths;
-use thermidor_model::{Problem, ProblemCode};
+use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
@@ -102,6 +102,7 @@ pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
     if let Some(problem) =
         about(&[ServiceDown, ServiceEnded, ServiceSick, PartUnwell, StepFailed, DataAwaited])
             .filter(|_| condition != Condition::Running)
+            .or(about(&[SiteFailing]).filter(|_| condition == Condition::Unhealthy))
     {
         return failed(problem);
     }
@@ -117,7 +118,9 @@ pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
             Progress::Waiting(format!("{name} is {}{place}: {}", condition.word(), line.detail))
         }
         Condition::Running => Progress::Waiting(format!("{name} is still running{place}")),
-        Condition::Down | Condition::Stopped => {
+        _ if active.is_none()
+            && matches!(condition, Condition::Down | Condition::Stopped | Condition::Starting) =>
+        {
             Progress::Waiting(format!("{name} waits for a radiator that is ready"))
         }
         other => Progress::Waiting(format!("{name} is {}{place}", other.predicate())),
@@ -135,10 +138,9 @@ pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
 fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
     let Some(line) = line(home, name).filter(|line| line.outdated) else { return runs(home, name, None) };
     let problems = merged_problems(home);
-    let is_its_key =
-        |text: &str| ["apps", "services"].iter().any(|key| text.contains(&format!("`{key}.{name}.")));
+    let service = ProblemSubject::Service { name: name.to_owned() };
     if let Some(problem) =
-        problems.iter().find(|it| it.code == ProblemCode::SecretMissing && is_its_key(&it.text))
+        problems.iter().find(|it| it.code == ProblemCode::SecretMissing && it.concerns(&service))
     {
         return failed(problem);
     }
@@ -202,7 +204,8 @@ mod tests {
         home.add_problems([Problem::new(
             ProblemCode::SecretMissing,
             "`services.mail.environment.KEY`: there is no secret key",
-        )]);
+        )
+        .affecting([&mail()])]);
         assert!(matches!(runs_as_declared(&home, "mail"), Progress::Failed(_)));
     }
 }

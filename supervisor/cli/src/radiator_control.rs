@@ -41,8 +41,8 @@ pub fn off(
     let home = show::home(paths)?;
     if power_off && ends_failover(&home, radiator.as_str()) {
         let advice = match home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it)) {
-            Some(witness) => format!("The witness {} keeps it once it answers", witness.name),
-            None => "A witness that stays on keeps it: run `thermidor invite --witness` for a router or a Raspberry Pi"
+            Some(witness) => format!("Failover returns once the witness {} answers", witness.name),
+            None => "To keep failover, add a witness: run `thermidor invite --witness` for a router or a Raspberry Pi"
                 .to_owned(),
         };
         eprintln!("warning: there is no failover while {radiator} has no power. {advice}");

@@ -14,7 +14,7 @@ use thermidor_api::{CommandError, recovery};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::Severity;
+use thermidor_model::problem::{Severity, with_full_stop};
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::{Problem, ServiceName};
 
@@ -66,7 +66,7 @@ pub fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
 
 pub fn screen(home: &HomeStatus, verdict: &Verdict, terminal: Terminal, now: UnixMs) -> String {
     let mut parts = vec![headline(home, verdict, terminal)];
-    parts.extend(verdict.problems.iter().map(|problem| problem_text(problem, terminal, now)));
+    parts.extend(problems(verdict, terminal, now));
     parts.push(radiators(home, terminal));
     parts.extend((!home.services.is_empty()).then(|| services(home, terminal)));
     let notes: Vec<String> =
@@ -88,19 +88,34 @@ pub fn headline(home: &HomeStatus, verdict: &Verdict, terminal: Terminal) -> Str
     terminal.marked(mark, colour, &lines)
 }
 
-pub fn problem_text(problem: &Problem, terminal: Terminal, now: UnixMs) -> String {
-    let (mark, colour) = match problem.severity {
-        Severity::Error => ('✗', Colour::Red),
-        Severity::Notice => ('·', Colour::Dim),
-        _ => ('!', Colour::Yellow),
+/// Each cause, with its consequences.
+pub fn problems(verdict: &Verdict, terminal: Terminal, now: UnixMs) -> Vec<String> {
+    let text = |problem: &Problem| {
+        let (mark, colour) = match verdict.worst_of(problem) {
+            Severity::Error => ('✗', Colour::Red),
+            Severity::Notice => ('·', Colour::Dim),
+            _ => ('!', Colour::Yellow),
+        };
+        let title = problem.heading();
+        let since =
+            problem.since_ms.map(|at| format!(" (since {})", time_of_day(at, now))).unwrap_or_default();
+        let mut lines = vec![format!("{title}{since}")];
+        lines.extend(problem.meaning.clone());
+        lines.extend((problem.text != title).then(|| format!("Details: {}", with_full_stop(&problem.text))));
+        lines.extend(verdict.consequences(problem).into_iter().map(|it| {
+            format!("As a result: {}.", if it.heading() == title { &it.text } else { it.heading() })
+        }));
+        lines.dedup();
+        lines.extend(problem.remedy());
+        terminal.marked(mark, colour, &lines)
     };
-    let since = problem.since_ms.map(|at| format!(" (since {})", time_of_day(at, now))).unwrap_or_default();
-    let dated = Problem { text: format!("{}{since}", problem.text), ..problem.clone() };
-    terminal.marked(mark, colour, &dated.sentences())
+    verdict.causes().into_iter().map(text).collect()
 }
 
 pub fn to_do(verdict: &Verdict, terminal: Terminal) -> Option<String> {
-    let item = |problem: &Problem| terminal.marked('-', Colour::Dim, &[problem.sentences().join(" ")]);
+    let item = |it: &Problem| {
+        terminal.marked('-', Colour::Dim, &[format!("{}. {}", it.text, it.remedy().unwrap_or_default())])
+    };
     let items: Vec<String> = verdict.to_do.iter().map(item).collect();
     (!items.is_empty()).then(|| format!("To do (`silence:` in home.yaml hides items)\n{}", items.join("\n")))
 }

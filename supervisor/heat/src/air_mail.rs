@@ -1,17 +1,14 @@
 //! The mails that this radiator's `air.mail` asks for: stale or damp air, a window left open, somebody in the room.
 
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
-use thermidor_host::ticks::within;
 use thermidor_model::heat::{Air, Mode};
 use thermidor_model::spec::AirMailSpec;
-use thermidor_model::state::Weight;
 use thermidor_model::telemetry::Report;
-use thermidor_model::{Command, NodeId, RadiatorName, State};
+use thermidor_model::{NodeId, State};
 use thermidor_radiator::leader::now;
+use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, all_gone};
 use thermidor_raft::Node;
 use tokio::sync::watch;
-use tracing::warn;
 
 /// How long the air must be bad before it is mailed, s: a breath at the sensor or a kettle is not worth a mail.
 const BAD_AIR_S: u64 = 600;
@@ -25,50 +22,32 @@ const EMPTY_S: u64 = 1800;
 /// How long people may take to leave after they have set the mode, s.
 const LEAVING_S: u64 = 600;
 
-const TELL_MAX: Duration = Duration::from_secs(10);
-
-/// Most events that wait for a majority; later ones are only logged.
-const WAITING_MAX: usize = 16;
-
 /// Runs for as long as the daemon lives. Without `air.mail` it only waits for a change of the state.
-pub async fn run(node: Node, mut reports: watch::Receiver<Option<Report>>) {
+pub async fn run(node: Node, tracker: ProblemTracker, mut reports: watch::Receiver<Option<Report>>) {
     let (mut states, id, began) = (node.state(), node.id(), Instant::now());
-    while states.wait_for(|state| asked_for(state, id).is_some()).await.is_ok() {
-        let (mut episodes, mut waiting) = (None, VecDeque::new());
-        loop {
-            if reports.changed().await.is_err() {
-                return;
-            }
-            let air = reports.borrow().as_ref().and_then(|report| Some(report.heat.as_ref()?.air));
-            let state = states.borrow();
-            let Some((room, spec)) = asked_for(&state, id) else { break };
-            let clock = now();
-            let moment = AirMoment {
-                air: air.unwrap_or_default(),
-                mode: state.mode_at(clock.unix_ms).mode,
-                minute_of_day: clock.minute_of_day,
-                at_s: began.elapsed().as_secs(),
-            };
-            for event in episodes.get_or_insert_with(|| AirEpisodes::of(&state, room)).step(spec, moment) {
-                match waiting.len() < WAITING_MAX {
-                    true => waiting.push_back(event),
-                    false => warn!("too many events wait for a majority, dropping {event:?}"),
-                }
-            }
-            if let Some(event) = waiting.pop_front()
-                && let Err(e) = node.propose(event.clone(), within(TELL_MAX)).await
-            {
-                warn!("can't record an event about the air, trying again: {e}");
-                waiting.push_front(event);
-            }
-        }
+    let (mut episodes, mut at_home_s) = (Episodes::default(), None);
+    while states.wait_for(|state| asked_for(state, id).is_some()).await.is_ok()
+        && reports.changed().await.is_ok()
+    {
+        let air = reports.borrow().as_ref().and_then(|report| Some(report.heat.as_ref()?.air));
+        let (state, clock) = (states.borrow(), now());
+        let Some((room, spec)) = asked_for(&state, id) else { continue };
+        let moment = AirMoment {
+            air: air.unwrap_or_default(),
+            mode: state.mode_at(clock.unix_ms).mode,
+            minute_of_day: clock.minute_of_day,
+            at_s: began.elapsed().as_secs(),
+        };
+        tracker.publish(&mut episodes, &state, sightings(&state, room, spec, moment, &mut at_home_s));
     }
 }
 
-fn asked_for(state: &State, node: NodeId) -> Option<(&RadiatorName, &AirMailSpec)> {
-    let name = &state.members.get(&node)?.name;
+/// What was sent is still ended after `air.mail` has been removed.
+fn asked_for(state: &State, node: NodeId) -> Option<(&str, &AirMailSpec)> {
+    let name = state.members.get(&node)?.name.as_str();
     let spec = &state.spec()?.radiators.get(name)?.heating.air.mail;
-    (*spec != AirMailSpec::default()).then_some((name, spec))
+    (*spec != AirMailSpec::default() || !all_gone(state, &format!("air/{name}/")).is_empty())
+        .then_some((name, spec))
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -80,112 +59,76 @@ struct AirMoment {
     at_s: u64,
 }
 
-/// Something that is mailed when it begins, and noted when it ends.
-struct AirEpisode {
-    /// Of its events.
-    key: String,
-    is_on: bool,
-    /// Since when the readings say the opposite of `is_on`, s.
-    turned_s: Option<u64>,
-}
-
-impl AirEpisode {
-    /// Takes what the readings say, and returns whether the episode begins or ends with that.
-    fn turns(&mut self, seen: Option<bool>, at_s: u64, begins_after_s: u64, ends_after_s: u64) -> bool {
-        if seen != Some(!self.is_on) {
-            self.turned_s = None;
-            return false;
-        }
-        let lasted_s = at_s - *self.turned_s.get_or_insert(at_s);
-        if lasted_s < if self.is_on { ends_after_s } else { begins_after_s } {
-            return false;
-        }
-        (self.is_on, self.turned_s) = (!self.is_on, None);
-        true
+/// `at_home_s`: when the mode last said that people are at home.
+fn sightings(
+    state: &State,
+    room: &str,
+    spec: &AirMailSpec,
+    moment: AirMoment,
+    at_home_s: &mut Option<u64>,
+) -> Sightings {
+    let AirMoment { air, mode, minute_of_day, at_s } = moment;
+    let mut all = all_gone(state, &format!("air/{room}/"));
+    let mut see = |what: &str, is_so: Option<bool>, (begun_s, begun), (ended_s, ended)| {
+        let key = format!("air/{room}/{what}");
+        match is_so {
+            Some(true) => all.insert(key, Sighting::Present(Duration::from_secs(begun_s), begun)),
+            Some(false) => all.insert(key, Sighting::Gone(Duration::from_secs(ended_s), ended)),
+            None => all.remove(&key),
+        };
+    };
+    let is_bad = |reading: Option<f64>, limit: f64| {
+        reading.filter(|it| *it > limit || *it <= limit * GOOD_AGAIN).map(|it| it > limit)
+    };
+    if let Some(limit) = spec.co2_ppm {
+        let ppm = air.co2_ppm.unwrap_or_default();
+        let begun = (BAD_AIR_S, format!("air {room}: it has {ppm:.0} ppm of CO2"));
+        see(
+            "co2",
+            is_bad(air.co2_ppm, limit),
+            begun,
+            (0, format!("the CO2 in {room} is down to {ppm:.0} ppm")),
+        );
     }
-
-    /// The reading with which bad air begins or ends.
-    fn turns_at(&mut self, reading: Option<f64>, limit: Option<f64>, at_s: u64) -> Option<f64> {
-        let limit = limit? * if self.is_on { GOOD_AGAIN } else { 1.0 };
-        let turns = self.turns(reading.map(|value| value > limit), at_s, BAD_AIR_S, 0);
-        reading.filter(|_| turns)
+    if let Some(limit) = spec.humidity_percent {
+        let percent = air.humidity_percent.unwrap_or_default();
+        let begun = (BAD_AIR_S, format!("air {room}: its humidity is {percent:.0} %"));
+        let ended = (0, format!("the humidity in {room} is down to {percent:.0} %"));
+        see("humidity", is_bad(air.humidity_percent, limit), begun, ended);
     }
-
-    fn event(&self, begun: String, ended: String) -> Command {
-        let (weight, text) = if self.is_on { (Weight::Mail, begun) } else { (Weight::Note, ended) };
-        Command::Tell { weight, key: self.key.clone(), text }
+    if let Some(open_s) = spec.window_s {
+        let begun = (open_s, format!("the window in {room} has been open for {} min", open_s.div_ceil(60)));
+        see("window", air.window_open, begun, (0, format!("the window in {room} is closed again")));
     }
-}
-
-struct AirEpisodes {
-    room: RadiatorName,
-    co2: AirEpisode,
-    humidity: AirEpisode,
-    window: AirEpisode,
-    presence: AirEpisode,
-    /// When the mode last said that people are at home, s.
-    at_home_s: Option<u64>,
-}
-
-impl AirEpisodes {
-    /// Goes on from what the home was last told, so that a restart mails nothing twice.
-    fn of(state: &State, room: &RadiatorName) -> Self {
-        let [co2, humidity, window, presence] = ["co2", "humidity", "window", "presence"].map(|what| {
-            let key = format!("air/{room}/{what}");
-            let last = state.last_told(&key);
-            AirEpisode { is_on: last.is_some_and(|event| event.weight == Weight::Mail), key, turned_s: None }
-        });
-        Self { room: room.clone(), co2, humidity, window, presence, at_home_s: None }
+    if matches!(mode, Mode::Home | Mode::Summer) {
+        *at_home_s = Some(at_s);
     }
-
-    fn step(&mut self, spec: &AirMailSpec, moment: AirMoment) -> Vec<Command> {
-        let (AirMoment { air, mode, minute_of_day, at_s }, room) = (moment, &self.room);
-        let mut events = Vec::new();
-        if let Some(ppm) = self.co2.turns_at(air.co2_ppm, spec.co2_ppm, at_s) {
-            let begun = format!("air {room}: it has {ppm:.0} ppm of CO2");
-            events.push(self.co2.event(begun, format!("the CO2 in {room} is down to {ppm:.0} ppm")));
-        }
-        if let Some(percent) = self.humidity.turns_at(air.humidity_percent, spec.humidity_percent, at_s) {
-            let begun = format!("air {room}: its humidity is {percent:.0} %");
-            events.push(
-                self.humidity.event(begun, format!("the humidity in {room} is down to {percent:.0} %")),
-            );
-        }
-        if let Some(open_s) = spec.window_s
-            && self.window.turns(air.window_open, at_s, open_s, 0)
-        {
-            let begun = format!("the window in {room} has been open for {} min", open_s.div_ceil(60));
-            events.push(self.window.event(begun, format!("the window in {room} is closed again")));
-        }
-        if matches!(mode, Mode::Home | Mode::Summer) {
-            self.at_home_s = Some(at_s);
-        }
-        let is_away = spec.presence_away && self.at_home_s.is_none_or(|home_s| at_s - home_s > LEAVING_S);
-        let is_watched = is_away || spec.presence_hours.iter().any(|hours| hours.holds(minute_of_day));
-        if self.presence.turns(if is_watched { air.present } else { Some(false) }, at_s, 0, EMPTY_S) {
-            let time = format!("{:02}:{:02}", minute_of_day / 60, minute_of_day % 60);
-            let away = if is_away { format!(", and the mode is {}", mode.word()) } else { String::new() };
-            let ended = format!("nobody unexpected has been in {room} for {} min", EMPTY_S / 60);
-            events.push(self.presence.event(format!("somebody is in {room} at {time}{away}"), ended));
-        }
-        events
-    }
+    let is_away = spec.presence_away && at_home_s.is_none_or(|home_s| at_s - home_s > LEAVING_S);
+    let is_watched = is_away || spec.presence_hours.iter().any(|hours| hours.holds(minute_of_day));
+    let away = if is_away { format!(", and the mode is {}", mode.word()) } else { String::new() };
+    let begun = format!("somebody is in {room} at {:02}:{:02}{away}", minute_of_day / 60, minute_of_day % 60);
+    let ended = format!("nobody unexpected has been in {room} for {} min", EMPTY_S / 60);
+    see("presence", if is_watched { air.present } else { Some(false) }, (0, begun), (EMPTY_S, ended));
+    all
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::Command;
     use thermidor_model::backup::Window;
+    use thermidor_model::state::Weight;
     use thermidor_model::testing::{done, home_of};
 
     /// Lives through spans of so many minutes from midnight on, and returns the minute and the text of each mail.
     fn mails(state: &mut State, spec: &AirMailSpec, spans: &[(u16, Mode, Air)]) -> Vec<String> {
-        let mut episodes = AirEpisodes::of(state, &"salon".parse().unwrap());
+        let (mut episodes, mut at_home_s, began) = (Episodes::default(), None, Instant::now());
         let minutes = spans.iter().flat_map(|&(minutes, mode, air)| (0..minutes).map(move |_| (mode, air)));
         let mut mails = Vec::new();
         for ((mode, air), minute_of_day) in minutes.zip(0_u16..) {
             let moment = AirMoment { air, mode, minute_of_day, at_s: u64::from(minute_of_day) * 60 };
-            for event in episodes.step(spec, moment) {
+            let seen = sightings(state, "salon", spec, moment, &mut at_home_s);
+            for event in episodes.due(state, seen, began + Duration::from_secs(moment.at_s)).into_values() {
                 if let Command::Tell { weight: Weight::Mail, text, .. } = &event {
                     mails.push(format!("{minute_of_day}: {text}"));
                 }

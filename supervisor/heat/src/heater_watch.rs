@@ -162,7 +162,9 @@ async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
         let can_mail = *weight == Weight::Mail
             && state.spec().is_some_and(|spec| spec.notify.as_ref().is_some_and(|it| it.reaches_somebody()));
         if can_mail && mail_at <= Instant::now() {
-            match notifier::notify_directly(node, &state, text).await {
+            let code =
+                (*notice != HeaterNotice::Back).then_some(thermidor_model::ProblemCode::HeaterUnwatched);
+            match notifier::notify_directly(node, &state, code, text).await {
                 Ok(()) => return,
                 Err(e) => warn!("can't mail a notification, trying again later: {e:#}"),
             }

@@ -135,7 +135,7 @@ function addToLog({ text, anew }) {
   }
   if (anew) log.replaceChildren();
   const line = log.appendChild(document.createElement("div"));
-  line.textContent = text.replace(/\p{Cc}\[[0-9;]*m/gu, "");
+  line.textContent = text.replace(/\p{Cc}\[[0-9;?]*[A-Za-z]/gu, "");
   filterLine(line);
   if (log.childElementCount > LOG_LINES_MAX) log.firstChild.remove();
 }

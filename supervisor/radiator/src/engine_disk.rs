@@ -38,9 +38,8 @@ fn nearly_full(folders: &[PathBuf], data: &Path) -> Option<Problem> {
     let (folder, space) = spaces.find(|(_, space)| space.is_nearly_full())?;
     let (free, folder) = (space.free >> 20, folder.display());
     let text = format!("the container engine's disk is nearly full: {free} MiB are free under {folder}");
-    let meaning = "Images can't be downloaded there, and containers may fail to start.";
-    let problem =
-        Problem { meaning: Some(meaning.into()), ..Problem::new(ProblemCode::EngineDiskFull, text) };
+
+    let problem = Problem::new(ProblemCode::EngineDiskFull, text);
     Some(problem.advise(". ", "free some space on that disk; `docker system df` shows what the engine uses"))
 }
 

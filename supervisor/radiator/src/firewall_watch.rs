@@ -88,8 +88,7 @@ async fn way_out(containers: &Containers, firewall: &HostFirewall, networks: &[I
 }
 
 fn no_way_out(text: String, advice: String) -> Problem {
-    let meaning = Some("Services on this radiator can't download anything or send mail.".into());
-    Problem { meaning, ..Problem::new(ProblemCode::NoWayOut, text) }.advise("; ", advice)
+    Problem::new(ProblemCode::NoWayOut, text).advise("; ", advice)
 }
 
 /// The networks on this radiator from which the home's containers should reach the internet.

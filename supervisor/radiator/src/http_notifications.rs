@@ -1,6 +1,6 @@
 //! Notifications by ntfy and by a webhook, and the heartbeat. No error repeats a URL: it often contains a key.
 
-use crate::mail_notifications::Digest;
+use crate::outbox::Digest;
 use anyhow::Context as _;
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Url};
@@ -24,9 +24,15 @@ impl Endpoint {
         Ok(Self { url: url.context("its URL is no http or https address")?, token })
     }
 
-    pub async fn ntfy(&self, home: &str, digest: &Digest) -> anyhow::Result<()> {
+    /// A priority or a link in the declared URL wins, because ntfy reads the first of each.
+    pub async fn ntfy(&self, home: &str, digest: &Digest, link: Option<String>) -> anyhow::Result<()> {
         let mut url = self.url.clone();
-        url.query_pairs_mut().append_pair("title", home);
+        let title =
+            digest.headline.title.as_ref().map_or_else(|| home.to_owned(), |it| format!("[{home}] {it}"));
+        let priority = (digest.headline.urgency as u8).to_string();
+        url.query_pairs_mut()
+            .extend_pairs([("title", title), ("priority", priority)])
+            .extend_pairs(link.map(|it| ("click", it)));
         let text = digest.body.trim_end();
         let text = &text[..text.floor_char_boundary(NTFY_MAX_BYTES)];
         self.send(client(Policy::none())?.post(url).body(text.to_owned())).await
@@ -92,9 +98,9 @@ mod tests {
 
     #[tokio::test]
     async fn each_channel_gets_the_text_as_it_is_and_a_refusal_is_an_error_without_the_url() {
-        let digest = Digest::unrecorded("maison", "salon: \"colder\" than 7 °C", 5);
-        let (request, sent) = heard("200 OK", async |to| to.ntfy("maison", &digest).await).await;
-        assert!(sent.is_ok() && request.starts_with("POST /sesame?title=maison "), "{request}");
+        let digest = Digest::unrecorded("maison", None, "salon: \"colder\" than 7 °C", 5);
+        let (request, sent) = heard("200 OK", async |to| to.ntfy("maison", &digest, None).await).await;
+        assert!(sent.is_ok() && request.starts_with("POST /sesame?title=maison&priority=3 "), "{request}");
         assert!(
             request.contains("authorization: Bearer tk_1\r\n") && request.ends_with("\"colder\" than 7 °C")
         );

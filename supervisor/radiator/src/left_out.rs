@@ -5,18 +5,16 @@ use crate::observed::SharedObserved;
 use crate::volumes::former_images;
 use std::net::IpAddr;
 use std::time::Duration;
-use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
-use thermidor_host::ticks::{tick, within};
-use thermidor_model::state::Weight;
-use thermidor_model::{Command, Problem, ProblemCode, State};
+use thermidor_host::ticks::tick;
+use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_raft::Node;
 
 const EVERY: Duration = Duration::from_secs(10);
 /// A machine counts as on for so long after its last attempt to connect.
 const ON_FOR: Duration = Duration::from_secs(600);
-const REMIND_AFTER_MS: u64 = 24 * 3_600_000;
+
 const RECIPE: &str = "\"A machine returns after a rescue\" in the manual";
 
 fn returned(ip: IpAddr) -> Problem {
@@ -48,15 +46,5 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         let mut problems = blocking(move || kept_images(&paths, &state)).await;
         problems.extend(on.iter().copied().map(returned));
         shared.lock().set_problems(ProblemCode::MachineReturned, problems);
-        for ip in on {
-            let key = format!("returned/{ip}");
-            let told_ms = node.state().borrow().last_told(&key).map(|event| event.at_ms);
-            let tell = Command::Tell { weight: Weight::Mail, key, text: returned(ip).to_string() };
-            if told_ms.is_none_or(|ms| ms.abs_diff(unix_ms()) > REMIND_AFTER_MS)
-                && let Err(e) = node.propose(tell, within(EVERY)).await
-            {
-                tracing::debug!("can't record the return of {ip} yet: {e}");
-            }
-        }
     }
 }

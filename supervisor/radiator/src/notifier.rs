@@ -3,8 +3,9 @@
 use crate::home_keys::open_named;
 use crate::http_notifications::Endpoint;
 use crate::leader::Leader;
-use crate::mail_notifications::{self, Digest};
+use crate::mail_notifications;
 use crate::observed::SharedObserved;
+use crate::outbox::{self, Digest};
 use anyhow::{anyhow, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -100,12 +101,7 @@ impl Backlogs {
     }
 
     fn troubles(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|(channel, backlog)| {
-            format!(
-                "notifications by {channel} fail: {}. Check `notify:`, then run `thermidor notify test`",
-                backlog.why
-            )
-        })
+        self.0.iter().map(|(channel, backlog)| format!("notifications by {channel} fail: {}", backlog.why))
     }
 }
 
@@ -113,12 +109,17 @@ impl Backlogs {
 pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
     let mut backlogs = Backlogs::default();
     // A leader without a majority can send, but can't record that.
-    let mut sent_up_to = None;
+    let (mut sent_up_to, mut revision) = (None, None);
     loop {
         tick(LOOK_EVERY).await;
         let state = node.state().borrow();
+        // A channel that has just been corrected does not wait out its backoff.
+        let applied = state.declared.as_ref().map(|it| it.revision);
+        if std::mem::replace(&mut revision, applied) != applied {
+            backlogs.0.values_mut().for_each(|backlog| backlog.retry_at = Instant::now());
+        }
         backlogs.retry(&node, &state).await;
-        match mail_notifications::due_mail(&state, unix_ms()) {
+        match outbox::due_mail(&state, unix_ms()) {
             Some(digest) if speaks_for_home(&node, &leader).await => {
                 let is_sent = digest.body.is_empty() || sent_up_to == Some(digest.up_to);
                 if is_sent || backlogs.deliver(&node, &state, &digest).await {
@@ -154,8 +155,13 @@ pub async fn speaks_for_home(node: &Node, leader: &Leader) -> bool {
 }
 
 /// Sends a sentence without the home's outbox, which needs a majority. It fails only if no channel has taken it.
-pub async fn notify_directly(node: &Node, state: &State, text: &str) -> anyhow::Result<()> {
-    let digest = Digest::unrecorded(&home_name(state), text, unix_ms());
+pub async fn notify_directly(
+    node: &Node,
+    state: &State,
+    code: Option<ProblemCode>,
+    text: &str,
+) -> anyhow::Result<()> {
+    let digest = Digest::unrecorded(&home_name(state), code, text, unix_ms());
     let results =
         join_all(channels(state).into_iter().map(|channel| send(node, state, channel, &digest))).await;
     let count = results.len();
@@ -184,7 +190,7 @@ pub async fn test(node: &Node, state: &State) -> Result<Vec<ChannelTest>, Comman
     };
     let text =
         format!("this is a test from {}; problems of the home arrive in this way", state.name_of(node.id()));
-    let digest = &Digest::unrecorded(&home_name(state), &text, unix_ms());
+    let digest = &Digest::unrecorded(&home_name(state), None, &text, unix_ms());
     let all = channels(state).into_iter().chain(spec.heartbeat.as_ref().map(|_| Channel::Heartbeat));
     let tried = all.map(|channel| async move {
         ChannelTest {
@@ -237,7 +243,8 @@ async fn send(node: &Node, state: &State, channel: Channel, digest: &Digest) -> 
             mail_notifications::send(smtp, password, message).await?;
         }
         (Channel::Ntfy, NotifySpec { ntfy: Some(url), .. }) => {
-            endpoint(node, state, url)?.ntfy(&home, digest).await?
+            let page = state.page_port().map(|port| format!("https://{home}.local:{port}/#problems"));
+            endpoint(node, state, url)?.ntfy(&home, digest, page).await?
         }
         (Channel::Webhook, NotifySpec { webhook: Some(url), .. }) => {
             endpoint(node, state, url)?.webhook(&home, digest).await?

@@ -162,6 +162,7 @@ pub struct Observed {
 #[derive(Clone)]
 pub struct SharedObserved {
     found: Arc<Mutex<Observed>>,
+    pub tracker: crate::problem_tracker::ProblemTracker,
     /// Wakes the reconciler.
     pub wake: Arc<Notify>,
     /// Has a report sent now.
@@ -178,6 +179,7 @@ impl Default for SharedObserved {
     fn default() -> Self {
         Self {
             found: Arc::default(),
+            tracker: Default::default(),
             wake: Arc::default(),
             report_now: Arc::default(),
             leases_changed: Arc::default(),

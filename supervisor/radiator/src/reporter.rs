@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, within};
-use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject, sentences_of};
+use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject, Severity, sentences_of};
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{Leadership, Node};
@@ -86,6 +86,8 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         own_volumes::warnings(found, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
     );
     problems.extend(climate.troubles.into_iter().map(|text| own(ProblemCode::Heat, text)));
+    let in_progress = |text| Problem { severity: Severity::Notice, ..own(ProblemCode::Heat, text) };
+    problems.extend(climate.awaited.into_iter().map(in_progress));
     let unagreed_images: BTreeMap<ServiceName, String> =
         declared().filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?))).collect();
     Report {

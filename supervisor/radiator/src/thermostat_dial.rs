@@ -45,6 +45,8 @@ pub struct Measurements {
     /// `None`: home.yaml does not name this radiator.
     pub heat: Option<HeatReport>,
     pub troubles: Vec<String>,
+    /// About the sensors whose first reading is not overdue yet.
+    pub awaited: Vec<String>,
 }
 
 /// The reporter's side of the thermostat.

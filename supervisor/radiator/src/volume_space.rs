@@ -28,9 +28,15 @@ pub fn troubles(
         let mounted = FileSystem::open(&VolumePaths { dir: paths.volume(volume.as_str()) });
         // A device that has failed is reported by its volume process.
         let space = mounted.ok()??.space().ok()?;
-        trouble(volume, space, rates.entry(volume.clone()).or_default().warning(space, Instant::now()))
+        let problem =
+            trouble(volume, space, rates.entry(volume.clone()).or_default().warning(space, Instant::now()))?;
+        Some(problem.affecting(state.service_of_volume(volume).filter(|_| is_full(space))))
     };
     served_by(state, node).filter_map(of_volume).collect()
+}
+
+fn is_full(space: DiskSpace) -> bool {
+    space.free >> 20 == 0 || space.free_files == Some(0)
 }
 
 fn trouble(volume: &VolumeName, space: DiskSpace, filling: Option<String>) -> Option<Problem> {
@@ -43,7 +49,7 @@ fn trouble(volume: &VolumeName, space: DiskSpace, filling: Option<String>) -> Op
         }
         _ => return None,
     };
-    let how = if free == 0 || space.free_files == Some(0) { "full" } else { "nearly full" };
+    let how = if is_full(space) { "full" } else { "nearly full" };
     let problem =
         Problem::new(ProblemCode::VolumeFull, format!("volume {volume} is {how}: {what}")).about(volume);
     Some(problem.advise(". ", "raise its `size:` with `thermidor edit`"))

@@ -192,7 +192,7 @@ async fn events(node: &Node, line: &mut ApiConnection, follow: bool) -> anyhow::
         };
         for event in fresh {
             seen = event.number;
-            let mailed = thermidor_radiator::mail_notifications::is_sent(&event);
+            let mailed = thermidor_radiator::outbox::is_sent(&event);
             let event = EventLine {
                 version: VERSION,
                 number: event.number,

@@ -11,7 +11,7 @@ use thermidor_api::status::{HomeStatus, LeaderView};
 use thermidor_api::verdict::{Level, Verdict};
 use thermidor_friends::backups;
 use thermidor_heat::shared::SharedHeat;
-use thermidor_host::clock::{boottime_ns, unix_ms};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::name::UnixMs;
@@ -20,8 +20,8 @@ use thermidor_model::state::{Event, Weight};
 use thermidor_model::telemetry::Report;
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
 use thermidor_radiator::leader::Leader;
-use thermidor_radiator::problem_events::ProblemEvents;
-use thermidor_radiator::{mail_notifications, notifier};
+use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker};
+use thermidor_radiator::{notifier, outbox, verdict_sightings};
 use thermidor_raft::Node;
 use tokio::sync::watch;
 use tracing::warn;
@@ -100,10 +100,10 @@ impl Solitude {
 }
 
 /// Runs for as long as the daemon lives.
-pub async fn run(parts: HomeWatch, paths: Paths) {
+pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
     let (mut last_lead, off_since_ms) = LastLead::open(&paths);
     let mut solitude = off_since_ms.map(|at| Solitude::begin(Some(at)));
-    let (mut events, mut beat_at) = (ProblemEvents::default(), Instant::now());
+    let (mut events, mut beat_at) = (Episodes::default(), Instant::now());
     let mut past: Option<(Solitude, Instant)> = None;
     let HomeWatch { node, leader, .. } = &parts;
     loop {
@@ -121,14 +121,14 @@ pub async fn run(parts: HomeWatch, paths: Paths) {
             && past.is_none()
             && node.unreachable_voters().is_empty()
         {
-            events = ProblemEvents::default();
+            events = Episodes::default();
             continue;
         }
         let Some(view) = leader.ask_view().await else {
             let alone = solitude.get_or_insert_with(|| Solitude::begin(None));
             *parts.leaderless.lock() = Some(alone.since);
             be_alone(&parts, &state, alone).await;
-            events = ProblemEvents::default();
+            events = Episodes::default();
             continue;
         };
         *parts.leaderless.lock() = None;
@@ -142,8 +142,8 @@ pub async fn run(parts: HomeWatch, paths: Paths) {
         if speaks {
             let home = status(&parts, &state, Some(&view));
             let verdict = Verdict::in_status(&home, unix_ms());
-            due.extend(events.look(&state, &home, &verdict, (boottime_ns() / 1_000_000, unix_ms())));
-            due.extend(mail_notifications::last_word(&state, unix_ms()));
+            tracker.publish(&mut events, &state, verdict_sightings::of(&state, &home, &verdict, unix_ms()));
+            due.extend(outbox::last_word(&state, unix_ms()));
             due.extend(
                 state
                     .overrides
@@ -160,7 +160,7 @@ pub async fn run(parts: HomeWatch, paths: Paths) {
                 }
             }
         } else {
-            events = ProblemEvents::default();
+            events = Episodes::default();
         }
         for command in due {
             if let Err(e) = node.propose(command, within(TELL_MAX)).await {
@@ -181,7 +181,7 @@ async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
     let verdict = Verdict::in_status(&status(parts, state, None), unix_ms());
     let details: Vec<String> = verdict.problems.iter().flat_map(Problem::sentences).collect();
     let text = format!("{} reports: {} {}", state.name_of(node.id()), verdict.text, details.join(" "));
-    match notifier::notify_directly(node, state, &text).await {
+    match notifier::notify_directly(node, state, Some(ProblemCode::NoQuorum), &text).await {
         Ok(()) => alone.is_told = true,
         Err(why) => warn!("can't send the message that the home has no majority: {why:#}"),
     }

@@ -75,7 +75,8 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     tasks.spawn(api_server::run(context.clone(), listener));
     tasks.spawn(context.app_holds.clone().run());
     tasks.spawn(notifier::run(node.clone(), context.leader.clone(), context.shared.clone()));
-    tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone()));
+    tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone(), shared.tracker.clone()));
+    tasks.spawn(shared.tracker.clone().run(node.clone()));
     tasks.spawn(systemd::run(node.clone()));
     tasks.spawn(context.upgrades().run());
     let thermostat_stop = ThermostatStop::default();
@@ -156,6 +157,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(probes::run(probes));
     tasks.spawn(thermidor_radiator::silent_services::run(node.clone(), shared.clone()));
     tasks.spawn(thermidor_radiator::restart_events::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::site_errors::run(node.clone(), shared.clone()));
     tasks.spawn(router_forwards::run(node.clone(), shared.clone()));
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
@@ -170,12 +172,12 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(friends::gateway::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), shared.clone(), backups.refused.clone()));
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
-    tasks.spawn(backups::lateness::run(node.clone()));
+    tasks.spawn(backups::lateness::run(node.clone(), shared.tracker.clone()));
     tasks.spawn(backups::run(backups));
     tasks.spawn(heater_watch::run(node.clone(), heat.clone()));
     tasks.spawn(history::run(node.clone(), paths.data.clone(), heat.clone()));
     let last_report = reports.subscribe();
-    tasks.spawn(air_mail::run(node.clone(), last_report.clone()));
+    tasks.spawn(air_mail::run(node.clone(), shared.tracker.clone(), last_report.clone()));
     tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), heat, last_report));
     // The two loops share a task, so a tick wakes one thread.
     let reporter = reporter::run(node, leader, paths.run, shared, thermostat.dial(), reports);

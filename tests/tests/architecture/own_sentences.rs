@@ -20,8 +20,7 @@ const FOREIGN_OUTPUT: [&str; 8] = [
 ];
 
 /// Files that show events to people, or mail them.
-const SHOW_EVENTS: [&str; 2] =
-    ["supervisor/radiator/src/mail_notifications.rs", "supervisor/src/daemon/api_server.rs"];
+const SHOW_EVENTS: [&str; 2] = ["supervisor/radiator/src/outbox.rs", "supervisor/src/daemon/api_server.rs"];
 
 const SEARCHES: [&str; 8] =
     ["contains", "starts_with", "ends_with", "strip_prefix", "strip_suffix", "split_once", "split", "find"];

@@ -293,7 +293,7 @@ fn edits_as_the_command_does(home: &Home, admin: &PageClient<'_>) {
         send(&shown.replace("target: 20", "target: 23"), &consent).body.contains("The plan"),
         "nobody has seen that plan"
     );
-    assert!(send(&warmer, &consent).body.contains("The home has your text"));
+    assert!(send(&warmer, &consent).body.contains("Saved"));
     assert_eq!(
         home.run_here(&["home-yaml"]).unwrap().trim_end(),
         YAML.replace("target: 20", "target: 22").trim_end()

@@ -11,7 +11,7 @@ use thermidor_tests::programs::pinned_program;
 
 const NEWER: [&str; 2] = ["bureau", "cave"];
 const NOTES: &str = "127.0.0.1:5000/notes";
-const ANY_MAY_FAIL: &str = "Any one radiator may fail";
+const ANY_MAY_FAIL: &str = "The home survives the loss of any one radiator";
 
 /// A registry on a radiator's loopback address, where engines ask for no TLS. All share one folder.
 struct Registry(Child);

@@ -30,6 +30,7 @@ mod openapi;
 mod package_upgrade;
 mod page_browser;
 mod real_apps;
+mod remedies;
 mod router_forwards;
 mod search;
 mod shrinking_home;

@@ -15,10 +15,10 @@ use thermidor_tests::homes::three_radiators::RecordHome;
 
 const PATIENCE: Duration = Duration::from_secs(240);
 
-/// The path and the body of each request.
+/// The path with its query, and the body of each request.
 type Requests = Arc<Mutex<Vec<(String, String)>>>;
 
-fn server(home: &Home) -> (SocketAddr, Requests) {
+pub(super) fn server(home: &Home) -> (SocketAddr, Requests) {
     let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0))).unwrap().unwrap();
     let (address, requests) = (listener.local_addr().unwrap(), Requests::default());
     let heard = requests.clone();
@@ -29,7 +29,7 @@ fn server(home: &Home) -> (SocketAddr, Requests) {
         let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let mut body = String::new();
         reader.take(length.unwrap_or(0)).read_to_string(&mut body)?;
-        let path = head.first().and_then(|line| line.split([' ', '?']).nth(1)).unwrap_or_default().to_owned();
+        let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default().to_owned();
         heard.lock().push((path, body));
         write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
     };
@@ -85,7 +85,7 @@ fn a_heater_counts_as_far_as_its_plug_reports_heat() {
         home.wait(PATIENCE.as_secs(), what, |status| wanted(&status.radiators[0])).unwrap();
     };
     shows("the missing report", &|salon| salon.troubles.iter().any(|it| it.contains("`element.reports`")));
-    soon("the plug to be switched on", || requests.lock().iter().any(|(path, _)| path == "/on"));
+    soon("the plug to be switched on", || requests.lock().iter().any(|(path, _)| path.starts_with("/on?")));
     for (report, watts) in [("940", 940.0), ("0", 0.0), ("on", 1000.0), ("off", 0.0)] {
         std::fs::write(&reported, report).unwrap();
         shows(report, &|salon| salon.heat.as_ref().is_some_and(|heat| heat.given.element == watts));
@@ -99,10 +99,11 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     let home = &record.home;
     let (address, requests) = server(home);
     let count = |path: &str, words: &str| {
-        requests.lock().iter().filter(|(to, body)| to == path && body.contains(words)).count()
+        requests.lock().iter().filter(|(to, body)| to.starts_with(path) && body.contains(words)).count()
     };
     let is_safe = |sight: &Sight| {
-        sight.is_healthy() && sight.verdict.text == "record is running. Any one radiator may fail."
+        sight.is_healthy()
+            && sight.verdict.text == "record is running. The home survives the loss of any one radiator."
     };
     let healthy = record.agrees("a new home", is_safe).unwrap().verdict;
     assert_eq!(healthy.to_do.len(), 2, "{healthy:?}");
@@ -167,7 +168,7 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
         ["ballon does not answer. record has", "salon reports", "all services were down for", "solved after"]
     {
         let begun = |(to, body): &&(String, String)| {
-            to == "/topic"
+            to.starts_with("/topic")
                 && body.lines().any(|line| {
                     line.contains(words) && (words == "solved after" || !line.starts_with("solved"))
                 })

@@ -46,7 +46,7 @@ impl Remedy {
             Self::StartGuard(radiator) => format!("Run `{START_GUARD}` on {radiator}"),
             Self::Wait => "It starts automatically as soon as a radiator can run it".into(),
             Self::Correct => {
-                "It is tried again; if home.yaml is wrong, correct it and run `thermidor apply home.yaml`"
+                "If home.yaml or a Compose file is wrong, correct it and run `thermidor apply home.yaml`"
                     .into()
             }
             Self::Report => format!(

@@ -164,9 +164,7 @@ impl HomeView {
             rooms: rooms.collect(),
             apps: AppFacts::of_home(state),
             certificates_end_ms: certificates.collect(),
-            notifies: spec
-                .and_then(|spec| spec.notify.as_ref())
-                .is_some_and(|notify| notify.reaches_somebody()),
+            notifies: spec.is_some_and(|spec| spec.notifies_from_outside(state)),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Replicas that are behind and stay so: they catch up from the active one, and only a service makes a replica active.
 
+use thermidor_model::problem::Severity;
 use thermidor_model::state::Volume;
 use thermidor_model::{Problem, ProblemCode, State, VolumeName};
 
@@ -9,7 +10,7 @@ pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<Prob
         return None;
     }
     let remedy = match state.service_of_volume(name) {
-        None => "give it to a service in home.yaml".into(),
+        None => format!("if you no longer need its data, run `thermidor volume rm {name}`"),
         Some(service) if state.overrides.stopped.contains(service) => {
             format!("run `thermidor service start {service}`")
         }
@@ -20,7 +21,10 @@ pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<Prob
     (!names.is_empty()).then(|| {
         let text =
             format!("{name} is behind on {}, and catches up only while its service runs", names.join(", "));
-        Problem::new(ProblemCode::VolumeBehind, text).about(name).advise(": ", remedy)
+        Problem {
+            severity: Severity::Notice,
+            ..Problem::new(ProblemCode::VolumeBehind, text).about(name).advise(": ", remedy)
+        }
     })
 }
 
@@ -72,7 +76,10 @@ mod tests {
             format!("box is behind on {}, and catches up only while its service runs", state.name_of(3));
         assert_eq!(said(&state), Some(format!("{behind}: run `thermidor service start mail`")));
         state.declared.as_mut().unwrap().spec.services.clear();
-        assert_eq!(said(&state), Some(format!("{behind}: give it to a service in home.yaml")));
+        assert_eq!(
+            said(&state),
+            Some(format!("{behind}: if you no longer need its data, run `thermidor volume rm box`"))
+        );
         state.volumes.get_mut(&box_volume()).unwrap().in_sync.insert(3);
         assert_eq!(said(&state), None, "none is behind");
     }

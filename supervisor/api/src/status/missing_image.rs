@@ -2,28 +2,30 @@
 
 use crate::leader_view::LeaderView;
 use thermidor_model::host_needs::is_lack;
+use thermidor_model::problem::Severity;
 use thermidor_model::sentences::reasons::without_last_output;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
 pub(super) fn warnings(state: &State, leader: &LeaderView, service: &ServiceName) -> Vec<Problem> {
-    let all = [
-        (ProblemCode::NoStandby, no_standby(state, leader, service)),
-        (ProblemCode::ImageAwaited, previous_image(state, leader, service)),
-    ];
-    all.into_iter().filter_map(|(code, text)| Some(Problem::new(code, text?).about(service))).collect()
+    let awaited =
+        previous_image(state, leader, service).map(|text| Problem::new(ProblemCode::ImageAwaited, text));
+    no_standby(state, leader, service).into_iter().chain(awaited).map(|it| it.about(service)).collect()
 }
 
 /// Radiators that are silent, lack its data or lack one of its devices have warnings of their own.
-fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<String> {
+fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
     let (active, spec) = (state.services.get(service)?.active?, state.spec()?.services.get(service)?);
-    let mut reasons = Vec::new();
+    let (mut reasons, mut severity) = (Vec::new(), Severity::Notice);
     for node in state.members_with_data(service).into_iter().filter(|node| *node != active) {
         let name = &state.members.get(&node)?.name;
         let report = leader.reports.get(&node).filter(|_| spec.place.allows(name));
         match report.and_then(|report| report.images.get(service)) {
             Some(Readiness::Ready) => return None,
-            Some(Readiness::Preparing(why) | Readiness::Failed(why)) if !is_lack(why) => {
+            Some(ready @ (Readiness::Preparing(why) | Readiness::Failed(why))) if !is_lack(why) => {
+                if matches!(ready, Readiness::Failed(_)) {
+                    severity = Severity::Warning;
+                }
                 reasons.push(format!("{name}: {}", without_last_output(why)));
             }
             _ => {}
@@ -31,10 +33,11 @@ fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Opti
     }
     (!reasons.is_empty()).then(|| {
         let active = state.name_of(active);
-        format!(
+        let text = format!(
             "no standby is ready to run {service}, so it is down if {active} fails ({})",
             reasons.join("; ")
-        )
+        );
+        Problem { severity, ..Problem::new(ProblemCode::NoStandby, text) }
     })
 }
 

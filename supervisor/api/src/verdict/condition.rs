@@ -31,9 +31,10 @@ pub enum Condition {
 
 impl Condition {
     pub fn of(home: &HomeStatus, line: &ServiceLine) -> Self {
-        let has_ended = || {
+        let has = |code: ProblemCode| {
             let problems = home.home_problems();
-            problems.iter().any(|it| it.code == ProblemCode::ServiceEnded && it.service() == Some(&line.name))
+            let mut all = problems.iter().chain(home.radiators.iter().flat_map(|it| &it.problems));
+            all.any(|it| it.code == code && it.service() == Some(&line.name))
         };
         let active = home.radiators.iter().find(|radiator| line.active.as_ref() == Some(&radiator.name));
         let parts = line.app.iter().flat_map(|app| &app.parts).map(|part| &part.report);
@@ -52,12 +53,14 @@ impl Condition {
             ServiceState::Starts | ServiceState::Sick if has_crashing_part => Self::Crashing,
             ServiceState::Runs if is_cut_off(home, line) => Self::Unreachable,
             ServiceState::Runs if line.awaits_answer => Self::Starting,
+            ServiceState::Runs if has(ProblemCode::SiteFailing) => Self::Unhealthy,
             ServiceState::Runs => Self::Running,
-            ServiceState::Starts if has_ended() => Self::Crashing,
+            ServiceState::Starts if has(ProblemCode::ServiceEnded) => Self::Crashing,
             ServiceState::Starts => Self::Starting,
             ServiceState::Stops => Self::Stopping,
             ServiceState::Sick => Self::Unhealthy,
             ServiceState::Waits => Self::Waiting,
+            ServiceState::Down if line.epoch == 0 && has(ProblemCode::ServiceWaiting) => Self::Starting,
             ServiceState::Down => Self::Down,
             ServiceState::Other(_) => Self::Unknown,
         }

@@ -5,7 +5,7 @@ use crate::status::HomeStatus;
 use thermidor_model::sentences::reasons::{
     after_service, is_only_reason, secret_command, without_last_output,
 };
-use thermidor_model::{Problem, ProblemCode};
+use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 
 /// What radiators report, about services or about themselves.
 struct Failure<'a> {
@@ -40,10 +40,17 @@ pub fn merged_problems(home: &HomeStatus) -> Vec<Problem> {
     let mut all = warnings(home);
     for failure in failures(home) {
         if !all.iter().any(|problem| failure.is_in(&problem.to_string())) {
-            all.push(reworded(&failure.first, failure.line()));
+            let radiators =
+                failure.radiators.iter().map(|name| ProblemSubject::Radiator { name: (*name).to_owned() });
+            let problem = reworded(&failure.first, failure.line()).affecting(radiators);
+            all.push(problem.affecting(failure.services.iter().map(service_named)));
         }
     }
     all
+}
+
+fn service_named(name: impl ToString) -> ProblemSubject {
+    ProblemSubject::Service { name: name.to_string() }
 }
 
 /// The problem with another sentence, which still ends with its advice.
@@ -81,7 +88,12 @@ fn warnings(home: &HomeStatus) -> Vec<Problem> {
         [service] => format!("{service} is down: {text}"),
         services => format!("{} are down: {text}", services.join(", ")),
     };
-    lines.iter().map(|(down, text, problem)| reworded(problem, line(down, text))).collect()
+    lines
+        .iter()
+        .map(|(down, text, problem)| {
+            reworded(problem, line(down, text)).affecting(down.iter().map(service_named))
+        })
+        .collect()
 }
 
 /// The service that a problem is about, and what its sentence says after the name.
@@ -177,7 +189,7 @@ mod tests {
         let why = "secret `key` is missing: run `thermidor secret set key`";
         let trouble = format!("mail: {why}");
         let down =
-            format!("mail is down: salon, cave: {why}. It is tried again; if home.yaml is wrong, correct it");
+            format!("mail is down: salon, cave: {why}. If home.yaml or a Compose file is wrong, correct it");
         let reported: &[&str] = &[&trouble];
         assert_eq!(problems(&home(&[missing, &down], [reported; 3])), [missing]);
         assert_eq!(problems(&home(&[&down], [reported; 3])), [down.as_str()]);

@@ -1,15 +1,19 @@
 //! Whether all is well, in one sentence, and what is not. `status`, `doctor` and the notifications show the same list.
 
+mod causes;
 mod condition;
 mod merged;
 mod plugs;
+mod table;
 #[cfg(test)]
 mod tests;
 mod to_do;
+mod wording;
 
 pub use crate::verdict_type::{Level, Plugs, Verdict};
 pub use condition::{Condition, copies, is_unreachable};
 pub use merged::merged_problems;
+pub use wording::titles;
 
 use crate::format::listed;
 use crate::states::{RadiatorState, ServiceState};
@@ -22,6 +26,9 @@ use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 /// How long a service may take until it answers before that is a problem, ms.
 const START_MAX_MS: u64 = 10 * 60_000;
 
+/// How long a new service may wait for its image and its volume, ms.
+const FIRST_START_MAX_MS: u64 = 30 * 60_000;
+
 /// More services than this are counted, not named.
 const NAMED_MAX: usize = 3;
 
@@ -29,18 +36,24 @@ impl Verdict {
     /// Without the `state` it knows less of what is to do, and of when problems began.
     pub fn of(home: &HomeStatus, state: Option<&State>, now: UnixMs) -> Self {
         let mut problems = if home.quorum { with_majority(home, now) } else { known_here(home, now) };
+        problems.retain(|problem| !is_moot(home, problem));
         for problem in &mut problems {
             let told = state
                 .and_then(|state| state.open_problem(&problem.id()))
                 .map(|event| event.at_ms.saturating_sub(BEGUN_AFTER_MS));
             problem.since_ms = problem.since_ms.into_iter().chain(told).min();
-            problem.meaning = problem.meaning.take().or_else(|| meaning(&problem.code).map(str::to_owned));
+            if is_in_progress(home, state, problem, now) {
+                problem.severity = Severity::Notice;
+            }
         }
+        causes::link(&mut problems, home, state);
         problems.sort_by_key(|problem| problem.severity.clone());
         let conditions: Vec<_> =
             home.services.iter().map(|line| (&line.name, Condition::of(home, line))).collect();
-        let needed = problems.iter().filter(|problem| problem.needs_a_person()).count();
-        let is_overdue = problems.iter().any(|problem| problem.code == ProblemCode::ServiceSlow);
+        let needed = problems.iter().filter(|it| it.needs_a_person() && it.cause.is_none()).count();
+        let is_overdue = problems.iter().any(|it| {
+            matches!(it.code, ProblemCode::ServiceSlow | ProblemCode::ServiceWaiting) && it.needs_a_person()
+        });
         let level = match () {
             () if !home.quorum || is_overdue || home.services.iter().any(|line| is_down(home, line)) => {
                 Level::Down
@@ -51,7 +64,9 @@ impl Verdict {
         };
         let more = match needed {
             _ if !home.quorum => String::new(),
-            0 if level == Level::Good && survives_a_failure(home) => " Any one radiator may fail.".to_owned(),
+            0 if level == Level::Good && survives_a_failure(home) => {
+                " The home survives the loss of any one radiator.".to_owned()
+            }
             0 => String::new(),
             1 => " One problem needs you.".to_owned(),
             many => format!(" {many} problems need you."),
@@ -59,16 +74,77 @@ impl Verdict {
         let text = if home.quorum { of_services(&conditions) } else { without_majority(home) };
         let to_do = if home.quorum { to_do::of(home, state) } else { Vec::new() };
         let plugs = state.and_then(|state| Plugs::of(home, state));
-        Self { level, text: format!("{text}.{more}"), problems, to_do, plugs }
+        Self { level, text: format!("{text}.{more}"), problems, to_do, plugs }.worded()
+    }
+
+    fn worded(mut self) -> Self {
+        self.problems.iter_mut().chain(&mut self.to_do).for_each(wording::complete);
+        self
+    }
+
+    /// The problems that follow from no other, the most serious first, with their consequences counted in.
+    pub fn causes(&self) -> Vec<&Problem> {
+        let mut all = Vec::from_iter(self.problems.iter().filter(|it| it.cause.is_none()));
+        all.sort_by_cached_key(|it| self.worst_of(it));
+        all
+    }
+
+    pub fn consequences(&self, cause: &Problem) -> Vec<&Problem> {
+        let id = Some(cause.id());
+        self.problems.iter().filter(|it| it.cause == id).collect()
+    }
+
+    /// The severity of a problem or of one of its consequences.
+    pub fn worst_of(&self, cause: &Problem) -> Severity {
+        self.consequences(cause).iter().map(|it| &it.severity).fold(&cause.severity, Ord::min).clone()
     }
 
     /// What the daemon has sent, or what follows from the status of an older one.
     pub fn in_status(home: &HomeStatus, now: UnixMs) -> Self {
-        home.verdict.clone().unwrap_or_else(|| Self::of(home, None, now))
+        home.verdict.clone().map_or_else(|| Self::of(home, None, now), Self::worded)
     }
 
     pub fn needs_a_person(&self) -> bool {
         self.level == Level::Down || self.problems.iter().any(Problem::needs_a_person)
+    }
+}
+
+/// Whether it is about the running of services that are stopped or removed, or about the site of one that is starting.
+fn is_moot(home: &HomeStatus, problem: &Problem) -> bool {
+    use ProblemCode::*;
+    let is_idle = |name: &str| {
+        home.services.iter().find(|line| line.name == name).is_none_or(|line| match problem.code {
+            SiteFailing => line.state != ServiceState::Runs || line.awaits_answer,
+            _ => Condition::of(home, line) == Condition::Stopped,
+        })
+    };
+    // One that has ended with `restart: no` counts as stopped, and that it has ended is news.
+    let is_of_running = problem.code != ServiceEnded && causes::SYMPTOMS.contains(&problem.code)
+        || matches!(
+            problem.code,
+            StepFailed | NoStandby | DataAwaited | FolderAwaited | DeviceMissing | PortBlocked | ImagesDiffer
+        );
+    let mut services = problem.subjects().filter(|it| matches!(it, ProblemSubject::Service { .. }));
+    is_of_running && problem.service().is_some() && services.all(|it| it.name().is_some_and(is_idle))
+}
+
+/// Whether the home is working on it, and needs nobody.
+fn is_in_progress(home: &HomeStatus, state: Option<&State>, problem: &Problem, now: UnixMs) -> bool {
+    match problem.code {
+        ProblemCode::ServiceWaiting => {
+            let applied = state.and_then(|state| state.last_told("apply"));
+            let mut waiting = home
+                .services
+                .iter()
+                .filter(|line| problem.concerns(&ProblemSubject::Service { name: line.name.clone() }));
+            applied.is_some_and(|it| now.abs_diff(it.at_ms) < FIRST_START_MAX_MS)
+                && waiting.all(|line| line.epoch == 0)
+        }
+        ProblemCode::VolumeDegraded => {
+            let volumes = home.volumes.iter().filter(|it| problem.subject.name() == Some(&it.name));
+            volumes.flat_map(|it| &it.replicas).any(|it| it.resync.is_some())
+        }
+        _ => false,
     }
 }
 
@@ -127,12 +203,8 @@ fn unanswered(home: &HomeStatus, line: &ServiceLine, now: UnixMs) -> Option<Prob
         }
         _ => return None,
     };
-    let problem = Problem::new(code, text).about(ProblemSubject::Service { name: name.clone() });
-    let restart = match problem.code {
-        ProblemCode::ServiceSilent => format!(", and `thermidor restart {name}` may help"),
-        _ => String::new(),
-    };
-    Some(problem.with_hint(format!("`thermidor logs {name}` may show why{restart}")))
+    let remedy = table::words(&code).remedy.replace("{}", name);
+    Some(Problem::new(code, text).about(ProblemSubject::Service { name: name.clone() }).with_hint(remedy))
 }
 
 fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
@@ -146,22 +218,25 @@ fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
             .for_each(|left| by_copies.entry(left).or_default().push(&volume.name));
     }
     let sentence = |(left, names): (String, Vec<&str>)| match names.len() {
-        1 => format!("{} has {left} copies.", names[0]),
-        ..=NAMED_MAX => format!("{} have {left} copies.", listed(&names)),
-        many => format!("{many} volumes have {left} copies."),
+        1 => format!("{} has {left} copies", names[0]),
+        ..=NAMED_MAX => format!("{} have {left} copies", listed(&names)),
+        many => format!("{many} volumes have {left} copies"),
     };
     let mut meaning: Vec<String> = by_copies.into_iter().map(sentence).collect();
+    if meaning.is_empty() {
+        meaning.push("It takes no part in the home".to_owned());
+    }
     if let Some(voter) = plugs::only_voter(home) {
-        meaning.push(format!("If {voter} fails too, the home stops."));
+        meaning.push(format!("the home stops if {voter} fails too"));
     } else if has_code(home, &ProblemCode::Voters) {
-        meaning.push("One more failure stops the home.".to_owned());
+        meaning.push("one more failure stops the home".to_owned());
     }
     let hint = format!(
         "check its power and network. If it is off on purpose, run `thermidor off {name} --power-off`"
     );
     let problem = Problem::new(ProblemCode::RadiatorUnreachable, format!("{name} does not answer"));
     Problem {
-        meaning: (!meaning.is_empty()).then(|| meaning.join(" ")),
+        meaning: Some(meaning.join(", and ") + "."),
         since_ms: line.unheard_ms.map(|ms| now.saturating_sub(ms)),
         ..problem.about(ProblemSubject::Radiator { name: name.clone() }).with_hint(hint).without_command()
     }
@@ -197,9 +272,9 @@ fn missing_voter(home: &HomeStatus, name: &str) -> Problem {
     let problem =
         Problem::new(ProblemCode::NoQuorum, format!("{name} has the only vote, and does not answer"));
     let meaning = match home.radiators.len() {
-        ..3 => "Heating goes on.",
+        ..3 => "Services can't run without it, but heating goes on.",
         _ => {
-            "If this machine was off, the vote may have moved since: switch all radiators on before any rescue. Heating goes on."
+            "If this machine was off, the vote may have moved since, so switch all radiators on before any rescue."
         }
     };
     Problem { meaning: Some(meaning.to_owned()), ..problem.with_hint(hint).without_command() }
@@ -228,8 +303,7 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
         ),
     };
     let problem = Problem::new(ProblemCode::NoQuorum, text);
-    let meaning =
-        "Services run only while more than half of the voting radiators reach one another. Heating goes on.";
+    let meaning = "Services run only while more than half of the voting radiators reach one another, but heating goes on.";
     Problem {
         since_ms,
         meaning: (home.refused.is_none() && !silent.is_empty()).then(|| meaning.to_owned()),
@@ -283,21 +357,4 @@ fn survives_a_failure(home: &HomeStatus) -> bool {
         && running.all(|line| line.can_fail_over)
         && home.address.is_some()
         && !has_code(home, &ProblemCode::Voters)
-}
-
-/// For the problems whose text leaves that open.
-fn meaning(code: &ProblemCode) -> Option<&'static str> {
-    Some(match code {
-        ProblemCode::VolumeFull => "A service with a full volume can store nothing more.",
-        ProblemCode::DiskFull => "A radiator with a full disk can't keep its copies up to date.",
-        ProblemCode::Engine | ProblemCode::Guard => "No service can start on this radiator.",
-        ProblemCode::Ingress | ProblemCode::PortBlocked | ProblemCode::Firewall => {
-            "Clients that connect to this radiator may get no answer."
-        }
-        ProblemCode::FloatingAddressMissing => "Clients that use this address get no answer.",
-        ProblemCode::FriendUnreachable => "No new backup gets there.",
-        ProblemCode::RestoreStuck => "The home keeps trying.",
-        ProblemCode::BackupAtRisk => "If the home were lost now, a restore might lack data.",
-        _ => return None,
-    })
 }

@@ -60,8 +60,8 @@ fn nobody_to_notify(state: &State, spec: &HomeSpec) -> Option<Problem> {
     (!spec.notifies_from_outside(state)).then(|| match spec.own_channel_warnings(state).pop() {
         Some(text) => Problem::new(ProblemCode::NobodyToNotify, text)
             .with_hint("name a server outside the home under `notify:` with `thermidor edit`"),
-        None => Problem::new(ProblemCode::NobodyToNotify, "nobody is told of problems")
-            .with_hint("add `notify:` with `thermidor edit`"),
+        None => Problem::new(ProblemCode::NobodyToNotify, "nobody is notified of problems")
+            .with_hint("add `notify: { ntfy: URL }` with `thermidor edit`"),
     })
 }
 
@@ -77,12 +77,12 @@ fn no_address(home: &HomeStatus, spec: &HomeSpec) -> Option<Problem> {
 
 fn undeclared(home: &HomeStatus) -> Option<Problem> {
     let undeclared = home.radiators.iter().filter(|line| line.heats == RadiatorUse::NotDeclared);
-    let subject = have(&undeclared.map(|line| line.name.as_str()).collect::<Vec<_>>())?;
+    let names = Vec::from_iter(undeclared.map(|line| line.name.as_str()));
+    let (subject, first) = (have(&names)?, names.first()?);
     let text = format!("{subject} joined, but only radiators in home.yaml run services and keep copies");
-    Some(
-        Problem::new(ProblemCode::RadiatorUndeclared, text)
-            .with_hint("add to `radiators:` with `thermidor edit`"),
-    )
+    Some(Problem::new(ProblemCode::RadiatorUndeclared, text).with_hint(format!(
+        "add `{first}: {{ heats: room, power: WATTS }}` under `radiators:` with `thermidor edit`"
+    )))
 }
 
 /// With a sensor, services still move to where heat is wanted.
@@ -134,7 +134,10 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
         ),
     };
     let hint = match heating {
-        ..2 => "add a radiator: `thermidor invite`",
+        ..2 if !off.is_empty() => {
+            "switch radiators on again when you need failover, which takes three machines"
+        }
+        ..2 => "failover takes three machines, so add a radiator: `thermidor invite`",
         _ => "add a witness, such as a router or a Raspberry Pi: `thermidor invite --witness`",
     };
     Some(Problem::new(ProblemCode::NoFailover, text).with_hint(hint))

@@ -2,15 +2,14 @@
 
 use super::commands::running;
 use super::wanted::{declared, home_backup_radiator, records, wanted_backups};
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 use thermidor_backup::schedule::{BackupSchedule, JobKey, age_max, summarize};
 use thermidor_host::clock::unix_ms;
-use thermidor_host::ticks::within;
-use thermidor_model::Command;
 use thermidor_model::backup::{HOME_EVERY_MS, Subject};
 use thermidor_model::name::{HomeName, UnixMs};
-use thermidor_model::state::{State, Weight};
+use thermidor_model::state::State;
+use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, all_gone};
 use thermidor_raft::Node;
 
 const LOOK_EVERY_MS: u64 = 5 * 60_000;
@@ -22,81 +21,41 @@ const ONE_OF_SEVERAL_MS: u64 = 3 * 24 * 3_600_000;
 const PAIRING_MS: u64 = 24 * 3_600_000;
 /// After how long a friend of a spread backup should be replaced, ms.
 const REPLACE_AFTER_MS: u64 = 7 * 24 * 3_600_000;
-/// Time limit for recording an event.
-const TELL_MAX: Duration = Duration::from_secs(10);
 
 /// Runs for as long as the daemon lives. Every radiator watches, so that a new leader does not begin to count anew.
-pub async fn run(node: Node) {
-    let mut watch = TroubleWatch::default();
+pub async fn run(node: Node, tracker: ProblemTracker) {
+    let (mut episodes, mut busy) = (Episodes::default(), BTreeSet::new());
     loop {
         tokio::time::sleep(Duration::from_millis(LOOK_EVERY_MS)).await;
         let state = node.state().borrow();
-        let busy = running(&node, &state, &BTreeSet::new()).await;
-        let events = watch.look(&state, busy, unix_ms());
-        let leader = node.leadership().borrow().leader;
-        if home_backup_radiator(&state, leader) != Some(node.id()) || state.superseded_by().is_some() {
-            continue;
-        }
-        for event in events {
-            if let Err(e) = node.propose(event, within(TELL_MAX)).await {
-                tracing::warn!("can't record an event about late backups: {e}");
-            }
-        }
-    }
-}
-
-/// What the earlier looks have seen. The home remembers what was mailed.
-#[derive(Default)]
-struct TroubleWatch {
-    /// How long each trouble has lasted, in ms, by the key of its event. Counted in looks: no clock can change it.
-    lasted: BTreeMap<String, u64>,
-    /// The tasks that ran at the last look.
-    busy: BTreeSet<JobKey>,
-}
-
-/// Something that is mailed once, if it lasts.
-struct LastingTrouble {
-    key: String,
-    patience_ms: u64,
-    text: String,
-}
-
-impl TroubleWatch {
-    /// The events to record now. `busy` are the tasks that run in the home.
-    fn look(&mut self, state: &State, busy: BTreeSet<JobKey>, now: UnixMs) -> Vec<Command> {
+        let before = std::mem::replace(&mut busy, running(&node, &state, &BTreeSet::new()).await);
         // restic is stopped when it makes no progress, so what runs for that long gets on.
-        let getting_on = self.busy.intersection(&busy).cloned().collect();
-        self.busy = busy;
-        let (troubles, mut events) = late_backups(state, &getting_on, now);
-        let before = std::mem::take(&mut self.lasted);
-        for LastingTrouble { key, patience_ms, text } in troubles {
-            let lasted = before.get(&key).map_or(0, |lasted| lasted + LOOK_EVERY_MS);
-            self.lasted.insert(key.clone(), lasted);
-            if lasted >= patience_ms && !is_mailed(state, &key) {
-                events.push(Command::Tell { weight: Weight::Mail, key, text });
-            }
+        let sightings = late_backups(&state, &(&before & &busy), unix_ms());
+        let leader = node.leadership().borrow().leader;
+        match home_backup_radiator(&state, leader) == Some(node.id()) {
+            true => tracker.publish(&mut episodes, &state, sightings),
+            false => drop(episodes.due(&state, sightings, Instant::now())),
         }
-        events
     }
 }
 
-/// Whether a trouble was mailed, and has not ended since.
-fn is_mailed(state: &State, key: &str) -> bool {
-    state.last_told(key).is_some_and(|event| event.weight == Weight::Mail)
+fn present(after_ms: u64, text: String) -> Sighting {
+    Sighting::Present(Duration::from_millis(after_ms), text)
 }
 
-/// The backups that are late, and the events about those that no longer are.
-fn late_backups(
-    state: &State,
-    getting_on: &BTreeSet<JobKey>,
-    now: UnixMs,
-) -> (Vec<LastingTrouble>, Vec<Command>) {
-    let (known, mut late, mut ended) = (records(state), Vec::new(), Vec::new());
+fn gone(text: String) -> Sighting {
+    Sighting::Gone(Duration::ZERO, text)
+}
+
+fn late_backups(state: &State, getting_on: &BTreeSet<JobKey>, now: UnixMs) -> Sightings {
+    let known = records(state);
+    let mut all: Sightings =
+        ["late/", "unpaired/", "away/"].into_iter().flat_map(|it| all_gone(state, it)).collect();
     let is_first = |pair: &JobKey| known.get(pair).is_none_or(|record| record.proven.is_none());
     // First uploads to a friend take turns.
     let uploads = |friend: &HomeName| getting_on.iter().any(|pair| pair.1 == *friend && is_first(pair));
     let wishes = wanted_backups(state);
-    never_begun(state, &wishes, &mut late, &mut ended);
+    never_begun(state, &wishes, &mut all);
     for mut wish in wishes {
         let remark = match &wish.subject {
             // It has nothing to back up yet.
@@ -114,19 +73,17 @@ fn late_backups(
                 ""
             }
         };
-        away_from_spread(state, &wish.subject, now, &mut late, &mut ended);
+        away_from_spread(state, &wish.subject, now, &mut all);
         let (subject, allowed) = (&wish.subject, age_max(&wish));
         let grace = if summarize(&wish, &known, now).late { 0 } else { ONE_OF_SEVERAL_MS };
         for friend in &wish.friends {
             let key = format!("late/{subject}/{friend}");
+            all.remove(&key);
             let there =
                 summarize(&BackupSchedule { friends: vec![friend.clone()], ..wish.clone() }, &known, now);
             let patience_ms = match there.age {
                 _ if !there.late => {
-                    if is_mailed(state, &key) {
-                        let text = format!("the backup of {subject} to {friend} is in time again");
-                        ended.push(Command::Tell { weight: Weight::Note, key, text });
-                    }
+                    all.insert(key, gone(format!("the backup of {subject} to {friend} is on time again")));
                     continue;
                 }
                 Some(age) if age <= allowed.saturating_add(grace) => continue,
@@ -136,19 +93,14 @@ fn late_backups(
             };
             let text =
                 format!("the backup to {friend} is late: {}{remark}. See `thermidor backup ls`", there.text);
-            late.push(LastingTrouble { key, patience_ms, text });
+            all.insert(key, present(patience_ms, text));
         }
     }
-    (late, ended)
+    all
 }
 
 /// A backup that waits for a friend to be paired is in no schedule, so it would never be late.
-fn never_begun(
-    state: &State,
-    wishes: &[BackupSchedule],
-    late: &mut Vec<LastingTrouble>,
-    ended: &mut Vec<Command>,
-) {
+fn never_begun(state: &State, wishes: &[BackupSchedule], all: &mut Sightings) {
     for (service, spec) in declared(state) {
         let (key, subject) = (format!("unpaired/{service}"), Subject::Service(service.clone()));
         let mut places = wishes.iter().filter(|wish| wish.subject == subject).flat_map(|wish| &wish.friends);
@@ -160,25 +112,15 @@ fn never_begun(
             let text = format!(
                 "{service} gets no {kind}, because {friend} is not a confirmed friend that lends space. See `thermidor status`"
             );
-            late.push(LastingTrouble { key, patience_ms: PAIRING_MS, text });
-        } else if is_mailed(state, &key) {
-            ended.push(Command::Tell {
-                weight: Weight::Note,
-                key,
-                text: format!("the {kind} of {service} can begin"),
-            });
+            all.insert(key, present(PAIRING_MS, text));
+        } else {
+            all.insert(key, gone(format!("the {kind} of {service} can begin")));
         }
     }
 }
 
 /// A spread backup is in time without one of its friends, so nothing else would report that one.
-fn away_from_spread(
-    state: &State,
-    subject: &Subject,
-    now: UnixMs,
-    late: &mut Vec<LastingTrouble>,
-    ended: &mut Vec<Command>,
-) {
+fn away_from_spread(state: &State, subject: &Subject, now: UnixMs, all: &mut Sightings) {
     let Some(spread) = state.spread_of(subject).filter(|_| !state.declared_spread(subject).is_empty()) else {
         return;
     };
@@ -192,13 +134,10 @@ fn away_from_spread(
                     trouble.why,
                     spread.describe()
                 );
-                late.push(LastingTrouble { key, patience_ms: PATIENCE_MS, text });
+                all.insert(key, present(PATIENCE_MS, text));
             }
-            None if is_mailed(state, &key) => {
-                let text = format!("{friend} takes shares of {subject} again");
-                ended.push(Command::Tell { weight: Weight::Note, key, text });
-            }
-            _ => {}
+            None => drop(all.insert(key, gone(format!("{friend} takes shares of {subject} again")))),
+            Some(_) => drop(all.remove(&key)),
         }
     }
 }
@@ -208,6 +147,7 @@ mod tests {
     use super::super::wanted::tests::{home, state};
     use super::*;
     use thermidor_model::backup::BackupRecord;
+    use thermidor_model::state::Weight;
     use thermidor_model::testing::{done, flood, mail};
 
     const HOUR: u64 = 3_600_000;
@@ -228,9 +168,12 @@ mod tests {
 
     /// The mails of a daemon that starts and looks that often.
     fn mails(state: &mut State, busy: &[JobKey], looks: u32) -> Vec<String> {
-        let (mut watch, first) = (TroubleWatch::default(), state.next_event);
-        for _ in 0..looks {
-            for event in watch.look(state, busy.iter().cloned().collect(), NOW) {
+        let (mut episodes, first, began) = (Episodes::default(), state.next_event, Instant::now());
+        for look in 0..looks {
+            let seen = late_backups(state, &busy.iter().cloned().collect(), NOW);
+            for event in
+                episodes.due(state, seen, began + Duration::from_millis(LOOK_EVERY_MS) * look).into_values()
+            {
                 done(state, event);
             }
         }
@@ -313,6 +256,9 @@ mod tests {
         let mut state = backed_up_home();
         assert_eq!(mails(&mut state, &[(Subject::Service(mail()), home("alice"))], 50), [""; 0]);
         let mailed = mails(&mut state, &[], 50);
-        assert!(matches!(&mailed[..], [one] if one.contains("no backup has been proved yet")), "{mailed:?}");
+        assert!(
+            matches!(&mailed[..], [one] if one.contains("no backup has been verified yet")),
+            "{mailed:?}"
+        );
     }
 }

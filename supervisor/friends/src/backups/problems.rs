@@ -90,7 +90,7 @@ fn failing_place(state: &State, wishes: &[BackupSchedule], place: &HomeName) -> 
     })?;
     let names = listed(&Vec::from_iter(failing.iter().map(|(subject, _)| subject.as_str())));
     let text = format!("{names} can't be backed up to {place}: {}", worst.why);
-    Some(at_risk(text, format!("fix that, then run `thermidor backup run --to {place}`")).about(place))
+    Some(at_risk(text, format!("fix the cause, then run `thermidor backup run --to {place}`")).about(place))
 }
 
 /// Keys of a replaced recovery kit that no coming backup will delete.

@@ -123,7 +123,8 @@ fn problems(state: &State, declared: &GatewaySpec, seen: &Seen) -> Vec<Problem> 
     let problem = |text: String, hint: String| Problem::new(ProblemCode::Gateway, text).advise("; ", hint);
     let unused = |why: &str, hint: String| {
         let meaning = Some(
-            "Nothing from the internet reaches the home through it. Senders of mail try again later.".into(),
+            "Nothing from the internet reaches the home through it, but senders of mail try again later."
+                .into(),
         );
         vec![Problem { meaning, ..problem(format!("the gateway {via} {why}"), hint) }]
     };

@@ -3,7 +3,6 @@
 
 mod heat_sources;
 mod house;
-mod lasting_troubles;
 mod memory_file;
 mod room;
 
@@ -14,9 +13,9 @@ use crate::history;
 use crate::sensor::{Readings, Sensors};
 use crate::shared::SharedHeat;
 use heat_sources::HeatSources;
-use lasting_troubles::{NamedTroubles, TroubleTeller};
 use memory_file::MemoryFile;
 use room::HeatedRoom;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +29,7 @@ use thermidor_model::spec::{HomeHeating, RadiatorHeating, SecretName};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::now;
 use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, open_under};
 use thermidor_radiator::thermostat_dial::{Measurements, ThermostatDial, declared};
 use thermidor_raft::Node;
 use thermidor_regulator::{Draw, HouseShare};
@@ -57,6 +57,10 @@ impl ThermostatStop {
     }
 }
 
+/// How long a trouble must last, and how long it must stay away: a sensor with a weak battery comes and goes.
+const BEGUN_AFTER: Duration = Duration::from_secs(10);
+const ENDED_AFTER: Duration = Duration::from_secs(3600);
+
 pub struct Thermostat {
     node: Node,
     heat: SharedHeat,
@@ -70,7 +74,8 @@ pub struct Thermostat {
     memory: MemoryFile,
     memory_trouble: Option<String>,
     energy: EnergyRecorder,
-    teller: TroubleTeller,
+    tracker: ProblemTracker,
+    episodes: Episodes,
     latest: watch::Sender<Option<Measurements>>,
     step_now: Arc<Notify>,
     /// Last, so that it closes when all else is dropped.
@@ -90,6 +95,7 @@ impl Thermostat {
             data: paths.data.clone(),
             sensors: Sensors::of_this_machine(),
             room: None,
+            tracker: shared.tracker.clone(),
             sources: HeatSources::new(
                 node.clone(),
                 shared,
@@ -100,7 +106,7 @@ impl Thermostat {
             memory: MemoryFile::open(&paths.data),
             memory_trouble: None,
             energy: EnergyRecorder::new(node.clone(), paths.data.clone(), heat.clone()),
-            teller: TroubleTeller::default(),
+            episodes: Episodes::default(),
             latest: watch::channel(None).0,
             step_now: Arc::default(),
             stop: stop.0.subscribe(),
@@ -139,18 +145,16 @@ impl Thermostat {
             self.sources.note_plug(self.room.as_ref(), readings.plug, passed);
             self.record(state, passed, &readings, &decision).await;
         }
-        let of_sensors = readings.troubles.iter().chain(&readings.awaited).map(|trouble| &trouble.words);
+        let of_sensors = readings.troubles.iter().map(|trouble| &trouble.words);
         let mut troubles: Vec<String> = of_sensors.chain(&decision.troubles).cloned().collect();
         troubles.extend(self.sources.element_state().trouble.into_iter().chain(self.memory_trouble.clone()));
         troubles.extend(self.sources.troubles());
         if let Some(room) = &self.room {
-            for awaited in &readings.awaited {
-                self.teller.leave_open(&trouble_name(awaited.sensor));
-            }
-            let lasting = self.worth_a_mail(&readings, &decision);
-            self.teller.tell(&self.node, state, &room.name, &lasting);
+            let sightings = self.sightings(state, room.name.as_str(), &readings, &decision);
+            self.tracker.publish(&mut self.episodes, state, sightings);
         }
         Measurements {
+            awaited: readings.awaited.iter().map(|it| it.words.clone()).collect(),
             sensor: self.room.as_ref().and_then(|room| room.spec.sensor.clone()),
             demand_w: decision.demand_w,
             temperature_c: decision.temperature_c,
@@ -247,11 +251,28 @@ impl Thermostat {
         }
     }
 
+    /// Nothing is known of a sensor whose first reading is still awaited.
+    fn sightings(&self, state: &State, room: &str, readings: &Readings, decision: &Decision) -> Sightings {
+        let start = format!("heat/{room}/");
+        let is_known = |name: &str| readings.awaited.iter().all(|it| trouble_name(it.sensor) != name);
+        let gone =
+            open_under(state, &start).into_iter().filter(|(name, _)| is_known(name)).map(|(name, event)| {
+                (
+                    event.key.clone(),
+                    Sighting::Gone(ENDED_AFTER, format!("{room}: solved an hour ago: {name}")),
+                )
+            });
+        let present = self.worth_a_mail(readings, decision).into_iter().map(|(name, words)| {
+            (format!("{start}{name}"), Sighting::Present(BEGUN_AFTER, format!("{room}: {words}")))
+        });
+        gone.chain(present).collect()
+    }
+
     /// A sensor has one name, whichever way it fails.
-    fn worth_a_mail(&self, readings: &Readings, decision: &Decision) -> NamedTroubles {
+    fn worth_a_mail(&self, readings: &Readings, decision: &Decision) -> BTreeMap<String, String> {
         let named = |what: &str, words: &String| (trouble_name(what), words.clone());
         let of_sensors = readings.troubles.iter().map(|trouble| named(trouble.sensor, &trouble.words));
-        let mut troubles: NamedTroubles = of_sensors.collect();
+        let mut troubles: BTreeMap<_, _> = of_sensors.collect();
         troubles.extend(decision.troubles.iter().map(|words| (words.clone(), words.clone())));
         let element = self.sources.element_state();
         let what = if element.maybe_on { "an element that may be on" } else { "the element" };

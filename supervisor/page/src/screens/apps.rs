@@ -84,7 +84,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Markup {
         h1 { (scene.title(&line.name)) " " (state(scene, line)) }
         (no_changes(scene))
         #first .column {
-            #problems .stack { @for problem in scene.verdict.problems.iter().filter(|it| it.service() == Some(&line.name)) { (problems::card(scene, problem)) } }
+            #problems .stack { (problems::cards(scene, |it| it.concerns(&thermidor_model::ProblemSubject::Service { name: line.name.clone() }))) }
             section #about .card {
                 .top { h2 { "Where it runs" } @if let Some(url) = url { a href=(url) { "Open it" } } }
                 @if !line.reason.is_empty() { p { (sentence(&line.reason)) } }

@@ -65,7 +65,7 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
 }
 
 pub(super) fn screen(scene: &Scene<'_>) -> Markup {
-    let is_of_backups = |it: &&thermidor_model::Problem| {
+    let is_of_backups = |it: &thermidor_model::Problem| {
         matches!(it.subject, ProblemSubject::Friend { .. })
             || matches!(it.code, ProblemCode::BackupAtRisk | ProblemCode::RestoreStuck)
     };
@@ -73,7 +73,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
         h1 { "Backups" }
         (no_changes(scene))
         #first .column {
-            #problems .stack { @for problem in scene.verdict.problems.iter().filter(is_of_backups) { (problems::card(scene, problem)) } }
+            #problems .stack { (problems::cards(scene, is_of_backups)) }
             @for rows in scene.view.backups.chunk_by(|row, next| row.line.subject == next.line.subject) { (subject(scene, rows)) }
             @if scene.view.backups.is_empty() {
                 section.card {

@@ -26,7 +26,7 @@ pub fn page(
     let content = match done {
         Some((report, true)) if report.error.is_none() => html! {
             section.card {
-                h2 { @if report.has_ended { "The home has your text" } @else { "The home is still applying your text" } }
+                h2 { @if report.has_ended { "Saved" } @else { "Saving …" } }
                 (output(report))
                 .do { a.button.first href="/" { "Home" } a.button href="/edit" { "Edit it again" } }
             }

@@ -13,7 +13,7 @@ const PROBLEMS_MAX: usize = 3;
 const APPS_MAX: usize = 6;
 
 pub(super) fn screen(scene: &Scene<'_>) -> Markup {
-    let all = &scene.verdict.problems;
+    let all = scene.verdict.causes();
     html! {
         (problems::headline(scene))
         (no_changes(scene))

@@ -48,7 +48,7 @@ pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer, locale:
             div lang="en" data-brief[is_of_family && report.error.is_none()] {
                 p { code { (report.command) } }
                 @if !report.output.is_empty() { pre tabindex="0" { (report.output) } }
-                @if !report.has_ended { p { "It is still running, and goes on in the home." } }
+                @if !report.has_ended { p { "The home is still working on it. You can close this." } }
                 @else if report.output.is_empty() && report.error.is_none() { p { "It has succeeded." } }
             }
         }

@@ -1,15 +1,23 @@
 //! The first sentence, and each problem with its remedy.
 
-use super::locale::Locale;
+use super::locale::{Language, Locale};
 use super::scene::{Scene, capitalized};
 use super::translations::Word;
 use super::widgets::{action, icon, marked, sentence};
 use maud::{Markup, html};
+use std::mem::discriminant;
+use thermidor_api::format::listed;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{Health, HomeGlance};
 use thermidor_api::states::RadiatorUse;
-use thermidor_api::verdict::is_unreachable;
+use thermidor_api::verdict::{is_unreachable, titles};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
+
+const FAMILY_CARDS_MAX: usize = 3;
+
+fn urgent<'s>(scene: &'s Scene<'_>) -> Vec<&'s Problem> {
+    scene.verdict.causes().into_iter().filter(|it| it.needs_a_person()).collect()
+}
 
 /// How mail and apps are, and why if the home has no majority.
 pub(super) fn first_sentence(glance: &HomeGlance, locale: &Locale) -> String {
@@ -50,7 +58,7 @@ pub(super) fn first_sentence(glance: &HomeGlance, locale: &Locale) -> String {
 }
 
 pub(super) fn headline(scene: &Scene<'_>) -> Markup {
-    let urgent = Vec::from_iter(scene.verdict.problems.iter().filter(|problem| problem.needs_a_person()));
+    let urgent = urgent(scene);
     let look = urgent.first().filter(|_| scene.home.quorum).map(|first| match &first.subject {
         ProblemSubject::Radiator { name } | ProblemSubject::Service { name }
             if urgent.iter().all(|it| it.subject == first.subject) =>
@@ -87,6 +95,7 @@ pub(super) fn for_family(scene: &Scene<'_>) -> Markup {
     let silent = Vec::from_iter(scene.home.radiators.iter().filter(|line| is_unreachable(line)));
     let names = Vec::from_iter(silent.iter().map(|line| scene.title(&line.name))).join(", ");
     let rooms = silent.iter().filter(|line| line.heats != RadiatorUse::Witness);
+    let urgent = urgent(scene);
     let admin = scene.say(if scene.view.notifies { Word::AdminIsTold } else { Word::TellTheAdmin });
     let card = |title: &str, lines: &[&str]| html! { section.card.warn { h2 { (icon("warn")) (title) } @for line in lines { p { (line) } } } };
     html! {
@@ -95,7 +104,8 @@ pub(super) fn for_family(scene: &Scene<'_>) -> Markup {
         } @else if rooms.clone().next().is_some() {
             @for line in rooms { (card(&scene.locale.fill(Word::RoomIsSilent, &[&scene.title(&line.name)]), &[scene.say(Word::CheckCables), admin])) }
         } @else if scene.home.quorum && scene.verdict.needs_a_person() {
-            (card(scene.say(Word::ForTheAdmin), &[admin]))
+            @for problem in urgent.iter().take(FAMILY_CARDS_MAX) { (card(&title(scene, problem, scene.locale.language), &[admin])) }
+            @if urgent.is_empty() { (card(scene.say(Word::ForTheAdmin), &[admin])) }
         }
     }
 }
@@ -120,6 +130,21 @@ fn remedy(problem: &Problem) -> Option<(&'static str, Deed)> {
     })
 }
 
+/// A room or an app is called as on its card.
+fn title(scene: &Scene<'_>, problem: &Problem, language: Language) -> String {
+    let name = problem.subject.name().map(|name| match problem.subject {
+        ProblemSubject::Secret { .. } => name.to_owned(),
+        _ => scene.title(name),
+    });
+    titles(&problem.code, name.as_deref())[language as usize].clone()
+}
+
+/// The cards of the problems that are meant, or that have caused one that is.
+pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&Problem) -> bool) -> Markup {
+    let is_shown = |it: &&Problem| is_meant(it) || scene.verdict.consequences(it).into_iter().any(&is_meant);
+    html! { @for problem in scene.verdict.causes().into_iter().filter(is_shown) { (card(scene, problem)) } }
+}
+
 /// For an admin.
 pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Markup {
     let service = problem.service().filter(|name| scene.view.apps.contains_key(*name));
@@ -133,15 +158,11 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Markup {
         (None, true) => "`thermidor doctor` checks the home, and says how to fix each fault",
         (None, false) => "nothing needs to be done now",
     };
-    // The room is called as on its card.
-    let text = match &problem.subject {
-        ProblemSubject::Radiator { name } | ProblemSubject::Service { name } => problem
-            .text
-            .strip_prefix(&format!("{name} "))
-            .map(|rest| (scene.title(name) + " ", rest.to_owned())),
-        _ => None,
-    };
-    let (subject, text) = text.unwrap_or_else(|| (String::new(), capitalized(&problem.text)));
+    let consequences = scene.verdict.consequences(problem);
+    let is_alike = |it: &&ProblemSubject| discriminant(*it) == discriminant(&problem.subject);
+    let others = Vec::from_iter(
+        problem.affects.iter().filter(is_alike).filter_map(|it| Some(scene.title(it.name()?))),
+    );
     let remedy = remedy(problem);
     // The button shows that command.
     let said_twice = remedy.as_ref().map(|(_, deed)| format!("`{}`", deed.command()));
@@ -151,14 +172,20 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Markup {
     };
     html! {
         section.card.problem.warn[problem.needs_a_person()] lang="en" data-problem=(problem.id()) {
-            h2 { (icon(if problem.needs_a_person() { "warn" } else { "info" })) span { (subject) (marked(&text)) } }
+            h2 { (icon(if problem.needs_a_person() { "warn" } else { "info" })) span { (title(scene, problem, Language::English)) } }
             @if problem.since_ms.is_some() || problem.meaning.is_some() {
                 p {
                     @if problem.since_ms.is_some() { "Since " (scene.when(problem.since_ms)) ". " }
                     (marked(&capitalized(problem.meaning.as_deref().unwrap_or_default())))
+                    @if !others.is_empty() { " This also affects " (listed(&others)) "." }
                 }
             }
+            @for it in consequences.iter().filter(|it| it.title != problem.title) { p { "As a result: " (title(scene, it, Language::English)) "." } }
             p.remedy { (sentence(hint)) }
+            details {
+                summary { "Details" }
+                @for it in [problem].iter().chain(&consequences) { p { (marked(&it.text)) } }
+            }
             .do {
                 a.button.first href=(more.0) { (more.1) }
                 @if let Some((label, deed)) = remedy { (action(scene, label, &deed)) }

@@ -40,7 +40,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
         #second .column {
             @if scene.is_admin() {
                 #problems .stack {
-                    @for problem in scene.verdict.problems.iter().filter(|it| it.subject == ProblemSubject::from(name)) { (problems::card(scene, problem)) }
+                    (problems::cards(scene, |it| it.concerns(&ProblemSubject::from(name))))
                 }
             }
             @if let Some(setting) = house::setting(scene, line).filter(|it| it.is_allowed) { (change(scene, name, &setting)) }

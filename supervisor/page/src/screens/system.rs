@@ -17,7 +17,7 @@ pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Markup {
         h1 { "System" }
         (no_changes(scene))
         #first .column {
-            #problems .stack { @for problem in &scene.verdict.problems { (problems::card(scene, problem)) } }
+            #problems .stack { (problems::cards(scene, |_| true)) }
             (radiators(scene)) (events(scene)) (energy(scene))
         }
         #second .column {

@@ -5,7 +5,7 @@ pub(in crate::daemon) mod vault;
 mod web;
 
 use anyhow::Context as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
@@ -20,13 +20,14 @@ use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::client_address::client_address;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::probe_health::{Health, ProbeSchedule};
+use thermidor_radiator::problem_tracker::{Episodes, Sighting, Sightings};
 use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};
 use thermidor_services::recipe::mail::mail_authority;
 use thermidor_services::recipe::{certificate, jobs, mail, yacy};
 use tokio::sync::mpsc;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 /// How often due probes are looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -69,7 +70,7 @@ const PROBES_MAX: usize = 64;
 pub async fn run(probes: Probes) {
     let (done, mut ended) = mpsc::channel::<(ServiceName, docker::ContainerStatus, Probed)>(PROBES_MAX);
     let mut under_way: BTreeSet<ServiceName> = BTreeSet::new();
-    let mut told = BTreeMap::new();
+    let mut episodes = Episodes::default();
     loop {
         tokio::select! {
             _ = tick(LOOK_EVERY) => {}
@@ -102,9 +103,7 @@ pub async fn run(probes: Probes) {
                 let _ended_daemon = done.send((service, found, probed)).await;
             });
         }
-        if let Err(e) = probes.tell_health(&state, &mut told).await {
-            debug!("can't record a change of health yet: {e:#}");
-        }
+        probes.shared.tracker.publish(&mut episodes, &state, probes.health(&state));
     }
 }
 
@@ -127,17 +126,6 @@ fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
             .is_probed()
             .then_some(ProbeSchedule { every: HEALTH_EVERY, patience: slowness::stretched_less(PATIENCE) }),
     }
-}
-
-/// What the last event about a service's health said: whether it is healthy.
-fn last_told(state: &State, service: &ServiceName) -> Option<bool> {
-    let keys = keys(service);
-    state.last_told_of(&keys).map(|event| event.key == keys[0])
-}
-
-/// Two keys, because only one event of a key is mailed within an hour.
-fn keys(service: &ServiceName) -> [String; 2] {
-    [format!("well/{service}"), format!("sick/{service}")]
 }
 
 fn ending_key(service: &ServiceName) -> String {
@@ -303,9 +291,8 @@ impl Probes {
         }
     }
 
-    /// Records an event when a service becomes sick, and when it is healthy again, wherever it runs then. `told` has
-    /// the events from here that may not be applied yet.
-    async fn tell_health(&self, state: &State, told: &mut BTreeMap<ServiceName, bool>) -> anyhow::Result<()> {
+    /// Which of the services that are active here are sick, and which are surely healthy.
+    fn health(&self, state: &State) -> Sightings {
         let known: Vec<(ServiceName, bool, String)> = {
             let found = self.shared.lock();
             let known = |(name, h): (&ServiceName, &Health)| {
@@ -325,58 +312,37 @@ impl Probes {
             let apps = apps.filter_map(|(name, app)| Some((name.clone(), app.healthy()?, app.detail())));
             found.probes.iter().filter_map(known).chain(apps).collect()
         };
-        for (service, healthy, trouble) in known {
-            // A service that was never sick needs no event.
-            if healthy == last_told(state, &service).unwrap_or(true) {
-                told.remove(&service);
-                continue;
-            }
-            if told.get(&service) == Some(&healthy) {
-                continue;
-            }
-            let here = state.name_of(self.node.id());
-            let [well, sick] = keys(&service);
-            let (key, text) = match healthy {
-                true if state
-                    .spec()
-                    .and_then(|s| s.services.get(&service))
-                    .is_some_and(|s| s.app.is_some()) =>
-                {
-                    (well, format!("{service} works again on {here}: each part runs or has completed"))
-                }
-                true => (well, format!("{service} works again on {here}: every step of its probe succeeded")),
-                false => (sick, format!("{service} is unhealthy on {here}: {trouble}")),
+        let here = state.name_of(self.node.id());
+        let sighting = |(service, healthy, trouble): (ServiceName, bool, String)| {
+            let spec = state
+                .spec()?
+                .services
+                .get(&service)
+                .filter(|_| !state.overrides.stopped.contains(&service))?;
+            let how = if spec.app.is_some() {
+                "each part runs or has completed"
+            } else {
+                "every step of its probe succeeded"
             };
-            warn!(%service, "{text}");
-            let tell = Command::Tell { weight: Weight::Mail, key, text };
-            self.node.propose(tell, within(TELL_MAX)).await?;
-            told.insert(service, healthy);
-        }
-        Ok(())
+            let sighting = match healthy {
+                true => Sighting::Gone(Duration::ZERO, format!("{service} works again on {here}: {how}")),
+                false => {
+                    Sighting::Present(Duration::ZERO, format!("{service} is unhealthy on {here}: {trouble}"))
+                }
+            };
+            Some((format!("sick/{service}"), sighting))
+        };
+        known.into_iter().filter_map(sighting).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeMap;
     use std::net::{IpAddr, SocketAddr};
     use thermidor_model::Proposal;
     use thermidor_model::testing::{mail as service, serving_home};
-
-    #[test]
-    fn the_last_event_about_a_service_is_found() {
-        let mut state = serving_home(3, 1);
-        let [well, sick] = keys(&service());
-        let mut tell = |key: &str| {
-            let command = Command::Tell { weight: Weight::Mail, key: key.into(), text: "said".into() };
-            state.apply(&Proposal { at_ms: 1, command });
-            last_told(&state, &service())
-        };
-        assert_eq!(tell("sick/other"), None);
-        assert_eq!(tell(&sick), Some(false));
-        assert_eq!(tell("volume/box"), Some(false));
-        assert_eq!(tell(&well), Some(true));
-    }
 
     #[test]
     fn clients_come_in_by_the_homes_address_and_the_published_port() {
@@ -482,17 +448,5 @@ mod tests {
         };
         spec.recipe = Some(RecipeSpec::Yacy(settings));
         assert!(rhythm(&spec).unwrap().patience > Duration::from_secs(12 * 3600));
-    }
-
-    #[test]
-    fn the_last_word_on_a_services_health_outlasts_other_events() {
-        let mut state = serving_home(3, 1);
-        assert_eq!(last_told(&state, &service()), None);
-        for (key, is_healthy) in keys(&service()).into_iter().zip([true, false]) {
-            let command = Command::Tell { weight: Weight::Mail, key, text: "its health has changed".into() };
-            state.apply(&Proposal { at_ms: 1, command });
-            thermidor_model::testing::flood(&mut state);
-            assert_eq!(last_told(&state, &service()), Some(is_healthy));
-        }
     }
 }

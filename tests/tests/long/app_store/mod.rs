@@ -17,7 +17,7 @@ const CALL: &str = "python3 -c \"import os, ssl, urllib.request as r; os.environ
     print(len(ssl.create_default_context().get_ca_certs()) > 50, \
     r.build_opener(r.ProxyHandler({})).open('https://greeter.lan/two/x', timeout=20).read().decode())\"";
 
-fn write_entry(home: &Home, id: &str, is_privileged: bool) -> Result<()> {
+pub(super) fn write_entry(home: &Home, id: &str, is_privileged: bool) -> Result<()> {
     let config = json!({ "name": id, "short_desc": "<b>Greets</b>", "version": "1", "form_fields": [
         { "type": "text", "label": "Title", "env_variable": "TITLE", "required": true },
         { "type": "password", "label": "Password", "env_variable": "PASSWORD" },

@@ -1,29 +1,19 @@
-//! Makes one event when a problem of the verdict begins, and one when it ends. The home remembers which are open, so a
-//! new leader repeats none. Pure: time comes in as an argument.
+//! The problems of the verdict, as the member that speaks for the home publishes them to the tracker.
 
-use std::collections::BTreeMap;
+use crate::problem_tracker::{Sighting, Sightings, all_gone, open_under};
+use std::time::Duration;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::verdict::{Condition, Verdict};
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_AFTER_MS, BEGUN_TOPIC, ENDED_TOPIC};
-use thermidor_model::sentences::reasons::without_last_output;
+use thermidor_model::sentences::reasons::{first_sentence, without_last_output};
 use thermidor_model::spec::units::rounded_duration;
-use thermidor_model::state::Weight;
-use thermidor_model::{Command, Problem, ProblemCode, State};
+use thermidor_model::{Problem, ProblemCode, State};
 
 /// How long a problem must stay away, ms; the longer time if it has come back within an hour.
 const ENDED_AFTER_MS: u64 = 60_000;
 const ENDED_AGAIN_AFTER_MS: u64 = 30 * 60_000;
 const HOUR_MS: u64 = 3_600_000;
-
-/// What one leader has seen, by the ids of problems. Times are of a clock that never jumps, ms.
-#[derive(Debug, Default)]
-pub struct ProblemEvents {
-    there_since: BTreeMap<String, u64>,
-    gone_since: BTreeMap<String, u64>,
-    /// The last text of each, for the message about its end.
-    texts: BTreeMap<String, String>,
-}
 
 /// Whether the part that finds such a problem itself says when it begins and when it ends.
 fn has_own_events(code: &ProblemCode) -> bool {
@@ -38,7 +28,6 @@ fn has_own_events(code: &ProblemCode) -> bool {
             | BackupAtRisk
             | VolumeDegraded
             | FriendKit
-            | MachineReturned
     )
 }
 
@@ -64,58 +53,69 @@ fn is_unknown(id: &str, home: &HomeStatus) -> bool {
     }
 }
 
-impl ProblemEvents {
-    /// The events that are due. `now` is the wall clock.
-    pub fn look(
-        &mut self,
-        state: &State,
-        home: &HomeStatus,
-        verdict: &Verdict,
-        (steady_ms, now): (u64, UnixMs),
-    ) -> Vec<Command> {
-        let told = verdict.problems.iter().filter(|it| it.needs_a_person() && !has_own_events(&it.code));
-        let present: BTreeMap<String, &Problem> = told.map(|problem| (problem.id(), problem)).collect();
-        let open: BTreeMap<&str, _> = state.open_problems().collect();
-        self.there_since.retain(|id, _| present.contains_key(id));
-        self.texts.retain(|id, _| present.contains_key(id) || open.contains_key(id.as_str()));
-        self.gone_since.retain(|id, _| {
-            open.contains_key(id.as_str()) && !present.contains_key(id) && !is_unknown(id, home)
-        });
-        let tell = |topic: &str, id: &str, text| Command::Tell {
-            weight: Weight::Mail,
-            key: format!("{topic}/{id}"),
-            text,
-        };
-        let mut due = Vec::new();
-        for (id, problem) in &present {
-            // Events are not sealed, and a build may print anything.
-            let problem =
-                Problem { text: without_last_output(&problem.text).to_owned(), ..(*problem).clone() };
-            self.texts.insert(id.clone(), problem.text.clone());
-            let since = *self.there_since.entry(id.clone()).or_insert(steady_ms);
-            if steady_ms - since >= BEGUN_AFTER_MS && !open.contains_key(id.as_str()) {
-                due.push(tell(BEGUN_TOPIC, id, problem.sentences().join(" ")));
-            }
-        }
-        for (id, begun) in
-            open.into_iter().filter(|(id, _)| !present.contains_key(*id) && !is_unknown(id, home))
-        {
-            let gone_ms = steady_ms - *self.gone_since.entry(id.to_owned()).or_insert(steady_ms);
-            let ended_before = state.last_told(&format!("{ENDED_TOPIC}/{id}"));
-            let has_returned = ended_before.is_some_and(|ended| begun.at_ms.abs_diff(ended.at_ms) < HOUR_MS);
-            if gone_ms >= if has_returned { ENDED_AGAIN_AFTER_MS } else { ENDED_AFTER_MS } {
-                let lasted = rounded_duration((now + BEGUN_AFTER_MS).saturating_sub(begun.at_ms + gone_ms));
-                let what = self.texts.get(id).unwrap_or(&begun.text);
-                due.push(tell(ENDED_TOPIC, id, format!("solved after {lasted}: {what}")));
-            }
-        }
-        due
+/// "stopped" or "removed", if a person has done that to a service.
+fn given_up(state: &State, service: &str) -> Option<&'static str> {
+    match state.spec()?.services.contains_key(service) {
+        true => state.overrides.stopped.contains(service).then_some("stopped"),
+        false => Some("removed"),
     }
+}
+
+/// `now` is the wall clock.
+pub fn of(state: &State, home: &HomeStatus, verdict: &Verdict, now: UnixMs) -> Sightings {
+    let mut all = without_watcher(state);
+    for (id, begun) in open_under(state, &format!("{BEGUN_TOPIC}/")) {
+        let ended_before = state.last_told(&format!("{ENDED_TOPIC}/{id}"));
+        let has_returned = ended_before.is_some_and(|ended| begun.at_ms.abs_diff(ended.at_ms) < HOUR_MS);
+        let after_ms = if has_returned { ENDED_AGAIN_AFTER_MS } else { ENDED_AFTER_MS };
+        let lasted = rounded_duration((now + BEGUN_AFTER_MS).saturating_sub(begun.at_ms + after_ms));
+        let how = match id.split_once("/service/").and_then(|(_, name)| Some((name, given_up(state, name)?)))
+        {
+            Some((name, fate)) => format!("closed after {lasted}, because {name} was {fate}"),
+            None if is_unknown(id, home) => continue,
+            None => format!("solved after {lasted}"),
+        };
+        let text = format!("{how}: {}", first_sentence(&begun.text));
+        all.insert(begun.key.clone(), Sighting::Gone(Duration::from_millis(after_ms), text));
+    }
+    let is_tracked = |it: &&Problem| it.needs_a_person() && !has_own_events(&it.code);
+    let causes = verdict.causes();
+    // The causes come last, so that they win where a consequence has the same key.
+    let consequences = causes.iter().flat_map(|cause| {
+        verdict.consequences(cause).into_iter().map(|it| (it, it.severity >= cause.severity))
+    });
+    for (problem, is_quiet) in
+        consequences.chain(causes.iter().map(|it| (*it, false))).filter(|(it, _)| is_tracked(it))
+    {
+        // Events are not sealed, and a build may print anything.
+        let shown = Problem { text: without_last_output(&problem.text).to_owned(), ..problem.clone() };
+        let after_ms = if problem.code == ProblemCode::MachineReturned { 0 } else { BEGUN_AFTER_MS };
+        let sighting = if is_quiet { Sighting::Consequence } else { Sighting::Present };
+        let key = format!("{BEGUN_TOPIC}/{}", problem.id());
+        all.insert(key, sighting(Duration::from_millis(after_ms), shown.sentences().join(" ")));
+    }
+    all
+}
+
+/// The problems of services and rooms at which no radiator looks any more.
+fn without_watcher(state: &State) -> Sightings {
+    let is_room = |name: &str| {
+        state.members.values().any(|it| it.name.as_str() == name)
+            && state.spec().is_some_and(|spec| spec.radiators.contains_key(name))
+    };
+    let open = ["sick/", "heat/", "air/"].into_iter().flat_map(|topic| all_gone(state, topic));
+    open.filter(|(key, _)| match Vec::from_iter(key.split('/'))[..] {
+        ["sick", service] => given_up(state, service).is_some(),
+        [_, room, _, ..] => !is_room(room),
+        _ => false,
+    })
+    .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::problem_tracker::Episodes;
     use thermidor_api::verdict::Level;
     use thermidor_model::testing::{flood, serving_home};
     use thermidor_model::{ProblemSubject, Proposal};
@@ -123,7 +123,8 @@ mod tests {
     struct Watched {
         state: State,
         home: HomeStatus,
-        events: ProblemEvents,
+        events: Episodes,
+        began: std::time::Instant,
         now: UnixMs,
     }
 
@@ -132,7 +133,7 @@ mod tests {
             let state = serving_home(3, 1);
             let mut home = HomeStatus::of(&state, None);
             home.radiators.iter_mut().for_each(|line| line.power_w = Some(10.0));
-            Self { state, home, events: ProblemEvents::default(), now: HOUR_MS }
+            Self { state, home, events: Episodes::default(), began: std::time::Instant::now(), now: HOUR_MS }
         }
 
         /// The texts of the events in so many minutes.
@@ -146,7 +147,12 @@ mod tests {
             let mut texts = Vec::new();
             for _ in 0..minutes * 6 {
                 self.now += 10_000;
-                for command in self.events.look(&self.state, &self.home, &verdict, (self.now, self.now)) {
+                let seen = of(&self.state, &self.home, &verdict, self.now);
+                for command in self
+                    .events
+                    .due(&self.state, seen, self.began + Duration::from_millis(self.now))
+                    .into_values()
+                {
                     self.state.apply(&Proposal { at_ms: self.now, command });
                     texts.push(self.state.events.back().unwrap().text.clone());
                 }
@@ -162,7 +168,7 @@ mod tests {
         let mut watched = Watched::new();
         assert_eq!([watched.pass(1, true), watched.pass(5, false)], [[""; 0]; 2], "it has passed by itself");
         assert_eq!(watched.pass(10, true), [BEGUN]);
-        watched.events = ProblemEvents::default();
+        watched.events = Episodes::default();
         flood(&mut watched.state);
         assert_eq!(watched.pass(20, true), [""; 0]);
         assert_eq!(watched.pass(60, false), ["solved after 30 min: cave: the disk is nearly full"]);
@@ -190,5 +196,29 @@ mod tests {
         watched.pass(10, true);
         watched.home.radiators.iter_mut().for_each(|line| line.power_w = None);
         assert_eq!(watched.pass(60, false), [""; 0]);
+    }
+
+    #[test]
+    fn what_was_sent_about_a_stopped_service_or_a_former_room_is_closed_and_not_called_solved() {
+        let mut watched = Watched::new();
+        for key in
+            ["problem/service-down/service/mail", "sick/mail", "heat/attic/sensor", "heat/salon/sensor"]
+        {
+            let command = thermidor_model::Command::Tell {
+                weight: thermidor_model::state::Weight::Mail,
+                key: key.into(),
+                text: key.into(),
+            };
+            watched.state.apply(&Proposal { at_ms: watched.now, command });
+        }
+        watched.state.overrides.stopped.insert(thermidor_model::testing::mail());
+        assert_eq!(
+            watched.pass(5, false),
+            [
+                "this no longer applies: heat/attic/sensor",
+                "this no longer applies: sick/mail",
+                "closed after 2 min, because mail was stopped: problem/service-down/service/mail"
+            ]
+        );
     }
 }

@@ -1,0 +1,83 @@
+//! Finds the problems that only follow from another one. A wrong guess hides nothing for good: a consequence is listed
+//! under its cause, and stands alone once that has ended.
+
+use crate::status::HomeStatus;
+use thermidor_model::ProblemCode::{self, *};
+use thermidor_model::{Problem, ProblemSubject, State};
+
+/// How a broken service shows. Each explains those after it.
+pub(super) const SYMPTOMS: [ProblemCode; 10] = [
+    ServiceDown,
+    ServiceWaiting,
+    PartUnwell,
+    ServiceEnded,
+    ServiceSilent,
+    ServiceSlow,
+    ServiceSick,
+    PortClosed,
+    Webmail,
+    SiteFailing,
+];
+
+/// Sets `cause` to the problem at the beginning of each chain.
+pub(super) fn link(problems: &mut [Problem], home: &HomeStatus, state: Option<&State>) {
+    let all = problems.to_vec();
+    let cause_of =
+        |effect: &Problem| all.iter().find(|it| it.needs_a_person() && explains(it, effect, home, state));
+    for problem in problems {
+        let chain = std::iter::successors(cause_of(problem), |it| cause_of(it));
+        problem.cause = chain.take(all.len()).last().map(Problem::id);
+    }
+}
+
+fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus, state: Option<&State>) -> bool {
+    let is_on = |name: &String| cause.concerns(&ProblemSubject::Radiator { name: name.clone() });
+    let covers = |is_kind: fn(&&ProblemSubject) -> bool| {
+        effect.subjects().any(|it| is_kind(&it))
+            && effect.subjects().filter(is_kind).all(|it| cause.concerns(it))
+    };
+    let same_services = || covers(|it| matches!(it, ProblemSubject::Service { .. }));
+    let same_radiators = || covers(|it| matches!(it, ProblemSubject::Radiator { .. }));
+    let replicas = || {
+        let volumes = home.volumes.iter().filter(|it| match &effect.subject {
+            ProblemSubject::Volume { name } => it.name == *name,
+            _ => effect.service() == Some(&it.service),
+        });
+        volumes.flat_map(|it| &it.replicas)
+    };
+    let active = || home.services.iter().find(|it| effect.service() == Some(&it.name))?.active.as_ref();
+    let rank = |problem: &Problem| SYMPTOMS.iter().position(|code| *code == problem.code);
+    match (&cause.code, &effect.code) {
+        (SecretMissing, ServiceDown | ServiceWaiting | StepFailed | NoStandby)
+        | (ServiceDown, StepFailed | BackupAtRisk)
+        | (VolumeDamaged | VolumeFull | DeviceMissing, StepFailed)
+        | (StepFailed, NoStandby | ImageAwaited)
+        | (PortBlocked, ServiceSick) => same_services(),
+        (VolumeDamaged | VolumeFull | RestoreStuck | DataAwaited | FolderAwaited | DeviceMissing, _) => {
+            rank(effect).is_some() && same_services()
+        }
+        // A part that only waits for another one has no hint.
+        (PartUnwell, PartUnwell) => same_services() && cause.hint.is_some() && effect.hint.is_none(),
+        (Engine | Guard, StepFailed | Jobs) | (DiskFull, ReplicaShort) => same_radiators(),
+        (Engine | Guard | RadiatorUnreachable, ServiceDown | ServiceWaiting | NoStandby) => {
+            let mut able = Vec::from_iter(replicas().filter(|it| it.in_sync).map(|it| &it.radiator));
+            if able.is_empty() {
+                able.extend(home.radiators.iter().map(|it| &it.name));
+            }
+            able.retain(|name| effect.code != NoStandby || Some(*name) != active());
+            !able.is_empty() && able.into_iter().all(is_on)
+        }
+        (RadiatorUnreachable | DiskFull | Firewall, VolumeDegraded) => {
+            replicas().any(|it| !it.in_sync && is_on(&it.radiator))
+        }
+        (ReplicaShort, VolumeDegraded) => cause.subject == effect.subject,
+        (Ingress | Firewall, ServiceSick | SiteFailing) => active().is_some_and(is_on),
+        (FloatingAddressMissing, ServiceSick) => true,
+        (FriendUnreachable, BackupAtRisk) => {
+            let backup = || state?.spec()?.services.get(effect.service()?)?.backup.as_ref();
+            effect.subject == ProblemSubject::Home
+                || backup().is_some_and(|it| it.to.iter().any(|to| cause.subject == to.into()))
+        }
+        _ => rank(cause).is_some() && rank(cause) < rank(effect) && same_services(),
+    }
+}

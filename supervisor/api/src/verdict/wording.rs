@@ -1,0 +1,104 @@
+//! Gives a problem its title, its meaning and its remedy.
+
+use super::table::words;
+use thermidor_model::sentences::advice;
+use thermidor_model::{Problem, ProblemCode};
+
+const TITLE_MAX_CHARS: usize = 60;
+
+/// In English, French and German. A name that is too long is cut.
+pub fn titles(code: &ProblemCode, name: Option<&str>) -> [String; 3] {
+    words(code).titles.map(|title| {
+        let Some(name) = name else {
+            return title.trim_end_matches(": {}").trim_end().replace("{}", "the home");
+        };
+        let room = TITLE_MAX_CHARS + "{}".len() - title.chars().count();
+        match name.chars().count() <= room {
+            true => title.replace("{}", name),
+            false => title.replace("{}", &String::from_iter(name.chars().take(room - 1).chain(['…']))),
+        }
+    })
+}
+
+/// Adds what the feature that has found the problem has left out.
+pub(super) fn complete(problem: &mut Problem) {
+    use ProblemCode::*;
+    let (words, name) = (words(&problem.code), problem.subject.name());
+    let ([title, ..], remedy) =
+        (titles(&problem.code, name), words.remedy.replace("{}", name.unwrap_or("NAME")));
+    problem.title.get_or_insert(title);
+    problem.meaning.get_or_insert_with(|| words.meaning.to_owned());
+    let is_in_progress = problem.severity > problem.code.severity();
+    if problem.hint.is_some() || is_in_progress {
+        return;
+    }
+    // The text of these may end with a remedy that is more exact than the usual one.
+    let has_own = matches!(
+        problem.code,
+        NoQuorum
+            | ServiceDown
+            | BackupAtRisk
+            | RestoreStuck
+            | ReplicasDiffer
+            | DiskRolledBack
+            | DiskTooSmall
+            | FloatingAddressMissing
+            | FolderAwaited
+            | Heat
+            | Jobs
+            | Page
+            | Unclassified
+    );
+    *problem = match advice::split(&problem.text).filter(|_| has_own) {
+        Some((text, own)) => Problem { text, ..problem.clone().with_hint(own) },
+        // Its cause is a problem of its own, or the text says what to do.
+        None if problem.code == NoQuorum => return,
+        None => problem.clone().with_hint(remedy),
+    }
+    .without_command();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::table::CODES;
+    use super::*;
+    use std::fmt::Write;
+
+    #[test]
+    fn every_title_is_short_and_plain_and_every_meaning_is_one_sentence() {
+        for code in CODES {
+            let words = words(code);
+            assert!(titles(code, Some(&"é".repeat(63))).iter().all(|it| it.chars().count() <= 60), "{code}");
+            let has_name = titles(code, Some("living-room-north")).map(|it| it.contains("living-room-north"));
+            assert_eq!(has_name, [words.titles[0].contains("{}"); 3], "{code}");
+            let jargon = ["quorum", "replica", "ingress", "guard", "volume", "container", "image", "`"];
+            assert!(!jargon.iter().any(|word| words.titles[0].contains(word)), "{code}");
+            assert!(words.meaning.ends_with('.') && !words.meaning.contains(". "), "{code}");
+        }
+        assert_eq!(titles(&ProblemCode::BackupAtRisk, None)[1], "Sauvegardes à vérifier");
+    }
+
+    #[test]
+    fn the_reference_has_every_problem() {
+        let mut page = "# Problems\n\n\
+            <!-- Generated from supervisor/api/src/verdict/table.rs by `UPDATE_EXPECT=1 make t CRATE=api`. -->\n\n\
+            This page lists all that `thermidor status` and the web page can report, with the usual remedy. They often\n\
+            give a more exact one; follow that. [Troubleshooting](../guides/troubleshooting.md) has the longer procedures.\n\n\
+            | title and code | what it means | what to do |\n|---|---|---|\n"
+            .to_owned();
+        for code in CODES {
+            let (words, [title, ..]) = (words(code), titles(code, Some("NAME")));
+            let remedy =
+                Problem::new(code.clone(), "").with_hint(words.remedy.replace("{}", "NAME")).remedy();
+            writeln!(page, "| **{title}** `{code}` | {} | {} |", words.meaning, remedy.unwrap()).unwrap();
+        }
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/problems.md");
+        if std::env::var_os("UPDATE_EXPECT").is_some() {
+            std::fs::write(file, &page).unwrap();
+        }
+        assert!(
+            std::fs::read_to_string(file).unwrap() == page,
+            "If the table has changed, run this test with UPDATE_EXPECT=1."
+        );
+    }
+}

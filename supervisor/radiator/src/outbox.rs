@@ -1,0 +1,292 @@
+//! Chooses the events that are sent, and puts them into one message. The home's event list is the outbox: Raft stores which
+//! events were sent, so a new leader continues where the old one stopped.
+
+use std::collections::BTreeSet;
+use thermidor_api::verdict::titles;
+use thermidor_model::name::UnixMs;
+use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC, Severity};
+use thermidor_model::sentences::reasons::is_backup_working;
+use thermidor_model::state::{Event, State, Weight};
+use thermidor_model::{Command, ProblemCode};
+
+/// Of several events with the same key within this time only one is mailed, ms.
+const SAME_KEY_MS: u64 = 3_600_000;
+
+/// How long an event waits before it is mailed, so that others can go into the same mail, ms.
+const GATHER_MS: u64 = 5_000;
+
+/// One mail to send.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Digest {
+    /// Number of the last event that it covers.
+    pub up_to: u64,
+    pub subject: String,
+    /// Empty if every event was a repetition: then nothing is sent.
+    pub body: String,
+    pub headline: Headline,
+}
+
+/// That of the most urgent event of a message.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Headline {
+    pub urgency: Urgency,
+    /// `None`: the event is about no problem.
+    pub title: Option<String>,
+}
+
+/// The numbers are ntfy's priorities.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    AllClear = 2,
+    #[default]
+    Usual = 3,
+    Broken = 4,
+}
+
+impl Headline {
+    fn of_problem(code: &ProblemCode, name: Option<&str>, has_ended: bool) -> Self {
+        let [title, ..] = titles(code, name);
+        let (urgency, title) = match code.severity() {
+            _ if has_ended => (Urgency::AllClear, format!("Ended: {title}")),
+            Severity::Error => (Urgency::Broken, title),
+            _ => (Urgency::Usual, title),
+        };
+        Self { urgency, title: Some(title) }
+    }
+
+    fn of(event: &Event) -> Self {
+        let (code, name) = match Vec::from_iter(event.key.split('/'))[..] {
+            [BEGUN_TOPIC | ENDED_TOPIC, code, ..] => {
+                (code.to_owned().into(), event.key.splitn(4, '/').nth(3))
+            }
+            ["sick" | "well", name] => (ProblemCode::ServiceSick, Some(name)),
+            ["heat", name, ..] => (ProblemCode::Heat, Some(name)),
+            ["away" | "backup" | "late" | "unpaired", name, ..] => (ProblemCode::BackupAtRisk, Some(name)),
+            ["clock", name] => (ProblemCode::FriendClock, Some(name)),
+            _ if is_all_clear(event) => return Self { urgency: Urgency::AllClear, title: None },
+            _ => return Self::default(),
+        };
+        Self::of_problem(&code, name, is_all_clear(event))
+    }
+}
+
+fn topic(event: &Event) -> &str {
+    event.key.split_once('/').map_or(&event.key, |(topic, _)| topic)
+}
+
+/// Of an event that is sent.
+fn is_all_clear(event: &Event) -> bool {
+    match topic(event) {
+        ENDED_TOPIC | "well" => true,
+        "backup" => is_backup_working(&event.text),
+        _ => event.weight == Weight::Note,
+    }
+}
+
+impl Digest {
+    /// The mail about something that the home can't record. Its time makes the Message-ID unique.
+    pub fn unrecorded(home: &str, code: Option<ProblemCode>, text: &str, now_ms: UnixMs) -> Self {
+        let headline = code.map(|code| Headline::of_problem(&code, None, false)).unwrap_or_default();
+        Self { headline, up_to: now_ms, subject: format!("[{home}] {text}"), body: format!("{text}\n") }
+    }
+}
+
+/// Under these topics a note ends the trouble that was sent with the same key.
+const ENDED_BY_NOTE: [&str; 6] = ["air", "away", "clock", "heat", "late", "unpaired"];
+
+/// Whether a person gets a message about it.
+pub fn is_sent(event: &Event) -> bool {
+    event.weight == Weight::Mail || ENDED_BY_NOTE.contains(&topic(event))
+}
+
+/// Each event has the time of the radiator that reported it, whose clock may be years off: a time in the future counts as
+/// long ago.
+fn within(since: UnixMs, until: UnixMs, span_ms: u64) -> bool {
+    until.checked_sub(since).is_some_and(|passed| passed < span_ms)
+}
+
+fn says_the_same(event: &Event, other: &Event) -> bool {
+    event.key == other.key
+        && match topic(event) {
+            // That a volume has too few copies, and that it has enough again, share a key.
+            "volume" => event.text == other.text,
+            _ => is_all_clear(event) == is_all_clear(other),
+        }
+}
+
+/// Whether an event is held back because of an earlier one.
+fn repeats(event: &Event, earlier: &Event) -> bool {
+    // Who has heard that a problem is solved must hear that it is back. Those events are rare by themselves.
+    ![BEGUN_TOPIC, ENDED_TOPIC, "outage"].contains(&topic(event))
+        && says_the_same(event, earlier)
+        && earlier.number < event.number
+        && within(earlier.at_ms, event.at_ms, SAME_KEY_MS)
+}
+
+/// The events that were sent, without those that were held back.
+fn arrived(state: &State) -> Vec<&Event> {
+    let mut arrived: Vec<&Event> = Vec::new();
+    for event in state.events.iter().filter(|event| event.number <= state.notified && is_sent(event)) {
+        if !arrived.iter().any(|earlier| repeats(event, earlier)) {
+            arrived.push(event);
+        }
+    }
+    arrived
+}
+
+/// The mail to send now, if any.
+pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
+    let fresh: Vec<_> = state.events.iter().filter(|e| e.number > state.notified && is_sent(e)).collect();
+    let first = fresh.first()?;
+    if within(first.at_ms, now_ms, GATHER_MS) {
+        return None;
+    }
+    let arrived = arrived(state);
+    let told = |event: &Event| arrived.iter().any(|earlier| repeats(event, earlier));
+    let mut keys = BTreeSet::new();
+    // Only the last event of each key is mailed: of "below durability" and then "in sync again", the latter.
+    let lines: Vec<_> = fresh.iter().rev().filter(|e| !told(e) && keys.insert(e.key.clone())).collect();
+    let home = state.home.as_ref().map(|h| h.to_string()).unwrap_or_default();
+    let subject = match lines.as_slice() {
+        [one] => format!("[{home}] {}", one.text),
+        many => format!("[{home}] {} events", many.len()),
+    };
+    let body = lines.iter().rev().map(|e| format!("{}\n", e.text)).collect();
+    let headline = lines.iter().map(|event| Headline::of(event)).max().unwrap_or_default();
+    Some(Digest { up_to: fresh.last().map_or(first.number, |e| e.number), subject, body, headline })
+}
+
+/// Topics whose events say how something is now.
+const STATES: [&str; 4] = ["sick", "well", "volume", "backup"];
+
+/// An event that was not sent because it repeated its key, and that is still the last word on its subject an hour later.
+/// It is told again, or a person would go on believing the message before it.
+pub fn last_word(state: &State, now_ms: UnixMs) -> Option<Command> {
+    let subject = |event: &Event| event.key.replacen("well/", "sick/", 1);
+    let is_due = |event: &&Event| {
+        let has_state = STATES.contains(&topic(event)) || ENDED_BY_NOTE.contains(&topic(event));
+        let age_ms = now_ms.saturating_sub(event.at_ms);
+        has_state
+            && is_sent(event)
+            && event.number <= state.notified
+            && (SAME_KEY_MS..2 * SAME_KEY_MS).contains(&age_ms)
+    };
+    let last = state.events.iter().filter(is_due).find(|event| {
+        let mut later = state.events.iter().filter(|other| other.number > event.number && is_sent(other));
+        later.all(|other| subject(other) != subject(event))
+            && arrived(state)
+                .iter()
+                .rfind(|it| subject(it) == subject(event))
+                .is_some_and(|heard| heard.number != event.number && !says_the_same(event, heard))
+    })?;
+    Some(Command::Tell {
+        weight: last.weight,
+        key: last.key.clone(),
+        text: format!("an hour ago: {}", last.text),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::Proposal;
+
+    fn tell(state: &mut State, at_ms: u64, weight: Weight, key: &str, text: &str) {
+        state.apply(&Proposal {
+            at_ms,
+            command: Command::Tell { weight, key: key.into(), text: text.into() },
+        });
+    }
+
+    #[test]
+    fn clocks_that_are_years_off_hold_up_no_mail() {
+        let mut state = State::default();
+        tell(&mut state, u64::MAX / 2, Weight::Mail, "kit", "from the future");
+        state.notified = due_mail(&state, 99_000).unwrap().up_to;
+        tell(&mut state, 1_000, Weight::Mail, "kit", "from 1970");
+        assert!(due_mail(&state, 99_000).unwrap().body.contains("from 1970"));
+    }
+
+    #[test]
+    fn a_message_has_the_title_and_the_urgency_of_its_problem_and_so_has_its_all_clear() {
+        let mut state = State::default();
+        for (weight, key, text, urgency, title) in [
+            (Weight::Mail, "problem/service-down/service/mail", "a chain", 4, "mail can't start"),
+            (Weight::Mail, "solved/service-down/service/mail", "a chain", 2, "Ended: mail can't start"),
+            (
+                Weight::Mail,
+                "backup/usb",
+                "the backup of mail to usb fails: full",
+                3,
+                "Backups need a look: usb",
+            ),
+            (
+                Weight::Mail,
+                "backup/usb",
+                "the backup of mail to usb works again",
+                2,
+                "Ended: Backups need a look: usb",
+            ),
+            (Weight::Note, "clock/alpes", "it is right", 2, "Ended: The clock here or at alpes is wrong"),
+        ] {
+            tell(&mut state, 1_000, weight, key, text);
+            let Digest { up_to, body, headline, .. } = due_mail(&state, 99_000).unwrap();
+            state.notified = up_to;
+            assert_eq!(
+                (body.trim(), headline.urgency as u8, headline.title.as_deref()),
+                (text, urgency, Some(title))
+            );
+        }
+    }
+
+    #[test]
+    fn a_service_that_fails_again_within_the_hour_is_told_when_the_hour_is_over() {
+        let (mut state, minute) = (thermidor_model::testing::serving_home(3, 1), 60_000);
+        state.notified = state.events.back().unwrap().number;
+        let mut sent = Vec::new();
+        for at in 0..300 {
+            match at {
+                0 | 20 => tell(&mut state, at * minute, Weight::Mail, "sick/mail", "fails"),
+                5 => tell(&mut state, at * minute, Weight::Mail, "well/mail", "works"),
+                _ => {}
+            }
+            if let Some(command) = last_word(&state, at * minute) {
+                state.apply(&Proposal { at_ms: at * minute, command });
+            }
+            if let Some(digest) = due_mail(&state, at * minute) {
+                state.notified = digest.up_to;
+                sent.push(digest.body);
+            }
+        }
+        assert_eq!(sent.concat(), "fails\nworks\nan hour ago: fails\n");
+
+        // What was held back holds nothing back.
+        let bodies = [400, 450, 500].map(|at| {
+            tell(&mut state, at * minute, Weight::Mail, "sick/mail", "fails");
+            let digest = due_mail(&state, (at + 1) * minute).unwrap();
+            state.notified = digest.up_to;
+            digest.body
+        });
+        assert_eq!(bodies, ["fails\n", "", "fails\n"]);
+    }
+
+    #[test]
+    fn notes_are_not_mailed_and_of_one_key_only_the_last_event_is() {
+        let mut state = State::default();
+        tell(&mut state, 1_000, Weight::Note, "a", "for the record");
+        assert_eq!(due_mail(&state, 99_000), None);
+        tell(&mut state, 2_000, Weight::Mail, "volume/box", "box is below its durability");
+        tell(&mut state, 3_000, Weight::Mail, "volume/box", "box is whole again");
+        tell(&mut state, 3_000, Weight::Mail, "home", "cave left");
+        assert_eq!(due_mail(&state, 4_000), None, "it waits for other events first");
+        let digest = due_mail(&state, 99_000).unwrap();
+        assert_eq!(digest.body, "box is whole again\ncave left\n");
+        assert_eq!(digest.up_to, 4);
+        state.apply(&Proposal { at_ms: 0, command: Command::Notified { up_to: 4 } });
+        assert_eq!(due_mail(&state, 99_000), None, "not twice");
+        tell(&mut state, 50_000, Weight::Mail, "volume/box", "box is below its durability");
+        assert_eq!(due_mail(&state, 99_000).unwrap().body, "", "it was mailed within the last hour");
+        tell(&mut state, 9_000_000, Weight::Mail, "volume/box", "box is below its durability");
+        assert!(due_mail(&state, 9_900_000).unwrap().body.contains("below"));
+    }
+}

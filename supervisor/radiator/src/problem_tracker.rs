@@ -1,0 +1,190 @@
+//! Makes one event when a problem has lasted long enough, and one when it has ended. Features only publish what they find.
+//! The home remembers which problems are open, so neither a restart nor a new leader repeats an event.
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_host::ticks::within;
+use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC};
+use thermidor_model::state::{Event, Weight};
+use thermidor_model::{Command, State};
+use thermidor_raft::Node;
+use tokio::sync::Notify;
+
+/// Timeout for recording an event, and the pause before the next attempt.
+const RECORD_MAX: Duration = Duration::from_secs(10);
+
+/// The problems of these topics end under another topic. All others end with a note under their own key.
+const END_TOPICS: [(&str, &str); 2] = [(BEGUN_TOPIC, ENDED_TOPIC), ("sick", "well")];
+
+/// What a feature knows of one problem: how long that must hold, and the text of its event.
+#[derive(Debug, Clone)]
+pub enum Sighting {
+    Present(Duration, String),
+    /// It is recorded but not sent, because its cause is. Only for [`END_TOPICS`].
+    Consequence(Duration, String),
+    Gone(Duration, String),
+}
+
+/// By the key of the event with which each problem begins. Nothing is known of a problem that is left out.
+pub type Sightings = BTreeMap<String, Sighting>;
+
+fn end_key(key: &str) -> Option<String> {
+    let (topic, rest) = key.split_once('/')?;
+    END_TOPICS.iter().find(|(begun, _)| *begun == topic).map(|(_, ended)| format!("{ended}/{rest}"))
+}
+
+fn last_event<'s>(state: &'s State, key: &str) -> Option<&'s Event> {
+    state.last_told_of(&Vec::from_iter(end_key(key).into_iter().chain([key.to_owned()])))
+}
+
+/// The event with which a problem has begun, unless it has ended since.
+pub fn open_event<'s>(state: &'s State, key: &str) -> Option<&'s Event> {
+    last_event(state, key).filter(|it| it.key == key && (it.weight == Weight::Mail || end_key(key).is_some()))
+}
+
+/// Those of all keys that begin so, each with the rest of its key.
+pub fn open_under<'s>(state: &'s State, start: &str) -> Vec<(&'s str, &'s Event)> {
+    let open = state.told_under(start).into_iter().filter(|it| open_event(state, &it.key) == Some(*it));
+    open.map(|event| (&event.key[start.len()..], event)).collect()
+}
+
+/// Takes all open problems under `start` as gone. A feature then adds what it still finds, so none stays open for ever.
+pub fn all_gone(state: &State, start: &str) -> Sightings {
+    let gone =
+        |event: &Event| Sighting::Gone(Duration::ZERO, format!("this no longer applies: {}", event.text));
+    open_under(state, start).into_iter().map(|(_, event)| (event.key.clone(), gone(event))).collect()
+}
+
+/// Whether each problem of one feature is present, and since when that has been so.
+#[derive(Debug, Default)]
+pub struct Episodes(BTreeMap<String, (bool, Instant)>);
+
+impl Episodes {
+    /// The events that are due, by the keys of their problems.
+    pub fn due(&mut self, state: &State, sightings: Sightings, now: Instant) -> BTreeMap<String, Command> {
+        let (before, mut due) = (std::mem::take(&mut self.0), BTreeMap::new());
+        for (key, sighting) in sightings {
+            let (wanted, after, text) = match sighting {
+                Sighting::Present(after, text) => (Some(Weight::Mail), after, text),
+                Sighting::Consequence(after, text) => (Some(Weight::Note), after, text),
+                Sighting::Gone(after, text) => (None, after, text),
+            };
+            let since =
+                before.get(&key).filter(|(was, _)| *was == wanted.is_some()).map_or(now, |(_, since)| *since);
+            self.0.insert(key.clone(), (wanted.is_some(), since));
+            let told = open_event(state, &key).map(|event| event.weight);
+            let (weight, event_key) = match (wanted, told) {
+                _ if now - since < after => continue,
+                (Some(weight), _) if wanted > told => (weight, key.clone()),
+                (None, Some(weight)) => {
+                    end_key(&key).map_or((Weight::Note, key.clone()), |end| (weight, end))
+                }
+                _ => continue,
+            };
+            due.insert(key, Command::Tell { weight, key: event_key, text });
+        }
+        due
+    }
+}
+
+/// An event that is due, and the number of its problem's last one. It is void once the home has a later one.
+type DueEvent = (Command, Option<u64>);
+
+/// Records the events beside the features, which never wait for a majority. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct ProblemTracker {
+    waiting: Arc<Mutex<BTreeMap<String, DueEvent>>>,
+    wake: Arc<Notify>,
+}
+
+impl ProblemTracker {
+    /// A feature calls this whenever it has looked.
+    pub fn publish(&self, episodes: &mut Episodes, state: &State, sightings: Sightings) {
+        // An all-clear that still waits for a majority is wrong once the problem is back.
+        self.waiting.lock().retain(|key, _| {
+            !(matches!(sightings.get(key), Some(Sighting::Present(..))) && open_event(state, key).is_some())
+        });
+        for (key, event) in episodes.due(state, sightings, Instant::now()) {
+            let last = last_event(state, &key).map(|it| it.number);
+            self.waiting.lock().entry(key).or_insert((event, last));
+            self.wake.notify_one();
+        }
+    }
+
+    /// Runs for as long as the daemon lives.
+    pub async fn run(self, node: Node) {
+        let mut states = node.state();
+        loop {
+            let Some((key, (event, last))) =
+                self.waiting.lock().first_key_value().map(|(k, v)| (k.clone(), v.clone()))
+            else {
+                self.wake.notified().await;
+                continue;
+            };
+            let is_over = |state: &State| {
+                last_event(state, &key).map(|it| it.number) != last || state.superseded_by().is_some()
+            };
+            if !is_over(&states.borrow())
+                && let Err(e) = node.propose(event, within(RECORD_MAX)).await
+            {
+                tracing::debug!(key, "can't record the event of a problem yet: {e}");
+            }
+            // Meanwhile the event arrives in the state here, also one whose outcome is unknown.
+            if tokio::time::timeout(RECORD_MAX, states.wait_for(|state| is_over(state))).await.is_ok() {
+                self.waiting.lock().remove(&key);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::outbox::due_mail;
+    use thermidor_model::testing::{done, flood, home_of};
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    /// What is sent while a daemon starts and finds the same for so many minutes.
+    fn sent(state: &mut State, key: &str, minutes: u32, sighting: Option<Sighting>) -> String {
+        let (mut episodes, began) = (Episodes::default(), Instant::now());
+        state.notified = state.next_event - 1;
+        for minute in 0..minutes {
+            let sightings = sighting.iter().map(|it| (key.to_owned(), it.clone())).collect();
+            for event in episodes.due(state, sightings, began + MINUTE * minute).into_values() {
+                done(state, event);
+            }
+        }
+        due_mail(state, u64::MAX).map(|digest| digest.body).unwrap_or_default()
+    }
+
+    #[test]
+    fn each_kind_of_problem_is_sent_once_if_it_lasts_and_gets_its_all_clear() {
+        let present = || Some(Sighting::Present(MINUTE * 2, "begun".into()));
+        let gone = || Some(Sighting::Gone(MINUTE * 5, "ended".into()));
+        for topic in ["problem", "sick", "heat", "air", "late", "away", "unpaired"] {
+            let (state, key) = (&mut home_of(1), &format!("{topic}/salon/it"));
+            assert_eq!(sent(state, key, 2, present()) + &sent(state, key, 9, gone()), "", "{key}");
+            assert_eq!(sent(state, key, 9, present()), "begun\n", "{key}");
+            flood(state);
+            assert_eq!(sent(state, key, 5, gone()) + &sent(state, key, 9, present()), "", "{key}");
+            assert_eq!(sent(state, key, 99, None), "", "{key}");
+            assert_eq!(Vec::from_iter(all_gone(state, &format!("{topic}/")).keys()), [key]);
+            assert_eq!(sent(state, key, 9, gone()), "ended\n", "{key}");
+            assert!(all_gone(state, &format!("{topic}/")).is_empty(), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_consequence_is_sent_only_if_it_outlasts_its_cause() {
+        let (state, key) = (&mut home_of(1), "problem/it");
+        let follows = || Some(Sighting::Consequence(MINUTE, "begun".into()));
+        assert_eq!(sent(state, key, 9, follows()), "");
+        assert!(state.open_problem("it").is_some());
+        assert_eq!(sent(state, key, 9, Some(Sighting::Gone(MINUTE, "ended".into()))), "");
+        assert_eq!(sent(state, key, 9, follows()), "");
+        assert_eq!(sent(state, key, 9, Some(Sighting::Present(MINUTE, "alone".into()))), "alone\n");
+    }
+}

@@ -1,0 +1,77 @@
+//! Opens each app's site through the web server, as a browser would. A site that keeps answering with a server error is a
+//! problem, but no reason for a restart: the app may be in maintenance, or migrating its database.
+
+use crate::observed::SharedObserved;
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use thermidor_host::ticks::tick;
+use thermidor_model::spec::{WEB_HTTPS, WebSite};
+use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State};
+use thermidor_raft::Node;
+use thermidor_services::probe::web;
+
+const LOOK_EVERY: Duration = Duration::from_secs(60);
+const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(5);
+const FAILING_MAX: Duration = Duration::from_secs(120);
+const ANSWER_MAX: Duration = Duration::from_secs(15);
+
+/// Runs for as long as the daemon lives.
+pub async fn run(node: Node, shared: SharedObserved) {
+    let (mut failing_since, mut round_at) = (BTreeMap::<u16, Instant>::new(), Instant::now());
+    loop {
+        tick(LOOK_AGAIN_EVERY).await;
+        let (state, before) = (node.state().borrow(), std::mem::take(&mut failing_since));
+        let mut problems = Vec::new();
+        if let Some(server) = server_here(&state, &node) {
+            let is_round = round_at <= Instant::now();
+            if is_round {
+                round_at = Instant::now() + LOOK_EVERY;
+            }
+            let due = sites(&state).filter(|(_, site)| is_round || before.contains_key(&site.inner_port));
+            let asked = Vec::from_iter(due.map(|(app, site)| async move {
+                (app, site, web::status(server, &site.name, &format!("{}/", site.path), ANSWER_MAX).await)
+            }));
+            for (app, site, answer) in join_all(asked).await {
+                let since = before.get(&site.inner_port).copied();
+                let what = match answer {
+                    // 501 says that the app does not know this request.
+                    Ok(status @ (500 | 502..600)) => format!("answers only with HTTP {status}"),
+                    // No answer disproves nothing. The probe of the web server and the watch of the ports report that.
+                    Err(why) if since.is_some() => {
+                        format!("has answered only with server errors, and now not at all: {why}")
+                    }
+                    _ => continue,
+                };
+                let since = since.unwrap_or_else(Instant::now);
+                failing_since.insert(site.inner_port, since);
+                let text = format!("https://{}{}/ {what}", site.name, site.path);
+                let problem = Problem::new(ProblemCode::SiteFailing, text).about(app);
+                if since.elapsed() >= FAILING_MAX || state.open_problem(&problem.id()).is_some() {
+                    problems.push(problem);
+                }
+            }
+        }
+        shared.lock().set_problems(ProblemCode::SiteFailing, problems);
+    }
+}
+
+fn server_here(state: &State, node: &Node) -> Option<SocketAddr> {
+    let (_, spec, _) =
+        state.spec()?.web_server().filter(|(name, ..)| active(state, name) == Some(node.id()))?;
+    crate::client_address::client_address(state, node.address().ip(), spec, &[WEB_HTTPS])
+}
+
+fn active(state: &State, service: &ServiceName) -> Option<NodeId> {
+    state.services.get(service)?.active
+}
+
+/// Recipes have probes of their own.
+fn sites(state: &State) -> impl Iterator<Item = (&ServiceName, &WebSite)> {
+    let all = state
+        .spec()
+        .into_iter()
+        .flat_map(|home| home.sites().filter(|(app, _)| home.services[*app].recipe.is_none()));
+    all.filter(|(app, _)| active(state, app).is_some())
+}

@@ -1,0 +1,81 @@
+//! `edit`, `add`, `apply` and the page take turns on two radiators, each with files that the other can't see.
+
+use super::household::*;
+use crate::long::app_store::write_entry;
+use anyhow::{Context, Result, ensure};
+use thermidor_lab::Radiator;
+use thermidor_lab::home::Home;
+use thermidor_tests::homes::apps::{eventually, in_projects};
+use thermidor_tests::homes::page::{PageClient, link_path, page_command};
+
+fn typed(machine: &Radiator, line: &str, answers: &str) -> Result<String> {
+    terminal(machine, &format!("mkdir -p /run/mine; cd /run/mine; {line}"), answers)
+}
+
+fn add_on_page(home: &Home, radiator: &Radiator) -> Result<()> {
+    let link = link_path(&page_command(home, &[])?, "https")?;
+    let admin = eventually("a login", || PageClient::secure(home, radiator.address())?.logged_in(&link))?;
+    let send = |apply: &str| {
+        admin.form("/add/greeter", &[("name", "paged"), ("answer.TITLE", "a"), ("apply", apply)])
+    };
+    let plan = send("")?.body;
+    send(&plan.split_once(r#"name="apply" value=""#).with_context(|| plan.clone())?.1[..64])?;
+    home.wait(300, "the page's app", |it| it.runs_on("paged").is_some()).map(drop)
+}
+
+#[test]
+fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
+    let home = &new_home("remedies-yaml", &["salon", "bureau"], None)?;
+    let (salon, bureau) = (home.lab.radiator("salon")?, home.lab.radiator("bureau")?);
+    write_entry(home, "greeter", false)?;
+    let head = format!(
+        "stores: [ {} ]\nradiators:\n  bureau: {{ heats: room, power: 20 }}",
+        in_projects(home, "store")?.display()
+    );
+    std::fs::write(salon.dir().join("home.yaml"), YAML.replace("radiators:", &head))?;
+    typed(salon, "cp -r $OLDPWD/home.yaml $OLDPWD/apps .; thermidor apply", "y\n")?;
+    let has = |all: &[&str]| {
+        let text = home.run_here(&["home-yaml"])?;
+        ensure!(all.iter().all(|words| text.contains(words)), "{text}");
+        Ok(())
+    };
+
+    add_on_page(home, bureau)?;
+    let change = "sed -i s/hello/salut/ apps/notes/compose.yaml; sed -i 's/power: 20/power: 21/' home.yaml";
+    ensure!(typed(salon, &format!("{change}; thermidor apply"), "y\ny\n")?.contains("Do that first?"));
+    has(&["paged:", "power: 21"])?;
+    greets(home, salon.address(), 8080, "salut")?;
+
+    home.run_here(&["target", "salon", "23"])?;
+    let said = typed(bureau, "thermidor add greeter --set TITLE=b --yes; ls -A | xargs", "")?;
+    ensure!(
+        said.contains("The project of notes is not on this machine")
+            && said.ends_with("\ngreeter home.yaml\n")
+    );
+    edit_with(salon, "thermidor edit", "power: 21", "power: 22")?;
+    ensure!(home.run_here(&["status"])?.contains("23.0 °C"));
+
+    let said = typed(
+        salon,
+        "thermidor home-yaml >home.yaml; thermidor apply --keep-overrides; test ! -e greeter",
+        "",
+    )?;
+    ensure!(said.contains("The project of greeter is not on this machine") && !said.contains("Apply?"));
+
+    let change = "sed -i s/salut/hallo/ apps/notes/compose.yaml";
+    typed(bureau, &format!("thermidor home-yaml --update; {change}; thermidor apply"), "y\n")?;
+    ensure!(
+        typed(salon, "thermidor apply --dry-run", "")?
+            .contains("newer version of /run/mine/apps/notes/compose.yaml")
+    );
+    ensure!(
+        !typed(salon, "thermidor add greeter --name third --set TITLE=c --yes", "")?.contains("apps.notes")
+    );
+    has(&["paged:", "greeter:", "third:", "power: 22"])?;
+    greets(home, salon.address(), 8080, "hallo")?;
+
+    edit_with(salon, "thermidor edit", "power: 22", "power: 23")?;
+    typed(bureau, "sed -i 's/power: 22/power: 99/' home.yaml; thermidor home-yaml --update", "")?;
+    typed(bureau, "grep 'power: 99' replaced-*/home.yaml; thermidor home-yaml | cmp - home.yaml", "")
+        .map(drop)
+}
