@@ -85,7 +85,10 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
             false => e,
         })?;
         let text = old_copy::offer_update(paths, file, text, &args.consent)?;
-        let mut proposal = Proposal::new(paths, file, text, |_, _| args.consent.keep_overrides)?;
+        let mut proposal = match std::io::stdin().is_terminal() && !args.consent.yes {
+            true => Proposal::of(paths, file, text, args.consent.keep_overrides)?,
+            false => Proposal::new(paths, file, text, |_, _| args.consent.keep_overrides)?,
+        };
         proposal.find_edits(paths, args)?;
         carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()))?;
     }

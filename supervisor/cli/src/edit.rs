@@ -4,7 +4,7 @@ use crate::add::draft::Draft;
 use crate::add::home_file::HomeFile;
 use crate::apply::{self, Consent};
 use crate::arguments::refused;
-use crate::home_yaml;
+use crate::home_yaml::{self, local_files::LocalFiles};
 use crate::outcome::Wait;
 use crate::output::confirmed;
 use clap::Args;
@@ -34,7 +34,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     home_yaml::ensure_no_witness(paths)?;
     // The run folder is in memory, and these files have passwords in clear.
     let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
-    let own = home_yaml::own_file(paths, &state)?;
+    let own = home_yaml::file_here(paths, &state)?.or(home_yaml::own_file(paths, &state)?);
     let file = match &own {
         Some(file) => file.clone(),
         None => home_yaml::write_scratch(paths, &state, scratch.path())?,
@@ -81,7 +81,14 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
                     done => return done,
                 }
             }
-            Err(error) => eprintln!("error: {}", error.text),
+            Err(error) => {
+                eprintln!("error: {}", error.text);
+                if own.is_none() {
+                    eprintln!(
+                        "Relative paths lead into the home's copy here. To add a project, run `thermidor home-yaml --update` in the folder that has it, and edit from there."
+                    );
+                }
+            }
         }
         if !confirmed("Edit it again?")? {
             break CommandError::new("your changes are not applied");
@@ -123,7 +130,10 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
     let consent = Consent { dry_run: !is_final, yes: true, keep_overrides: true };
     apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || {
         copy.map_or(Ok(()), Draft::save)?;
-        own.iter().for_each(|file| apply::note_applied(paths, file, &text));
+        if let Some(file) = &own {
+            LocalFiles::of(paths, &state, file)?.catch_up()?;
+            apply::note_applied(paths, file, &text);
+        }
         Ok(())
     })
 }

@@ -269,7 +269,7 @@ fn claimed<'a>(line: &'a FriendLine, words: Option<&str>) -> Result<&'a [String;
             all().join("\n")
         ))
         .with_hint(format!(
-            "call its person, and ask for the words that `thermidor kit show` prints there; then run \
+            "call its admin, and ask for the words that `thermidor kit show` prints there; then run \
              `thermidor friend confirm {} --words \"...\"`",
             line.home
         ))),
@@ -284,7 +284,7 @@ fn confirm_kit(paths: &Paths, line: &FriendLine, words: Option<&str>, yes: bool)
          person: `thermidor kit show` must print these words there: {}",
         claim.join(" ")
     );
-    if !yes && !confirmed("Did its person read these words to you?")? {
+    if !yes && !confirmed("Did its admin read these words to you?")? {
         return Err(not_confirmed(&home));
     }
     client::ask(paths, request::ConfirmKit { home: home.clone(), words: claim.clone() })?;

@@ -25,8 +25,8 @@ pub struct HomeYamlArgs {
     /// file that is named by an absolute path goes back there, unless one is there already.
     #[arg(long, value_name = "FOLDER")]
     to: Option<PathBuf>,
-    /// Bring this home.yaml and its projects up to date instead. Your edits that are not applied yet are kept, and no file
-    /// is deleted.
+    /// Bring this home.yaml and its projects up to date instead. Edits that you have not applied yet are kept, and
+    /// missing files are added.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "home.yaml", conflicts_with = "to")]
     update: Option<PathBuf>,
 }
@@ -36,7 +36,7 @@ pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
     let declared = declared(&state)?;
     if let Some(file) = &args.update {
         update(paths, &state, &if file.is_dir() { file.join("home.yaml") } else { file.clone() })?;
-        eprintln!("The files are up to date. Env files among them may have passwords in clear.");
+        eprintln!("The files have all changes of the home. Keep those with passwords out of git.");
         return Ok(());
     }
     match &args.to {
@@ -95,7 +95,7 @@ fn write_tree(paths: &Paths, state: &State, folder: &Path) -> Result<PathBuf, Co
 
 /// The same for a scratch folder. Files with absolute paths are read in their places, so those must be up to date.
 pub fn write_scratch(paths: &Paths, state: &State, scratch: &Path) -> Result<PathBuf, CommandError> {
-    LocalFiles::of(paths, state, &scratch.join("home/home.yaml"))?.catch_up()?;
+    LocalFiles::of(paths, state, &scratch.join("home/home.yaml"))?.replace_unedited()?;
     write_tree(paths, state, &scratch.join("home"))
 }
 
@@ -109,15 +109,23 @@ fn tree<'a>(paths: &Paths, state: &State, sources: &'a SourceFiles) -> Result<So
 
 /// The file that was applied last, if it is on this machine and has no edits of its own. It may be out of date.
 pub fn own_file(paths: &Paths, state: &State) -> Result<Option<PathBuf>, CommandError> {
-    let declared = declared(state)?;
     let kept =
         apply::kept_sources(paths, state)?.map(|sources| Path::new(&sources.folder).join(sources.name));
-    let Some((text, file)) = kept.and_then(|file| Some((apply::read(&file).ok()?, file))) else {
-        return Ok(None);
-    };
+    kept.map_or(Ok(None), |file| if_unedited(paths, state, file))
+}
+
+/// The same for the home.yaml in the working folder, if it was ever applied or updated.
+pub fn file_here(paths: &Paths, state: &State) -> Result<Option<PathBuf>, CommandError> {
+    let known = common_versions::CommonVersions::load(paths, state);
+    let file = local_files::whole(Path::new("home.yaml")).ok().filter(|it| known.texts.contains_key(it));
+    file.map_or(Ok(None), |file| if_unedited(paths, state, file))
+}
+
+fn if_unedited(paths: &Paths, state: &State, file: PathBuf) -> Result<Option<PathBuf>, CommandError> {
+    let (declared, Ok(text)) = (declared(state)?, apply::read(&file)) else { return Ok(None) };
     let files = LocalFiles::of(paths, state, &file)?;
     let is_unedited = files.merged(&text).is_some_and(|text| text == declared.text);
-    Ok((is_unedited && files.those(&[Standing::BothChanged]).is_empty()).then_some(file))
+    Ok((is_unedited && files.those(&[Standing::BothChanged, Standing::Unknown]).is_empty()).then_some(file))
 }
 
 /// Writes the home's files into a scratch folder, and makes theirs the working folder, so that messages have short paths.

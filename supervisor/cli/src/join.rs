@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(to_declare(&state, &cave), "see `thermidor status`");
         assert!(
             to_declare(&state, &"grenier".parse().unwrap())
-                .contains("`grenier: { heats: room, power: 250 }`")
+                .contains("`grenier: { heats: room, power: WATTS }`")
         );
         state.declared = None;
         let hint = to_declare(&state, &cave);

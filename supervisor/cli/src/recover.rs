@@ -243,7 +243,7 @@ fn next(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
     for friend in state.friends.keys() {
         let there = state.name_at(friend).map(ToString::to_string).unwrap_or_default();
         lines.push(format!(
-            "Backups at {friend} continue once its person has run `thermidor friend confirm {there}` there."
+            "Backups at {friend} continue once its admin has run `thermidor friend confirm {there}` there."
         ));
     }
     lines.join("\n")

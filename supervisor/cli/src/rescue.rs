@@ -51,7 +51,7 @@ pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandEr
     }
     for (friend, there) in &report.friends {
         eprintln!(
-            "Backups at {friend} continue once its person has run `thermidor friend confirm {there}` there."
+            "Backups at {friend} continue once its admin has run `thermidor friend confirm {there}` there."
         );
     }
     eprintln!("Next: start it with `systemctl start thermidor`, then see `thermidor status`.");

@@ -6,7 +6,7 @@ use super::password::Password;
 use crate::apply;
 use crate::apply::{Consent, Proposal};
 use crate::checks::print_step;
-use crate::home_yaml::local_files::{BorrowedFiles, LocalFiles};
+use crate::home_yaml::local_files::{BorrowedFiles, LocalFiles, Standing};
 use std::fmt::Write as _;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
@@ -44,6 +44,10 @@ impl<'a> HomeFile<'a> {
     ) -> Result<Self, CommandError> {
         let (file, files) = (Self::of(path, state)?, LocalFiles::of(paths, state, path)?);
         if !is_dry_run {
+            if files.clashes_with(&file.text) || !files.those(&[Standing::BothChanged]).is_empty() {
+                crate::home_yaml::update(paths, state, path)?;
+                return Self::of(path, state);
+            }
             files.catch_up()?;
         }
         let text = files.merged(&file.text).unwrap_or(file.text);

@@ -128,7 +128,7 @@ impl StoreFlags {
         let propose = || -> Result<_, CommandError> {
             Ok((app.folder_beside(file)?, home_file.proposal(paths, &app.text, consent)?))
         };
-        // The folder is gone again during the question, so Ctrl-C leaves nothing behind.
+        // The folder is gone again during the question, so Ctrl-C leaves nothing of this app behind.
         let (_, shown) = propose()?;
         app.show(paths, &shown);
         if consent.dry_run {

@@ -5,7 +5,7 @@ use super::store_app::{NewApp, choices, free_name, print_origin, site_of};
 use super::stores::Stores;
 use crate::apply::{self, Proposal};
 use crate::arguments::refused;
-use crate::home_yaml;
+use crate::home_yaml::{self, local_files::LocalFiles};
 use crate::output::print_line;
 use std::path::Path;
 use thermidor_api::store::{AppOrder, StoreApp, StoreListing, StoreOffer};
@@ -106,6 +106,7 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
         return proposal.ensure_not_refused();
     }
     proposal.keep_folder();
+    own.iter().try_for_each(|own| LocalFiles::of(paths, &state, own.path)?.catch_up())?;
     let folder = own.as_ref().map(|own| app.folder_beside(own.path)).transpose()?;
     app.declare(paths, proposal, own.as_ref().zip(folder))
 }

@@ -56,12 +56,14 @@ pub fn of_all(paths: &Paths, state: &State, file: &Path, text: &str) -> Result<O
     }
     let (files, name) = (LocalFiles::of(paths, state, file)?, file.display());
     let merged = files.merged(text);
-    let of_text = warning(paths, state, file, text)
-        .or_else(|| merged.as_ref().map(|_| format!("{name} is older than the home's own home.yaml")));
+    let of_text = warning(paths, state, file, text).or_else(|| {
+        (merged.is_some() || files.clashes_with(text))
+            .then(|| format!("{name} is older than the home's own home.yaml"))
+    });
     let what = of_text
         .filter(|_| merged.as_deref() != Some(text))
         .or_else(|| Some(format!("the home has a newer version of {}", files.outdated().first()?.display())));
-    Ok(what.map(|what| format!("{what}, so this would undo a change. `thermidor home-yaml --update {name}` brings your files up to date")))
+    Ok(what.map(|what| format!("{what}, so this may undo a change. `thermidor home-yaml --update {name}` brings your files up to date")))
 }
 
 /// Returns the text to apply. A script applies its files as they are, with a warning.

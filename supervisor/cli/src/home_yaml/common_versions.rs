@@ -19,6 +19,9 @@ pub struct CommonVersions {
     pub files: BTreeMap<PathBuf, String>,
     /// Of each home.yaml, as [`line_hashes`] gives it.
     pub texts: BTreeMap<PathBuf, String>,
+    /// What `files` or `texts` had before. The home goes back to that when an update fails, and this machine then has the
+    /// only copy of the edits.
+    pub former: BTreeMap<PathBuf, String>,
     /// The revision at which no file around each home.yaml was out of date.
     pub revisions: BTreeMap<PathBuf, u64>,
 }
@@ -45,6 +48,7 @@ impl CommonVersions {
         let lasts = |path: &PathBuf| path.to_str().is_some() && path.parent().is_some_and(Path::exists);
         self.files.retain(|path, _| lasts(path));
         self.texts.retain(|path, _| lasts(path));
+        self.former.retain(|path, _| lasts(path));
         self.revisions.retain(|path, _| lasts(path));
         durable_file::write_atomic(&paths.data.join(RECORD), &serde_json::to_vec(self)?)
     }
@@ -52,6 +56,9 @@ impl CommonVersions {
     /// The text of a home.yaml with the home's changes. `None`: both have changed the same lines, or that is unknown.
     pub fn merged(&self, file: &Path, own: &str, of_home: &str) -> Option<String> {
         let (ours, theirs) = (line_hashes(own), line_hashes(of_home));
+        if ours != theirs && self.former.get(file) == Some(&theirs) {
+            return None;
+        }
         let merged = if ours == theirs {
             ours.clone()
         } else {
@@ -79,5 +86,7 @@ mod tests {
         assert_eq!(known.merged(file, "a\nb\nc", "a\nc\n").unwrap(), "a\nc\n");
         assert_eq!(known.merged(file, "A\r\nb\r\nc", "a\nb\nc\nd\n").unwrap(), "A\r\nb\r\nc\r\nd\r\n");
         assert_eq!(known.merged(file, "A\nb\nc\n", "Z\nb\nc\n"), None);
+        known.former.insert(file.into(), line_hashes("a\n"));
+        assert_eq!(known.merged(file, "a\nb\nc\n", "a\n"), None, "the home has rolled back");
     }
 }

@@ -50,6 +50,10 @@ impl BorrowedFiles {
         whole(path).is_ok_and(|path| self.0.contains(&path))
     }
 
+    fn keep(mut self) {
+        self.0.drain(..).filter(|it| !it.is_dir()).for_each(|path| eprintln!("Added {}.", path.display()));
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -128,6 +132,9 @@ impl<'a> LocalFiles<'a> {
             _ if !path.is_file() => Standing::Edited,
             (None, _) => Standing::Unknown,
             (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
+            (_, EntryBody::File(bytes)) if self.known.former.get(path) == Some(&hash(&bytes[..])) => {
+                Standing::BothChanged
+            }
             (Some(known), _) if is_as_known(known) => Standing::Behind,
             _ => Standing::BothChanged,
         }
@@ -138,21 +145,46 @@ impl<'a> LocalFiles<'a> {
         found.map(|(path, _)| path.as_path()).collect()
     }
 
-    /// The files that would undo a change if they were applied as they are.
-    pub fn outdated(&self) -> Vec<&Path> {
-        let (mut all, missing) = (
-            self.those(&[Standing::Behind, Standing::BothChanged]),
-            missing_projects(self.state, &self.file),
-        );
-        let is_lost = |path: &&Path| {
-            matches!(self.entries[*path].body, EntryBody::File(_))
+    /// Whether both sides are known to have changed the same lines of home.yaml.
+    pub fn clashes_with(&self, text: &str) -> bool {
+        self.known.texts.contains_key(&self.file) && !is_witness(self.paths) && self.merged(text).is_none()
+    }
+
+    /// The files that were added elsewhere to a project that is here.
+    fn added_elsewhere(&self) -> Vec<&Path> {
+        let (mut all, missing) =
+            (self.those(&[Standing::NeverHere]), missing_projects(self.state, &self.file));
+        all.retain(|path| {
+            self.known.texts.contains_key(&self.file)
+                && matches!(self.entries[*path].body, EntryBody::File(_))
                 && !path.ends_with(SHELL_FILE)
                 && !missing.iter().any(|it| path.starts_with(it))
-        };
-        if self.known.texts.contains_key(&self.file) {
-            all.extend(self.those(&[Standing::NeverHere]).into_iter().filter(is_lost));
-        }
+        });
         all
+    }
+
+    /// The files that were deleted elsewhere, and that `apply` would take in again merely because they are here.
+    fn deleted_elsewhere(&self) -> Vec<&Path> {
+        let would_be_read = |path: &Path| match path
+            .file_stem()
+            .is_some_and(|it| it.as_encoded_bytes().ends_with(b"compose.override"))
+        {
+            true => self.entries.keys().any(|it| it.parent() == path.parent()),
+            false => path.ancestors().skip(1).any(|it| self.entries.contains_key(it)),
+        };
+        let gone =
+            self.known.files.keys().filter(|path| !self.entries.contains_key(*path) && **path != self.file);
+        gone.map(PathBuf::as_path).filter(|path| would_be_read(path) && path.is_file()).collect()
+    }
+
+    /// The files that would undo a change if they were applied as they are.
+    pub fn outdated(&self) -> Vec<&Path> {
+        [
+            self.those(&[Standing::Behind, Standing::BothChanged]),
+            self.added_elsewhere(),
+            self.deleted_elsewhere(),
+        ]
+        .concat()
     }
 
     fn replace(&self, path: &Path) -> Result<(), CommandError> {
@@ -165,8 +197,17 @@ impl<'a> LocalFiles<'a> {
     }
 
     /// Replaces the files that only the home has changed.
-    pub fn catch_up(&self) -> Result<(), CommandError> {
+    pub fn replace_unedited(&self) -> Result<(), CommandError> {
         self.those(&[Standing::Behind]).into_iter().try_for_each(|path| self.replace(path))
+    }
+
+    /// The same with the files that were added or deleted elsewhere. The latter are set aside.
+    pub fn catch_up(&self) -> Result<(), CommandError> {
+        self.replace_unedited()?;
+        let (added, deleted) = (self.added_elsewhere(), self.deleted_elsewhere());
+        self.borrow(|path| added.iter().any(|it| it.starts_with(path)))?.keep();
+        self.set_aside(&deleted, "is no longer in the home's copy")?;
+        deleted.into_iter().try_for_each(|path| fs::remove_file(path).map_err(unwritable(path)))
     }
 
     /// Writes the files that are missing here and wanted. They belong to the owner of their folder.
@@ -196,10 +237,17 @@ impl<'a> LocalFiles<'a> {
             if let EntryBody::File(bytes) = &entry.body
                 && entry.is_at(path)
             {
-                self.known.files.insert(path.clone(), hash(&bytes[..]));
+                let new = hash(&bytes[..]);
+                let old = self.known.files.insert(path.clone(), new.clone());
+                self.known.former.extend(old.filter(|it| *it != new).map(|it| (path.clone(), it)));
             }
         }
-        self.known.texts.insert(self.file.clone(), line_hashes(text));
+        // They were left out from here, as by a .dockerignore.
+        for path in Vec::from_iter(self.deleted_elsewhere().into_iter().map(PathBuf::from)) {
+            self.known.files.remove(&path);
+        }
+        let old = self.known.texts.insert(self.file.clone(), line_hashes(text));
+        self.known.former.extend(old.filter(|it| *it != line_hashes(text)).map(|it| (self.file.clone(), it)));
         if let Some(declared) =
             self.state.declared.as_ref().filter(|it| it.text == text && self.outdated().is_empty())
         {
@@ -220,24 +268,32 @@ impl<'a> LocalFiles<'a> {
         let displaced =
             Vec::from_iter(clashing.iter().copied().chain(merged.is_none().then_some(file.as_path())));
         let is_clean = displaced.is_empty();
-        if !is_clean {
-            self.set_aside(&displaced)?;
-        }
+        self.set_aside(&displaced, "can't be merged with the home's")?;
         clashing.into_iter().try_for_each(|path| self.replace(path))?;
         self.catch_up()?;
         // Whoever applies from here has the shell's variables, which may be passwords.
         let is_tracked = self.known.texts.contains_key(file);
-        let added = std::mem::take(&mut self.borrow(|path| !(is_tracked && path.ends_with(SHELL_FILE)))?.0);
-        added.iter().filter(|it| !it.is_dir()).for_each(|path| eprintln!("Added {}.", path.display()));
+        self.borrow(|path| !(is_tracked && path.ends_with(SHELL_FILE)))?.keep();
         if let Some(draft) = draft {
             draft.save()?;
             eprintln!("Updated {} from the home's copy.", file.display());
+        }
+        for path in
+            self.those(&[Standing::Edited]).into_iter().chain((text != of_home).then_some(file.as_path()))
+        {
+            eprintln!(
+                "{} still differs from the home's, because you have changed it. To drop that change, delete the file and run this again.",
+                path.display()
+            );
         }
         self.note(of_home)?;
         Ok(is_clean)
     }
 
-    fn set_aside(&self, files: &[&Path]) -> Result<(), CommandError> {
+    fn set_aside(&self, files: &[&Path], why: &str) -> Result<(), CommandError> {
+        if files.is_empty() {
+            return Ok(());
+        }
         let top = self.file.with_file_name("");
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o700);
         let folder = tempfile::Builder::new()
@@ -246,15 +302,13 @@ impl<'a> LocalFiles<'a> {
             .tempdir_in(&top)
             .map_err(unwritable(&top))?
             .keep();
+        // They may have passwords.
+        fs::write(folder.join(".gitignore"), "*\n").map_err(unwritable(&folder))?;
         for file in files {
             let copy = folder.join(file.strip_prefix(&top).or(file.strip_prefix("/")).map_err(refused)?);
             let copied = fs::create_dir_all(copy.with_file_name("")).and_then(|()| fs::copy(file, &copy));
             copied.and_then(|_| fs::File::open(&copy)?.sync_all()).map_err(unwritable(&copy))?;
-            eprintln!(
-                "warning: {} can't be merged with the home's; your version is now {}",
-                file.display(),
-                copy.display()
-            );
+            eprintln!("warning: {} {why}; your version is now {}", file.display(), copy.display());
         }
         Ok(())
     }

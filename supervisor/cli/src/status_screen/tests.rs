@@ -133,7 +133,8 @@ const SITUATIONS: [Situation; 10] = [
     ("a heater is unplugged", |scene| {
         let text = "the room gets full heat but keeps cooling: check the heater, its plug and the windows";
         scene.report(2).temperature_c = Some(16.2);
-        scene.report(2).add_problems([Problem::new(ProblemCode::Heat, text)]);
+        scene.report(2).add_problems([Problem::new(ProblemCode::Heat, text)
+            .about(thermidor_model::ProblemSubject::Radiator { name: "bureau".into() })]);
     }),
     ("summer", |scene| {
         scene.lose_cave();
