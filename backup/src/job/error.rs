@@ -19,7 +19,7 @@ pub enum JobError {
     /// The vault does not show what was stored there. No more backups go there until a person has looked.
     #[error(
         "the vault has lost something: {}. Backups at other friends are not affected, but no more go to {vault}: ask \
-         its person what happened. `thermidor backup repair {subject} --at {vault}` goes on with what is left there; \
+         its admin what happened. `thermidor backup repair {subject} --at {vault}` goes on with what is left there; \
          `thermidor friend rm {vault}` ends the friendship",
         join_findings(findings)
     )]
@@ -29,12 +29,12 @@ pub enum JobError {
     /// The friend's vault has space, but this home's quota is used up.
     #[error(
         "{vault}'s vault has no room left for this home: of its quota of {} MiB, {} MiB are used, and the next upload \
-         needs more than the rest. Ask its person to raise `lend` in the vault's settings{}",
+         needs more than the rest. Ask its admin to raise `lend` in the vault's settings{}",
         quota >> 20, used.div_ceil(1 << 20), other_ways(subject, vault, *old)
     )]
     QuotaUsed { vault: HomeName, subject: Subject, quota: u64, used: u64, old: OldBackups },
     #[error(
-        "{vault}'s vault has no room left for this home: its quota allows no more files. Ask its person to raise \
+        "{vault}'s vault has no room left for this home: its quota allows no more files. Ask its admin to raise \
          `lend` in the vault's settings{}",
         other_ways(subject, vault, *old)
     )]
@@ -60,24 +60,24 @@ pub enum JobError {
     InUse,
     #[error(
         "{0}'s clock does not confirm this radiator's, so no backup is deleted for its age. Check the date here, and \
-         ask its person to check it there"
+         ask its admin to check it there"
     )]
     ClockUnconfirmed(HomeName),
     #[error(
         "{0}'s version of thermidor can't delete the last backup of a service, so only the older ones are deleted. Ask \
-         its person to upgrade, then run the command again"
+         its admin to upgrade, then run the command again"
     )]
     KeepsLastBackup(HomeName),
     /// The friend lends more than its disk holds.
     #[error(
         "{vault}'s vault has no room left: its disk is full ({} MiB are free), although {} of this home's {} MiB are \
-         unused. Ask its person to make room, for example by a larger `size` of the vault's volume",
+         unused. Ask its admin to make room, for example by a larger `size` of the vault's volume",
         room.free >> 20, room.quota.saturating_sub(room.used) >> 20, room.quota >> 20
     )]
     DiskThere { vault: HomeName, room: Capacity },
     /// The friend's disk may have many free bytes.
     #[error(
-        "{vault}'s vault has no room left: its disk has no room for more files. Ask its person to make room, for \
+        "{vault}'s vault has no room left: its disk has no room for more files. Ask its admin to make room, for \
          example by a larger `size` of the vault's volume"
     )]
     FilesThere { vault: HomeName },

@@ -70,7 +70,7 @@ pub enum PairingError {
     /// The other home has an [`Objection`].
     #[error(
         "the other home can't have a friend under these names, for example because it has one of this home's name: \
-         its person sees why. Pair again, with `--as NAME` after `thermidor friend invite` or `accept` there"
+         its admin sees why. Pair again, with `--as NAME` after `thermidor friend invite` or `accept` there"
     )]
     NameRefused,
     /// The other home's introduction is invalid.

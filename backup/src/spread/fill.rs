@@ -77,7 +77,7 @@ impl Spread {
             Ok(there) if Some(&there) == config.as_ref() => return true,
             Ok(_) | Err(CallError::TooLong) => {
                 for_a_person(&format!(
-                    "has a config in its folder {} that is not this backup's: ask its person to delete that file",
+                    "has a config in its folder {} that is not this backup's: ask its admin to delete that file",
                     self.folder
                 ));
                 return false;
@@ -92,7 +92,7 @@ impl Spread {
         match &stored {
             Ok(_) => {}
             Err(error) if error.is_not_found() => for_a_person(
-                "runs a version of thermidor that keeps only full copies: ask its person to upgrade",
+                "runs a version of thermidor that keeps only full copies: ask its admin to upgrade",
             ),
             Err(error) => holder.note(error),
         }

@@ -164,7 +164,7 @@ impl Holder {
         let trouble = match error {
             CallError::Refused(StatusCode::INSUFFICIENT_STORAGE, why) => (
                 ByAPerson,
-                format!("has no room left ({why}): ask its person to raise `lend` or to make room"),
+                format!("has no room left ({why}): ask its admin to raise `lend` or to make room"),
             ),
             CallError::Refused(StatusCode::FORBIDDEN, _) => {
                 (ByAPerson, format!("{error}. Put another friend in its place in `spread:`"))

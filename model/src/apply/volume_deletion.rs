@@ -45,7 +45,11 @@ impl State {
         self.removed_images.extend(images);
         let images = match holders.is_empty() {
             true => "it had no data".into(),
-            false => format!("its copies are being deleted on {}", holders.join(", ")),
+            false => {
+                // Older members must record the same text.
+                let what = if self.has(crate::Feature::BackupPlaces) { "copies" } else { "images" };
+                format!("its {what} are being deleted on {}", holders.join(", "))
+            }
         };
         self.record_event(
             at,

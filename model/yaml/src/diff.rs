@@ -447,7 +447,7 @@ fn overrides(new: &HomeSpec, state: &State, out: &mut Difference) {
         out.remove(
             format!("target of {radiator}"),
             format!("{by_cli} by command, {} in YAML", comfort.target_c),
-            "cleared, unless with --keep-overrides",
+            "cleared; --keep-overrides keeps it",
         );
     }
 }

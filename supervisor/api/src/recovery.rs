@@ -149,7 +149,7 @@ pub fn kit_claims(state: &State) -> Vec<Problem> {
                 "{home} reports {count} different new recovery kits, because somebody found its old one"
             ),
         };
-        let hint = format!("call its person, then run `thermidor friend confirm {home}`");
+        let hint = format!("call its admin, then run `thermidor friend confirm {home}`");
         Some(Problem::new(ProblemCode::FriendKit, text).about(home).advise(": ", hint))
     };
     state.friends.iter().filter_map(claim).collect()
@@ -171,7 +171,7 @@ pub fn unconfirmed_kit_text(line: &UnconfirmedKitLine) -> String {
     }
     let told = if announced_ms.is_some() { "" } else { " (not announced there yet)" };
     format!(
-        "{friend} must confirm the new kit{told}: its person runs `thermidor friend confirm {home}`, which must show: \
+        "{friend} must confirm the new kit{told}: its admin runs `thermidor friend confirm {home}`, which must show: \
          {}",
         words.join(" ")
     )

@@ -254,7 +254,8 @@ fn note(shared: &SharedObserved, status: StatusReply) {
     let mut found = shared.lock();
     let news = found.fenced != fenced;
     found.fenced = fenced;
-    found.guard_trouble = status.troubles.first().cloned();
+    found.guard_trouble =
+        status.troubles.iter().find(|it| status.address_trouble.as_ref() != Some(it)).cloned();
     found.address_trouble = status.address_trouble;
     let is_back = found.missing_guard.take().is_some();
     drop(found);

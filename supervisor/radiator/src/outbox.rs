@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 use thermidor_api::verdict::titles;
+use thermidor_model::backup::Subject;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC, Severity};
-use thermidor_model::sentences::reasons::is_backup_working;
+use thermidor_model::sentences::reasons::{is_closing, is_lasting_failure, is_recovery};
 use thermidor_model::state::{Event, State, Weight};
 use thermidor_model::{Command, ProblemCode};
 
@@ -47,7 +48,7 @@ impl Headline {
     fn of_problem(code: &ProblemCode, name: Option<&str>, has_ended: bool) -> Self {
         let [title, ..] = titles(code, name);
         let (urgency, title) = match code.severity() {
-            _ if has_ended => (Urgency::AllClear, format!("Ended: {title}")),
+            _ if has_ended => (Urgency::AllClear, format!("{title} (ended)")),
             Severity::Error => (Urgency::Broken, title),
             _ => (Urgency::Usual, title),
         };
@@ -61,7 +62,12 @@ impl Headline {
             }
             ["sick" | "well", name] => (ProblemCode::ServiceSick, Some(name)),
             ["heat", name, ..] => (ProblemCode::Heat, Some(name)),
-            ["away" | "backup" | "late" | "unpaired", name, ..] => (ProblemCode::BackupAtRisk, Some(name)),
+            ["away" | "backup" | "late" | "unpaired", name, ..] => {
+                (ProblemCode::BackupAtRisk, Some(name).filter(|it| *it != Subject::HomeItself.as_str()))
+            }
+            ["volume", name] if is_lasting_failure(&event.text) || is_all_clear(event) => {
+                (ProblemCode::VolumeDegraded, Some(name))
+            }
             ["clock", name] => (ProblemCode::FriendClock, Some(name)),
             _ if is_all_clear(event) => return Self { urgency: Urgency::AllClear, title: None },
             _ => return Self::default(),
@@ -78,7 +84,7 @@ fn topic(event: &Event) -> &str {
 fn is_all_clear(event: &Event) -> bool {
     match topic(event) {
         ENDED_TOPIC | "well" => true,
-        "backup" => is_backup_working(&event.text),
+        "backup" | "volume" if is_recovery(&event.text) => true,
         _ => event.weight == Weight::Note,
     }
 }
@@ -92,11 +98,11 @@ impl Digest {
 }
 
 /// Under these topics a note ends the trouble that was sent with the same key.
-const ENDED_BY_NOTE: [&str; 6] = ["air", "away", "clock", "heat", "late", "unpaired"];
+const ENDED_BY_NOTE: [&str; 8] = ["air", "away", "clock", "heat", "held-by", "late", "relay", "unpaired"];
 
 /// Whether a person gets a message about it.
 pub fn is_sent(event: &Event) -> bool {
-    event.weight == Weight::Mail || ENDED_BY_NOTE.contains(&topic(event))
+    event.weight == Weight::Mail || ENDED_BY_NOTE.contains(&topic(event)) || is_closing(&event.text)
 }
 
 /// Each event has the time of the radiator that reported it, whose clock may be years off: a time in the future counts as
@@ -212,22 +218,22 @@ mod tests {
         let mut state = State::default();
         for (weight, key, text, urgency, title) in [
             (Weight::Mail, "problem/service-down/service/mail", "a chain", 4, "mail can't start"),
-            (Weight::Mail, "solved/service-down/service/mail", "a chain", 2, "Ended: mail can't start"),
+            (Weight::Mail, "solved/service-down/service/mail", "a chain", 2, "mail can't start (ended)"),
             (
                 Weight::Mail,
                 "backup/usb",
                 "the backup of mail to usb fails: full",
                 3,
-                "Backups need a look: usb",
+                "Backups need attention: usb",
             ),
             (
                 Weight::Mail,
                 "backup/usb",
                 "the backup of mail to usb works again",
                 2,
-                "Ended: Backups need a look: usb",
+                "Backups need attention: usb (ended)",
             ),
-            (Weight::Note, "clock/alpes", "it is right", 2, "Ended: The clock here or at alpes is wrong"),
+            (Weight::Note, "clock/alpes", "it is right", 2, "The clock here or at alpes is wrong (ended)"),
         ] {
             tell(&mut state, 1_000, weight, key, text);
             let Digest { up_to, body, headline, .. } = due_mail(&state, 99_000).unwrap();

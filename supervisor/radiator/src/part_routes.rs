@@ -7,7 +7,7 @@ use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_ingress::{PartRoute, Routes};
 use thermidor_model::spec::{PartName, ServiceSpec};
-use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State};
 use thermidor_network::{DNS_PORT, Ipv6Backend, answering_address, dns_addresses, give_ipv6};
 use thermidor_services::recipe::publications::{PortKind, is_web_server, publications, sees_clients};
 use tracing::warn;
@@ -52,7 +52,7 @@ pub struct PartRoutes {
     web_need: Option<Ipv6Need>,
     web_tried: Option<Ipv6Need>,
     dns_addresses: BTreeSet<IpAddr>,
-    trouble: Option<String>,
+    trouble: Option<Problem>,
 }
 
 impl PartRoutes {
@@ -136,18 +136,21 @@ impl PartRoutes {
                 Ok(address) => {
                     self.given.insert(need, address);
                 }
+                // Its process has ended meanwhile.
+                Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
                 Err(e) => {
-                    self.trouble = Some(format!(
+                    let text = format!(
                         "{}: it does not see the addresses of IPv6 clients, because its container got no IPv6: {e}",
                         need.service
-                    ));
+                    );
+                    self.trouble = Some(Problem::new(ProblemCode::ClientsUnseen, text).about(&need.service));
                 }
             }
         }
         self.given.len() > before
     }
 
-    pub fn trouble(&self) -> Option<String> {
+    pub fn trouble(&self) -> Option<Problem> {
         self.trouble.clone()
     }
 }

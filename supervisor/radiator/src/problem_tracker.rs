@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::ticks::within;
 use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC};
+use thermidor_model::sentences::reasons::{CLOSED, first_sentence};
 use thermidor_model::state::{Event, Weight};
 use thermidor_model::{Command, State};
 use thermidor_raft::Node;
@@ -53,13 +54,13 @@ pub fn open_under<'s>(state: &'s State, start: &str) -> Vec<(&'s str, &'s Event)
 /// Takes all open problems under `start` as gone. A feature then adds what it still finds, so none stays open for ever.
 pub fn all_gone(state: &State, start: &str) -> Sightings {
     let gone =
-        |event: &Event| Sighting::Gone(Duration::ZERO, format!("this no longer applies: {}", event.text));
+        |event: &Event| Sighting::Gone(Duration::ZERO, format!("{CLOSED}{}", first_sentence(&event.text)));
     open_under(state, start).into_iter().map(|(_, event)| (event.key.clone(), gone(event))).collect()
 }
 
-/// Whether each problem of one feature is present, and since when that has been so.
+/// How each problem of one feature was last seen, and since when. A consequence that outlasts its cause counts anew.
 #[derive(Debug, Default)]
-pub struct Episodes(BTreeMap<String, (bool, Instant)>);
+pub struct Episodes(BTreeMap<String, (Option<Weight>, Instant)>);
 
 impl Episodes {
     /// The events that are due, by the keys of their problems.
@@ -71,9 +72,8 @@ impl Episodes {
                 Sighting::Consequence(after, text) => (Some(Weight::Note), after, text),
                 Sighting::Gone(after, text) => (None, after, text),
             };
-            let since =
-                before.get(&key).filter(|(was, _)| *was == wanted.is_some()).map_or(now, |(_, since)| *since);
-            self.0.insert(key.clone(), (wanted.is_some(), since));
+            let since = before.get(&key).filter(|(was, _)| *was == wanted).map_or(now, |(_, since)| *since);
+            self.0.insert(key.clone(), (wanted, since));
             let told = open_event(state, &key).map(|event| event.weight);
             let (weight, event_key) = match (wanted, told) {
                 _ if now - since < after => continue,
@@ -185,6 +185,11 @@ mod tests {
         assert!(state.open_problem("it").is_some());
         assert_eq!(sent(state, key, 9, Some(Sighting::Gone(MINUTE, "ended".into()))), "");
         assert_eq!(sent(state, key, 9, follows()), "");
-        assert_eq!(sent(state, key, 9, Some(Sighting::Present(MINUTE, "alone".into()))), "alone\n");
+        let (mut episodes, began, alone) =
+            (Episodes::default(), Instant::now(), Sighting::Present(MINUTE, "alone".into()));
+        for (minute, sighting) in [(0, follows().unwrap()), (9, alone.clone())] {
+            assert!(episodes.due(state, [(key.into(), sighting)].into(), began + MINUTE * minute).is_empty());
+        }
+        assert_eq!(sent(state, key, 9, Some(alone)), "alone\n");
     }
 }

@@ -80,7 +80,10 @@ async fn write_tables(
         let trouble = missing.trouble(&paths, is_missed, Instant::now());
         let silent = is_silent.borrow_and_update().then(|| SILENT_INGRESS.to_owned());
         let trouble = trouble.or(silent);
-        let limit = outdated.or(parts.trouble()).filter(|_| trouble.is_none());
+        shared
+            .lock()
+            .set_problems(thermidor_model::ProblemCode::ClientsUnseen, Vec::from_iter(parts.trouble()));
+        let limit = outdated.filter(|_| trouble.is_none());
         shared.lock().set_troubles(thermidor_model::ProblemCode::IngressLimited, limit);
         shared.lock().ingress_trouble = trouble;
         let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();

@@ -35,11 +35,13 @@ pub async fn run(node: Node, shared: SharedObserved) {
             }));
             for (app, site, answer) in join_all(asked).await {
                 let since = before.get(&site.inner_port).copied();
+                let is_open =
+                    state.open_problem(&Problem::id_of(&ProblemCode::SiteFailing, &app.into())).is_some();
                 let what = match answer {
                     // 501 says that the app does not know this request.
                     Ok(status @ (500 | 502..600)) => format!("answers only with HTTP {status}"),
                     // No answer disproves nothing. The probe of the web server and the watch of the ports report that.
-                    Err(why) if since.is_some() => {
+                    Err(why) if since.is_some() || is_open => {
                         format!("has answered only with server errors, and now not at all: {why}")
                     }
                     _ => continue,
@@ -48,7 +50,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
                 failing_since.insert(site.inner_port, since);
                 let text = format!("https://{}{}/ {what}", site.name, site.path);
                 let problem = Problem::new(ProblemCode::SiteFailing, text).about(app);
-                if since.elapsed() >= FAILING_MAX || state.open_problem(&problem.id()).is_some() {
+                if since.elapsed() >= FAILING_MAX || is_open {
                     problems.push(problem);
                 }
             }

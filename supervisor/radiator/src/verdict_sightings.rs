@@ -4,9 +4,10 @@ use crate::problem_tracker::{Sighting, Sightings, all_gone, open_under};
 use std::time::Duration;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::verdict::{Condition, Verdict};
+use thermidor_model::backup::Subject;
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::{BEGUN_AFTER_MS, BEGUN_TOPIC, ENDED_TOPIC};
-use thermidor_model::sentences::reasons::{first_sentence, without_last_output};
+use thermidor_model::problem::{BEGUN_AFTER_MS, BEGUN_TOPIC, ENDED_TOPIC, with_full_stop};
+use thermidor_model::sentences::reasons::{first_sentence, is_lasting_failure, without_last_output};
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::{Problem, ProblemCode, State};
 
@@ -61,6 +62,15 @@ fn given_up(state: &State, service: &str) -> Option<&'static str> {
     }
 }
 
+/// The details come last, because a phone shows only the first lines.
+fn message(problem: &Problem) -> String {
+    // Events are not sealed, and a build may print anything.
+    let (title, text) = (without_last_output(problem.heading()), without_last_output(&problem.text));
+    let details = (text != title).then(|| format!("Details: {text}"));
+    let parts = [Some(title.to_owned()), problem.meaning.clone(), problem.remedy(), details];
+    Vec::from_iter(parts.iter().flatten().map(|it| with_full_stop(it))).join(" ")
+}
+
 /// `now` is the wall clock.
 pub fn of(state: &State, home: &HomeStatus, verdict: &Verdict, now: UnixMs) -> Sightings {
     let mut all = without_watcher(state);
@@ -87,29 +97,59 @@ pub fn of(state: &State, home: &HomeStatus, verdict: &Verdict, now: UnixMs) -> S
     for (problem, is_quiet) in
         consequences.chain(causes.iter().map(|it| (*it, false))).filter(|(it, _)| is_tracked(it))
     {
-        // Events are not sealed, and a build may print anything.
-        let shown = Problem { text: without_last_output(&problem.text).to_owned(), ..problem.clone() };
         let after_ms = if problem.code == ProblemCode::MachineReturned { 0 } else { BEGUN_AFTER_MS };
         let sighting = if is_quiet { Sighting::Consequence } else { Sighting::Present };
         let key = format!("{BEGUN_TOPIC}/{}", problem.id());
-        all.insert(key, sighting(Duration::from_millis(after_ms), shown.sentences().join(" ")));
+        all.insert(key, sighting(Duration::from_millis(after_ms), message(problem)));
     }
     all
 }
 
-/// The problems of services and rooms at which no radiator looks any more.
+/// The problems that have ended in a way that nothing else reports, as by the removal of their subject.
 fn without_watcher(state: &State) -> Sightings {
     let is_room = |name: &str| {
         state.members.values().any(|it| it.name.as_str() == name)
             && state.spec().is_some_and(|spec| spec.radiators.contains_key(name))
     };
-    let open = ["sick/", "heat/", "air/"].into_iter().flat_map(|topic| all_gone(state, topic));
+    let is_failure = |key: &str| state.last_told(key).is_some_and(|it| is_lasting_failure(&it.text));
+    let open = ["sick/", "heat/", "air/", "dkim/", "volume/", "backup/", "shares/"]
+        .into_iter()
+        .flat_map(|topic| all_gone(state, topic));
     open.filter(|(key, _)| match Vec::from_iter(key.split('/'))[..] {
         ["sick", service] => given_up(state, service).is_some(),
-        [_, room, _, ..] => !is_room(room),
+        ["heat" | "air", room, _, ..] => !is_room(room),
+        ["dkim", service, "failure"] => {
+            state.told_under(&format!("dkim/{service}/")).last().is_some_and(|it| it.key != *key)
+        }
+        ["volume", name] => {
+            is_failure(key)
+                && state.volumes.get(name).is_none_or(|it| it.in_sync.len() >= it.durability as usize)
+        }
+        ["backup" | "shares", ..] => is_failure(key) && !has_failing_backup(state, key),
         _ => false,
     })
     .collect()
+}
+
+/// Whether a declared backup still fails at the place or friend with which this key ends.
+fn has_failing_backup(state: &State, key: &str) -> bool {
+    let at = key.rsplit('/').next().unwrap_or_default();
+    let backups =
+        state.spec().into_iter().flat_map(|spec| spec.services.values()).filter_map(|it| it.backup.as_ref());
+    let mut places = backups
+        .flat_map(|it| it.places().chain(it.spread.clone()))
+        .chain(state.backup_places().map(|(name, _)| name.clone()));
+    let is_declared = |subject: &Subject| {
+        *subject == Subject::HomeItself || given_up(state, subject.as_str()) != Some("removed")
+    };
+    let mut records =
+        state.backups.iter().filter(|(subject, _)| is_declared(subject)).flat_map(|(_, all)| all);
+    places.any(|it| it.as_str() == at)
+        && records.any(|(place, record)| {
+            let holder = record.spread.as_ref().and_then(|spread| spread.holders.get(at));
+            (place.as_str() == at && record.failure.is_some())
+                || holder.is_some_and(|it| it.trouble.is_some())
+        })
 }
 
 #[cfg(test)]
@@ -220,5 +260,26 @@ mod tests {
                 "closed after 2 min, because mail was stopped: problem/service-down/service/mail"
             ]
         );
+    }
+
+    #[test]
+    fn a_failure_that_the_state_machine_has_reported_is_closed_once_it_is_no_longer_declared() {
+        let mut watched = Watched::new();
+        let volume = thermidor_model::testing::box_volume();
+        watched.state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
+        for (key, text) in
+            [("volume/box", "1 in sync, below its durability of 2"), ("backup/usb", "it fails: full")]
+        {
+            let command = thermidor_model::Command::Tell {
+                weight: thermidor_model::state::Weight::Mail,
+                key: key.into(),
+                text: text.into(),
+            };
+            watched.state.apply(&Proposal { at_ms: watched.now, command });
+        }
+        assert_eq!(watched.pass(5, false), ["this no longer applies: it fails: full"]);
+        watched.state.volumes.get_mut(&volume).unwrap().durability = 1;
+        assert_eq!(watched.pass(5, false).len(), 1);
+        assert!(crate::outbox::is_sent(watched.state.events.back().unwrap()));
     }
 }

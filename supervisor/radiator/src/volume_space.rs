@@ -52,7 +52,7 @@ fn trouble(volume: &VolumeName, space: DiskSpace, filling: Option<String>) -> Op
     let how = if is_full(space) { "full" } else { "nearly full" };
     let problem =
         Problem::new(ProblemCode::VolumeFull, format!("volume {volume} is {how}: {what}")).about(volume);
-    Some(problem.advise(". ", "raise its `size:` with `thermidor edit`"))
+    Some(problem.advise(". ", "raise its `size:` with `thermidor edit`, or delete files in it"))
 }
 
 #[cfg(test)]

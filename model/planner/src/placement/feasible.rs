@@ -46,7 +46,7 @@ impl Remedy {
             Self::StartGuard(radiator) => format!("Run `{START_GUARD}` on {radiator}"),
             Self::Wait => "It starts automatically as soon as a radiator can run it".into(),
             Self::Correct => {
-                "If home.yaml or a Compose file is wrong, correct it and run `thermidor apply home.yaml`"
+                "If a Compose file is wrong, correct it and run `thermidor apply home.yaml`; for home.yaml itself, use `thermidor edit`"
                     .into()
             }
             Self::Report => format!(
@@ -63,7 +63,7 @@ impl Remedy {
             Self::Room => "Make room on a disk".into(),
             Self::SwitchOn(radiator) => format!("Run `thermidor on {radiator}`"),
             Self::Allow => {
-                format!("Allow {service} a radiator in home.yaml, and run `thermidor apply home.yaml`")
+                format!("Allow {service} a radiator in home.yaml, with `thermidor edit`")
             }
         }
     }

@@ -72,7 +72,7 @@ fn each_change_is_one_line_with_its_consequence() {
 + volumes.index: 10 GiB, 3 replicas, durability 2
 - volumes.old: 1 GiB, 2 replicas, durability 2  (kept until `thermidor volume rm old`)
 + notify: a@b.c through s.c:465
-- target of salon: 21 by command, 20 in YAML  (cleared, unless with --keep-overrides)
+- target of salon: 21 by command, 20 in YAML  (cleared; --keep-overrides keeps it)
 ";
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_string).collect();

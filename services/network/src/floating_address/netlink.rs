@@ -16,18 +16,18 @@ pub const LIFETIME_S: u32 = 2;
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
     #[error(
-        "no interface has an address in the network of {ip}/{prefix}: give `address:` in home.yaml an unused address of the radiators' network, and run `thermidor apply home.yaml`"
+        "no interface has an address in the network of {ip}/{prefix}: give `address:` in home.yaml an unused address of the radiators' network, with `thermidor edit`"
     )]
     NoInterface { ip: IpAddr, prefix: u8 },
     #[error("there is no interface {0}: `ip link` lists the interfaces")]
     Missing(String),
     /// Without an Ethernet address it cannot be announced to neighbours.
     #[error(
-        "interface {0} has no Ethernet address, so it can't carry the floating address, which needs a LAN: take `address:` out of home.yaml, and run `thermidor apply home.yaml`"
+        "interface {0} has no Ethernet address, so it can't carry the floating address, which needs a LAN: take `address:` out of home.yaml, with `thermidor edit`"
     )]
     NoLan(String),
     #[error(
-        "{0} is this radiator's own address: give `address:` in home.yaml an unused one, and run `thermidor apply home.yaml`"
+        "{0} is this radiator's own address: give `address:` in home.yaml an unused one, with `thermidor edit`"
     )]
     Own(IpAddr),
     #[error("can't {what}: {why}")]

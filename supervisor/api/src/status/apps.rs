@@ -86,7 +86,7 @@ pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<Problem> {
         let logs = format!("`thermidor logs {name}/{}` may show why", part.name);
         match part.report.state {
             PartState::Blocked => problem,
-            PartState::Unhealthy if !part.report.detail.is_empty() => problem,
+            PartState::Unhealthy if !part.report.detail.is_empty() => problem.with_hint(logs),
             PartState::Failed => {
                 problem.advise(". ", format!("{logs}; `thermidor service restart {name}` runs it again"))
             }
@@ -106,7 +106,14 @@ pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceNam
     );
     let problem = Problem::new(ProblemCode::DeviceMissing, text).about(name);
     let has_folders = !state.host_folders_of(name).is_empty();
-    is_lack(why).then(|| if has_folders { problem.advise(". ", accept_hint(name)) } else { problem })
+    is_lack(why).then(|| {
+        if has_folders {
+            problem
+                .advise(". ", format!("mount the folder again, or plug the device in. {}", accept_hint(name)))
+        } else {
+            problem
+        }
+    })
 }
 
 #[cfg(test)]

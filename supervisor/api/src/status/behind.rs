@@ -1,6 +1,5 @@
 //! Replicas that are behind and stay so: they catch up from the active one, and only a service makes a replica active.
 
-use thermidor_model::problem::Severity;
 use thermidor_model::state::Volume;
 use thermidor_model::{Problem, ProblemCode, State, VolumeName};
 
@@ -10,7 +9,9 @@ pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<Prob
         return None;
     }
     let remedy = match state.service_of_volume(name) {
-        None => format!("if you no longer need its data, run `thermidor volume rm {name}`"),
+        None => format!(
+            "give it to a service again or, if you no longer need its data, run `thermidor volume rm {name}`"
+        ),
         Some(service) if state.overrides.stopped.contains(service) => {
             format!("run `thermidor service start {service}`")
         }
@@ -21,10 +22,7 @@ pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<Prob
     (!names.is_empty()).then(|| {
         let text =
             format!("{name} is behind on {}, and catches up only while its service runs", names.join(", "));
-        Problem {
-            severity: Severity::Notice,
-            ..Problem::new(ProblemCode::VolumeBehind, text).about(name).advise(": ", remedy)
-        }
+        Problem::new(ProblemCode::VolumeBehind, text).about(name).advise(": ", remedy)
     })
 }
 
@@ -78,7 +76,9 @@ mod tests {
         state.declared.as_mut().unwrap().spec.services.clear();
         assert_eq!(
             said(&state),
-            Some(format!("{behind}: if you no longer need its data, run `thermidor volume rm box`"))
+            Some(format!(
+                "{behind}: give it to a service again or, if you no longer need its data, run `thermidor volume rm box`"
+            ))
         );
         state.volumes.get_mut(&box_volume()).unwrap().in_sync.insert(3);
         assert_eq!(said(&state), None, "none is behind");

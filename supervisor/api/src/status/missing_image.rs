@@ -3,7 +3,7 @@
 use crate::leader_view::LeaderView;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::problem::Severity;
-use thermidor_model::sentences::reasons::without_last_output;
+use thermidor_model::sentences::reasons::{is_retry, without_last_output};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
@@ -23,7 +23,7 @@ fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Opti
         match report.and_then(|report| report.images.get(service)) {
             Some(Readiness::Ready) => return None,
             Some(ready @ (Readiness::Preparing(why) | Readiness::Failed(why))) if !is_lack(why) => {
-                if matches!(ready, Readiness::Failed(_)) {
+                if matches!(ready, Readiness::Failed(_)) || is_retry(why) {
                     severity = Severity::Warning;
                 }
                 reasons.push(format!("{name}: {}", without_last_output(why)));

@@ -239,7 +239,7 @@ fn an_address_that_cannot_be_added_is_not_held_and_the_advice_is_accepted() {
     let home = status(Some(why.to_string()));
     let warning = "the address 10.99.0.50/24 is not there: salon (10.0.0.1) can't add it: no interface has an address \
                    in the network of 10.99.0.50/24: give `address:` in home.yaml an unused address of the radiators' \
-                   network, and run `thermidor apply home.yaml`";
+                   network, with `thermidor edit`";
     assert!(home.warnings.iter().any(|words| words == warning), "{:?}", home.warnings);
     assert!(home.address.is_some_and(|line| line.holder.is_none() && line.trouble.is_some()));
 

@@ -3,7 +3,7 @@
 
 use crate::status::HomeStatus;
 use thermidor_model::ProblemCode::{self, *};
-use thermidor_model::{Problem, ProblemSubject, State};
+use thermidor_model::{Problem, ProblemSubject};
 
 /// How a broken service shows. Each explains those after it.
 pub(super) const SYMPTOMS: [ProblemCode; 10] = [
@@ -20,17 +20,16 @@ pub(super) const SYMPTOMS: [ProblemCode; 10] = [
 ];
 
 /// Sets `cause` to the problem at the beginning of each chain.
-pub(super) fn link(problems: &mut [Problem], home: &HomeStatus, state: Option<&State>) {
+pub(super) fn link(problems: &mut [Problem], home: &HomeStatus) {
     let all = problems.to_vec();
-    let cause_of =
-        |effect: &Problem| all.iter().find(|it| it.needs_a_person() && explains(it, effect, home, state));
+    let cause_of = |effect: &Problem| all.iter().find(|it| it.needs_a_person() && explains(it, effect, home));
     for problem in problems {
         let chain = std::iter::successors(cause_of(problem), |it| cause_of(it));
         problem.cause = chain.take(all.len()).last().map(Problem::id);
     }
 }
 
-fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus, state: Option<&State>) -> bool {
+fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
     let is_on = |name: &String| cause.concerns(&ProblemSubject::Radiator { name: name.clone() });
     let covers = |is_kind: fn(&&ProblemSubject) -> bool| {
         effect.subjects().any(|it| is_kind(&it))
@@ -45,13 +44,20 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus, state: Option<
         });
         volumes.flat_map(|it| &it.replicas)
     };
-    let active = || home.services.iter().find(|it| effect.service() == Some(&it.name))?.active.as_ref();
+    let line = || home.services.iter().find(|it| effect.service() == Some(&it.name));
+    let active = || line()?.active.as_ref();
+    let is_unreached = || {
+        line()
+            .and_then(|it| it.probe.as_ref())
+            .is_some_and(|it| it.legs.iter().all(|leg| leg.name == "connect"))
+    };
     let rank = |problem: &Problem| SYMPTOMS.iter().position(|code| *code == problem.code);
     match (&cause.code, &effect.code) {
         (SecretMissing, ServiceDown | ServiceWaiting | StepFailed | NoStandby)
         | (ServiceDown, StepFailed | BackupAtRisk)
         | (VolumeDamaged | VolumeFull | DeviceMissing, StepFailed)
         | (StepFailed, NoStandby | ImageAwaited)
+        | (PartUnwell | ServiceEnded, ClientsUnseen)
         | (PortBlocked, ServiceSick) => same_services(),
         (VolumeDamaged | VolumeFull | RestoreStuck | DataAwaited | FolderAwaited | DeviceMissing, _) => {
             rank(effect).is_some() && same_services()
@@ -71,13 +77,11 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus, state: Option<
             replicas().any(|it| !it.in_sync && is_on(&it.radiator))
         }
         (ReplicaShort, VolumeDegraded) => cause.subject == effect.subject,
-        (Ingress | Firewall, ServiceSick | SiteFailing) => active().is_some_and(is_on),
-        (FloatingAddressMissing, ServiceSick) => true,
-        (FriendUnreachable, BackupAtRisk) => {
-            let backup = || state?.spec()?.services.get(effect.service()?)?.backup.as_ref();
-            effect.subject == ProblemSubject::Home
-                || backup().is_some_and(|it| it.to.iter().any(|to| cause.subject == to.into()))
-        }
+        (Ingress, SiteFailing) => active().is_some_and(is_on),
+        (Ingress | Firewall, ServiceSick) => is_unreached() && active().is_some_and(is_on),
+        (FloatingAddressMissing, ServiceSick) => is_unreached(),
+        (DiskRolledBack, NoQuorum) => effect.hint.is_none(),
+        (FriendUnreachable, BackupAtRisk) => covers(|it| matches!(it, ProblemSubject::Friend { .. })),
         _ => rank(cause).is_some() && rank(cause) < rank(effect) && same_services(),
     }
 }

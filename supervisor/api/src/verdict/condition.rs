@@ -4,6 +4,7 @@ use crate::states::{RadiatorState, ServiceState, VolumeState};
 use crate::status::{HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
 use thermidor_model::ProblemCode;
 use thermidor_model::app_start::PartState;
+use thermidor_model::sentences::reasons::is_retry;
 
 /// A member that is silent for less is only slow, ms.
 const SILENT_MIN_MS: u64 = 3_000;
@@ -60,7 +61,11 @@ impl Condition {
             ServiceState::Stops => Self::Stopping,
             ServiceState::Sick => Self::Unhealthy,
             ServiceState::Waits => Self::Waiting,
-            ServiceState::Down if line.epoch == 0 && has(ProblemCode::ServiceWaiting) => Self::Starting,
+            ServiceState::Down
+                if line.epoch == 0 && !is_retry(&line.reason) && has(ProblemCode::ServiceWaiting) =>
+            {
+                Self::Starting
+            }
             ServiceState::Down => Self::Down,
             ServiceState::Other(_) => Self::Unknown,
         }

@@ -21,6 +21,7 @@ use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_AFTER_MS, Severity};
+use thermidor_model::sentences::reasons::is_retry;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 
 /// How long a service may take until it answers before that is a problem, ms.
@@ -38,15 +39,19 @@ impl Verdict {
         let mut problems = if home.quorum { with_majority(home, now) } else { known_here(home, now) };
         problems.retain(|problem| !is_moot(home, problem));
         for problem in &mut problems {
+            // It stays the same problem during each further attempt.
+            if problem.code == ProblemCode::ServiceWaiting && is_retry(&problem.text) {
+                (problem.code, problem.hint, problem.separator) = (ProblemCode::ServiceDown, None, None);
+            }
             let told = state
                 .and_then(|state| state.open_problem(&problem.id()))
                 .map(|event| event.at_ms.saturating_sub(BEGUN_AFTER_MS));
             problem.since_ms = problem.since_ms.into_iter().chain(told).min();
-            if is_in_progress(home, state, problem, now) {
+            if told.is_none() && is_in_progress(home, state, problem, now) {
                 problem.severity = Severity::Notice;
             }
         }
-        causes::link(&mut problems, home, state);
+        causes::link(&mut problems, home);
         problems.sort_by_key(|problem| problem.severity.clone());
         let conditions: Vec<_> =
             home.services.iter().map(|line| (&line.name, Condition::of(home, line))).collect();
@@ -125,7 +130,8 @@ fn is_moot(home: &HomeStatus, problem: &Problem) -> bool {
             StepFailed | NoStandby | DataAwaited | FolderAwaited | DeviceMissing | PortBlocked | ImagesDiffer
         );
     let mut services = problem.subjects().filter(|it| matches!(it, ProblemSubject::Service { .. }));
-    is_of_running && problem.service().is_some() && services.all(|it| it.name().is_some_and(is_idle))
+    problem.code == VolumeBehind
+        || is_of_running && problem.service().is_some() && services.all(|it| it.name().is_some_and(is_idle))
 }
 
 /// Whether the home is working on it, and needs nobody.
@@ -153,7 +159,9 @@ fn is_down(home: &HomeStatus, line: &ServiceLine) -> bool {
     let failed = line.probe.iter().filter(|probe| probe.healthy == Some(false));
     let answers = failed.flat_map(|probe| &probe.legs).any(|leg| leg.name != "connect");
     let condition = Condition::of(home, line);
-    condition.is_failure() && !(condition == Condition::Unhealthy && answers)
+    // With the state `Runs` only its site fails, as during maintenance.
+    condition.is_failure()
+        && !(condition == Condition::Unhealthy && (answers || line.state == ServiceState::Runs))
 }
 
 fn with_majority(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {

@@ -32,7 +32,7 @@ macro_rules! table {
 
 table! {
     // The home
-    NoQuorum: "Too few computers answer", "Trop peu d’ordinateurs répondent", "Zu wenige Computer antworten",
+    NoQuorum: "The home is at a standstill", "La maison est à l’arrêt", "Das Haus steht still",
         "Services can't run and nothing can be changed, but heating goes on.",
         "switch on what is off, and check the network";
     NotDeclared: "The home is not set up yet", "La maison n’est pas encore configurée", "Das Haus ist noch nicht eingerichtet",
@@ -54,7 +54,7 @@ table! {
         "A radiator without the new keys still trusts the stolen machine.",
         "make sure that the stolen machine is not in your network, then switch all radiators on";
     Superseded: "A newer copy of this home exists", "Une copie plus récente de la maison existe", "Es gibt eine neuere Kopie des Hauses",
-        "Only one copy may run the services and make backups.",
+        "Friends accept backups only from the newer copy.",
         "if you have recovered the home, let this machine join the new one with `thermidor join`";
     MachineReturned: "A replaced computer is on again", "Un ordinateur remplacé est rallumé", "Ein ersetzter Computer läuft wieder",
         "It may have mail or other data that the home lacks.",
@@ -62,10 +62,10 @@ table! {
     RouterForwards: "The router does not let connections in", "Le routeur bloque les connexions entrantes", "Der Router lässt keine Verbindungen herein",
         "Mail and visitors from the internet may not reach the home.",
         "forward the ports in the router's settings, and remove `router: forward` with `thermidor edit`";
-    Gateway: "The way in through a friend is broken", "L’accès par un ami ne fonctionne pas", "Der Zugang über einen Freund ist gestört",
+    Gateway: "The connection through a friend is down", "L’accès par un ami ne fonctionne pas", "Der Zugang über einen Freund ist gestört",
         "Mail and visitors from the internet may not reach the home.",
         "ask your friend to run `thermidor status`, and compare your `gateway:` with what that home passes on";
-    Caa: "A DNS record for certificates is wrong", "Un enregistrement DNS de certificat est faux", "Ein DNS-Eintrag für Zertifikate ist falsch",
+    Caa: "A DNS record for certificates is wrong", "Un enregistrement DNS (CAA) est incorrect", "Ein DNS-Eintrag für Zertifikate ist falsch",
         "Your gateway could get a certificate for your names, or the home can't get one.",
         "set the CAA record that `thermidor status` gives";
     HomeAssistant: "Home Assistant is not connected", "Home Assistant n’est pas connecté", "Home Assistant ist nicht verbunden",
@@ -85,12 +85,12 @@ table! {
     AddressMissing: "{} has no network address", "{} n’a pas d’adresse réseau", "{} hat keine Netzwerkadresse",
         "The other radiators can't reach it.",
         "check its network cable and the router";
-    Engine: "{} can't run apps: Docker is down", "{} : Docker ne répond pas", "{}: Docker antwortet nicht",
+    Engine: "{} can't run apps", "{} ne peut pas lancer d’applis", "{} kann keine Apps starten",
         "No service can start on this radiator.",
         "run `systemctl restart docker` on {}; with Podman, restart podman.socket";
     Guard: "{} can't run apps safely", "{} ne peut plus lancer d’applis", "{} kann keine Apps sicher starten",
         "No service can start on this radiator.",
-        "run `systemctl restart thermidor-guard` on {}";
+        "run `systemctl restart thermidor-guard` on {}; if the details say that no leader answers, check its network instead";
     Ingress: "{} accepts no connections", "{} n’accepte aucune connexion", "{} nimmt keine Verbindungen an",
         "Clients that connect to this radiator may get no answer.",
         "run `systemctl restart thermidor-ingress` on {}";
@@ -100,7 +100,7 @@ table! {
     Firewall: "The firewall of {} is in the way", "Le pare-feu de {} bloque l’accès", "Die Firewall von {} ist im Weg",
         "Clients that connect to this radiator may get no answer.",
         "run the command that `thermidor doctor` gives on {}";
-    NoWayOut: "Apps on {} can't reach the internet", "Les applis de {} sont sans internet", "Apps auf {} haben kein Internet",
+    NoWayOut: "Apps on {} can't reach the internet", "Pas d’internet pour les applis de {}", "Apps auf {} haben kein Internet",
         "Services on this radiator can't download anything or send mail.",
         "run the command that `thermidor doctor` gives on {}";
     Network: "Check what apps on {} may reach", "Vérifiez l’accès réseau des applis de {}", "Prüfe den Netzzugriff der Apps auf {}",
@@ -118,39 +118,39 @@ table! {
     DiskFailing: "The disk of {} is failing", "Le disque de {} est défaillant", "Die Festplatte von {} fällt aus",
         "The home has repaired the damage so far, but more is likely.",
         "run `thermidor leave {}`, replace the disk, and let the machine join again";
-    DiskRolledBack: "The disk of {} has gone back in time", "Le disque de {} est revenu en arrière", "Die Festplatte von {} ist veraltet",
+    DiskRolledBack: "{} is out of step with the home", "Les données de {} ont divergé", "{} hat einen abweichenden Datenstand",
         "This radiator takes no part, because it would serve old data.",
         "run the command in the details, on the radiator that they name";
     Page: "{} can't show the web page", "{} ne peut pas afficher la page", "{} kann die Webseite nicht anzeigen",
         "The home's page does not open at this radiator.",
         "choose a free `port:` under `page:` with `thermidor edit`";
-    Jobs: "{} can't run computing jobs", "{} ne peut pas faire de calculs", "{} kann keine Rechenjobs ausführen",
+    Jobs: "Some computing jobs can't run on {}", "Des calculs sont bloqués sur {}", "Manche Rechenjobs laufen nicht auf {}",
         "Their tasks wait, or run on other radiators.",
         "run `thermidor doctor` on {}, and provide what it or the details say is missing";
 
     // Heating
-    Heat: "{} may not be heated properly", "{} est peut-être mal chauffé", "{} wird vielleicht falsch geheizt",
+    Heat: "{} may not be heated properly", "Chauffage à vérifier : {}", "{} wird vielleicht falsch geheizt",
         "The temperature there may not follow its target.",
-        "check the battery, plug and connection of the device in the details, then run `thermidor sensor test {}`";
-    HeaterUnwatched: "A heater is not under control", "Un chauffage n’est plus contrôlé", "Eine Heizung ist ohne Kontrolle",
+        "fix what the details name. For a sensor or a plug, check the battery and the connection, then run `thermidor sensor test {}`";
+    HeaterUnwatched: "A heater is not under control", "Un chauffage n’est plus contrôlé", "Eine Heizung wird nicht mehr geregelt",
         "Its radiator does not answer, so the room may get too warm or too cold.",
         "check the heater in that room, and switch its radiator on";
 
     // Services and apps
     ServiceDown: "{} can't start", "{} ne peut pas démarrer", "{} kann nicht starten",
-        "No radiator is able to run it.",
-        "run `thermidor explain {}`, and provide what a radiator lacks";
+        "Every radiator lacks something for it, such as its image or its data.",
+        "fix the cause in the details. If a Compose file is wrong, correct it and run `thermidor apply home.yaml`";
     ServiceWaiting: "{} is waiting to start", "{} attend de démarrer", "{} wartet auf den Start",
         "Nobody can use it yet.",
         "wait: it starts as soon as a radiator can run it. `thermidor explain {}` shows what it waits for";
     StepFailed: "{} can't be set up on a computer", "{} ne peut pas être installé", "{} lässt sich nicht einrichten",
         "That radiator keeps trying, and can't run it as declared until then.",
-        "check that radiator's internet connection. If home.yaml or the Compose file is wrong, correct it and run `thermidor apply home.yaml`";
+        "fix the cause in the details. If a Compose file is wrong, correct it and run `thermidor apply home.yaml`";
     ServiceEnded: "{} has stopped by itself", "{} s’est arrêté tout seul", "{} hat sich selbst beendet",
         "Nobody can use it while its program does not run.",
         "read `thermidor logs {}`, and correct what it complains about";
-    PartUnwell: "A part of {} is not working", "Une partie de {} ne fonctionne pas", "Ein Teil von {} funktioniert nicht",
-        "The app may fail, or work only in part.",
+    PartUnwell: "{} is not working properly", "{} fonctionne mal", "{} funktioniert nicht richtig",
+        "A container of the app crashes, or is unhealthy.",
         "read `thermidor logs {}`, and correct what it complains about";
     ServiceSick: "{} is not working properly", "{} fonctionne mal", "{} funktioniert nicht richtig",
         "It runs, but fails the home's regular test.",
@@ -177,8 +177,8 @@ table! {
         "Clients of one of its ports get no answer.",
         "correct its `ports:`, or read `thermidor logs {}`";
     ClientsUnseen: "{} can't tell its visitors apart", "{} ne distingue pas ses visiteurs", "{} unterscheidet Besucher nicht",
-        "Clients get through, but all seem to have the same address.",
-        "unless it is behind a VPN, compare `ip rule` and the firewall with \"On the radiator\" in the manual's page on networks";
+        "Clients get through, but several seem to have the same address.",
+        "unless it is behind a VPN, compare IPv6, `ip rule` and the firewall with \"On the radiator\" in the manual's page on networks";
     DeviceMissing: "{} is missing a device or a folder", "Il manque un appareil ou un dossier à {}", "{} fehlt ein Gerät oder Ordner",
         "The app can't work until that is back.",
         "plug the device in, or switch the file server on and mount its folder again";
@@ -190,13 +190,13 @@ table! {
         "bring them back with `thermidor restore {}`";
     FolderAwaited: "{} is waiting for a shared folder", "{} attend un dossier partagé", "{} wartet auf einen geteilten Ordner",
         "It does not run until it can use that folder.",
-        "if the folder is stopped, run `thermidor start FOLDER`; otherwise wait for its copy or restore to end";
-    AppsApart: "Apps that belong together are apart", "Des applis liées sont séparées", "Zusammengehörige Apps sind getrennt",
+        "if the folder is stopped, run `thermidor start FOLDER`; otherwise fix the folder's own problem first";
+    AppsApart: "Linked apps run on different computers", "Des applis liées sont séparées", "Zusammengehörige Apps sind getrennt",
         "They can't share their network or folder until they run on one radiator.",
         "run `thermidor explain APP`, and provide what the other radiator lacks";
     FilesKept: "Some files need a decision: {}", "Des fichiers attendent une décision : {}", "Dateien brauchen eine Entscheidung: {}",
         "They are kept, but may be in no backup, or differ from yours.",
-        "copy what you need, as the details show";
+        "copy what you need and delete the rest, with the commands in the details";
     NoStandby: "No other computer can take over {}", "Aucun ordinateur ne peut reprendre {}", "Kein Computer kann {} übernehmen",
         "It would stop if its radiator failed now.",
         "run `thermidor doctor` on the other radiators, and check their internet connection";
@@ -219,20 +219,20 @@ table! {
     // Volumes
     VolumeFull: "{} is running out of space", "{} manque de place", "Für {} wird der Platz knapp",
         "A service with a full volume can store nothing more.",
-        "raise its `size:` with `thermidor edit`";
+        "raise its `size:` with `thermidor edit`, or delete files in it";
     VolumeDegraded: "The data of {} has too few copies", "Les données de {} manquent de copies", "Die Daten von {} haben zu wenige Kopien",
         "If another disk fails, data may be lost.",
         "switch on another radiator that has a copy, or accept the risk and lower `durability:` with `thermidor edit`";
     VolumeBehind: "A copy of {} is out of date", "Une copie de {} n’est pas à jour", "Eine Kopie von {} ist veraltet",
-        "Copies catch up only while their service runs.",
+        "Copies catch up only while their service runs, so only `status --wide` and JSON list this.",
         "start its service. If you no longer need the data, run `thermidor volume rm {}`";
     CopiesWithoutPlace: "{} can't have all its copies", "{} ne peut pas avoir toutes ses copies", "{} kann nicht alle Kopien haben",
         "Copies are kept only on radiators that may run the service.",
         "lower its `replicas:` with `thermidor edit`";
-    ReplicaShort: "A copy of {} can't be kept current", "Une copie de {} reste en retard", "Eine Kopie von {} bleibt zurück",
+    ReplicaShort: "A copy of {} can't be kept current", "Une copie de {} reste en retard", "Eine Kopie von {} ist nicht aktuell",
         "That radiator can't take the service over, or the volume can't grow.",
-        "free some space on that radiator, or stop the program that has the port in the details";
-    ReplicasDiffer: "The copies of {} don't match", "Les copies de {} diffèrent", "Die Kopien von {} weichen ab",
+        "fix the cause in the details, such as a full disk or a port that another program has";
+    ReplicasDiffer: "The copies of {} don't match", "Les copies de {} diffèrent", "Die Kopien von {} sind verschieden",
         "A disk has damaged some data, and the home can't repair it by itself.",
         "follow \"Disks\" in the manual's page on troubleshooting";
     VolumeDamaged: "The data of {} is damaged", "Les données de {} sont endommagées", "Die Daten von {} sind beschädigt",
@@ -243,14 +243,14 @@ table! {
         "restore what is missing, then run `thermidor volume rm-snapshot {} SNAPSHOT`";
 
     // Backups and friends
-    BackupAtRisk: "Backups need a look: {}", "Sauvegardes à vérifier : {}", "Backups müssen geprüft werden: {}",
+    BackupAtRisk: "Backups need attention: {}", "Sauvegardes à vérifier : {}", "Backups müssen geprüft werden: {}",
         "You can't rely on these backups until this is fixed.",
         "fix the cause in the details, then run `thermidor backup run`";
     RestoreStuck: "The restore of {} is stuck", "La restauration de {} est bloquée", "Die Wiederherstellung von {} hängt",
         "The home keeps trying.",
         "fix the cause in the details, such as an unplugged disk or a volume that is too small";
     FriendUnusable: "No backups can go to {}", "Aucune sauvegarde ne peut aller chez {}", "Backups zu {} sind nicht möglich",
-        "The name in home.yaml is neither a backup place nor a friend who lends space.",
+        "It is not yet set up as a place for backups.",
         "correct the name with `thermidor edit`, or set it up with `thermidor add backup`";
     FriendUnreachable: "Your friend {} can't be reached", "Votre ami {} est injoignable", "Dein Freund {} ist nicht erreichbar",
         "No new backup gets there.",
@@ -267,7 +267,7 @@ table! {
     FriendQuiet: "A friend has stopped sending backups", "Un ami n’envoie plus de sauvegardes", "Ein Freund schickt keine Backups mehr",
         "That home may be off, or unable to reach yours.",
         "ask your friend to run `thermidor status`";
-    Overlent: "You lend more space than you have", "Vous prêtez plus de place que disponible", "Du verleihst mehr Platz, als du hast",
+    Overlent: "You lend more space than you have", "Vous prêtez plus de place que vous n’en avez", "Du verleihst mehr Platz, als du hast",
         "One friend's backups may take the room of another's.",
         "raise the `size:` of the vault's volume, or lower `lend:`, with `thermidor edit`";
 
@@ -287,9 +287,9 @@ table! {
     RadiatorUndeclared: "A new computer is not in use yet", "Un nouvel ordinateur est inutilisé", "Ein neuer Computer ist ungenutzt",
         "Only radiators in home.yaml run services and keep copies.",
         "add it under `radiators:` with `thermidor edit`";
-    TargetUnfollowed: "A room can't follow its temperature", "Une pièce ne peut pas suivre sa consigne", "Ein Raum kann sein Ziel nicht halten",
+    TargetUnfollowed: "A room's temperature can't be controlled", "Une pièce ne peut pas suivre sa consigne", "Eine Raumtemperatur lässt sich nicht regeln",
         "A radiator needs a sensor, and something that makes heat on demand.",
-        "add `sensor:` and `filler: [load]` with `thermidor edit`";
+        "give it a `sensor:`, and add `filler: [load]` at the top level, with `thermidor edit`";
     NoFailover: "One failure would stop the home", "Une seule panne arrêterait la maison", "Ein Ausfall würde das Haus stoppen",
         "Failover needs three machines, of which one may be a witness.",
         "add a machine with `thermidor invite`";

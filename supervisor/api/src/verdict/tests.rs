@@ -215,3 +215,39 @@ fn a_channel_through_the_home_itself_does_not_count() {
         );
     }
 }
+
+#[test]
+fn one_cause_is_one_problem_and_its_consequences_keep_their_entries() {
+    let (state, mut view) = healthy();
+    let about_cave = ProblemSubject::Radiator { name: "cave".into() };
+    let step = |why| Problem::new(ProblemCode::StepFailed, format!("mail: {why}")).about(&mail());
+    view.reports
+        .get_mut(&3)
+        .unwrap()
+        .add_problems([step("no engine"), Problem::new(ProblemCode::Engine, "it is gone").about(about_cave)]);
+    let found = verdict(&state, &view, NOW);
+    assert_eq!(codes(&found.problems), ["step-failed", "engine"]);
+    assert_eq!(found.problems[0].cause.as_deref(), Some("engine/radiator/cave"));
+    assert_eq!(found.text, "mail is running. One problem needs you.");
+    view.reports.get_mut(&2).unwrap().add_problems([step("no such image")]);
+    assert_eq!(verdict(&state, &view, NOW).causes().len(), 2, "the engine of bureau works");
+}
+
+#[test]
+fn a_new_service_may_wait_for_its_image_but_not_for_ever() {
+    let (state, view) = healthy();
+    let mut home = HomeStatus::of(&state, Some(&view));
+    (home.services[0].state, home.services[0].epoch) = (ServiceState::Down, 0);
+    home.add_problems([
+        Problem::new(ProblemCode::ServiceWaiting, "mail is down: no image yet").about(&mail())
+    ]);
+    let after = |ms| Verdict::of(&home, Some(&state), state.last_told("apply").unwrap().at_ms + ms).level;
+    assert_eq!([after(60_000), after(FIRST_START_MAX_MS)], [Level::Changing, Level::Down]);
+    home.problems.clear();
+    home.add_problems([Problem::new(
+        ProblemCode::ServiceWaiting,
+        "again (the last try failed: no such image)",
+    )
+    .about(&mail())]);
+    assert_eq!(codes(&Verdict::of(&home, None, NOW).problems), ["service-down"]);
+}

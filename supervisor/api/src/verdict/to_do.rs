@@ -92,7 +92,7 @@ fn unfollowed_target(home: &HomeStatus, state: &State, spec: &HomeSpec) -> Optio
     let blind =
         spec.radiators.iter().filter(|(name, radiator)| radiator.sensor.is_none() && has_target(*name));
     let (lack, key, names) = match blind.map(|(name, _)| name.as_str()).collect::<Vec<_>>() {
-        names if !names.is_empty() => ("no sensor", "sensor:", names),
+        names if !names.is_empty() => ("no sensor", "`sensor:` to its entry", names),
         _ => {
             let idle = home
                 .radiators
@@ -100,14 +100,14 @@ fn unfollowed_target(home: &HomeStatus, state: &State, spec: &HomeSpec) -> Optio
                 .filter(|line| line.target_c.is_some() && line.has_filler == Some(false));
             (
                 "nothing that makes heat on demand",
-                "filler: [load]",
+                "`filler: [load]` at the top level of home.yaml",
                 idle.map(|line| line.name.as_str()).collect(),
             )
         }
     };
     let problem =
         Problem::new(ProblemCode::TargetUnfollowed, format!("{} a target but {lack}", have(&names)?));
-    Some(problem.with_hint(format!("add `{key}` with `thermidor edit`")))
+    Some(problem.with_hint(format!("add {key} with `thermidor edit`")))
 }
 
 fn no_failover(home: &HomeStatus) -> Option<Problem> {

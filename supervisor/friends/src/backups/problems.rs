@@ -41,6 +41,9 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
                     wish.subject
                 ),
             );
+            let problem = problem.affecting(
+                rest.friends.iter().filter(|at| state.backup_record(&wish.subject, at).failure.is_some()),
+            );
             problems.push(match &wish.subject {
                 Subject::Service(service) => problem.about(service),
                 Subject::HomeItself => problem,

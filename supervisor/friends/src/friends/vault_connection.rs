@@ -34,7 +34,7 @@ pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
         return String::new();
     }
     format!(
-        "; it may be waiting for its person to confirm the pairing with `thermidor friend confirm {there}` there"
+        "; it may be waiting for its admin to confirm the pairing with `thermidor friend confirm {there}` there"
     )
 }
 

@@ -20,7 +20,7 @@ use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::client_address::client_address;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::probe_health::{Health, ProbeSchedule};
-use thermidor_radiator::problem_tracker::{Episodes, Sighting, Sightings};
+use thermidor_radiator::problem_tracker::{Episodes, Sighting, Sightings, all_gone};
 use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};
@@ -134,6 +134,11 @@ fn ending_key(service: &ServiceName) -> String {
 
 /// The warning about a service's given or obtained certificate, if it expires soon and there was no warning lately.
 fn ending(state: &State, service: &ServiceName, now_ms: u64) -> Option<String> {
+    let since_ms = state.last_told(&ending_key(service)).and_then(|it| now_ms.checked_sub(it.at_ms));
+    expiry(state, service, now_ms).filter(|_| since_ms.is_none_or(|ms| ms >= DAY_MS))
+}
+
+fn expiry(state: &State, service: &ServiceName, now_ms: u64) -> Option<String> {
     let Some(RecipeSpec::Mail(mail)) = &state.spec()?.services.get(service)?.recipe else { return None };
     let (chain, ending_ms, advice) = match &mail.certificate {
         Some(given) => (
@@ -149,8 +154,7 @@ fn ending(state: &State, service: &ServiceName, now_ms: u64) -> Option<String> {
         }
     };
     let left_ms = i128::from(certificate::ends_ms(chain).ok()?) - i128::from(now_ms);
-    let passed_ms = state.last_told(&ending_key(service)).and_then(|told| now_ms.checked_sub(told.at_ms));
-    if left_ms > i128::from(ending_ms) || passed_ms.is_some_and(|passed| passed < DAY_MS) {
+    if left_ms > i128::from(ending_ms) {
         return None;
     }
     let when = match left_ms {
@@ -281,9 +285,12 @@ impl Probes {
         })
     }
 
-    /// Warns people once a day about a certificate that is about to expire.
+    /// Warns people once a day about a certificate that is about to expire, and says when it is renewed.
     async fn tell_ending(&self, service: &ServiceName) {
         let state = self.node.state().borrow();
+        let mut renewed = all_gone(&state, &ending_key(service));
+        renewed.retain(|key, _| *key == ending_key(service) && expiry(&state, service, unix_ms()).is_none());
+        self.shared.tracker.publish(&mut Episodes::default(), &state, renewed);
         let Some(text) = ending(&state, service, unix_ms()) else { return };
         let tell = Command::Tell { weight: Weight::Mail, key: ending_key(service), text };
         if let Err(e) = self.node.propose(tell, within(TELL_MAX)).await {
@@ -326,9 +333,12 @@ impl Probes {
             };
             let sighting = match healthy {
                 true => Sighting::Gone(Duration::ZERO, format!("{service} works again on {here}: {how}")),
-                false => {
-                    Sighting::Present(Duration::ZERO, format!("{service} is unhealthy on {here}: {trouble}"))
-                }
+                false => Sighting::Present(
+                    Duration::ZERO,
+                    format!(
+                        "{service} is unhealthy on {here}: {trouble}. `thermidor status` says what to do"
+                    ),
+                ),
             };
             Some((format!("sick/{service}"), sighting))
         };

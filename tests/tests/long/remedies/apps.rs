@@ -41,7 +41,10 @@ fn the_remedies_for_an_app_work() -> Result<()> {
     correct_compose(home)?;
     advice.is_cured()?;
 
-    let pid = salon.pids_where(|words| words == ["python3", "/notes.py"]).pop().context("the app runs")?;
+    let pid = salon
+        .pids_where(|words| words.get(1).is_some_and(|it| it == "/notes.py"))
+        .pop()
+        .context("the app runs")?;
     shell(salon, &format!("kill -STOP {pid}"))?;
     let _waiting = home.lab.as_client(|| std::net::TcpStream::connect((salon.address(), 8080)))??;
     let advice = shown(home, ServiceSilent)?;
@@ -51,7 +54,9 @@ fn the_remedies_for_an_app_work() -> Result<()> {
 
     in_part(home, "notes", "app", "! dd if=/dev/zero of=/data/film bs=64k conv=fsync")?;
     let advice = shown(home, VolumeFull)?;
-    advice.edit("size:", "size: 64m", "size: 256m")?;
+    // Growing it takes CAP_SYS_RESOURCE, which the lab may lack.
+    advice.says("delete files")?;
+    terminal(salon, "thermidor exec notes/app -- rm /data/film </dev/null", "")?;
     advice.is_cured()?;
 
     let other_program = salon.on_network(|| std::net::TcpListener::bind("0.0.0.0:8081"))??;
@@ -84,7 +89,7 @@ fn the_remedies_for_an_app_work() -> Result<()> {
         "notes/compose.yaml",
         &COMPOSE.replace("data:/data", "data:/data, /run/nas:/films"),
     )?;
-    edit_with(salon, "thermidor edit", "256m", "256m, host: [ /run/nas ]")?;
+    edit_with(salon, "thermidor edit", "64m", "64m, host: [ /run/nas ]")?;
     is_well(home)?;
     shell(salon, "umount /run/nas")?;
     let advice = shown(home, DeviceMissing)?;

@@ -55,11 +55,7 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     edit_with(salon, "thermidor edit", "power: 21", "power: 22")?;
     ensure!(home.run_here(&["status"])?.contains("23.0 °C"));
 
-    let said = typed(
-        salon,
-        "thermidor home-yaml >home.yaml; thermidor apply --keep-overrides; test ! -e greeter",
-        "",
-    )?;
+    let said = typed(salon, "thermidor home-yaml >home.yaml; thermidor apply; test ! -e greeter", "")?;
     ensure!(said.contains("The project of greeter is not on this machine") && !said.contains("Apply?"));
 
     let change = "sed -i s/salut/hallo/ apps/notes/compose.yaml";
@@ -74,8 +70,23 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     has(&["paged:", "greeter:", "third:", "power: 22"])?;
     greets(home, salon.address(), 8080, "hallo")?;
 
+    let extra = "apps/notes/compose.override.yaml";
+    let add = format!("echo 'services: {{ app: {{ environment: [ GREETING=hej ] }} }}' >{extra}");
+    for (change, name, greeting) in [(add, "fourth", "hej"), (format!("rm {extra}"), "fifth", "hallo")] {
+        typed(bureau, &format!("thermidor home-yaml --update; {change}; thermidor apply"), "y\n")?;
+        let line =
+            format!("thermidor add greeter --name {name} --set TITLE=d --yes; thermidor apply --dry-run");
+        ensure!(!typed(salon, &line, "")?.contains("apps.notes"));
+        greets(home, salon.address(), 8080, greeting)?;
+    }
+
     edit_with(salon, "thermidor edit", "power: 22", "power: 23")?;
-    typed(bureau, "sed -i 's/power: 22/power: 99/' home.yaml; thermidor home-yaml --update", "")?;
+    typed(
+        bureau,
+        "sed -i 's/power: 22/power: 99/' home.yaml; thermidor add greeter --name sixth --set TITLE=e --yes",
+        "",
+    )?;
+    has(&["fifth:", "sixth:", "power: 23"])?;
     typed(bureau, "grep 'power: 99' replaced-*/home.yaml; thermidor home-yaml | cmp - home.yaml", "")
         .map(drop)
 }

@@ -108,10 +108,19 @@ pub struct Advice<'h> {
 
 /// Waits until the home shows this, and nothing else needs a person: one cause must give one problem.
 pub fn shown(home: &Home, code: ProblemCode) -> Result<Advice<'_>> {
+    shown_with(home, code, "")
+}
+
+/// The same until its remedy has these words.
+pub fn shown_with<'h>(home: &'h Home, code: ProblemCode, words: &str) -> Result<Advice<'h>> {
     let only = |verdict: &Verdict| {
         let mut all = Vec::from_iter(verdict.causes().into_iter().chain(&verdict.to_do));
         all.retain(|it| it.code == code || it.needs_a_person());
-        all.pop().filter(|it| it.code == code && all.is_empty()).cloned()
+        all.pop()
+            .filter(|it| {
+                it.code == code && all.is_empty() && it.hint.as_ref().is_some_and(|it| it.contains(words))
+            })
+            .cloned()
     };
     let problem =
         only(&verdict(home, &format!("only {code}"), |it| only(it).is_some())?).context("it was there")?;

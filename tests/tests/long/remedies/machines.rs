@@ -64,10 +64,7 @@ fn the_remedies_for_a_machine_work() -> Result<()> {
 
     wait_until_whole(home, "notes")?;
     [bureau, cave].iter().try_for_each(|it| it.power_off())?;
-    let advice = eventually("both to be missed", || {
-        let advice = shown(home, NoQuorum)?;
-        advice.says("switch on what is off").map(|()| advice)
-    })?;
+    let advice = shown_with(home, NoQuorum, "switch on what is off")?;
     [bureau, cave].iter().try_for_each(|it| it.power_on())?;
     runs_there_again(&advice, "salon")?;
 
@@ -83,7 +80,8 @@ fn the_remedies_for_a_machine_work() -> Result<()> {
     let degraded = shown(home, VolumeDegraded)?;
     degraded.says("switch on another radiator")?;
     cave.power_on()?;
-    let advice = shown(home, RadiatorStillOff)?;
+    // The last report of bureau counts for a few seconds more.
+    let advice = shown_with(home, RadiatorStillOff, "cave")?;
     advice.run("thermidor on", "")?;
     degraded.has_ended()?;
     advice.is_cured()

@@ -81,12 +81,10 @@ fn notifications_and_heat(home: &Home) -> Result<()> {
     shown(home, TargetUnfollowed)?.edit(
         "sensor:",
         "30 }",
-        &format!("30, sensor: {{ file: {} }} }}", sensor.display()),
+        &format!("30, sensor: {{ command: {{ run: [cat, {}], stale: 20s }} }} }}", sensor.display()),
     )?;
-    let advice = eventually("the next step", || {
-        shown(home, TargetUnfollowed).and_then(|it| it.says("filler").map(|()| it))
-    })?;
-    advice.edit("filler:", "30,", &format!("30, {},", advice.code("filler:")?))?;
+    let advice = shown_with(home, TargetUnfollowed, "at the top level")?;
+    advice.edit("filler:", "radiators:", &format!("{}\nradiators:", advice.code("filler:")?))?;
     advice.is_cured()?;
 
     fs::remove_file(&sensor)?;

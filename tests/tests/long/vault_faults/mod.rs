@@ -61,7 +61,7 @@ fn taken_by_plaine(homes: &FriendHomes) -> Result<()> {
 fn out_of_quota(homes: &FriendHomes) -> Result<()> {
     homes.set_terms("plaine", "lend: 2m")?;
     homes.write("quota", 2)?;
-    refused_by_plaine(homes, &["of its quota of 2 MiB", "Ask its person to raise `lend`"])?;
+    refused_by_plaine(homes, &["of its quota of 2 MiB", "Ask its admin to raise `lend`"])?;
     check_packs(homes, "plaine")?;
     homes.set_terms("plaine", DEFAULT_TERMS)?;
     taken_by_plaine(homes)

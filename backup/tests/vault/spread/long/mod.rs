@@ -72,7 +72,7 @@ async fn a_friend_with_an_old_version_is_told_to_upgrade_and_filled_afterwards()
     bob.back_up().await;
     let why = &bob.holder("lac").trouble.as_ref().unwrap().why;
     assert!(
-        why.contains("keeps only full copies: ask its person to upgrade") && !bob.folder("lac").exists(),
+        why.contains("keeps only full copies: ask its admin to upgrade") && !bob.folder("lac").exists(),
         "{why}"
     );
     bob.set(&["lac"], Door::Open);
