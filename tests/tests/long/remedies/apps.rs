@@ -82,16 +82,16 @@ fn the_remedies_for_an_app_work() -> Result<()> {
     advice.is_cured()?;
     greets(home, salon.address(), 8082, "sesame")?;
 
-    let mount = "mkdir -p /run/nas; mount -t tmpfs nas /run/nas; echo reel >/run/nas/film";
+    let mount = "mkdir -p /run/media/nas; mount -t tmpfs nas /run/media/nas; echo reel >/run/media/nas/film";
     shell(salon, mount)?;
     write_project_file(
         home,
         "notes/compose.yaml",
-        &COMPOSE.replace("data:/data", "data:/data, /run/nas:/films"),
+        &COMPOSE.replace("data:/data", "data:/data, /run/media/nas:/films"),
     )?;
-    edit_with(salon, "thermidor edit", "64m", "64m, host: [ /run/nas ]")?;
+    edit_with(salon, "thermidor edit", "64m", "64m, host: [ /run/media/nas ]")?;
     is_well(home)?;
-    shell(salon, "umount /run/nas")?;
+    shell(salon, "umount /run/media/nas")?;
     let advice = shown(home, DeviceMissing)?;
     advice.says("mount")?;
     shell(salon, &mount.replace("reel", "sequel"))?;
