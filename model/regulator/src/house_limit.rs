@@ -64,6 +64,10 @@ struct HouseRest {
     elements: (f64, f64),
     /// The most that they have taken within the meter's lag, W.
     most_w: f64,
+    /// The least, W.
+    fewest_w: f64,
+    /// If the last reading came within that lag: the most that it leaves for the rest of the house, W.
+    rest_max_w: Option<f64>,
 }
 
 impl HouseRest {
@@ -73,12 +77,20 @@ impl HouseRest {
         }
         let is_settled = now_s - self.elements.1 >= METER_LAG_S;
         self.most_w = if is_settled { elements_w } else { self.most_w.max(elements_w) };
+        self.fewest_w = if is_settled { elements_w } else { self.fewest_w.min(elements_w) };
+        // Even a slow meter would have corrected an early reading by now.
+        let is_confirmed = self.rest_max_w.is_some() && now_s - self.elements.1 >= METER_SILENT_S;
         // Only a reading that is new says anything about the elements as they are.
         if let Some(surplus_w) =
-            surplus_w.filter(|watts| self.meter.is_none_or(|(last_w, _)| last_w != *watts))
+            surplus_w.filter(|watts| is_confirmed || self.meter.is_none_or(|(last_w, _)| last_w != *watts))
         {
             let least_w = -surplus_w - computers_w - self.most_w;
             self.rest_w = if is_settled { least_w } else { self.rest_w.max(least_w) };
+            self.rest_max_w = (!is_settled).then_some(-surplus_w - computers_w - self.fewest_w);
+        }
+        // A steady meter sends no other value.
+        if let Some(rest_max_w) = self.rest_max_w.filter(|_| is_settled) {
+            self.rest_w = self.rest_w.min(rest_max_w);
         }
         self.meter = surplus_w.map(|watts| (watts, now_s)).or(self.meter);
         match self.meter {
@@ -151,5 +163,42 @@ impl HouseShare {
         let is_free = own.element_w > 0.0 || fits(&may_hold);
         self.held_since_s = has_place.then(|| self.held_since_s.unwrap_or(now_s));
         is_free && self.held_since_s.is_some_and(|since_s| round.others.is_empty() || since_s < round.asked_s)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The rest of the house after each step: a time, what the house buys, and what the elements take.
+    fn rests_w(steps: [(f64, f64, f64); 5]) -> [f64; 5] {
+        let mut rest = HouseRest::default();
+        steps.map(|(now_s, bought_w, elements_w)| rest.follow(Some(-bought_w), 0.0, elements_w, now_s))
+    }
+
+    #[test]
+    fn a_reading_just_after_shedding_counts_although_it_never_changes() {
+        for oven_w in [500.0, 5500.0] {
+            let steps = [
+                (0.0, 2500.0, 2000.0),
+                (60.0, 7500.0, 2000.0),
+                (61.0, 7500.0, 0.0),
+                (65.0, oven_w, 0.0),
+                (95.0, oven_w, 0.0),
+            ];
+            assert_eq!(rests_w(steps), [500.0, 5500.0, 5500.0, 5500.0, oven_w]);
+        }
+    }
+
+    #[test]
+    fn a_reading_just_after_switching_on_may_lack_the_element_until_it_has_lasted() {
+        let steps = [
+            (60.0, 3000.0, 0.0),
+            (61.0, 3000.0, 2000.0),
+            (65.0, 2500.0, 2000.0),
+            (95.0, 2500.0, 2000.0),
+            (970.0, 2500.0, 2000.0),
+        ];
+        assert_eq!(rests_w(steps), [3000.0, 3000.0, 3000.0, 2500.0, 500.0]);
     }
 }
