@@ -8,6 +8,8 @@ use thermidor_model::spec::units::TEMPERATURE_UNITS;
 const TEMPERATURES: &str =
     "drybulbc t2m temperature2m tttu tt10 tre200h0 airtemperature temperature temp t ta tavg tmk";
 const OTHER_TEMPERATURES: &str = "dew wet apparent feel soil ground surface sea min max flag qual indoor inside intemp tempin innen intrieur interieur room taup";
+/// The ends of columns that say something about another one, as in TMY3.
+const REMARKS: [&str; 5] = ["source", "uncert", "uncertainty", "status", "unit"];
 const OUTDOORS: &str = "out auen aussen ext garden garten";
 const SUNS: &str = "ghiwm2 ghi gh shortwaveradiation allskysfcswdwn solarradiation gre000h0 swgdn sun";
 
@@ -44,6 +46,7 @@ impl WeatherColumns {
         };
         let mut likely: Vec<usize> = (0..names.len())
             .filter(|at| has(&names[*at], "temp drybulb") && !has(&names[*at], OTHER_TEMPERATURES))
+            .filter(|at| !REMARKS.iter().any(|word| names[*at].ends_with(word)))
             .collect();
         let is_outdoors = |at: &usize| has(&names[*at], OUTDOORS) && !has(&names[*at], "extra south");
         let outdoors: Vec<usize> = likely.iter().copied().filter(is_outdoors).collect();

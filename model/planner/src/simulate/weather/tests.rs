@@ -114,6 +114,19 @@ fn the_same_year_is_read_from_every_layout() {
                 3 * h.sun / 4
             ))
         ),
+        // TMY3
+        format!(
+            "700000,\"A TOWN\",NC,-5.0,36.1,-79.9,273\n\
+             Date (MM/DD/YYYY),Time (HH:MM),GHI (W/m^2),GHI source,Dry-bulb (C),Dry-bulb source,Dry-bulb uncert (code)\n{}",
+            year(|h| format!(
+                "{:02}/{:02}/1989,{:02}:00,{},1,{},A,7",
+                h.month,
+                h.day,
+                h.hour + 1,
+                h.sun,
+                h.celsius
+            ))
+        ),
         // EnergyPlus, WeeWX
         format!(
             "Date/Time,dry_bulb_C,ghi_Wm2\n{}",
