@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use tables::Comparison;
 use thermidor_api::CommandError;
 use thermidor_api::status::VERSION;
-use thermidor_model::spec::{Heats, HomeSpec, PriceSpec};
+use thermidor_model::spec::{HeatClass, Heats, HomeSpec, PriceSpec};
 use thermidor_planner::simulate::{
     Assumptions, Draws, Heating, HomeTotals, Scenario, SimulationError, TableError, WeatherYear, simulate,
 };
@@ -134,6 +134,11 @@ fn warnings(spec: &HomeSpec, has_draws: bool) -> Vec<String> {
             found.push(format!(
                 "{name} follows no temperature, as in a real home: it needs `sensor` and `comfort`"
             ));
+        }
+    }
+    for (name, service) in &spec.services {
+        if service.heat == HeatClass::Elastic && service.recipe.is_some() {
+            found.push(format!("{name} has work only now and then, so no heat is counted for it"));
         }
     }
     if matches!(spec.heating.energy.price, Some(PriceSpec::Read { .. })) {

@@ -27,7 +27,7 @@ struct Workload {
     off: bool,
     override_c: Option<f64>,
     steady_w: f64,
-    /// The first filler that it has. That never runs out of work, so the others get none.
+    /// The first of its fillers that never runs out of work. The others get none.
     filler: Option<FillerSpec>,
 }
 
@@ -86,11 +86,19 @@ impl SimulatedRadiator {
         let available =
             listed.iter().filter(|filler| !matches!(filler, FillerSpec::Service(name) if !runs(name)));
         let steady_w = self.spec.heating.idle_w + service_w * of_class(HeatClass::Steady).count() as f64;
+        // No recipe has endless work: YaCy rests once its sites are crawled.
+        let has_work = |filler: &FillerSpec| match filler {
+            FillerSpec::Service(name) => home.services.get(name).is_some_and(|s| s.recipe.is_none()),
+            _ => true,
+        };
         self.workload = Workload {
             off: member.off.is_some(),
             override_c: state.overrides.targets_c.get(&member.name).copied(),
             steady_w: steady_w.min(self.spec.power_w),
-            filler: elastic.filter(|filler| !listed.contains(filler)).chain(available.cloned()).next(),
+            filler: elastic
+                .filter(|filler| !listed.contains(filler))
+                .chain(available.cloned())
+                .find(has_work),
         };
     }
 

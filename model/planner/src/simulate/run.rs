@@ -233,9 +233,9 @@ impl<'a> SimulationRun<'a> {
         }
         totals.useful_share = totals.heat.useful_share();
         let mut bought_kwh = totals.heat.kwh.total() - totals.own_kwh;
-        if self.heating == Heating::ElectricHeaters && !spec.services.is_empty() {
+        let steady = spec.services.values().filter(|service| service.heat == HeatClass::Steady).count();
+        if self.heating == Heating::ElectricHeaters && steady > 0 {
             let hours = totals.outdoor_c.len() as f64;
-            let steady = spec.services.values().filter(|service| service.heat == HeatClass::Steady).count();
             bought_kwh += DATA_CENTRE_FACTOR * assumed.service_w * steady as f64 * hours / 1000.0;
             totals.cost_eur += assumed.server_eur_per_month * 12.0 * hours / YEAR_HOURS as f64;
         }

@@ -113,3 +113,24 @@ fn the_plans_that_are_left_out_would_have_changed_nothing() {
     assert!(sparing.moves > 0);
     assert!(sparing == every, "{:?}, {:?}", sparing.services, every.services);
 }
+
+#[test]
+fn yacy_is_credited_with_no_work_and_no_server_is_rented_for_it() {
+    for (filler, has_load) in [("", false), ("filler: [ yacy, load ]", true)] {
+        let text = format!(
+            "home: maison\nenergy: {{ price: 0.2 }}\nradiators:\n  \
+             study: {{ heats: room, power: 300, sensor: {{ file: /run/t }}, comfort: {{ target: 20 }} }}\n\
+             services:\n  yacy: {{ recipe: yacy, heat: elastic, volumes: [ index ] }}\n\
+             volumes: {{ index: {{ size: 10g }} }}\n{filler}"
+        );
+        let spec = parse(&text, "home.yaml", &Default::default(), &no_files).unwrap().0;
+        let weather = weather(0.0, 0.0);
+        let [own, heaters] = [Heating::AsDeclared, Heating::ElectricHeaters].map(|heating| {
+            let mut run = SimulationRun::new(Scenario::new(&spec, &weather), heating).unwrap();
+            run.advance(24).unwrap();
+            run.finish()
+        });
+        assert_eq!((own.heat.kwh.useful_work, own.heat.kwh.plain_load > 0.0), (0.0, has_load));
+        assert!((heaters.cost_eur - 0.2 * heaters.heat.kwh.total()).abs() < 1e-6);
+    }
+}

@@ -65,6 +65,9 @@ pub fn text(comparison: &Comparison) -> String {
         assumed.co2_g_per_kwh,
         assumed.roof_kw
     ));
+    if home.heat.kwh.useful_work > 0.0 {
+        parts.push("Assumed for useful work: your filler and elastic services never run out of it.".into());
+    }
     let assumed = home.radiators.iter().filter(|(_, it)| it.need.is_some_and(|need| need.room_is_assumed));
     let assumed: Vec<&str> = assumed.map(|(name, _)| name.as_str()).collect();
     if !assumed.is_empty() {
