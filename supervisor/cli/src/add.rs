@@ -6,6 +6,7 @@ pub(super) mod draft;
 pub(super) mod floating_address;
 mod gateway;
 pub(super) mod home_file;
+mod machine_kind;
 pub(super) mod new_service;
 pub(super) mod password;
 pub(super) mod preflight;
@@ -101,7 +102,8 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     let state: State = client::ask(paths, request::State)?;
     let home: HomeStatus = client::ask(paths, request::Status)?;
     let file = &args.file;
-    let home_file = HomeFile::complete(paths, file, &state, args.consent.dry_run)?;
+    let home_file = HomeFile::complete(paths, file, &state, args.consent.dry_run)?
+        .with_machines(&state, &args.consent)?;
     let text = &home_file.text;
     let (old, _) = apply::validate(file, text)?;
     if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| recipe == Recipe::Gateway) {

@@ -111,7 +111,8 @@ impl AddBackup<'_> {
             return Err(CommandError::new(why)
                 .with_hint(format!("{hint}, and then `thermidor add backup --to {name}`")));
         }
-        let home_file = HomeFile::complete(paths, file, &state, self.consent.dry_run)?;
+        let home_file = HomeFile::complete(paths, file, &state, self.consent.dry_run)?
+            .with_machines(&state, self.consent)?;
         let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
         let text = match &login {
             Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,

@@ -8,6 +8,7 @@ use crate::apply::{Consent, Proposal};
 use crate::checks::print_step;
 use crate::home_yaml::local_files::{BorrowedFiles, LocalFiles, Standing};
 use std::fmt::Write as _;
+use std::io::IsTerminal;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -15,11 +16,15 @@ use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{Role, State};
 use thermidor_yaml::{Addition, Entry, NewKey};
 
+/// The `power` of a radiator about which nobody was asked.
+const GUESSED_W: u16 = 250;
+
 pub struct HomeFile<'a> {
     pub path: &'a Path,
     /// If there is no file: what the home has declared, or a new declaration of its radiators.
     pub text: String,
     pub is_new: bool,
+    guesses_power: bool,
     /// What the file had when it was read.
     saved: String,
     borrowed: BorrowedFiles,
@@ -29,10 +34,18 @@ impl<'a> HomeFile<'a> {
     pub fn of(path: &'a Path, state: &State) -> Result<Self, CommandError> {
         let is_new = !path.try_exists().unwrap_or(true);
         let text = match is_new {
-            true => state.declared.as_ref().map_or_else(|| founded(state), |d| d.text.clone()),
+            true => state.declared.as_ref().map_or_else(|| founded(state, &[]), |d| d.text.clone()),
             false => apply::read(path)?,
         };
-        Ok(Self { path, saved: text.clone(), text, is_new, borrowed: BorrowedFiles::default() })
+        let guesses_power = is_new && state.declared.is_none();
+        Ok(Self {
+            path,
+            saved: text.clone(),
+            text,
+            is_new,
+            guesses_power,
+            borrowed: BorrowedFiles::default(),
+        })
     }
 
     /// The same with all that the home has got from elsewhere, so that adding to it undoes nothing.
@@ -52,6 +65,15 @@ impl<'a> HomeFile<'a> {
         }
         let text = files.merged(&file.text).unwrap_or(file.text);
         Ok(Self { text, borrowed: files.borrow(|_| true)?, ..file })
+    }
+
+    /// For the first home.yaml of a home, a person at a terminal says what its radiators are.
+    pub fn with_machines(mut self, state: &State, consent: &Consent) -> Result<Self, CommandError> {
+        if self.guesses_power && std::io::stdin().is_terminal() && !consent.yes && !consent.dry_run {
+            self.text = founded(state, &super::machine_kind::asked(&radiator_names(state))?);
+            self.guesses_power = false;
+        }
+        Ok(self)
     }
 
     /// The plan for a new text of this file.
@@ -94,6 +116,11 @@ impl<'a> HomeFile<'a> {
         }
         draft.save()?;
         print_step(&format!("declared, and written to {}", self.path.display()));
+        if self.guesses_power {
+            eprintln!(
+                "warning: `power: {GUESSED_W}` is a guess, and a mini-PC has a tenth of it: give each radiator's watts with `thermidor edit`"
+            );
+        }
         updates.follow(paths, || copies.run(paths))
     }
 }
@@ -138,22 +165,27 @@ fn carry_out(
     Err(refused)
 }
 
-/// The first home.yaml of a home.
-fn founded(state: &State) -> String {
+fn radiator_names(state: &State) -> Vec<&str> {
+    let radiators = state.members.values().filter(|member| member.role == Role::Radiator);
+    radiators.map(|member| member.name.as_str()).collect()
+}
+
+/// The first home.yaml of a home. `powers_w` is empty if nobody was asked.
+fn founded(state: &State, powers_w: &[u16]) -> String {
     let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
     let mut text =
         format!("# What this home runs. Change it with `thermidor edit`.\n\nhome: {home}\n\nradiators:\n");
-    let radiators = state.members.values().filter(|member| member.role == Role::Radiator);
-    for (count, member) in radiators.enumerate() {
+    for (count, name) in radiator_names(state).into_iter().enumerate() {
+        let watts = powers_w.get(count).copied().unwrap_or(GUESSED_W);
         let (heats, power) = match count {
             0 => (
                 "    heats: room                   # or water",
-                "    power: 250                    # W at full power",
+                format!("    power: {watts:<22} # W at full power"),
             ),
-            _ => ("    heats: room", "    power: 250"),
+            _ => ("    heats: room", format!("    power: {watts}")),
         };
         // Writing to a string can't fail.
-        let _ = writeln!(text, "  {}:\n{heats}\n{power}", member.name);
+        let _ = writeln!(text, "  {name}:\n{heats}\n{power}");
     }
     text
 }
@@ -202,4 +234,15 @@ pub fn with_top_key(file: &Path, text: &str, key: NewKey) -> Result<String, Comm
         ))
         .with_hint(format!("add this line to it, and run this again:\n\n{line}"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_file_has_the_watts_that_were_given() {
+        let text = founded(&thermidor_model::testing::joined(2), &[25, 180]);
+        assert!(text.contains("power: 25 ") && text.ends_with("power: 180\n"), "{text}");
+    }
 }
