@@ -128,14 +128,6 @@ fn heat_w(line: &RadiatorLine) -> Option<f64> {
     line.heat.as_ref().map(|heat| heat.given.total()).or(line.power_w)
 }
 
-pub fn is_estimated(line: &RadiatorLine) -> bool {
-    heat_w(line).is_some()
-        && line
-            .heat
-            .as_ref()
-            .is_none_or(|heat| !heat.is_metered || (heat.given.element > 0.0 && !heat.element_is_metered))
-}
-
 fn radiator_state(line: &RadiatorLine) -> (String, Colour) {
     match (&line.state, &line.heats) {
         _ if is_unreachable(line) => ("unreachable".into(), Colour::Red),
@@ -155,7 +147,7 @@ fn radiators(home: &HomeStatus, terminal: Terminal) -> String {
     };
     let celsius = |value: Option<f64>| plain(value.map(|c| format!("{c:.1} °C")).unwrap_or_default());
     let heat = |line: &RadiatorLine| {
-        let mark = if is_estimated(line) { "~" } else { "" };
+        let mark = if line.is_estimated() { "~" } else { "" };
         plain(heat_w(line).map(|w| format!("{mark}{w:.0} W")).unwrap_or_default())
     };
     let runs = |line: &RadiatorLine| {
@@ -251,7 +243,10 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
     notes.extend(home.restores.iter().filter(|it| it.trouble.is_empty()).map(recovery::restore_text));
     notes.extend(home.updates.iter().map(|update| format!("update: {}", update.text)));
     notes.extend(
-        home.radiators.iter().any(is_estimated).then(|| "~ marks watts that are estimated.".to_owned()),
+        home.radiators
+            .iter()
+            .any(RadiatorLine::is_estimated)
+            .then(|| "~ marks watts that are estimated.".to_owned()),
     );
     notes
 }

@@ -4,7 +4,6 @@ use super::heat_text;
 use super::show::home;
 use crate::keys::Keys;
 use crate::output::{Format, celsius, print, print_line, probe_text, table, watts};
-use crate::status_screen::is_estimated;
 use std::io::IsTerminal;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -49,7 +48,7 @@ fn text(home: &HomeStatus) -> String {
     let wanted: f64 =
         home.radiators.iter().filter_map(missing).filter(|w| *w > 0.0).fold(0.0, |sum, w| sum + w);
     let leader = home.leader.as_deref().unwrap_or("none");
-    let about = if home.radiators.iter().any(is_estimated) { "about " } else { "" };
+    let about = if home.radiators.iter().any(RadiatorLine::is_estimated) { "about " } else { "" };
     let head = match home.quorum {
         true => format!(
             "{}: heating with {about}{heat:.0} W, {wanted:.0} W more needed; leader: {leader}",

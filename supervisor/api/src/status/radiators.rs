@@ -59,6 +59,16 @@ pub struct RadiatorLine {
     pub problems: Vec<Problem>,
 }
 
+impl RadiatorLine {
+    /// Whether it reports watts that nothing has measured.
+    pub fn is_estimated(&self) -> bool {
+        match &self.heat {
+            Some(heat) => !heat.is_metered || (heat.given.element > 0.0 && !heat.element_is_metered),
+            None => self.power_w.is_some(),
+        }
+    }
+}
+
 pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<RadiatorLine> {
     let spec = state.spec();
     let mut lines: Vec<RadiatorLine> = state

@@ -90,7 +90,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Markup {
                 @if !line.reason.is_empty() { p { (sentence(&line.reason)) } }
                 (facts([
                     ("Radiator", line.active.as_ref().map(|active| format!("{}, since {}", scene.title(active), scene.when(Some(line.since_ms))))),
-                    ("Power", line.power_w.map(|watts| format!("{watts:.0} W"))),
+                    ("Power", line.power_w.map(|watts| format!("~{watts:.0} W"))),
                     ("Last message", Some(line.detail.clone()).filter(|detail| !detail.is_empty())),
                     ("Update", scene.home.updates.iter().find(|it| it.service == line.name).map(|update| update.text.clone())),
                 ]))

@@ -8,6 +8,8 @@ use maud::{Markup, html};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use thermidor_api::history::{HistoryPoint, PointMean, STEP_MS};
+use thermidor_api::status::HomeStatus;
+use thermidor_api::verdict::is_unreachable;
 use thermidor_model::name::UnixMs;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -135,6 +137,20 @@ pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_
     }
 }
 
+/// The share of the present heat that services and jobs use. The history does not tell them from an idle machine.
+fn useful_share(home: &HomeStatus) -> Option<f64> {
+    let (mut useful_w, mut all_w) = (0.0_f64, 0.0_f64);
+    for line in home.radiators.iter().filter(|line| !is_unreachable(line)) {
+        let Some(given) = line.heat.as_ref().map(|heat| heat.given) else { continue };
+        let here = home.services.iter().filter(|service| service.active.as_ref() == Some(&line.name));
+        let services_w: f64 = here.filter_map(|service| service.power_w).sum();
+        // Elastic services are in both figures, so their sum could flatter.
+        useful_w += services_w.max(given.useful_work).min(given.services + given.useful_work);
+        all_w += given.total();
+    }
+    (home.quorum && all_w > 0.0).then_some(useful_w / all_w)
+}
+
 /// The heat of all radiators since midnight; nothing before the first reading.
 pub(super) fn today(scene: &Scene<'_>) -> Markup {
     let (locale, now_ms) = (scene.locale, scene.view.now_ms);
@@ -160,18 +176,20 @@ pub(super) fn today(scene: &Scene<'_>) -> Markup {
         shown.map(|(at, hour)| format!("M{} 640v-{}h17V640z", 20 * at, top(hour))).collect()
     };
     let price = scene.home.radiators.iter().find_map(|line| line.heat.as_ref()?.price);
-    let names = [Word::YourApps, Word::UsefulWork, Word::PlainLoad, Word::Element];
+    let names = [Word::BaseLoad, Word::UsefulWork, Word::PlainLoad, Word::Element];
     html! {
         section #today .card.today {
             div {
                 h2 { (scene.say(Word::HeatToday)) }
                 .sums {
                     p {
-                        b { @if all_wh < 1000.0 { (locale.number(all_wh, 0)) " Wh" } @else { (locale.number(all_wh / 1000.0, 1)) " kWh" } }
+                        b { (scene.estimate_mark()) @if all_wh < 1000.0 { (locale.number(all_wh, 0)) " Wh" } @else { (locale.number(all_wh / 1000.0, 1)) " kWh" } }
                         small { (scene.say(Word::Given)) }
                     }
                     @if let Some(price) = price { p { b { (locale.number(price, 2)) "\u{a0}€" } small { (scene.say(Word::PriceNow)) } } }
-                    p { b { (locale.number(100.0 * (class_wh[0] + class_wh[1]) / all_wh, 0)) "\u{202f}%" } small { (scene.say(Word::DidWork)) } }
+                    @if let Some(share) = useful_share(scene.home) {
+                        p { b { "~" (locale.number(100.0 * share, 0)) "\u{202f}%" } small { (scene.say(Word::UsefulNow)) } }
+                    }
                 }
             }
             div {

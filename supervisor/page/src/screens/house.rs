@@ -150,6 +150,7 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Markup {
     let celsius =
         if heat_w.is_some() { line.temperature_c } else { day.last().and_then(|point| point.temperature_c) };
     let has_sensor = plan.is_some_and(|plan| plan.has_sensor);
+    let mark = if line.is_estimated() { "~" } else { "" };
     let is_shown = |name: &str| scene.is_admin() || scene.kind(name) != AppKind::Background;
     let is_here = |active: &Option<String>| {
         active.as_ref() == Some(&line.name) && heat_w.is_some() && scene.home.quorum
@@ -161,7 +162,7 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Markup {
             h2 { a href={ "/rooms/" (line.name) } { (scene.title(&line.name)) } }
             p.watts {
                 span.fins aria-hidden="true" { @for fin in 0..FINS { i.on[fin < fins] {} } }
-                @if let Some(heat_w) = heat_w.filter(|_| has_sensor) { (locale.watts(heat_w)) }
+                @if let Some(heat_w) = heat_w.filter(|_| has_sensor) { (mark) (locale.watts(heat_w)) }
             }
             p.temp {
                 @match (celsius, heat_w) {
@@ -170,7 +171,7 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Markup {
                         @let (whole, tenth) = text.split_at(text.find(['.', ',']).unwrap_or(text.len()));
                         (whole) span { (tenth) } sup { "°" }
                     }
-                    (None, Some(heat_w)) if !has_sensor => { (locale.number(heat_w, 0)) span { "\u{a0}W" } }
+                    (None, Some(heat_w)) if !has_sensor => { (mark) (locale.number(heat_w, 0)) span { "\u{a0}W" } }
                     (None, _) => "–",
                 }
             }
@@ -240,7 +241,7 @@ pub(super) fn house(scene: &Scene<'_>) -> Markup {
                     (roof())
                     @if !heats_w.is_empty() {
                         p {
-                            b { (locale.watts(heats_w.iter().sum())) }
+                            b { (scene.estimate_mark()) (locale.watts(heats_w.iter().sum())) }
                             small { @if heats_w.len() == 1 { (scene.say(Word::HeatOfOne)) } @else { (locale.fill(Word::HeatOfMany, &[&heats_w.len()])) } }
                         }
                     }

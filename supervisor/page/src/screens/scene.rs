@@ -5,7 +5,7 @@ use super::locale::Locale;
 use super::translations::Word;
 use thermidor_api::page::Right;
 use thermidor_api::page::view::{AppKind, HomeView};
-use thermidor_api::status::HomeStatus;
+use thermidor_api::status::{HomeStatus, RadiatorLine};
 use thermidor_api::verdict::Verdict;
 use thermidor_model::name::UnixMs;
 
@@ -44,6 +44,11 @@ impl<'s> Scene<'s> {
 
     pub fn title(&self, name: &str) -> String {
         title(self.view, name)
+    }
+
+    /// What stands before a figure of the whole home's heat.
+    pub fn estimate_mark(&self) -> &'static str {
+        if self.home.radiators.iter().any(RadiatorLine::is_estimated) { "~" } else { "" }
     }
 
     pub fn is_admin(&self) -> bool {

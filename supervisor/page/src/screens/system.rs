@@ -87,8 +87,8 @@ fn energy(scene: &Scene<'_>) -> Markup {
                     tbody {
                         @for month in report.months.iter().rev() {
                             tr {
-                                td { (month.name) } td { (format!("{:.1} kWh", month.given_kwh)) } td { (format!("{:.1} kWh", month.wasted_kwh)) }
-                                td { (month.cost.map_or("no price".to_owned(), |euros| format!("{euros:.2} €"))) }
+                                td { (month.name) } td { (scene.estimate_mark()) (format!("{:.1} kWh", month.given_kwh)) } td { (scene.estimate_mark()) (format!("{:.1} kWh", month.wasted_kwh)) }
+                                td { (month.cost.map_or("no price".to_owned(), |euros| format!("{}{euros:.2} €", scene.estimate_mark()))) }
                             }
                         }
                     }

@@ -119,10 +119,10 @@ words! {
     LastDay: "Last 24 hours: {} to {}", "Dernières 24 heures : de {} à {}", "Letzte 24 Stunden: {} bis {}";
     HeatToday: "Heat today", "Chaleur du jour", "Wärme heute";
     Given: "given", "fournis", "abgegeben";
-    DidWork: "did useful work", "de calcul utile", "nützliche Arbeit";
+    UsefulNow: "useful now", "utile à présent", "jetzt nützlich";
     PriceNow: "a kWh now", "le kWh actuel", "je kWh jetzt";
     ByTheHour: "Heat by the hour; at most {}", "Chaleur par heure ; au plus {}", "Wärme je Stunde; höchstens {}";
-    YourApps: "Your apps", "Vos applis", "Eure Apps";
+    BaseLoad: "Base load and apps", "Charge de base et applis", "Grundlast und Apps";
     UsefulWork: "Search and science", "Recherche et science", "Suche und Forschung";
     PlainLoad: "Plain load", "Charge simple", "Reine Last";
     Element: "Heater", "Résistance", "Heizgerät";

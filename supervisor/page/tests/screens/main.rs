@@ -253,3 +253,17 @@ fn the_family_is_told_which_plug_may_be_pulled() {
     let html = home_screen("long-names", Family).to_lowercase();
     assert!(html.contains("keep cellar on.") && html.contains("you can switch großeltern"), "{html}");
 }
+
+#[test]
+fn estimates_are_marked_and_an_idle_machine_does_nothing_useful() {
+    let mut home = states::all().into_iter().find(|home| home.name == "restore").unwrap();
+    for is_metered in [false, true] {
+        for heat in home.view.status.radiators.iter_mut().filter_map(|line| line.heat.as_mut()) {
+            (heat.given.useful_work, heat.is_metered) = (0.0, is_metered);
+        }
+        let (_, html) = home.pages(Some(Family), English).into_iter().find(|(path, _)| path == "/").unwrap();
+        assert!(html.contains("~0\u{202f}%"), "{html}");
+        let house = between(&html, "id=\"house\"", "</section>").next().unwrap();
+        assert_eq!(house.matches('~').count(), if is_metered { 0 } else { 5 }, "the roof and four rooms");
+    }
+}
