@@ -42,6 +42,9 @@ fn a_plug_reports_its_watts_or_else_whether_it_is_on() {
     for (text, expected) in [
         ("ON", Truth(true)),
         ("0.4", Number(0.4)),
+        (r#"{"ZbReceived":{"0x1234":{"Device":"0x1234","Power":1,"Endpoint":1}}}"#, Truth(true)),
+        (r#"{"Status":{"Power":"0","PowerOnState":0}}"#, Truth(false)),
+        (r#"{"ENERGY":{"Power":1}}"#, Number(1.0)),
         (r#"{"Time":"2025-01-01T13:00:00","POWER":"OFF"}"#, Truth(false)),
         (r#"{"Time":"2025-01-01T13:00:00","ENERGY":{"Total":3.2,"Power":987,"Voltage":230}}"#, Number(987.0)),
         (r#"{"state":"ON","power":0,"linkquality":80}"#, Number(0.0)),
@@ -365,4 +368,14 @@ fn every_line_of_the_manual_is_valid_in_a_home_yaml() {
         tried += 1;
     }
     assert!(tried >= 20, "only {tried} lines were found");
+}
+
+#[test]
+fn a_homewizard_meter_is_negative_while_the_house_sells() {
+    for (path, text) in [
+        ("power_w", r#"{"energy_import_t1_kwh":1000.5,"power_w":-678,"power_l1_w":-678}"#),
+        ("", r#"{"total_power_import_kwh":1000.5,"active_power_w":-678}"#),
+    ] {
+        assert_eq!(number(&reader(Power, path), text), 678.0, "{text}");
+    }
 }

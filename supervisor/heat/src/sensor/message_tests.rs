@@ -78,6 +78,8 @@ fn an_uncertain_temperature_is_refused_with_its_candidates() {
         ),
         (r#"{"power":3.6,"state":"ON","device_temperature":47}"#, "device's own temperature"),
         (r#"{"params":{"switch:0":{"id":0,"temperature":{"tC":52.1}}}}"#, "device's own temperature"),
+        (r#"{"em:0":{"id":0},"temperature:0":{"tC":46.6}}"#, "device's own temperature"),
+        (r#"{"src":"shellypro3em-1","params":{"temperature:0":{"tC":46.6}}}"#, "device's own temperature"),
         (r#"{"ts":1700000000000,"v":21.4}"#, "but `ts` and `v`"),
         (r#"{"main":{"temp":280.3,"temp_min":279}}"#, "add `unit: K`"),
         (r#"{"state":{"temperature":2134}}"#, "add `factor: 0.01`"),

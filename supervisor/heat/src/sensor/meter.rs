@@ -1,6 +1,7 @@
 //! Which way a meter counts. Taken the wrong way round, bought power looks like a surplus.
 
 use super::error::Flaw;
+use serde_json::Value;
 use std::time::Duration;
 use thermidor_model::spec::units::METER_SIGN_HINT;
 
@@ -13,9 +14,20 @@ const BOUGHT_TOPICS: [&str; 5] =
 const NIGHT: [std::ops::Range<u16>; 2] = [23 * 60..24 * 60, 0..4 * 60];
 const NIGHT_SURPLUS_MAX: Duration = Duration::from_secs(4 * 3600);
 
+/// Both of HomeWizard's APIs count bought power as positive, under keys that others use too.
+fn is_homewizard(key: &str, message: &Value) -> bool {
+    let counters =
+        ["energy_import_kwh", "energy_import_t1_kwh", "total_power_import_kwh", "total_power_import_t1_kwh"];
+    key.trim_start_matches("active_").starts_with("power_")
+        && counters.iter().any(|counter| message.get(*counter).is_some())
+}
+
 /// What makes a surplus of the number under `key`, if home.yaml has no factor. `is_ours`: nobody has chosen that key.
-pub(super) fn sign(key: &str, topic: &str, is_ours: bool) -> Result<f64, Flaw> {
-    if BOUGHT_KEYS.contains(&key) || BOUGHT_TOPICS.iter().any(|end| topic.ends_with(end)) {
+pub(super) fn sign(key: &str, topic: &str, message: &Value, is_ours: bool) -> Result<f64, Flaw> {
+    if BOUGHT_KEYS.contains(&key)
+        || is_homewizard(key, message)
+        || BOUGHT_TOPICS.iter().any(|end| topic.ends_with(end))
+    {
         Ok(-1.0)
     } else if is_ours && !["surplus", "value", "state"].contains(&key.to_lowercase().as_str()) {
         Err(Flaw::Garbage(format!("it does not say which way `{key}` counts: {METER_SIGN_HINT}")))

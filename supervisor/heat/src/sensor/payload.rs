@@ -38,7 +38,11 @@ impl PayloadReader {
         if self.path.is_empty() && !text.starts_with(['{', '[']) {
             let key = self.topic.rsplit('/').next().unwrap_or_default();
             let value = self.scalar(text.trim_matches('"'), key, self.unit_of_key(key), &self.topic)?;
-            return Ok(SaidValue { value: self.signed(value, key, false)?, age: None, place: String::new() });
+            return Ok(SaidValue {
+                value: self.signed(value, key, &Value::Null, false)?,
+                age: None,
+                place: String::new(),
+            });
         }
         let json: Value =
             serde_json::from_str(text).map_err(|e| Flaw::Garbage(format!("invalid JSON ({e})")))?;
@@ -89,9 +93,14 @@ impl PayloadReader {
         });
         let said =
             said.or_else(|| around("unit").or(around("units")).filter(|_| ["value", "state"].contains(&key)));
-        let value = self.scalar(&text, key, said, entity.unwrap_or_default())?;
+        let value = match text.as_str() {
+            "0" | "1" if self.quantity == Quantity::Plug && is_switch(key, &chain) => {
+                SensorValue::Truth(text == "1")
+            }
+            _ => self.scalar(&text, key, said, entity.unwrap_or_default())?,
+        };
         // A message with one field was made for this.
-        let value = self.signed(value, key, is_ours && leaves(json).len() > 1)?;
+        let value = self.signed(value, key, json, is_ours && leaves(json).len() > 1)?;
         let place = format!("`{}`", steps.join("."));
         let age = chain.iter().rev().find_map(|object| stamp::age(object, now_ms));
         if entity.is_none() {
@@ -140,9 +149,15 @@ impl PayloadReader {
     }
 
     /// A declared factor says which way a meter counts.
-    fn signed(&self, value: SensorValue, key: &str, is_ours: bool) -> Result<SensorValue, Flaw> {
+    fn signed(
+        &self,
+        value: SensorValue,
+        key: &str,
+        message: &Value,
+        is_ours: bool,
+    ) -> Result<SensorValue, Flaw> {
         match value.number().filter(|_| self.quantity == Quantity::Power && self.conversions.is_empty()) {
-            Some(watts) => Ok(SensorValue::Number(watts * meter::sign(key, &self.topic, is_ours)?)),
+            Some(watts) => Ok(SensorValue::Number(watts * meter::sign(key, &self.topic, message, is_ours)?)),
             None => Ok(value),
         }
     }
@@ -207,6 +222,13 @@ impl PayloadReader {
         let number = number.filter(|_| is_number).ok_or_else(|| is_not("not a number"))?;
         self.quantity.convert(number, written.as_deref().or(said), &self.conversions).map(SensorValue::Number)
     }
+}
+
+/// Tasmota's `Power` is on or off in its status and behind its Zigbee bridge. `chain` ends with the value.
+fn is_switch(key: &str, chain: &[&Value]) -> bool {
+    let is_beside = |name: &str| chain.iter().rev().nth(1).is_some_and(|object| object.get(name).is_some());
+    key == "ison"
+        || (key == "Power" && ["Endpoint", "LinkQuality", "PowerOnState"].into_iter().any(is_beside))
 }
 
 /// `16,2` is 16.2. `1,200` stays as it is: its comma may separate thousands.

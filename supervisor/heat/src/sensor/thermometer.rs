@@ -11,7 +11,7 @@ const SETTINGS: &str = "setpoint target calib offset correction unit scale preci
     input attempt template mode";
 
 /// Parts of keys for a device's own electronics.
-const OWN_HEAT: &str = "device chip cpu esp32 internal board core batt";
+const OWN_HEAT: &str = "device chip cpu esp32 internal board core batt mcu pcb heatsink inverter";
 
 /// Beside one of these, a plain `temperature` is only one of several.
 const RIVALS: &str =
@@ -78,7 +78,13 @@ fn is_own_heat(leaf: &Leaf<'_>) -> bool {
     let in_relay = |(object, key): (&&Value, &String)| {
         is_relay(object) && ["temperature", "tmp"].contains(&key.as_str())
     };
+    // A Shelly's probes have numbers from 100 on.
+    let is_meter = |object: &&Value| {
+        ["em:0", "em1:0", "emdata:0", "em1data:0", "pm1:0"].iter().any(|key| object.get(*key).is_some())
+            || object["src"].as_str().is_some_and(|name| has_any(name, "shellypro3em shellyproem shelly3em"))
+    };
     has_any(&name_of(leaf).0, OWN_HEAT)
+        || (leaf.steps.iter().any(|step| step == "temperature:0") && leaf.around.iter().any(is_meter))
         || leaf.steps.iter().any(|step| is_part(step))
         || leaf.around.iter().zip(&leaf.steps).any(in_relay)
 }
