@@ -379,3 +379,17 @@ fn a_homewizard_meter_is_negative_while_the_house_sells() {
         assert_eq!(number(&reader(Power, path), text), 678.0, "{text}");
     }
 }
+
+#[test]
+fn the_likely_field_comes_first_and_is_in_the_line_to_write() {
+    let source = SensorSpec::Mqtt { topic: "salon".into(), path: String::new(), stale_s: 60 };
+    let air = r#"{"atmp":21,"boot":6,"noxIndex":1,"pm01":2,"pm02":3,"pm10":4,"rco2":800,"rhum":45}"#;
+    let meter = r#"{"any_power_fail_count":4,"power_l1_w":-678,"power_w":-678}"#;
+    for (quantity, text, path) in
+        [(Co2, air, "rco2"), (Humidity, air, "rhum"), (Temperature, air, "atmp"), (Power, meter, "power_w")]
+    {
+        let why = said(&reader(quantity, ""), text).unwrap_err().with_line(&source, false).to_string();
+        assert!(why.contains(&format!("but `{path}`")), "{why}");
+        assert!(why.ends_with(&format!(r#"`mqtt: {{ topic: "salon", path: "{path}" }}`"#)), "{why}");
+    }
+}

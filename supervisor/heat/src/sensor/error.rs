@@ -1,6 +1,9 @@
 //! Why there is no reading.
 
+use super::leaves::listed;
 use std::time::Duration;
+use thermidor_model::spec::SensorSpec;
+use thermidor_model::spec::units::METER_SIGN_HINT;
 
 /// Time limit of one reading.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,6 +65,38 @@ pub(crate) enum Flaw {
     /// Garbage too, most likely. But if this temperature is true, a limit must hear of it, °C.
     #[error("{1}")]
     TooHot(f64, String),
+    /// A `path` would settle it, most likely this one.
+    #[error("{words}")]
+    Unchosen { words: String, path: String, is_garbage: bool },
+}
+
+impl Flaw {
+    /// Several `paths` fit, the likeliest first. `lead` is what the message says before them.
+    pub(super) fn ambiguous(lead: &str, paths: Vec<String>) -> Self {
+        let path = paths.first().cloned().unwrap_or_default();
+        Self::Unchosen {
+            words: format!("{lead} {}: choose one with `path`", listed(paths)),
+            path,
+            is_garbage: true,
+        }
+    }
+
+    /// Ends an open choice with what to write for this source in home.yaml.
+    pub(super) fn with_line(self, source: &SensorSpec, needs_sign: bool) -> Self {
+        let Self::Unchosen { words, path, is_garbage } = self else { return self };
+        let line = match source {
+            SensorSpec::Mqtt { topic, .. } => format!("as in `mqtt: {{ topic: {topic:?}, path: {path:?} }}`"),
+            // Problems are mailed, and a login or a query may be secret.
+            SensorSpec::Http { url, .. } if url.contains(['@', '?', '#']) => {
+                format!("as in `http: {{ url: …, path: {path:?} }}`")
+            }
+            SensorSpec::Http { url, .. } => format!("as in `http: {{ url: {url:?}, path: {path:?} }}`"),
+            _ => "which only `mqtt` and `http` have: let this source give nothing but that value".to_owned(),
+        };
+        let sign = if needs_sign { format!("; {METER_SIGN_HINT}") } else { String::new() };
+        let words = format!("{words}, {line}{sign}");
+        if is_garbage { Self::Garbage(words) } else { Self::Absent(words) }
+    }
 }
 
 impl SensorError {

@@ -67,7 +67,7 @@ fn an_uncertain_temperature_is_refused_with_its_candidates() {
     for (text, said) in [
         (
             r#"{"temperature":31,"probe":{"temperature":14}}"#,
-            "`temperature` and `probe.temperature`: choose one",
+            "`probe.temperature` and `temperature`: choose one",
         ),
         (r#"{"temperature":21,"external_temperature":14}"#, "`external_temperature`"),
         (r#"{"tempinf":"76.5","tempf":"91.4","temp1f":"77.7"}"#, "`tempinf`"),

@@ -266,29 +266,33 @@ fn truth(word: &str, key: &str) -> Option<bool> {
 fn usual_place(json: &Value, quantity: Quantity) -> Result<Vec<String>, Flaw> {
     let found = match quantity {
         Quantity::Temperature => thermometer::place(json)?,
-        _ => nearest_key(json, quantity.usual_keys())?,
+        _ => nearest_key(json, quantity)?,
     };
     let plain = ["value", "state"].into_iter().find(|key| json.get(*key).is_some());
     found.or(plain.map(|key| vec![key.to_owned()])).ok_or_else(|| {
-        let numbers: Vec<String> =
-            leaves(json).iter().filter(|leaf| leaf.value.is_number()).map(Leaf::path).collect();
-        let has = if numbers.is_empty() { String::new() } else { format!(", but {}", listed(numbers)) };
-        Flaw::Absent(format!("its JSON has no `{}`{has}: name the key with `path`", quantity.usual_keys()[0]))
+        let mut all = leaves(json);
+        all.retain(|leaf| leaf.value.is_number() || quantity.likeness(&leaf.path()) > 1);
+        let paths = quantity.likeliest_first(all.iter().map(Leaf::path));
+        let likely = paths.first().filter(|path| quantity.likeness(path) > 1).cloned();
+        let has = if paths.is_empty() { String::new() } else { format!(", but {}", listed(paths)) };
+        let words = format!("its JSON has no `{}`{has}: name the key with `path`", quantity.usual_keys()[0]);
+        match likely {
+            Some(path) => Flaw::Unchosen { words, path, is_garbage: false },
+            None => Flaw::Absent(words),
+        }
     })
 }
 
 /// Of the keys that are nearest to the top, the best. They must be in one object.
-fn nearest_key(json: &Value, keys: &[&str]) -> Result<Option<Vec<String>>, Flaw> {
+fn nearest_key(json: &Value, quantity: Quantity) -> Result<Option<Vec<String>>, Flaw> {
+    let keys = quantity.usual_keys();
     let rank = |leaf: &Leaf<'_>| keys.iter().position(|key| key.eq_ignore_ascii_case(leaf.key()));
     let mut found = leaves(json);
     found.retain(|leaf| rank(leaf).is_some() && !leaf.around.iter().any(|outer| outer.is_array()));
     let depth = found.first().map_or(0, |leaf| leaf.steps.len());
     found.retain(|leaf| leaf.steps.len() == depth && depth <= DEPTH_MAX);
     if found.iter().any(|leaf| leaf.steps[..depth - 1] != found[0].steps[..depth - 1]) {
-        return Err(Flaw::Garbage(format!(
-            "it has {}: choose one with `path`",
-            listed(found.iter().map(Leaf::path))
-        )));
+        return Err(Flaw::ambiguous("it has", quantity.likeliest_first(found.iter().map(Leaf::path))));
     }
     Ok(found.into_iter().min_by_key(rank).map(|leaf| leaf.steps))
 }

@@ -1,6 +1,7 @@
 //! What sensors measure: the usual keys, the units and the plausible values of each quantity.
 
 use super::error::Flaw;
+use super::leaves::{has_any, plain};
 use thermidor_model::heat::PriceSlot;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,6 +128,40 @@ impl Quantity {
             Self::Open => &["contact", "window_open"],
             Self::Presence => &["occupancy", "presence", "motion"],
         }
+    }
+
+    /// How much a path looks like that of this quantity; 0: not at all.
+    pub(super) fn likeness(self, path: &str) -> u8 {
+        let (like, better, worse) = match self {
+            Self::Temperature => {
+                ("temp tmp", "room air ambient probe ext", "set target min max offset calib")
+            }
+            Self::Co2 => ("co2 carbon ppm", "co2", "calib alarm"),
+            Self::Humidity => ("hum rh", "hum", "abs calib alarm"),
+            Self::Power | Self::Plug => (
+                "power watt grid surplus leistung",
+                "grid total sum",
+                "l1 l2 l3 wh energy factor fail react appar average peak",
+            ),
+            Self::Price => {
+                ("pri preis total cost tarif grid allin", "invoice allin total", "exc sell feedin")
+            }
+            Self::Open => ("contact window open door", "contact", "count"),
+            Self::Presence => ("occup presen motion", "occup", "time sensitiv"),
+        };
+        let name = plain(path);
+        match [like, better, worse].map(|words| has_any(&name, words)) {
+            [false, ..] => 0,
+            [.., true] => 1,
+            [_, false, _] => 2,
+            _ => 3,
+        }
+    }
+
+    pub(super) fn likeliest_first(self, paths: impl Iterator<Item = String>) -> Vec<String> {
+        let mut paths: Vec<String> = paths.collect();
+        paths.sort_by_cached_key(|path| std::cmp::Reverse(self.likeness(path)));
+        paths
     }
 
     /// A number in our unit. A unit that the sensor has `said` replaces a declared one; other factors apply after it.

@@ -88,7 +88,7 @@ impl RunningSensor {
         };
         let reader = PayloadReader { quantity, path, topic, conversions: setup.conversions.clone() };
         let (from, stale) = setup.name_and_stale();
-        let task = SensorTask { reader, from, stale, tell };
+        let task = SensorTask { reader, source: setup.source.clone(), from, stale, tell };
         let link = broker.as_ref().map(Broker::link);
         let task = match broker {
             Some(broker) => tokio::spawn(task.listen(broker)),
@@ -158,6 +158,7 @@ impl Drop for RunningSensor {
 
 struct SensorTask {
     reader: PayloadReader,
+    source: SensorSpec,
     from: String,
     stale: Duration,
     tell: watch::Sender<LatestReading>,
@@ -283,10 +284,11 @@ impl SensorTask {
             if is_nested && (places.len() < 2 || places.contains_key(&said.place)) {
                 places.insert(said.place.clone(), since_boot());
             }
-            let both = places.keys().cloned().collect::<Vec<_>>().join(" and ");
-            let differ = || Flaw::Garbage(format!("its messages have {both}: choose one with `path`"));
-            if places.len() > 1 { Err(differ()) } else { Ok(said) }
+            let paths: Vec<String> = places.keys().map(|place| place.replace('`', "")).collect();
+            if paths.len() > 1 { Err(Flaw::ambiguous("its messages have", paths)) } else { Ok(said) }
         });
+        let needs_sign = self.reader.quantity == Quantity::Power && self.reader.conversions.is_empty();
+        let said = said.map_err(|flaw| flaw.with_line(&self.source, needs_sign));
         let text = String::from_utf8_lossy(&bytes[..bytes.len().min(KEPT_MAX)]).into_owned();
         let place = said.as_ref().map(|said| said.place.clone()).map_err(Flaw::clone);
         self.tell.send_if_modified(|latest| {

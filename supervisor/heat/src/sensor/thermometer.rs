@@ -126,10 +126,10 @@ pub(super) fn place(json: &Value) -> Result<Option<Vec<String>>, Flaw> {
             listed(own.iter().map(Leaf::path))
         ))),
         [one] => Ok(Some(one.steps.clone())),
-        several => Err(Flaw::Garbage(format!(
-            "it has {}: choose one with `path`",
-            listed(several.iter().map(Leaf::path))
-        ))),
+        several => Err(Flaw::ambiguous(
+            "it has",
+            Quantity::Temperature.likeliest_first(several.iter().map(Leaf::path)),
+        )),
     }
 }
 

@@ -3,6 +3,7 @@
 use super::shapes::PriceList;
 use crate::sensor::error::Flaw;
 use crate::sensor::leaves::{Leaf, has_any, leaves, listed, plain};
+use crate::sensor::quantity::Quantity;
 use crate::sensor::stamp::is_time;
 use serde_json::Value;
 
@@ -76,8 +77,8 @@ fn price(list: &PriceList<'_>, mut found: Vec<&Leaf<'_>>) -> Result<String, Flaw
         [] => Err(Flaw::Absent("its list has no price".into())),
         [one] => Ok(one.path()),
         several => {
-            let paths = listed(several.iter().map(|leaf| list.path_of(&leaf.path())));
-            Err(Flaw::Garbage(format!("it has the prices {paths}: choose one with `path`")))
+            let paths = several.iter().map(|leaf| list.path_of(&leaf.path()));
+            Err(Flaw::ambiguous("it has the prices", Quantity::Price.likeliest_first(paths)))
         }
     }
 }

@@ -44,8 +44,8 @@ pub(super) fn slots(
 ) -> Result<Option<(Vec<PriceSlot>, String)>, Flaw> {
     let lists = shapes::lists(chain, steps);
     let ambiguous = || {
-        let names = listed(lists.iter().map(|list| list.steps.join(".")));
-        Flaw::Garbage(format!("it has the lists {names}: choose one with `path`"))
+        let names = lists.iter().map(|list| list.steps.join("."));
+        Flaw::ambiguous("it has the lists", Quantity::Price.likeliest_first(names))
     };
     if lists.len() > LISTS_MAX {
         return Err(ambiguous());

@@ -80,7 +80,7 @@ fn what_is_open_is_refused_with_the_line_that_settles_it() {
         (r#"[{"start":$A,"price":300},{"start":$B,"price":100}]"#, "add `factor: 0.001`", "", Some(0.001)),
         (
             r#"{"co2":[[#A,#B,5]],"grid":[[#A,#B,0.3],[#B,#C,0.1]]}"#,
-            "the lists `co2` and `grid`",
+            "the lists `grid` and `co2`",
             "grid",
             None,
         ),
