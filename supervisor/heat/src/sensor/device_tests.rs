@@ -393,3 +393,22 @@ fn the_likely_field_comes_first_and_is_in_the_line_to_write() {
         assert!(why.ends_with(&format!(r#"`mqtt: {{ topic: "salon", path: "{path}" }}`"#)), "{why}");
     }
 }
+
+#[test]
+fn a_price_without_tax_or_in_crowns_is_read_with_the_doubt_until_a_factor_settles_it() {
+    let untaxed = r#"{"prices":[{"from":"2025-01-01T12:00:00Z","unit":"kWh","price":0.1,"priceIncVat":0.121,"invoicePrice":0.251}]}"#;
+    let peak = r#"{"unit":"kWh","currency":"NOK","today":[{"start":"2025-01-01T12:00:00Z","value":13.16}]}"#;
+    for (text, doubt) in [
+        (untaxed, "`path: prices.invoicePrice`"),
+        (r#"{"price":0.1,"price_incl_vat":0.12}"#, "`path: price_incl_vat`"),
+        (peak, "crowns, not euros"),
+        ("70 HUF/kWh", "forints, not euros"),
+    ] {
+        let place = said(&reader(Price, ""), text).unwrap().place;
+        assert!(place.contains(doubt), "{place}");
+        let settled = PayloadReader { conversions: vec![(0.09, 0.0)], ..reader(Price, "") };
+        assert!(!said(&settled, text).unwrap().place.contains(doubt), "{text}");
+    }
+    assert_eq!(said(&reader(Price, "prices.invoicePrice"), untaxed).unwrap().place, "`prices.invoicePrice`");
+    assert!(said(&reader(Price, ""), &peak.replace("NOK", "EUR")).is_err());
+}

@@ -27,14 +27,27 @@ pub(super) struct SaidValue {
     pub(super) value: SensorValue,
     /// By its own time stamp.
     pub(super) age: Option<Duration>,
-    /// Where in the JSON it was found, in backticks; empty: it is the whole answer.
+    /// Where in the JSON it was found, in backticks, and any doubt about a price; empty: it is the whole answer.
     pub(super) place: String,
 }
 
 impl PayloadReader {
     pub(super) fn read(&self, bytes: &[u8], now_ms: UnixMs) -> Result<SaidValue, Flaw> {
         let text = String::from_utf8_lossy(bytes);
-        let text = text.trim();
+        let mut said = self.in_text(text.trim(), now_ms)?;
+        if self.quantity == Quantity::Price {
+            let currency = prices::currency::checked(&said.value, &said.place, &text)?;
+            if let Some(name) = currency.filter(|_| self.conversions.is_empty()) {
+                let place = if said.place.is_empty() { "the message" } else { said.place.as_str() };
+                said.place = format!(
+                    "{place}; but these are {name}, not euros: add `factor:` with what one is worth in euros"
+                );
+            }
+        }
+        Ok(said)
+    }
+
+    fn in_text(&self, text: &str, now_ms: UnixMs) -> Result<SaidValue, Flaw> {
         if self.path.is_empty() && !text.starts_with(['{', '[']) {
             let key = self.topic.rsplit('/').next().unwrap_or_default();
             let value = self.scalar(text.trim_matches('"'), key, self.unit_of_key(key), &self.topic)?;
@@ -101,7 +114,10 @@ impl PayloadReader {
         };
         // A message with one field was made for this.
         let value = self.signed(value, key, json, is_ours && leaves(json).len() > 1)?;
-        let place = format!("`{}`", steps.join("."));
+        let mut place = format!("`{}`", steps.join("."));
+        if self.quantity == Quantity::Price && is_ours && entity.is_none() && self.conversions.is_empty() {
+            place += &prices::tax_doubt(json, &steps.join("."), str::to_owned);
+        }
         let age = chain.iter().rev().find_map(|object| stamp::age(object, now_ms));
         if entity.is_none() {
             return Ok(SaidValue { value, age, place });

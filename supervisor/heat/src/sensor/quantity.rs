@@ -190,10 +190,10 @@ impl Quantity {
             Self::Co2 => (100.0..=50_000.0, "ppm"),
             Self::Humidity => (0.0..=100.0, "%"),
             Self::Power | Self::Plug | Self::Open | Self::Presence => (-1e6..=1e6, "W"),
-            Self::Price => (-10.0..=10.0, "euros for a kWh"),
+            // What is plausible depends on the message's currency.
+            Self::Price => return Ok(number),
         };
         let hint = match self {
-            Self::Price => ": add `factor: 0.001` if it is for a MWh, or 0.01 if it is in cents",
             Self::Temperature if (230.0..330.0).contains(&number) => ": add `unit: K` if it is in kelvins",
             Self::Temperature if number >= 330.0 => ": add `factor: 0.01` if it is in hundredths",
             _ => "",

@@ -60,6 +60,27 @@ impl EntryFields {
     }
 }
 
+/// What to say after a price's place, if `entry` also has one with tax or fees. A home may add those itself, so the
+/// price that was `taken` stays.
+pub(in crate::sensor) fn tax_doubt(entry: &Value, taken: &str, path_of: impl Fn(&str) -> String) -> String {
+    let fullness = |path: &str| {
+        let name = plain(path);
+        (
+            has_any(&name, "invoice allin total"),
+            has_any(&name, "incl incvat inctax withtax withvat gross brutto"),
+        )
+    };
+    let mut fuller = leaves(entry);
+    fuller.retain(|leaf| number(leaf.value).is_some() && fullness(&leaf.path()) > fullness(taken));
+    fuller.sort_by_key(|leaf| std::cmp::Reverse(fullness(&leaf.path())));
+    let Some(best) = fuller.first() else { return String::new() };
+    format!(
+        "; but that may lack tax or fees, since it also has {}: choose one, as in `path: {}`",
+        listed(fuller.iter().map(|leaf| path_of(&leaf.path()))),
+        path_of(&best.path())
+    )
+}
+
 fn price(list: &PriceList<'_>, mut found: Vec<&Leaf<'_>>) -> Result<String, Flaw> {
     found.retain(|leaf| leaf.value.is_null() || number(leaf.value).is_some());
     if let Some(key) = PLAIN_PRICES.into_iter().find(|key| found.iter().any(|leaf| leaf.path() == *key)) {

@@ -1,5 +1,6 @@
 //! Lists of prices, recognised by their shape.
 
+pub(super) mod currency;
 mod fields;
 mod shapes;
 #[cfg(test)]
@@ -11,6 +12,7 @@ use super::leaves::{leaves, listed};
 use super::quantity::{Conversion, Quantity};
 use super::stamp::time_ms;
 use fields::EntryFields;
+pub(super) use fields::tax_doubt;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 use shapes::PriceList;
@@ -73,10 +75,15 @@ pub(super) fn slots(
             slots.push(PriceSlot { from_ms, until_ms, price });
         }
     }
+    let mut place = listed(places);
+    if let Some(list) = lists.first().filter(|_| field.is_empty() && declared.is_empty()) {
+        let taken = EntryFields::of(list, field)?.price;
+        place += &tax_doubt(&list.entries[0], &taken, |name| list.path_of(name));
+    }
     match (lists.is_empty(), slots.is_empty()) {
         (true, _) => Ok(None),
         (_, true) => Err(Flaw::Absent("its list has no price".into())),
-        _ => Ok(Some((slots, listed(places)))),
+        _ => Ok(Some((slots, place))),
     }
 }
 

@@ -1,0 +1,45 @@
+//! Prices in other currencies than euros. They are read all the same, since they tell cheap hours from dear ones.
+
+use crate::sensor::error::Flaw;
+use crate::sensor::leaves::has_any;
+use crate::sensor::quantity::SensorValue;
+
+/// The most that a kWh may cost, euros.
+const PRICE_MAX: f64 = 10.0;
+
+/// A name, what shows it in a message, and very roughly how many make a euro. No price is converted by that.
+const CURRENCIES: [(&str, &str, f64); 8] = [
+    ("crowns", "NOK SEK DKK nok_ sek_ dkk_ kr/ öre/ Öre/ øre/ Øre/", 10.0),
+    ("crowns", "CZK czk Kč", 25.0),
+    ("złoty", "PLN pln zł", 4.0),
+    ("lei", "\"RON lei/", 5.0),
+    ("forints", "HUF Ft/", 400.0),
+    ("francs", "CHF chf Rp/ Rp./", 1.0),
+    ("pounds", "GBP gbp £ p/kWh value_inc_vat", 1.0),
+    ("dollars", "USD AUD CAD NZD $/ millisUTC channelType", 1.0),
+];
+
+/// Refuses prices that are not plausible in their currency, and names that unless it is the euro. `place` is where
+/// the message has them, which decides if it has several currencies.
+pub(in crate::sensor) fn checked(
+    value: &SensorValue,
+    place: &str,
+    message: &str,
+) -> Result<Option<&'static str>, Flaw> {
+    let is_euro = |text: &str| has_any(text, "EUR Eur/ eur_ €");
+    let other = |text: &str| CURRENCIES.into_iter().find(|(_, marks, _)| has_any(text, marks));
+    let currency = if is_euro(message) { other(place) } else { other(message) };
+    let (name, _, per_euro) = currency.unwrap_or(("euros", "", 1.0));
+    let prices: Vec<f64> = match value {
+        SensorValue::Slots(slots) => slots.iter().map(|slot| slot.price).collect(),
+        single => Vec::from_iter(single.number()),
+    };
+    match prices.into_iter().find(|price| price.is_nan() || price.abs() > PRICE_MAX * per_euro) {
+        Some(price) => Err(Flaw::Garbage(format!(
+            "{} {name} for a kWh is not plausible: add `factor: 0.001` if it is for a MWh, 0.01 if it is in cents, \
+             or what its currency is worth in euros",
+            (price * 1e3).round() / 1e3
+        ))),
+        None => Ok(currency.map(|(name, ..)| name)),
+    }
+}
