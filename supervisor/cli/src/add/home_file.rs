@@ -116,12 +116,16 @@ impl<'a> HomeFile<'a> {
         }
         draft.save()?;
         print_step(&format!("declared, and written to {}", self.path.display()));
+        self.warn_of_guess();
+        updates.follow(paths, || copies.run(paths))
+    }
+
+    pub fn warn_of_guess(&self) {
         if self.guesses_power {
             eprintln!(
                 "warning: `power: {GUESSED_W}` is a guess, and a mini-PC has a tenth of it: give each radiator's watts with `thermidor edit`"
             );
         }
-        updates.follow(paths, || copies.run(paths))
     }
 }
 

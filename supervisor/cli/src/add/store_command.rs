@@ -144,6 +144,7 @@ impl StoreFlags {
                 .with_hint("run this again"));
         }
         app.declare(paths, proposal, Some((&home_file, folder)))?;
+        home_file.warn_of_guess();
         if let Some(site) = site {
             eprintln!("`thermidor web` shows what your devices need to open {site}.");
         }
