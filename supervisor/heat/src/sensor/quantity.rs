@@ -134,7 +134,7 @@ impl Quantity {
     pub(super) fn likeness(self, path: &str) -> u8 {
         let (like, better, worse) = match self {
             Self::Temperature => {
-                ("temp tmp", "room air ambient probe ext", "set target min max offset calib")
+                ("temp tmp", "room air ambient probe ext", "set target min max offset calib unit")
             }
             Self::Co2 => ("co2 carbon ppm", "co2", "calib alarm"),
             Self::Humidity => ("hum rh", "hum", "abs calib alarm"),

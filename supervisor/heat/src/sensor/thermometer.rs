@@ -11,7 +11,7 @@ const SETTINGS: &str = "setpoint target calib offset correction unit scale preci
     input attempt template mode";
 
 /// Parts of keys for a device's own electronics.
-const OWN_HEAT: &str = "device chip cpu esp32 internal board core batt mcu pcb heatsink inverter";
+const OWN_HEAT: &str = "device chip cpu esp32 internal board core batt";
 
 /// Beside one of these, a plain `temperature` is only one of several.
 const RIVALS: &str =
