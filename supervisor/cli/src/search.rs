@@ -12,7 +12,9 @@ use thermidor_model::State;
 use thermidor_model::spec::RecipeSpec;
 use thermidor_model::telemetry::{CrawlerPause, CrawlerReport};
 use thermidor_services::recipe::{self, yacy};
-use thermidor_services::yacy_admin::{form, public_page};
+use thermidor_services::yacy_admin::{YacyError, form, public_page};
+
+const TRIES: usize = 3;
 
 #[derive(Debug, Args)]
 pub struct SearchArgs {
@@ -51,9 +53,21 @@ pub fn printable(text: &str) -> String {
 }
 
 fn plain(html: &str) -> String {
-    let text = printable(&html.replace("<b>", "").replace("</b>", "")).replace('\n', " ");
-    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#39;", "'"), ("&amp;", "&")];
-    entities.iter().fold(text, |text, (entity, letter)| text.replace(entity, letter))
+    let unmarked = html.replace("<b>", "").replace("</b>", "");
+    printable(&html_escape::decode_html_entities(&unmarked)).replace(['\n', '\u{a0}'], " ")
+}
+
+/// YaCy leaves out a first hit that takes over 10 s, but not the comma after it. Its search goes on meanwhile.
+fn read_feed(mut ask: impl FnMut() -> Result<String, YacyError>) -> Result<Feed, String> {
+    let mut failure = String::new();
+    for _ in 0..TRIES {
+        failure = match ask().map(|page| serde_json::from_str::<Feed>(&page)) {
+            Ok(Ok(feed)) => return Ok(feed),
+            Ok(Err(why)) => format!("its answer can't be read: {why}"),
+            Err(why) => return Err(why.to_string()),
+        };
+    }
+    Err(failure)
 }
 
 pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
@@ -71,9 +85,8 @@ pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
     let port = port.ok_or_else(|| failed("its port is not published".into()))?.published;
     let ip = address(&home, name).ok_or_else(|| failed("it is not running".into()))?;
     let query = form(&[("query", &args.words.join(" ")), ("maximumRecords", &args.count.to_string())]);
-    let page = runtime()?.block_on(public_page((ip, port).into(), &format!("/yacysearch.json?{query}")));
-    let feed: Feed = serde_json::from_str(&page.map_err(|why| failed(why.to_string()))?)
-        .map_err(|why| failed(format!("its answer can't be read: {why}")))?;
+    let (runtime, page) = (runtime()?, format!("/yacysearch.json?{query}"));
+    let feed = read_feed(|| runtime.block_on(public_page((ip, port).into(), &page))).map_err(failed)?;
     let hits = feed.channels.into_iter().flat_map(|channel| channel.items);
     let hits: Vec<Hit> = hits
         .map(|hit| Hit {
@@ -130,5 +143,19 @@ mod tests {
     #[test]
     fn a_page_cannot_steer_the_terminal() {
         assert_eq!(plain("<b>Tom</b> &amp;\nJerry\x1b[2J"), "Tom & Jerry[2J");
+        assert!(!plain("&#27;[2J&#x9b;").contains(char::is_control));
+    }
+
+    #[test]
+    fn entities_are_decoded_once() {
+        assert_eq!(plain("cr&egrave;me, 180&nbsp;&deg;C, 3 &#8364;, &amp;lt;"), "crème, 180 °C, 3 €, &lt;");
+    }
+
+    #[test]
+    fn a_list_without_its_first_hit_is_asked_for_again() {
+        let page = |items: &str| format!(r#"{{"channels": [{{"items": [{items}]}}]}}"#);
+        let mut answers = [",{}", "{},{}"].into_iter();
+        assert_eq!(read_feed(|| Ok(page(answers.next().unwrap()))).unwrap().channels[0].items.len(), 2);
+        assert!(read_feed(|| Ok(page(",{}"))).is_err());
     }
 }
