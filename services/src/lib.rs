@@ -9,3 +9,4 @@ pub mod mail_import;
 pub mod probe;
 pub mod recipe;
 pub mod yacy_admin;
+pub mod yacy_scope;

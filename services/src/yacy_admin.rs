@@ -2,20 +2,29 @@
 
 use crate::docker::{Engine, ExecError};
 use crate::http_client::{self, HttpError};
-use crate::recipe::yacy::DATA;
+use crate::recipe::yacy::{DATA, PORT_VARIABLE};
+use crate::yacy_scope::CrawlScope;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, WWW_AUTHENTICATE};
 use hyper::{Method, Request, Response, StatusCode};
 use md5::{Digest, Md5};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 use thermidor_model::ServiceName;
+use thermidor_model::name::UnixMs;
 use thermidor_model::spec::CrawledSite;
 use tokio::net::TcpStream;
 
 /// A crawl is started only after its first page was loaded.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 const BODY_MAX: usize = 8 << 20;
+/// In letters.
+const REASON_MAX: usize = 240;
+/// What the names of our crawls' collections begin with. Those of a person's crawls are `user`, or their own.
+const COLLECTION: &str = "thermidor";
+/// The index also has an entry for each address that could not be loaded.
+const LOADED: &str = "+httpstatus_i:200";
 
 #[derive(Debug, thiserror::Error)]
 pub enum YacyError {
@@ -38,11 +47,99 @@ pub enum YacyError {
 /// The part of `/api/status_p.xml` about the crawler.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CrawlerStatus {
-    pub documents: u64,
     pub queue: u64,
     pub is_paused: bool,
-    /// The hosts whose crawls have not ended.
-    pub alive: Vec<String>,
+    /// The host and the handle of each crawl. One that has ended stays listed for a while.
+    pub alive: Vec<(String, String)>,
+}
+
+impl CrawlerStatus {
+    /// Of the crawls that began at the host of this address.
+    pub fn handles(&self, url: &str) -> Vec<String> {
+        let scope = CrawlScope::below(url);
+        let is_its = |host: &str| CrawlScope::below(&format!("http://{host}")).host() == scope.host();
+        self.alive.iter().filter(|(host, _)| is_its(host)).map(|(_, handle)| handle.clone()).collect()
+    }
+}
+
+/// What YaCy has noted about the address at which a crawl began.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct CrawlEntrance {
+    /// Where its redirects end.
+    pub moved_to: Option<String>,
+    pub failure: Option<String>,
+}
+
+/// Pages that are to leave the index.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct UnwantedPages {
+    pub within: BTreeSet<CrawlScope>,
+    pub except: BTreeSet<CrawlScope>,
+    pub loaded_before_ms: Option<UnixMs>,
+    /// Earlier versions gave their crawls no collection of their own.
+    pub is_unmarked: bool,
+}
+
+impl UnwantedPages {
+    fn query(&self) -> String {
+        let collection = if self.is_unmarked { "user".to_owned() } else { format!("{COLLECTION}*") };
+        let mut clauses = vec![format!("+collection_sxt:{collection} +{}", any_of(&self.within))];
+        clauses.extend(self.except.iter().map(|scope| format!("-sku:/{}/", scope.pattern())));
+        clauses.extend(self.loaded_before_ms.map(|ms| format!("-{}", loaded_since(ms))));
+        clauses.join(" ")
+    }
+}
+
+fn any_of(scopes: &BTreeSet<CrawlScope>) -> String {
+    format!("sku:/({})/", Vec::from_iter(scopes.iter().map(CrawlScope::pattern)).join(")|("))
+}
+
+fn loaded_since(ms: UnixMs) -> String {
+    format!("load_date_dt:[{} TO *]", jiff::Timestamp::from_second((ms / 1000) as i64).unwrap_or_default())
+}
+
+fn collection(site: &CrawledSite) -> String {
+    format!("{COLLECTION}{}", &md5_hex(&site.url)[..12])
+}
+
+/// Each text between two marks, without entities.
+fn texts(xml: &str, start: &str, end: char) -> Vec<String> {
+    let all = xml.split(start).skip(1).filter_map(|rest| rest.split(end).next());
+    all.map(|text| html_escape::decode_html_entities(text).into_owned()).collect()
+}
+
+/// A reason may quote a stranger's server.
+fn reason(text: &str) -> String {
+    text.trim_end_matches(['$', '/', '.'])
+        .chars()
+        .filter(|letter| !letter.is_control())
+        .take(REASON_MAX)
+        .collect()
+}
+
+/// `success` is always "true". The answer is filled into a template, so it need not be valid JSON.
+fn refusal(answer: &str) -> Result<Option<String>, YacyError> {
+    let comment = answer.split_once("\"comment\": \"").and_then(|(_, rest)| rest.rsplit_once('"'));
+    let comment =
+        html_escape::decode_html_entities(comment.ok_or(YacyError::Lacks("comment"))?.0).into_owned();
+    let why = comment.split_once(" Reason: ").map_or(comment.as_str(), |(_, why)| why);
+    Ok((!comment.ends_with("' started.")).then(|| reason(why)))
+}
+
+/// YaCy notes each redirect as a failure, which begins with the name of its category.
+fn entrance(failures: &[String]) -> CrawlEntrance {
+    let (mut hops, mut failure) = (Vec::new(), None);
+    for text in failures {
+        match between(text, "Redirect of URL=", " placed on crawler queue")
+            .and_then(|it| it.split_once(" to "))
+        {
+            Some((from, to)) => hops.push((from, to.split('#').next().unwrap_or(to))),
+            None => failure = Some(reason(text.split_once(' ').map_or(text.as_str(), |(_, why)| why))),
+        }
+    }
+    let last = hops.iter().find(|hop| hops.iter().all(|next| next.0 != hop.1));
+    let moved_to = last.and_then(|hop| CrawledSite::url_of(&hop.1.replace('|', "%7C").replace(' ', "%20")));
+    CrawlEntrance { moved_to, failure }
 }
 
 /// YaCy keeps the digest that HTTP's digest login is made from, so no password is needed, whoever has set it.
@@ -79,11 +176,20 @@ pub async fn public_page(address: SocketAddr, page: &str) -> Result<String, Yacy
 }
 
 impl YacyAdmin {
-    pub async fn of(engine: &Engine, service: &ServiceName, address: SocketAddr) -> Result<Self, YacyError> {
-        let read = ["grep", "^adminAccount", &format!("{DATA}/SETTINGS/yacy.conf")].map(String::from);
+    /// The port that the container was started with counts, since home.yaml may name another by now.
+    pub async fn of(
+        engine: &Engine,
+        service: &ServiceName,
+        mut address: SocketAddr,
+    ) -> Result<Self, YacyError> {
+        let script = format!("grep ^adminAccount {DATA}/SETTINGS/yacy.conf && echo port=${PORT_VARIABLE}");
+        let read = ["sh", "-c", script.as_str()].map(String::from);
         let settings = engine.run_tool(service, read.to_vec(), ANSWER_MAX).await?;
         let value =
             |key| settings.lines().find_map(|line| line.strip_prefix(key)).map(|it| it.trim().to_owned());
+        if let Some(port) = value("port=").and_then(|port| port.parse::<u16>().ok()) {
+            address.set_port(port);
+        }
         let digest = value("adminAccountBase64MD5=MD5:").unwrap_or_default();
         Ok(Self { address, user: value("adminAccountUserName=").unwrap_or_else(|| "admin".into()), digest })
     }
@@ -139,10 +245,13 @@ impl YacyAdmin {
             .skip(1)
             .filter(|crawl| element(crawl, "status").is_ok_and(|it| it == "alive"));
         Ok(CrawlerStatus {
-            documents: number(element(&xml, "urlpublictext")?),
             queue: size("localcrawlerqueue")? + size("loaderqueue")?,
             is_paused: element(element(&xml, "localcrawlerqueue")?, "state")? == "paused",
-            alive: crawls.filter_map(|crawl| element(crawl, "name").ok()).map(str::to_owned).collect(),
+            alive: crawls
+                .filter_map(|crawl| {
+                    Some((element(crawl, "name").ok()?.to_owned(), element(crawl, "handle").ok()?.to_owned()))
+                })
+                .collect(),
         })
     }
 
@@ -160,41 +269,156 @@ impl YacyAdmin {
         self.get(&format!("/Crawler_p.html?{order}=localcrawler")).await.map(drop)
     }
 
+    /// YaCy loads the page, not the daemon, which may reach addresses that the service must not.
+    pub async fn scope_of(&self, url: &str) -> Result<CrawlScope, YacyError> {
+        if let Some(scope) = CrawlScope::by_name(url) {
+            return Ok(scope);
+        }
+        let query = form(&[("url", url), ("actions", "title"), ("maxLinks", "2000")]);
+        let xml = self.get(&format!("/api/getpageinfo_p.xml?{query}")).await?;
+        Ok(CrawlScope::by_links(url, &texts(&xml, "<link name=\"", '"')))
+    }
+
     /// Loads every page again: YaCy follows no link of one that it skips. This also ends a pause, and any other crawl of
-    /// that host.
-    pub async fn start_crawl(&self, site: &CrawledSite) -> Result<(), YacyError> {
+    /// that host. Returns YaCy's reason if it refuses.
+    pub async fn start_crawl(
+        &self,
+        site: &CrawledSite,
+        url: &str,
+        scope: &CrawlScope,
+    ) -> Result<Option<String>, YacyError> {
+        // No redirect or failure is noted for an address that is still on this list.
+        self.get("/IndexCreateParserErrors_p.html?clearRejected=1").await?;
         let order = form(&[
             ("crawlingstart", "1"),
             ("crawlingMode", "url"),
-            ("crawlingURL", &site.url),
+            ("crawlingURL", url.split('#').next().unwrap_or(url)),
             ("crawlingDepth", &site.depth.to_string()),
-            ("range", "subpath"),
-            ("crawlingQ", if site.url.contains('?') { "on" } else { "off" }),
+            ("range", "wide"),
+            ("mustmatch", &scope.pattern()),
+            ("crawlingQ", "on"),
+            ("collection", &format!("user,{}", collection(site))),
             ("recrawl", "reload"),
             ("reloadIfOlderNumber", "0"),
             ("reloadIfOlderUnit", "hour"),
             ("indexText", "on"),
             ("obeyHtmlRobotsNoindex", "on"),
         ]);
+        refusal(&self.get(&format!("/Crawler_p.json?{order}")).await?)
+    }
+
+    pub async fn end_crawl(&self, handle: &str) -> Result<(), YacyError> {
+        let order = form(&[("terminate", "1"), ("handle", handle)]);
         self.get(&format!("/Crawler_p.html?{order}")).await.map(drop)
     }
 
-    /// The index also has an entry for each page that could not be loaded.
-    pub async fn documents_of(&self, host: &str) -> Result<u64, YacyError> {
-        let query =
-            form(&[("q", &format!("host_s:\"{host}\" AND httpstatus_i:200")), ("rows", "0"), ("wt", "xml")]);
+    pub async fn entrance_of(
+        &self,
+        site: &CrawledSite,
+        since_ms: UnixMs,
+    ) -> Result<CrawlEntrance, YacyError> {
+        let wanted =
+            format!("+collection_sxt:{} +crawldepth_i:0 +{}", collection(site), loaded_since(since_ms));
+        // Without `sort`, YaCy adds the filters of its ranking.
+        let query = form(&[
+            ("q", wanted.as_str()),
+            ("fl", "failreason_s"),
+            ("sort", "load_date_dt asc"),
+            ("rows", "20"),
+            ("wt", "xml"),
+        ]);
+        let xml = self.get(&format!("/solr/select?{query}")).await?;
+        Ok(entrance(&texts(&xml, "<str name=\"failreason_s\">", '<')))
+    }
+
+    async fn count(&self, wanted: &str) -> Result<u64, YacyError> {
+        let query = form(&[("q", wanted), ("rows", "0"), ("wt", "xml")]);
         let xml = self.get(&format!("/solr/select?{query}")).await?;
         between(&xml, "numFound=\"", "\"").map(number).ok_or(YacyError::Lacks("numFound"))
     }
 
+    pub async fn documents(&self) -> Result<u64, YacyError> {
+        self.count(LOADED).await
+    }
+
+    pub async fn documents_in(&self, scopes: &BTreeSet<CrawlScope>) -> Result<u64, YacyError> {
+        self.count(&format!("{LOADED} +{}", any_of(scopes))).await
+    }
+
+    pub async fn indexed_by(&self, site: &CrawledSite, since_ms: UnixMs) -> Result<u64, YacyError> {
+        self.count(&format!("{LOADED} +collection_sxt:{} +{}", collection(site), loaded_since(since_ms)))
+            .await
+    }
+
+    pub async fn delete(&self, pages: &UnwantedPages) -> Result<(), YacyError> {
+        let query = pages.query();
+        self.submit("/IndexDeletion_p.html", &[("engage-querydelete", "1"), ("querydelete", query.as_str())])
+            .await?;
+        // YaCy repeats the results of a search for ten minutes. Opening this page makes it forget them.
+        self.get("/ContentAnalysis_p.html").await.map(drop)
+    }
+
     /// After this it takes as long as it needs to save its index and its queue. After a signal it takes 30 s at most.
     pub async fn shut_down(&self) -> Result<(), YacyError> {
+        self.submit("/Steering.html", &[("shutdown", "true")]).await
+    }
+
+    /// For a form that needs the token of its page.
+    async fn submit(&self, page: &str, fields: &[(&str, &str)]) -> Result<(), YacyError> {
         const TOKEN: &str = "X-YaCy-Transaction-Token";
-        let page = self.ask("/Steering.html", None).await?;
-        let token =
-            page.headers().get(TOKEN).and_then(|value| value.to_str().ok()).ok_or(YacyError::Lacks(TOKEN))?;
-        self.ask("/Steering.html", Some(&form(&[("shutdown", "true"), ("transactionToken", token)])))
-            .await
-            .map(drop)
+        let blank = self.ask(page, None).await?;
+        let token = blank
+            .headers()
+            .get(TOKEN)
+            .and_then(|value| value.to_str().ok())
+            .ok_or(YacyError::Lacks(TOKEN))?;
+        let filled = format!("{}&{}", form(fields), form(&[("transactionToken", token)]));
+        self.ask(page, Some(&filled)).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_comment_says_whether_a_crawl_has_started() {
+        let said = |end: &str| {
+            refusal(&format!(r#"{{"success": "true", "comment": "Crawling of 'http://a.lan/' {end}"}}"#))
+                .unwrap()
+        };
+        assert_eq!(said("started."), None);
+        assert_eq!(said("failed. Reason: REJECTED '503\x1b'$/").as_deref(), Some("REJECTED '503'"));
+    }
+
+    #[test]
+    fn redirects_are_followed_to_their_end_but_only_on_the_web() {
+        let hop =
+            |from: &str, to: &str| format!("CRAWLER Redirect of URL={from} to {to} placed on crawler queue");
+        let found = entrance(&[
+            hop("http://a.lan/", "http://b.lan/#top"),
+            "FINAL_ROBOTS_RULE denied by robots.txt".to_owned(),
+            hop("http://b.lan/", "http://c.lan/?a|b"),
+        ]);
+        assert_eq!(found.moved_to.as_deref(), Some("http://c.lan/?a%7Cb"));
+        assert_eq!(found.failure.as_deref(), Some("denied by robots.txt"));
+        assert_eq!(entrance(&[hop("http://a.lan/", "file:///etc/")]), CrawlEntrance::default());
+    }
+
+    #[test]
+    fn a_deletion_spares_other_sites_newer_pages_and_a_persons_crawls() {
+        let [all, part] = ["http://a.lan/", "http://a.lan/1/"].map(CrawlScope::below);
+        let wanted = format!(
+            "+collection_sxt:thermidor* +sku:/({})/ -sku:/{}/ -load_date_dt:[1970-01-01T00:00:01Z TO *]",
+            all.pattern(),
+            part.pattern()
+        );
+        let pages = UnwantedPages {
+            within: [all].into(),
+            except: [part].into(),
+            loaded_before_ms: Some(1500),
+            is_unmarked: false,
+        };
+        assert_eq!(pages.query(), wanted);
     }
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{PortSpec, RecipeSpec, ServiceSpec, YacySpec};
 
+/// YaCy builds this tag for amd64 and arm64, so a mixed home runs one version on its index. `aarch64-latest` is built
+/// apart, and has lagged by years.
 pub const IMAGE: &str = "yacy/yacy_search_server:latest";
 /// The value of `image:` that selects the stand-in, for tests without a registry.
 pub const STAND_IN: &str = "thermidor/yacy-standin";
@@ -21,7 +23,7 @@ pub const ALIVE: &str = "/Status.html";
 /// The port of its web pages.
 pub const HTTP: u16 = 8090;
 const HTTPS: u16 = 8443;
-const PORT_VARIABLE: &str = "YACY_PORT";
+pub(crate) const PORT_VARIABLE: &str = "YACY_PORT";
 /// Replaces the image's public administrator password and adjusts YaCy's settings, then starts the given command.
 const LOCK: &str = include_str!("yacy.sh");
 /// The command of the image.

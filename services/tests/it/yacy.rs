@@ -127,7 +127,10 @@ async fn what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise() {
         epoch += 1;
         stage.engine.remove(&search).await.unwrap();
         assert_eq!(stage.engine.prepare(&plan_with(&stage, 0, None, settings)).await, Readiness::Ready);
-        YacyAdmin::of(&stage.engine, &search, (start(&stage, epoch).await, yacy::HTTP).into()).await.unwrap()
+        // As after a change of the port in home.yaml: the container's own counts.
+        YacyAdmin::of(&stage.engine, &search, (start(&stage, epoch).await, yacy::HTTP + 1).into())
+            .await
+            .unwrap()
     };
     let has = |lines: &[&str]| {
         let kept = std::fs::read_to_string(stage.folder("volume").join("SETTINGS/yacy.conf")).unwrap();

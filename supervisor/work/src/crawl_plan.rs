@@ -4,13 +4,22 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::CrawledSite;
-use thermidor_services::yacy_admin::CrawlerStatus;
+use thermidor_services::yacy_admin::{CrawlerStatus, UnwantedPages};
+use thermidor_services::yacy_scope::CrawlScope;
 
-/// A crawl counts as under way for so long after its start, whatever the queue has, ms.
-const STARTING_MS: u64 = 15_000;
+/// A crawl has ended when the queue has been empty for so long: pages that are being parsed are in no queue, ms.
+const QUIET_MS: u64 = 15_000;
+/// A busy YaCy may take so long to show a page that it has loaded, ms.
+const INDEXING_MS: u64 = 60_000;
+/// For so long after a start, a redirect is looked for without waiting for the queue, which all sites share, ms.
+const STARTING_MS: u64 = 300_000;
+/// How often in a row a crawl starts anew behind a redirect.
+const MOVES_MAX: u32 = 5;
 
-/// A crawl that has found nothing is tried again after this, ms.
-const EMPTY_AGAIN_MS: u64 = 3_600_000;
+/// A crawl whose first page has failed is tried again after this, ms.
+const FAILED_AGAIN_MS: u64 = 3_600_000;
+/// Any other that has indexed nothing may have loaded the whole site, so it waits longer, ms.
+const EMPTY_AGAIN_MS: u64 = 24 * FAILED_AGAIN_MS;
 
 /// It is kept in YaCy's volume, so it moves and is restored with the index.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -22,17 +31,81 @@ pub struct CrawlRecord {
     network: String,
     /// By URL.
     crawls: BTreeMap<String, Crawl>,
-    /// The URLs whose crawls were started or found under way since YaCy's start.
-    #[serde(skip)]
-    seen: BTreeSet<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct Crawl {
-    started_ms: UnixMs,
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Crawl {
+    pub started_ms: UnixMs,
     depth: u32,
-    /// Of its host, at its end; `None`: it has not ended.
+    /// How many it has indexed; `None`: it has not ended.
     documents: Option<u64>,
+    /// `None` in the record of an earlier version, whose filter and count were wrong.
+    scope: Option<CrawlScope>,
+    /// Of all the site's crawls.
+    pub scopes: BTreeSet<CrawlScope>,
+    handles: Vec<String>,
+    /// Where it begins instead of the site's address.
+    moved_to: Option<String>,
+    moves: u32,
+    /// It was lost, redirected or deleted.
+    is_void: bool,
+    /// YaCy's reason for having indexed nothing.
+    pub failure: Option<String>,
+    /// Whether the index has pages of the site, if only from earlier crawls.
+    pub has_pages: bool,
+    /// The start of the last crawl that has indexed something.
+    succeeded_ms: Option<UnixMs>,
+    removed_ms: Option<UnixMs>,
+    /// When it was last started or found under way, if since YaCy's start.
+    #[serde(skip)]
+    busy_ms: Option<UnixMs>,
+}
+
+/// What the index has of a site.
+#[derive(Default)]
+pub struct CrawlYield {
+    /// Since its crawl's start.
+    pub documents: u64,
+    pub has_pages: bool,
+    pub failure: Option<String>,
+}
+
+/// What is to be done about a site that home.yaml no longer has.
+pub struct SiteRemoval {
+    pub url: String,
+    /// Of the crawls to end.
+    pub handles: Vec<String>,
+    pub pages: UnwantedPages,
+}
+
+impl Crawl {
+    fn counts(&self) -> bool {
+        self.scope.is_some() && !self.is_void
+    }
+
+    fn is_running(&self) -> bool {
+        self.counts() && self.documents.is_none()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.counts() && self.documents == Some(0)
+    }
+
+    fn is_quiet_for(&self, ms: u64, now: UnixMs) -> bool {
+        self.busy_ms.is_none_or(|busy| busy.abs_diff(now) >= ms)
+    }
+
+    pub fn has_ended(&self, now: UnixMs) -> bool {
+        self.documents.is_some() || self.is_quiet_for(QUIET_MS, now)
+    }
+
+    fn is_due(&self, site: &CrawledSite, now: UnixMs) -> bool {
+        let again_ms = if self.failure.is_some() { FAILED_AGAIN_MS } else { EMPTY_AGAIN_MS };
+        let every_ms = if self.is_empty() { again_ms.min(site.every_ms) } else { site.every_ms };
+        let is_old = self.depth != site.depth || self.started_ms.abs_diff(now) >= every_ms;
+        !self.counts() || (is_old && !self.is_running())
+    }
 }
 
 impl CrawlRecord {
@@ -44,58 +117,150 @@ impl CrawlRecord {
         self
     }
 
-    /// Forgets the crawls that were lost with a queue, and returns those that have just ended.
+    /// Notes which crawls were lost with a queue. Returns those to ask the index about: the young, those that have just
+    /// ended, and the empty, whose pages may come late.
     pub fn look<'a>(
         &mut self,
         sites: &'a [CrawledSite],
         status: &CrawlerStatus,
         now: UnixMs,
-    ) -> Vec<&'a CrawledSite> {
-        self.crawls.retain(|url, _| sites.iter().any(|site| site.url == *url));
-        let mut ended = Vec::new();
+    ) -> Vec<(&'a CrawledSite, Crawl)> {
+        let mut open = Vec::new();
         for site in sites {
-            let Some(crawl) = self.crawls.get(&site.url).filter(|crawl| crawl.documents.is_none()) else {
-                continue;
-            };
-            if status.queue > 0 && status.alive.contains(&site.host()) {
-                self.seen.insert(site.url.clone());
-            } else if !self.seen.contains(&site.url) {
-                self.crawls.remove(&site.url);
-            } else if crawl.started_ms.abs_diff(now) > STARTING_MS {
-                ended.push(site);
+            let Some(crawl) = self.crawls.get_mut(&site.url) else { continue };
+            crawl.removed_ms = None;
+            if crawl.is_running() {
+                if status.queue > 0 && status.alive.iter().any(|(_, handle)| crawl.handles.contains(handle)) {
+                    crawl.busy_ms = Some(now);
+                }
+                crawl.is_void = crawl.busy_ms.is_none();
+            }
+            let is_young = crawl.started_ms.abs_diff(now) < STARTING_MS;
+            if crawl.is_empty() || (crawl.is_running() && (is_young || crawl.has_ended(now))) {
+                open.push((site, crawl.clone()));
             }
         }
-        ended
+        open
     }
 
-    pub fn note_end(&mut self, site: &CrawledSite, documents: u64) {
-        self.crawls.entry(site.url.clone()).and_modify(|crawl| crawl.documents = Some(documents));
+    /// Returns whether the crawl has to start anew there, because its filter keeps it out.
+    pub fn note_redirect(&mut self, site: &CrawledSite, to: String) -> bool {
+        let Some(crawl) = self.crawls.get_mut(&site.url) else { return false };
+        let is_outside = crawl.scope.as_ref().is_some_and(|scope| !scope.contains(&CrawlScope::below(&to)));
+        if is_outside && crawl.moves < MOVES_MAX {
+            (crawl.is_void, crawl.moved_to) = (true, Some(to));
+            crawl.moves += 1;
+        }
+        crawl.is_void
     }
 
-    pub fn note_start(&mut self, site: &CrawledSite, now: UnixMs) {
-        self.crawls.insert(site.url.clone(), Crawl { started_ms: now, depth: site.depth, documents: None });
-        self.seen.insert(site.url.clone());
+    /// Returns the pages that two crawls in a row have missed. A single one may have met a site under repair.
+    pub fn note_end(
+        &mut self,
+        sites: &[CrawledSite],
+        site: &CrawledSite,
+        found: CrawlYield,
+        now: UnixMs,
+    ) -> Option<UnwantedPages> {
+        let crawl = self.crawls.get_mut(&site.url)?;
+        crawl.failure = crawl.failure.take().or(found.failure).filter(|_| found.documents == 0);
+        if found.documents > 0 || crawl.failure.is_some() || crawl.is_quiet_for(INDEXING_MS, now) {
+            (crawl.documents, crawl.has_pages) = (Some(found.documents), found.has_pages);
+        }
+        if found.documents == 0 {
+            return None;
+        }
+        let (before, within) = (crawl.succeeded_ms.replace(crawl.started_ms)?, crawl.scopes.clone());
+        Some(UnwantedPages { loaded_before_ms: Some(before), ..self.only_of(&site.url, within, sites) })
+    }
+
+    /// Each regular crawl begins at the site's own address, since a redirect may change.
+    pub fn first_page(&self, site: &CrawledSite) -> String {
+        let void = self.crawls.get(&site.url).filter(|crawl| crawl.is_void);
+        void.and_then(|crawl| crawl.moved_to.clone()).unwrap_or_else(|| site.url.clone())
+    }
+
+    /// The handles that the site's last crawl has left in YaCy.
+    pub fn handles(&self, site: &CrawledSite) -> Vec<String> {
+        self.crawls.get(&site.url).map(|crawl| crawl.handles.clone()).unwrap_or_default()
+    }
+
+    pub fn note_start(
+        &mut self,
+        site: &CrawledSite,
+        scope: CrawlScope,
+        handles: Vec<String>,
+        refusal: Option<String>,
+        now: UnixMs,
+    ) {
+        let crawl = self.crawls.entry(site.url.clone()).or_default();
+        if !std::mem::take(&mut crawl.is_void) {
+            (crawl.moved_to, crawl.moves) = (None, 0);
+        }
+        crawl.has_pages |= crawl.scope.is_none() && crawl.documents.is_some_and(|count| count > 0);
+        crawl.scopes.insert(scope.clone());
+        (crawl.started_ms, crawl.busy_ms, crawl.depth) = (now, Some(now), site.depth);
+        (crawl.scope, crawl.handles) = (Some(scope), handles);
+        (crawl.documents, crawl.failure) = (refusal.is_some().then_some(0), refusal);
     }
 
     /// A new crawl would end another one of its host.
     pub fn due<'a>(&self, sites: &'a [CrawledSite], now: UnixMs) -> Option<&'a CrawledSite> {
-        let is_running =
-            |site: &CrawledSite| self.crawls.get(&site.url).is_some_and(|crawl| crawl.documents.is_none());
-        let is_due = |site: &&CrawledSite| {
-            self.crawls.get(&site.url).is_none_or(|crawl| {
-                let every_ms = if crawl.documents == Some(0) { EMPTY_AGAIN_MS } else { site.every_ms };
-                crawl.depth != site.depth || crawl.started_ms.abs_diff(now) >= every_ms
-            })
-        };
-        sites
-            .iter()
-            .filter(is_due)
-            .find(|site| !sites.iter().any(|other| is_running(other) && other.host() == site.host()))
+        sites.iter().find(|site| {
+            let first = CrawlScope::below(&self.first_page(site));
+            let running = self.crawls.values().filter(|crawl| crawl.is_running());
+            self.crawls.get(&site.url).is_none_or(|crawl| crawl.is_due(site, now))
+                && running.filter_map(|crawl| crawl.scope.as_ref()).all(|scope| scope.host() != first.host())
+        })
     }
 
-    /// The URLs at which nothing was found.
-    pub fn empty(&self) -> impl Iterator<Item = &String> {
-        self.crawls.iter().filter(|(_, crawl)| crawl.documents == Some(0)).map(|(url, _)| url)
+    fn known_scopes(&self, site: &CrawledSite) -> Option<&BTreeSet<CrawlScope>> {
+        self.crawls.get(&site.url).map(|crawl| &crawl.scopes).filter(|scopes| !scopes.is_empty())
+    }
+
+    /// Spares what the other sites cover, or may turn out to.
+    fn only_of(&self, url: &str, within: BTreeSet<CrawlScope>, sites: &[CrawledSite]) -> UnwantedPages {
+        let mut except = BTreeSet::<CrawlScope>::new();
+        for site in sites.iter().filter(|site| site.url != url) {
+            let known = self.known_scopes(site).cloned();
+            except.extend(known.unwrap_or_else(|| BTreeSet::from([CrawlScope::around(&site.url)])));
+        }
+        except.retain(|other| within.iter().any(|own| own.contains(other) || other.contains(own)));
+        UnwantedPages { within, except, ..UnwantedPages::default() }
+    }
+
+    /// A site is deleted twice: at once, and when its last pages have arrived and the other sites' scopes are known.
+    pub fn removals(&self, sites: &[CrawledSite], status: &CrawlerStatus, now: UnixMs) -> Vec<SiteRemoval> {
+        let is_known = sites.iter().all(|site| self.known_scopes(site).is_some());
+        let mut all = Vec::new();
+        for (url, crawl) in &self.crawls {
+            let waits = crawl.removed_ms.is_some_and(|at| !is_known || at.abs_diff(now) < INDEXING_MS);
+            if waits || sites.iter().any(|site| site.url == *url) {
+                continue;
+            }
+            let is_unmarked = crawl.scope.is_none();
+            let within =
+                if is_unmarked { BTreeSet::from([CrawlScope::below(url)]) } else { crawl.scopes.clone() };
+            let is_unnamed = is_unmarked && crawl.documents.is_none() && !crawl.is_void;
+            let mut handles = if is_unnamed { status.handles(url) } else { crawl.handles.clone() };
+            handles.retain(|handle| sites.iter().all(|site| !self.handles(site).contains(handle)));
+            let pages = UnwantedPages { is_unmarked, ..self.only_of(url, within, sites) };
+            all.push(SiteRemoval { url: url.clone(), handles, pages });
+        }
+        all
+    }
+
+    pub fn note_removal(&mut self, url: &str, now: UnixMs) {
+        let Some(crawl) = self.crawls.get_mut(url) else { return };
+        (crawl.is_void, crawl.moved_to, crawl.moves, crawl.has_pages) = (true, None, 0, false);
+        if crawl.removed_ms.replace(now).is_some() {
+            self.crawls.remove(url);
+        }
+    }
+
+    /// The crawls that have indexed nothing, by URL.
+    pub fn empty(&self) -> impl Iterator<Item = (&String, &Crawl)> {
+        self.crawls.iter().filter(|(_, crawl)| crawl.is_empty())
     }
 }
 
@@ -103,41 +268,117 @@ impl CrawlRecord {
 mod tests {
     use super::*;
 
-    const DAY_MS: u64 = 86_400_000;
+    const WEEK_MS: u64 = 7 * 86_400_000;
 
-    fn sites() -> [CrawledSite; 2] {
-        ["https://a.org/one/", "https://a.org/two/"].map(|url| CrawledSite {
-            url: url.into(),
-            depth: 3,
-            every_ms: DAY_MS,
-        })
+    fn site(url: &str) -> CrawledSite {
+        CrawledSite { url: url.into(), depth: 3, every_ms: WEEK_MS }
     }
 
+    fn sites() -> [CrawledSite; 2] {
+        ["https://a.org/one/", "https://www.a.org/two/"].map(site)
+    }
+
+    /// Here a crawl's handle is its site's address.
     fn with_queue(queue: u64) -> CrawlerStatus {
-        CrawlerStatus { queue, alive: vec!["a.org".into()], ..CrawlerStatus::default() }
+        CrawlerStatus { queue, alive: vec![("a.org".into(), "https://a.org/one/".into())], is_paused: false }
+    }
+
+    fn start(record: &mut CrawlRecord, site: &CrawledSite, now: UnixMs) {
+        let scope = CrawlScope::below(&record.first_page(site));
+        record.note_start(site, scope, vec![site.url.clone()], None, now);
+    }
+
+    fn pages(documents: u64) -> CrawlYield {
+        CrawlYield { documents, ..CrawlYield::default() }
     }
 
     #[test]
     fn the_sites_of_one_host_take_turns_and_come_again_in_their_time() {
         let (sites, mut record) = (sites(), CrawlRecord::default());
-        record.note_start(record.due(&sites, 0).unwrap(), 0);
-        assert!(record.look(&sites, &with_queue(0), 1000).is_empty() && record.due(&sites, 1000).is_none());
-        assert_eq!(record.look(&sites, &with_queue(0), 60_000), [&sites[0]]);
-        record.note_end(&sites[0], 5);
-        record.note_start(record.due(&sites, 60_000).unwrap(), 60_000);
-        record.note_end(&sites[1], 0);
-        assert_eq!(Vec::from_iter(record.empty()), [&sites[1].url]);
+        start(&mut record, &sites[0], 0);
+        for (queue, now, has_ended) in [(3, 30_000, false), (0, 40_000, false), (0, 50_000, true)] {
+            assert_eq!(record.look(&sites, &with_queue(queue), now)[0].1.has_ended(now), has_ended);
+            assert_eq!(record.due(&sites, now), None);
+        }
+        record.note_end(&sites, &sites[0], pages(5), 50_000);
+        assert_eq!(record.due(&sites, 60_000), Some(&sites[1]));
+        record.note_start(
+            &sites[1],
+            CrawlScope::below(&sites[1].url),
+            Vec::new(),
+            Some("503".into()),
+            60_000,
+        );
+        assert_eq!(record.empty().next().unwrap().1.failure.as_deref(), Some("503"));
         assert_eq!(
-            [70_000, 2 * EMPTY_AGAIN_MS, DAY_MS].map(|now| record.due(&sites, now)),
+            [70_000, 2 * FAILED_AGAIN_MS, WEEK_MS].map(|now| record.due(&sites, now)),
             [None, Some(&sites[1]), Some(&sites[0])]
         );
+    }
+
+    #[test]
+    fn pages_that_come_late_count_and_those_missed_twice_go() {
+        let (sites, mut record) = ([site("https://a.org/")], CrawlRecord::default());
+        start(&mut record, &sites[0], 0);
+        for (now, documents, empty) in [(QUIET_MS, 0, 0), (INDEXING_MS, 0, 1), (2 * FAILED_AGAIN_MS, 9, 0)] {
+            assert_eq!((record.look(&sites, &with_queue(0), now).len(), record.due(&sites, now)), (1, None));
+            assert_eq!(record.note_end(&sites, &sites[0], pages(documents), now), None);
+            assert_eq!(record.empty().count(), empty);
+        }
+        start(&mut record, &sites[0], WEEK_MS);
+        assert_eq!(record.note_end(&sites, &sites[0], pages(8), WEEK_MS).unwrap().loaded_before_ms, Some(0));
+    }
+
+    #[test]
+    fn a_crawl_follows_its_first_page_out_of_the_folder_but_not_for_ever() {
+        let (sites, mut record) = (sites(), CrawlRecord::default());
+        start(&mut record, &sites[0], 0);
+        assert!(!record.note_redirect(&sites[0], "http://www.a.org/one/en/".into()));
+        for number in 0..MOVES_MAX {
+            let to = format!("https://b.org/{number}/");
+            assert!(record.note_redirect(&sites[0], to.clone()));
+            assert_eq!((record.due(&sites, 0), record.first_page(&sites[0])), (Some(&sites[0]), to));
+            start(&mut record, &sites[0], 0);
+        }
+        assert!(!record.note_redirect(&sites[0], "https://c.org/".into()));
+        assert_eq!(record.first_page(&sites[0]), sites[0].url);
+    }
+
+    #[test]
+    fn a_removed_site_leaves_what_another_covers() {
+        let (whole, left) = (site("https://a.org/"), [site("https://a.org/docs")]);
+        let (mut record, status) = (CrawlRecord::default(), with_queue(9));
+        start(&mut record, &whole, 0);
+        let first = record.removals(&left, &status, 0).remove(0);
+        assert_eq!(first.handles, ["https://a.org/"]);
+        assert_eq!(first.pages.except, first.pages.within, "/docs may be a page");
+        record.note_removal(&whole.url, 0);
+        assert!(record.removals(&left, &status, WEEK_MS).is_empty());
+        assert!(record.due(std::slice::from_ref(&whole), 0).is_some(), "if it comes back");
+        start(&mut record, &left[0], 0);
+        let last = record.removals(&left, &status, WEEK_MS).remove(0);
+        assert_eq!(last.pages.except, BTreeSet::from([CrawlScope::below(&left[0].url)]));
+        record.note_removal(&whole.url, WEEK_MS);
+        assert_eq!(record.crawls.len(), 1);
+    }
+
+    #[test]
+    fn the_sites_in_an_earlier_versions_record_are_due_and_can_be_removed() {
+        let stored = r#"{"is_paused_for_heat":true,"network":"","crawls":{
+            "https://a.org/one/":{"started_ms":0,"depth":3,"documents":null},
+            "https://b.org/":{"started_ms":0,"depth":3,"documents":0}}}"#;
+        let (sites, record) = (sites(), serde_json::from_str::<CrawlRecord>(stored).unwrap());
+        assert!(record.is_paused_for_heat && record.empty().next().is_none());
+        assert_eq!(record.due(&sites, 0), Some(&sites[0]));
+        let removal = record.removals(&[], &with_queue(9), 0).remove(0);
+        assert!(removal.pages.is_unmarked && removal.handles.len() == 1);
     }
 
     #[test]
     fn in_another_network_the_sites_are_due_and_the_pause_is_still_the_thermostats() {
         let (sites, mut record) =
             (sites(), CrawlRecord { is_paused_for_heat: true, ..CrawlRecord::default() });
-        record.note_start(&sites[0], 0);
+        start(&mut record, &sites[0], 0);
         assert_eq!(record.clone().in_network(""), record);
         let other = record.in_network("intranet");
         assert!(other.is_paused_for_heat && other.due(&sites, 0).is_some());
@@ -146,12 +387,12 @@ mod tests {
     #[test]
     fn a_crawl_starts_again_only_if_a_restart_has_lost_its_queue() {
         let (sites, mut record) = (sites(), CrawlRecord::default());
-        record.note_start(&sites[0], 0);
+        start(&mut record, &sites[0], 0);
         for (queue, due) in [(7, None), (0, Some(&sites[0]))] {
             let mut restarted: CrawlRecord =
                 serde_json::from_str(&serde_json::to_string(&record).unwrap()).unwrap();
-            assert!(restarted.look(&sites, &with_queue(queue), 60_000).is_empty());
-            assert_eq!(restarted.due(&sites, 60_000), due);
+            assert!(restarted.look(&sites, &with_queue(queue), STARTING_MS).is_empty());
+            assert_eq!(restarted.due(&sites, STARTING_MS), due);
         }
     }
 }

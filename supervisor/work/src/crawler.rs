@@ -1,6 +1,6 @@
 //! Steers each YaCy that runs here: starts the crawls of its sites, pauses it in a warm room, and reports how far it is.
 
-use crate::crawl_plan::CrawlRecord;
+use crate::crawl_plan::{CrawlRecord, CrawlYield};
 use crate::parts::WorkParts;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::ticks::tick;
-use thermidor_model::spec::{HeatClass, RecipeSpec, ServiceSpec, YacySpec};
+use thermidor_model::spec::{CrawledSite, HeatClass, RecipeSpec, ServiceSpec, YacySpec};
 use thermidor_model::telemetry::{CrawlerPause, CrawlerReport};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 use thermidor_services::recipe::yacy::{self, DATA};
-use thermidor_services::yacy_admin::YacyAdmin;
+use thermidor_services::yacy_admin::{CrawlerStatus, YacyAdmin, YacyError};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// While nothing is to be changed.
@@ -93,6 +93,62 @@ fn running<'a>(parts: &WorkParts, state: &'a State) -> Vec<RunningYacy<'a>> {
     state.spec().into_iter().flat_map(|home| &home.services).filter_map(of).collect()
 }
 
+/// Deletes the sites that were removed, and notes what the crawls of the others have found.
+async fn review_sites(
+    admin: &YacyAdmin,
+    record: &mut CrawlRecord,
+    sites: &[CrawledSite],
+    status: &CrawlerStatus,
+) -> Result<(), YacyError> {
+    let now = unix_ms();
+    for removal in record.removals(sites, status, now) {
+        for handle in &removal.handles {
+            admin.end_crawl(handle).await?;
+        }
+        admin.delete(&removal.pages).await?;
+        record.note_removal(&removal.url, unix_ms());
+    }
+    for (site, crawl) in record.look(sites, status, now) {
+        let entrance = admin.entrance_of(site, crawl.started_ms).await?;
+        if entrance.moved_to.is_some_and(|to| record.note_redirect(site, to)) || !crawl.has_ended(now) {
+            continue;
+        }
+        let documents = admin.indexed_by(site, crawl.started_ms).await?;
+        let has_pages = documents > 0 || admin.documents_in(&crawl.scopes).await? > 0;
+        let found = CrawlYield { documents, has_pages, failure: entrance.failure };
+        if let Some(stale) = record.note_end(sites, site, found, now) {
+            admin.delete(&stale).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn start_site(
+    admin: &YacyAdmin,
+    record: &mut CrawlRecord,
+    site: &CrawledSite,
+    before: &CrawlerStatus,
+) -> Result<(), YacyError> {
+    let (url, now) = (record.first_page(site), unix_ms());
+    let scope = admin.scope_of(&url).await?;
+    let own = record.handles(site);
+    for handle in &own {
+        admin.end_crawl(handle).await?;
+    }
+    let refusal = admin.start_crawl(site, &url, &scope).await?;
+    // YaCy does not name the handle. It is a new one, or that of the same order before, whose answer may have been lost.
+    let earlier = before.handles(&url);
+    let (ours, others): (Vec<String>, Vec<String>) = admin
+        .crawler()
+        .await?
+        .handles(&url)
+        .into_iter()
+        .partition(|it| own.contains(it) || !earlier.contains(it));
+    let handles = if ours.is_empty() && refusal.is_none() { others } else { ours };
+    record.note_start(site, scope, handles, refusal, now);
+    Ok(())
+}
+
 impl Steering {
     async fn steer(&mut self, parts: &WorkParts, yacy: &RunningYacy<'_>) -> anyhow::Result<()> {
         let admin = match self.login.take() {
@@ -119,9 +175,6 @@ impl Steering {
         record: &mut CrawlRecord,
     ) -> anyhow::Result<CrawlerReport> {
         let (status, sites) = (admin.crawler().await?, &yacy.settings.sites);
-        for site in record.look(sites, &status, unix_ms()) {
-            record.note_end(site, admin.documents_of(&site.host()).await?);
-        }
         let has_space = DiskSpace::of(format!("/proc/{}/root{DATA}", yacy.pid).as_ref())?.free >= FREE_MIN;
         // A pause for lack of space ends with that lack, like the thermostat's.
         let is_to_pause = !yacy.may_crawl || !has_space;
@@ -135,10 +188,10 @@ impl Steering {
             is_paused = is_to_pause;
         }
         record.is_paused_for_heat &= is_paused;
+        review_sites(admin, record, sites, &status).await?;
         let due = record.due(sites, unix_ms()).filter(|_| !is_paused);
         if let Some(site) = due {
-            admin.start_crawl(site).await?;
-            record.note_start(site, unix_ms());
+            start_site(admin, record, site, &status).await?;
         }
         let why = match () {
             () if !has_space => CrawlerPause::LittleSpace,
@@ -147,7 +200,7 @@ impl Steering {
         };
         let is_public = yacy.settings.declared_network().is_none_or(|network| network == "freeworld");
         Ok(CrawlerReport {
-            documents: status.documents,
+            documents: admin.documents().await?,
             queue: status.queue + u64::from(due.is_some()),
             paused: is_paused.then_some(why),
             is_senior: if is_public { admin.is_senior().await? } else { None },
@@ -209,13 +262,17 @@ impl Steering {
             let text = "it does not crawl, because its volume has less than 4 GiB free";
             all.push(problem(text.into(), "raise its `size:` with `thermidor edit`".into()));
         }
-        let hint = "check that address; a site in the LAN needs `network: intranet`, and one outside another network";
-        all.extend(
-            self.record
-                .iter()
-                .flat_map(CrawlRecord::empty)
-                .map(|url| problem(format!("it has indexed nothing of {url}"), hint.into())),
-        );
+        for (url, crawl) in self.record.iter().flat_map(CrawlRecord::empty) {
+            let text = if crawl.has_pages {
+                format!("its last crawl of {url} has failed, so it has only older pages")
+            } else {
+                format!("it has indexed nothing of {url}")
+            };
+            all.push(match &crawl.failure {
+                Some(why) => problem(format!("{text}: {why}"), "check that address; it is tried again every hour".into()),
+                None => problem(text, "its pages may forbid indexing; YaCy lists what it rejects at /IndexCreateParserErrors_p.html".into()),
+            });
+        }
         all
     }
 }

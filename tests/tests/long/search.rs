@@ -16,8 +16,10 @@ use thermidor_tests::homes::apps::eventually;
 use thermidor_tests::homes::jobs::{hall, set_cold};
 
 const PAGES: u64 = 80;
+const FOLDER: &str = "/c++(%C3%A9)/";
 
-/// A site whose first page links to all others, each of which takes a while.
+/// A site whose first page links to all others, each of which takes a while, and to one outside its folder.
+/// `/old/` redirects to it.
 fn site(home: &Home) -> Result<SocketAddr> {
     let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0)))??;
     let address = listener.local_addr()?;
@@ -28,12 +30,22 @@ fn site(home: &Home) -> Result<SocketAddr> {
                 .map_while(Result::ok)
                 .take_while(|it| !it.is_empty())
                 .collect();
-            let page = match head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default() {
-                "/" => (1..PAGES).map(|number| format!("<a href=\"/{number}\">more</a>")).collect(),
-                path => format!("recipe{}x of lavender", &path[1.min(path.len())..]),
+            let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+            let answer = match path.strip_prefix(FOLDER) {
+                Some("Main_Page") => {
+                    let links: String =
+                        (1..PAGES).map(|number| format!("<a href=\"show?id={number}\">more</a>")).collect();
+                    format!("200 OK\r\n\r\n<a href=\"/about\">more</a>{links}")
+                }
+                Some(page) => {
+                    std::thread::sleep(Duration::from_millis(600));
+                    format!("200 OK\r\n\r\nrecipe{}x of lavender crème", page.trim_start_matches("show?id="))
+                }
+                None if path == "/old/" => format!("301 Moved\r\nLocation: {FOLDER}Main_Page\r\n\r\n"),
+                None if path == "/down/" => "503 Service Unavailable\r\n\r\n".to_owned(),
+                None => "200 OK\r\n\r\nelsewhere".to_owned(),
             };
-            std::thread::sleep(Duration::from_millis(600));
-            if let Err(why) = write!(stream, "HTTP/1.0 200 OK\r\n\r\n{page}") {
+            if let Err(why) = write!(stream, "HTTP/1.0 {answer}") {
                 eprintln!("the crawler has gone: {why}");
             }
         }
@@ -45,7 +57,8 @@ fn site(home: &Home) -> Result<SocketAddr> {
 fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -> Result<()> {
     let home = Home::new(thermidor_tests::lab("search", &["salon"], &home_images())?, "salon");
     home.form()?;
-    let (salon, site) = (home.lab.radiator("salon")?, format!("http://{}/", site(&home)?));
+    let (salon, server) = (home.lab.radiator("salon")?, format!("http://{}", site(&home)?));
+    let site = format!("{server}/old/");
     let file = salon.dir().join("home.yaml");
     std::fs::write(
         &file,
@@ -76,7 +89,7 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     ensure!(home.run_here(&["status"])?.contains("paused until heat is wanted"));
 
     set_cold(&home, "salon", true)?;
-    reports("a crawl", &|it| it.paused.is_none() && it.documents > 1 && it.queue > 0)?;
+    reports("a crawl", &|it| it.paused.is_none() && it.documents > 2 && it.queue > 0)?;
     set_cold(&home, "salon", false)?;
     reports("a pause in mid-crawl", &|it| it.paused.is_some() && it.queue > 0)?;
     let pid = || salon.pids_where(|words| words.iter().any(|word| word.ends_with("standin.py")))[0];
@@ -84,7 +97,8 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
         !CpuGroup::of_container(cgroup_of(pid())?.folder()).is_throttled(),
         "searches have the whole machine"
     );
-    ensure!(home.run_here(&["search", "recipe1x", "lavender"])?.contains(&format!("{site}1\n")));
+    let hits = home.run_here(&["search", "lavender"])?;
+    ensure!(hits.contains(&format!("{server}{FOLDER}show?id=1\n  recipe1x of lavender crème\n")), "{hits}");
 
     let address = SocketAddr::from((salon.address(), 8092));
     let hello = home.lab.as_client(|| -> Result<String> {
@@ -106,11 +120,17 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     reports("most of the site", &|it| it.documents > PAGES / 2)?;
     reports("the whole site", &|it| it.documents == PAGES)?;
 
-    home.apply(&yaml.replace("sites: [", "sites: [ \"http://127.0.0.1:9/\","))?;
+    ensure!(!home.run_here(&["search", "elsewhere"])?.contains("/about"), "the crawl stays in its folder");
+    home.apply(&yaml.replace(&site, &format!("{server}/down/")))?;
     set_cold(&home, "salon", true)?;
     eventually("a site without pages", || {
-        ensure!(home.run_here(&["status"])?.contains("indexed nothing of http://127.0.0.1:9/"));
+        let status = home.run_here(&["status"])?;
+        ensure!(
+            status.contains(&format!("indexed nothing of {server}/down/")) && status.contains("Unavailable"),
+            "{status}"
+        );
         Ok(())
     })?;
+    reports("the removed site to leave the index", &|it| it.documents == 0 && it.queue == 0)?;
     Ok(home.lab.ensure_no_panic()?)
 }

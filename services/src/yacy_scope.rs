@@ -1,0 +1,129 @@
+//! Which addresses belong to a site. YaCy's own filter drops the port, and takes a page's name for a folder.
+
+use serde::{Deserialize, Serialize};
+
+/// A folder with all below it, as in `example.org:8080/docs`: by HTTP or HTTPS, with or without `www.`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct CrawlScope(String);
+
+fn without_query(url: &str) -> &str {
+    url.split(['?', '#']).next().unwrap_or(url)
+}
+
+/// In lower case, since YaCy's filters ignore the case.
+fn decoded(text: &str) -> Vec<u8> {
+    percent_encoding::percent_decode_str(text).map(|byte| byte.to_ascii_lowercase()).collect()
+}
+
+fn in_any_case(letter: char) -> String {
+    if letter.is_ascii_lowercase() {
+        format!("[{letter}{}]", letter.to_ascii_uppercase())
+    } else {
+        letter.into()
+    }
+}
+
+fn encoded(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("%{byte:02x}").chars().map(in_any_case).collect::<String>()).collect()
+}
+
+/// YaCy keeps a link's spelling, so a sign may come plain or encoded.
+fn spellings(letter: char) -> String {
+    if letter.is_ascii_alphanumeric() {
+        return in_any_case(letter);
+    }
+    let escape = if letter.is_ascii() { "\\" } else { "" };
+    format!("({escape}{letter}|{})", encoded(letter.to_string().as_bytes()))
+}
+
+impl CrawlScope {
+    /// Takes the whole path for a folder.
+    pub fn below(url: &str) -> Self {
+        let (scheme, rest) = without_query(url).split_once("://").unwrap_or_default();
+        let mut parts = rest.split('/').filter(|part| !part.is_empty());
+        let server = parts.next().unwrap_or_default().to_ascii_lowercase();
+        let server = server.trim_end_matches(if scheme == "https" { ":443" } else { ":80" });
+        let server = server.strip_prefix("www.").unwrap_or(server);
+        Self(parts.fold(server.to_owned(), |path, part| path + "/" + part))
+    }
+
+    /// Takes what follows the last slash for a page.
+    pub fn around(url: &str) -> Self {
+        let below = Self::below(url);
+        match below.0.rsplit_once('/') {
+            Some((folder, _)) if !without_query(url).ends_with('/') => Self(folder.to_owned()),
+            _ => below,
+        }
+    }
+
+    /// `None` if only the page can tell, as for `/docs` and `/wiki/Main_Page`.
+    pub fn by_name(url: &str) -> Option<Self> {
+        let is_page = [".html", ".htm", ".php"].into_iter().any(|end| without_query(url).ends_with(end));
+        let around = Self::around(url);
+        (is_page || around == Self::below(url)).then_some(around)
+    }
+
+    /// An address is a page if it has links, and none of them leads below it.
+    pub fn by_links(url: &str, links: &[String]) -> Self {
+        let below = Self::below(url);
+        let is_folder = links.is_empty() || links.iter().any(|link| below.contains(&Self::around(link)));
+        if is_folder { below } else { Self::around(url) }
+    }
+
+    pub fn contains(&self, other: &Self) -> bool {
+        decoded(&format!("{}/", other.0)).starts_with(&decoded(&format!("{}/", self.0)))
+    }
+
+    pub fn host(&self) -> &str {
+        self.0.split([':', '/']).next().unwrap_or_default()
+    }
+
+    /// A regular expression that means the same to Java, for the crawler, and to Lucene, for the index.
+    pub fn pattern(&self) -> String {
+        let mut parts = self.0.split('/');
+        let mut pattern =
+            format!(r"https?:\/\/(www\.)?{}", parts.next().unwrap_or_default().replace('.', r"\."));
+        for part in parts {
+            pattern.push_str(r"\/");
+            for chunk in decoded(part).utf8_chunks() {
+                pattern.extend(chunk.valid().chars().map(spellings));
+                pattern.push_str(&encoded(chunk.invalid()));
+            }
+        }
+        pattern + r"((\/|\?).*)?"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_site_is_the_folder_of_its_address() {
+        for (url, folder) in [
+            ("http://Port.lan:8080", "port.lan:8080"),
+            ("https://www.a.org:443/docs/#/start", "a.org/docs"),
+            ("http://a.org/docs/index.html", "a.org/docs"),
+            ("http://a.org/doku.php?id=a/b", "a.org"),
+        ] {
+            assert_eq!(CrawlScope::by_name(url).unwrap().0, folder);
+        }
+    }
+
+    #[test]
+    fn links_tell_a_folder_from_a_page() {
+        let url = "http://a.org/wiki/Café";
+        let with = |link: &str| CrawlScope::by_links(url, &[format!("{url}?edit"), link.to_owned()]).0;
+        assert_eq!(CrawlScope::by_name(url), None);
+        assert_eq!(with("http://a.org/wiki/Cafés/menu"), "a.org/wiki");
+        assert_eq!(with("https://a.org/wiki/Caf%c3%a9/menu"), "a.org/wiki/Café");
+    }
+
+    #[test]
+    fn the_pattern_has_the_port_and_every_spelling() {
+        assert_eq!(
+            CrawlScope::below("http://a.org:81/C+/%C3%A9%E9/").pattern(),
+            r"https?:\/\/(www\.)?a\.org:81\/[cC](\+|%2[bB])\/(é|%[cC]3%[aA]9)%[eE]9((\/|\?).*)?"
+        );
+    }
+}
