@@ -43,7 +43,7 @@ fn each_to_do_ends_when_its_advice_is_followed() -> Result<()> {
 
 fn invite(home: &Home, name: &str) -> Result<()> {
     let (said, machine) = (shown(home, NoFailover)?.run("thermidor invite", "")?, home.lab.radiator(name)?);
-    let token = said.lines().find(|line| line.starts_with("thermidor-1/")).context("no token")?;
+    let token = said.lines().find(|line| line.starts_with("thermidor-1")).context("no token")?;
     let join = said
         .lines()
         .find_map(|line| line.split_once("run: "))
