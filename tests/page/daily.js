@@ -152,7 +152,7 @@ lab.run({
     await shows(page, "#plan", "salon");
     assert.doesNotMatch(await thermidor("home-yaml"), /target: 18\.5/);
     await button(page, "Apply").click();
-    await shows(page, "h2", "your text");
+    await shows(page, "h2", "Saved");
     await until("the new text", async () => (await thermidor("home-yaml")).includes("target: 18.5"));
   },
 

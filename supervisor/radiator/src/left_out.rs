@@ -8,7 +8,7 @@ use std::time::Duration;
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
 use thermidor_host::ticks::tick;
-use thermidor_model::{Problem, ProblemCode, State};
+use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 use thermidor_raft::Node;
 
 const EVERY: Duration = Duration::from_secs(10);
@@ -22,7 +22,10 @@ fn returned(ip: IpAddr) -> Problem {
         "the home was rescued or recovered without the machine at {ip}, which is on again. It may have mail or other data \
          that the home lacks, and its copies are kept"
     );
-    Problem::new(ProblemCode::MachineReturned, text).advise(". ", format!("follow {RECIPE}"))
+    // The home no longer knows its name, and each machine needs a message of its own.
+    Problem::new(ProblemCode::MachineReturned, text)
+        .about(ProblemSubject::Radiator { name: ip.to_string() })
+        .advise(". ", format!("follow {RECIPE}"))
 }
 
 /// Blocks.

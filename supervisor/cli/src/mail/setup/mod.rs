@@ -96,7 +96,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
     let spec = draft.add_answers(Vec::new(), relay)?;
 
     let text = &draft.settings.text;
-    let proposal = home_file.proposal(paths, &text, &args.consent)?;
+    let proposal = home_file.proposal(paths, text, &args.consent)?;
     proposal.show(&draft.new_secrets()?);
     if args.consent.dry_run {
         print!("{}", new_lines(&args, &home_file, text));
