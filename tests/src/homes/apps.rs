@@ -96,6 +96,13 @@ pub fn wait_until_whole(home: &Home, app: &str) -> Result<()> {
     home.wait(APP_PATIENCE_S, &format!("{app} to run, in sync everywhere"), is_whole).map(drop)
 }
 
+/// The floating address follows the first app by name a few seconds after its start, and that ends all connections. So a test
+/// waits for this before a long request.
+pub fn wait_for_address_at(home: &Home, first_app: &str) -> Result<()> {
+    let is_there = |s: &Status| s.address_holder().is_some_and(|at| s.runs_on(first_app) == Some(at));
+    home.wait(APP_PATIENCE_S, "the address to follow its app", is_there).map(drop)
+}
+
 /// Moves an app unless it is there already, and waits until it runs there. On a busy machine a stall can end the new lease
 /// during the start; the app then fails over, and is moved once more.
 pub fn move_app(home: &Home, app: &str, to: &str) -> Result<()> {

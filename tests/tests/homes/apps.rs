@@ -12,7 +12,7 @@ use thermidor_lab::home::Home;
 use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, GUESTBOOK, GUESTBOOK_PORT, container_of, declare_apps, docker_compose, eventually,
     form_patient_with_examples, in_part, in_projects, move_app, radiator_of, request_page, sign,
-    wait_for_entries, wait_for_page, wait_until_whole, write_project_file,
+    wait_for_address_at, wait_for_entries, wait_for_page, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::network_holders::wait_for_holders;
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -171,6 +171,8 @@ fn numbers(home: &Home, query: &str) -> Result<Vec<i64>> {
 }
 
 fn a_power_cut_loses_no_transaction(home: &Home) -> Result<()> {
+    wait_for_address_at(home, GUESTBOOK)?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
     let filled = pgbench(home, &["--initialize", "--quiet"])?;
     ensure!(filled.contains("done in"), "{filled}");
     wait_until_whole(home, GUESTBOOK)?;

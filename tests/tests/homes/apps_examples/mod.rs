@@ -12,7 +12,7 @@ use thermidor_lab::switch::{self, Port};
 use thermidor_lab::{CLIENT, Radiator};
 use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, declare_apps, eventually, form_patient_with_examples, in_part, move_app, radiator_of,
-    wait_for_page, wait_until_whole, write_project_file,
+    wait_for_address_at, wait_for_page, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
 
@@ -41,13 +41,10 @@ fn the_examples_serve_through_a_power_cut_and_an_app_sees_who_calls() -> Result<
     plug_in_stick(bureau)?;
     declare_apps(&home, &APPS)?;
 
-    // The floating address follows the first app by name a few seconds after its start, and that ends connections.
     for app in APPS.iter().filter_map(|entry| entry.split(':').next()) {
         radiator_of(&home, app)?;
     }
-    home.wait(APP_PATIENCE_S, "the address to settle", |s| {
-        s.address_holder().is_some_and(|at| s.runs_on("broker") == Some(at))
-    })?;
+    wait_for_address_at(&home, "broker")?;
     the_caller_is_seen(&home)?;
     site::everything_passes(&home).context("the app with a name")?;
     the_app_with_a_device_stays(&home)?;
