@@ -61,7 +61,8 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
             Ok(copy) => copy,
             Err(error) => break error,
         };
-        let complete = HomeFile::complete(paths, &file, &state, false);
+        // Not in the scratch folder: a file that was set aside there would be lost with it.
+        let complete = own.as_deref().map(|file| HomeFile::complete(paths, file, &state, false)).transpose();
         match complete.and_then(|_borrowed| apply::Proposal::of(paths, &file, text, args.keep_overrides)) {
             Ok(proposal) if proposal.revision() != declared.revision => {
                 break CommandError::new(

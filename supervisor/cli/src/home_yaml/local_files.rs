@@ -50,10 +50,6 @@ impl BorrowedFiles {
         whole(path).is_ok_and(|path| self.0.contains(&path))
     }
 
-    fn keep(mut self) {
-        self.0.drain(..).filter(|it| !it.is_dir()).for_each(|path| eprintln!("Added {}.", path.display()));
-    }
-
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -129,7 +125,7 @@ impl<'a> LocalFiles<'a> {
             _ if is_missing(path) => Standing::Deleted,
             // A link, or something of another kind, is never replaced.
             (_, EntryBody::Folder | EntryBody::Link(_)) => Standing::Edited,
-            _ if !path.is_file() => Standing::Edited,
+            _ if !path.is_file() || path.is_symlink() => Standing::Edited,
             (None, _) => Standing::Unknown,
             (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
             (_, EntryBody::File(bytes)) if self.known.former.get(path) == Some(&hash(&bytes[..])) => {
@@ -205,12 +201,12 @@ impl<'a> LocalFiles<'a> {
     pub fn catch_up(&self) -> Result<(), CommandError> {
         self.replace_unedited()?;
         let (added, deleted) = (self.added_elsewhere(), self.deleted_elsewhere());
-        self.borrow(|path| added.iter().any(|it| it.starts_with(path)))?.keep();
+        self.add(|path| added.iter().any(|it| it.starts_with(path)))?;
         self.set_aside(&deleted, "is no longer in the home's copy")?;
         deleted.into_iter().try_for_each(|path| fs::remove_file(path).map_err(unwritable(path)))
     }
 
-    /// Writes the files that are missing here and wanted. They belong to the owner of their folder.
+    /// Writes the files that are missing here and wanted.
     pub fn borrow(&self, is_wanted: impl Fn(&Path) -> bool) -> Result<BorrowedFiles, CommandError> {
         let mut made = BorrowedFiles::default();
         let missing =
@@ -219,16 +215,26 @@ impl<'a> LocalFiles<'a> {
             let new = Vec::from_iter(path.ancestors().take_while(|it| is_missing(it)));
             made.0.extend(new.iter().rev().map(PathBuf::from));
             entry.create(path).map_err(unwritable(path))?;
-            for path in new.iter().rev() {
-                let above = path.with_file_name(".").metadata().map_err(unwritable(path))?;
-                lchown(path, Some(above.uid()), Some(above.gid())).map_err(unwritable(path))?;
-            }
         }
         missing
             .iter()
             .rev()
             .try_for_each(|(path, entry)| entry.set_attributes(path).map_err(unwritable(path)))?;
         Ok(made)
+    }
+
+    /// The same for good. Those that no app mounts belong to the owner of their folder, who may keep them in git.
+    fn add(&self, is_wanted: impl Fn(&Path) -> bool) -> Result<(), CommandError> {
+        for path in std::mem::take(&mut self.borrow(is_wanted)?.0) {
+            if self.entries.get(&path).is_none_or(|entry| entry.attributes.is_none()) {
+                let above = path.with_file_name(".").metadata().map_err(unwritable(&path))?;
+                lchown(&path, Some(above.uid()), Some(above.gid())).map_err(unwritable(&path))?;
+            }
+            if !path.is_dir() {
+                eprintln!("Added {}.", path.display());
+            }
+        }
+        Ok(())
     }
 
     /// Records that home.yaml has all of this text of the home, and which of the other files are the home's.
@@ -273,7 +279,7 @@ impl<'a> LocalFiles<'a> {
         self.catch_up()?;
         // Whoever applies from here has the shell's variables, which may be passwords.
         let is_tracked = self.known.texts.contains_key(file);
-        self.borrow(|path| !(is_tracked && path.ends_with(SHELL_FILE)))?.keep();
+        self.add(|path| !(is_tracked && path.ends_with(SHELL_FILE)))?;
         if let Some(draft) = draft {
             draft.save()?;
             eprintln!("Updated {} from the home's copy.", file.display());

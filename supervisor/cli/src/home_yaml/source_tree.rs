@@ -26,7 +26,7 @@ pub(super) struct TreeEntry {
     pub body: EntryBody,
     is_executable: bool,
     /// Those of a file that an app mounts. Any other is for its owner alone.
-    attributes: Option<FileAttributes>,
+    pub attributes: Option<FileAttributes>,
 }
 
 pub struct SourceTree<'a> {

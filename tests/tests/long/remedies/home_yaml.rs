@@ -87,6 +87,22 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
         "",
     )?;
     has(&["fifth:", "sixth:", "power: 23"])?;
-    typed(bureau, "grep 'power: 99' replaced-*/home.yaml; thermidor home-yaml | cmp - home.yaml", "")
-        .map(drop)
+    typed(bureau, "grep 'power: 99' replaced-*/home.yaml; thermidor home-yaml | cmp - home.yaml", "")?;
+
+    // A project with an absolute path is read in its place, also by an `edit` in a scratch folder.
+    edit_with(
+        salon,
+        "cd /run/mine; thermidor home-yaml --update; thermidor edit",
+        "./apps/notes",
+        "/run/mine/apps/notes",
+    )?;
+    typed(
+        bureau,
+        "thermidor home-yaml --update; sed -i s/hallo/ciao/ apps/notes/compose.yaml; thermidor apply",
+        "y\n",
+    )?;
+    typed(salon, "sed -i s/hallo/mine/ apps/notes/compose.yaml", "")?;
+    let said = edit_with(salon, "thermidor edit", "power: 23", "power: 24")?;
+    ensure!(said.contains("is not what was applied, and stays"));
+    typed(salon, "grep mine apps/notes/compose.yaml", "").map(drop)
 }
