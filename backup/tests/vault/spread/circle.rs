@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::{fs, io};
+use thermidor_backup::job::challenge_store::ChallengeStore;
 use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::restic::{Progress, Restic};
@@ -217,6 +218,11 @@ impl Circle {
 
     pub fn holder(&self, name: &str) -> &HolderRecord {
         &self.spread().holders[name]
+    }
+
+    /// How many challenges wait to be sent to a friend.
+    pub fn challenges(&self, name: &str) -> usize {
+        ChallengeStore::read(&self.dir.path().join("challenges").join(name)).unwrap().len()
     }
 
     /// The friends that were found to have lost or changed something.

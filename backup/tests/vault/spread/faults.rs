@@ -73,17 +73,21 @@ async fn a_friend_that_drops_its_shares_is_named_and_only_a_full_one_is_not_wait
 #[tokio::test(flavor = "multi_thread")]
 async fn a_friend_that_evades_challenges_counts_as_lost_until_it_answers() {
     let mut bob = Circle::new().await;
-    for seed in 2..4 {
-        bob.photo("second", seed, 1000);
-        bob.back_up().await;
-    }
+    bob.back_up().await;
     bob.set(&["lac"], Door::Evading);
     for named in [&[][..], &["lac"]] {
         bob.audit().await;
         bob.fill().await;
         assert_eq!((bob.spread().bears, &bob.named()[..]), (Some(1), named));
     }
+    // How many challenges are left depends on which friends were read. The next backup refills an empty stock.
+    while bob.challenges("lac") > 0 {
+        bob.audit().await;
+    }
     bob.set(&["lac"], Door::Open);
+    bob.photo("second", 2, 1000);
+    bob.back_up().await;
+    assert_eq!(bob.spread().bears, Some(1));
     bob.audit().await;
     assert_eq!((bob.spread().bears, bob.holder("lac").unanswered_since), (Some(2), None));
 }

@@ -11,7 +11,6 @@ use circle::{Circle, Door, FIVE, FOLDER, files_below, listed, triples};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
-use thermidor_backup::job::challenge_store::ChallengeStore;
 use thermidor_backup::vault::BlobName;
 use thermidor_model::backup::{BackupRecord, FailureEnds};
 
@@ -65,16 +64,15 @@ async fn each_of_five_friends_stores_a_third_and_any_three_give_every_byte() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unchanged_backup_reads_only_its_own_shares_back_and_adds_no_challenge() {
     let served = |bob: &Circle| bob.friends.values().map(|friend| *friend.served.lock()).sum::<usize>();
-    let stock = |bob: &Circle| ChallengeStore::read(&bob.dir.path().join("challenges/lac")).unwrap().len();
     let mut bob = Circle::new().await;
     bob.back_up().await;
-    let (before, challenges, taken) = (served(&bob), stock(&bob), bob.record.proven.unwrap() + 1);
+    let (before, challenges, taken) = (served(&bob), bob.challenges("lac"), bob.record.proven.unwrap() + 1);
     // As in the copy of a folder, only its metadata is new.
     bob.photo("first", 1, 400_001);
     assert_eq!(bob.try_backup_at(taken, true).await, None);
     let received = served(&bob) - before;
     assert!((1..20_000).contains(&received), "{received} bytes");
-    assert_eq!((bob.record.proven, stock(&bob)), (Some(taken), challenges));
+    assert_eq!((bob.record.proven, bob.challenges("lac")), (Some(taken), challenges));
 }
 
 #[tokio::test(flavor = "multi_thread")]
