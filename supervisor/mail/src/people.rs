@@ -12,7 +12,7 @@ use thermidor_model::mail::people::{PASSWORD_MIN, PeopleChange};
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{MailAccount, Weight};
 use thermidor_model::{Command, ServiceName, State};
-use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::command_support::{propose_command, tell};
 use thermidor_radiator::home_keys;
 use thermidor_services::recipe::mail::{hash_password, is_password_of};
 use tracing::warn;
@@ -146,10 +146,7 @@ pub(super) async fn tell_of_deed(
     deed: String,
 ) {
     let text = format!("{service}: on the page, somebody at {client} {deed} for {address}");
-    let tell = Command::Tell { weight: Weight::Mail, key: format!("mail-page/{address}"), text };
-    if let Err(e) = propose_command(&parts.node, tell).await {
-        warn!(%service, "can't record what was done on the page for {address}: {}", e.text);
-    }
+    tell(&parts.node, Weight::Mail, format!("mail-page/{address}"), text).await;
     let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed };
     if let Err(why) = run_in(parts, service, notice).await {
         warn!(%service, "can't tell {address} what was done on the page: {why}");

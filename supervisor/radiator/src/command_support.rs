@@ -9,9 +9,9 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, ProblemCode};
-use thermidor_model::state::Volume;
+use thermidor_model::state::{Volume, Weight};
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
-use thermidor_model::{Command, NodeId, RadiatorName, State, VolumeName};
+use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State, VolumeName};
 use thermidor_raft::{Node, ProposeError};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -72,6 +72,21 @@ pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) ->
         Err(ProposeError::NoLeader(_)) => Err(no_quorum::error(node)),
         Err(e) => Err(CommandError::no_quorum(e.to_string())),
     }
+}
+
+/// Proposes a command of the daemon's own. A refusal is an error too.
+pub async fn record(node: &Node, command: Command) -> anyhow::Result<()> {
+    match node.propose(command, within(COMMAND_TIMEOUT)).await? {
+        Outcome::Refused(why) => anyhow::bail!("{why}"),
+        _ => Ok(()),
+    }
+}
+
+/// Records something that has happened, or logs why it can't. Returns whether the home has the event. What lasts and
+/// ends goes to [`crate::problem_tracker`] instead.
+pub async fn tell(node: &Node, weight: Weight, key: String, text: String) -> bool {
+    let told = propose_command(node, Command::Tell { weight, key, text: text.clone() }).await;
+    told.inspect_err(|why| tracing::warn!("can't record the event \"{text}\": {}", why.text)).is_ok()
 }
 
 /// The connection of one command.

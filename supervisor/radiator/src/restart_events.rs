@@ -1,9 +1,8 @@
 //! Makes an event of a service that has run out of memory or lost its network. It is running again too soon to be a problem.
 
-use crate::command_support::propose_command;
+use crate::command_support::tell;
 use crate::observed::SharedObserved;
 use std::collections::BTreeMap;
-use thermidor_model::Command;
 use thermidor_model::state::Weight;
 use thermidor_raft::Node;
 
@@ -28,10 +27,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
             }
         }
         for (weight, key, text) in events {
-            if let Err(why) = propose_command(&node, Command::Tell { weight, key, text: text.clone() }).await
-            {
-                tracing::warn!("can't record that {text}: {}", why.text);
-            }
+            tell(&node, weight, key, text).await;
         }
     }
 }

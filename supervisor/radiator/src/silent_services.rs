@@ -1,5 +1,6 @@
 //! Watches whether the services that are active here answer their clients, and restarts one that has fallen silent.
 
+use crate::command_support::tell;
 use crate::observed::{Observed, SharedObserved};
 use crate::part_routes::RunningPart;
 use crate::port_watches::{PortFindings, Served, Watches};
@@ -8,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::tick;
 use thermidor_model::app_start::PartState;
 use thermidor_model::problem::Severity;
 use thermidor_model::spec::mail_sites::WEBMAIL_PORT;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::spec::{PartName, RecipeSpec, Restart};
 use thermidor_model::state::Weight;
-use thermidor_model::{Command, NodeId, Outcome, Problem, ProblemCode, ServiceName, State};
+use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::recipe::publications::{PortKind, publications};
 use tracing::warn;
@@ -23,9 +24,6 @@ use tracing::warn;
 const LOOK_EVERY: Duration = Duration::from_secs(4);
 /// While a service starts or is silent, so that its first answer shows soon.
 const SILENT_LOOK_EVERY: Duration = Duration::from_secs(1);
-
-/// Time limit for recording an event.
-const TELL_MAX: Duration = Duration::from_secs(5);
 
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, shared: SharedObserved) {
@@ -133,12 +131,8 @@ pub(crate) async fn restart(
     let Some(key) = key.filter(|_| !shared.lock().to_restart.contains(&service)) else { return };
     let text = format!("{why}, so {} restarts it", state.name_of(node.id()));
     warn!("{text}");
-    match node.propose(Command::Tell { weight: Weight::Mail, key, text }, within(TELL_MAX)).await {
-        Ok(Outcome::Refused(why)) => warn!(%service, "can't record its restart: {why}"),
-        Err(why) => warn!(%service, "can't record its restart: {why}"),
-        Ok(_) => {
-            shared.lock().to_restart.insert(service);
-            shared.wake.notify_one();
-        }
+    if tell(node, Weight::Mail, key, text).await {
+        shared.lock().to_restart.insert(service);
+        shared.wake.notify_one();
     }
 }

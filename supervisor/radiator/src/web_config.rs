@@ -1,5 +1,6 @@
 //! The files of the web server, and the authority that signs the names of the LAN.
 
+use crate::command_support::record;
 use crate::home_keys;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
@@ -7,11 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::within;
 use thermidor_model::mail::caa::ACCOUNT_SECRET;
 use thermidor_model::mail::{checks, sts};
 use thermidor_model::state::{Sealed, Weight};
-use thermidor_model::{Command, Outcome, State};
+use thermidor_model::{Command, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::trust::write_trusted_roots;
 use thermidor_services::recipe::acme_account::AcmeAccount;
@@ -144,12 +144,8 @@ pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<Strin
     };
     let sealed = Some(home_keys::seal(node, AUTHORITY_SECRET, new.to_secret().as_bytes())?);
     let text = format!("{text}: see `thermidor web`");
-    let tell = Command::Tell { weight: Weight::Note, key: AUTHORITY_SECRET.into(), text };
-    for command in [Command::SetSecret { name: AUTHORITY_SECRET.into(), sealed }, tell] {
-        if let Outcome::Refused(why) = node.propose(command, within(RECORD_MAX)).await? {
-            anyhow::bail!("{why}");
-        }
-    }
+    record(node, Command::SetSecret { name: AUTHORITY_SECRET.into(), sealed }).await?;
+    record(node, Command::Tell { weight: Weight::Note, key: AUTHORITY_SECRET.into(), text }).await?;
     // Or the next round would not see it, and create another.
     let mut applied = node.state();
     let is_there =

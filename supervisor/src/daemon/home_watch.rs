@@ -13,12 +13,13 @@ use thermidor_friends::backups;
 use thermidor_heat::shared::SharedHeat;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::tick;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Event, Weight};
 use thermidor_model::telemetry::Report;
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
+use thermidor_radiator::command_support::record;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker};
 use thermidor_radiator::{notifier, outbox, verdict_sightings};
@@ -39,9 +40,6 @@ const POWER_CUT_MIN: Duration = Duration::from_secs(90);
 /// Services have their radiators again by then.
 const SETTLED: Duration = Duration::from_secs(15);
 const OUTAGE_KEY: &str = "outage";
-
-/// Time limit for recording an event.
-const TELL_MAX: Duration = Duration::from_secs(5);
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -163,7 +161,7 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
             events = Episodes::default();
         }
         for command in due {
-            if let Err(e) = node.propose(command, within(TELL_MAX)).await {
+            if let Err(e) = record(node, command).await {
                 warn!("can't record an event: {e}");
             }
         }

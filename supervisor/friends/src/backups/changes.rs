@@ -5,24 +5,18 @@ use super::commands::{BackupRequest, begun_by_one, ensure_lends, ensure_not_supe
 use super::due::is_wanted;
 use super::wanted::{backup_candidates, home_backup_radiator, records, wanted_backups};
 use std::collections::BTreeSet;
-use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::backup_change::{BackupChange, ChangeRequest};
 use thermidor_api::backups::StartedTasks;
 use thermidor_api::format::timestamp;
 use thermidor_backup::job::{Forget, Repaired};
 use thermidor_backup::schedule::JobKey;
-use thermidor_host::ticks::within;
-use thermidor_model::Command;
 use thermidor_model::backup::{BackupFailure, BackupRecord, Subject};
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::{State, Weight};
-use thermidor_radiator::command_support::ensure_clock_agrees;
+use thermidor_radiator::command_support::{ensure_clock_agrees, tell};
 use thermidor_raft::Node;
-
-/// Time limit for recording an event.
-const TELL_MAX: Duration = Duration::from_secs(10);
 
 /// Starts the change at each friend: the [`StartedTasks`].
 pub async fn start_change(
@@ -202,12 +196,12 @@ pub(super) async fn tell_forgotten(node: &Node, pair: &JobKey, what: Forget) {
         }
         Forget::Rest => return,
     };
-    tell(node, pair, format!("{which} at {friend} were deleted, as requested")).await;
+    tell_of_change(node, pair, format!("{which} at {friend} were deleted, as requested")).await;
 }
 
 pub(super) async fn tell_repaired(node: &Node, pair: &JobKey, repaired: &Repaired, is_done: bool) {
     if is_done || !repaired.lost_snapshots.is_empty() {
-        tell(node, pair, repaired_text(pair, repaired)).await;
+        tell_of_change(node, pair, repaired_text(pair, repaired)).await;
     }
 }
 
@@ -225,11 +219,8 @@ fn repaired_text((subject, friend): &JobKey, repaired: &Repaired) -> String {
     )
 }
 
-async fn tell(node: &Node, (subject, friend): &JobKey, text: String) {
-    let key = format!("backup-change/{subject}/{friend}");
-    if let Err(e) = node.propose(Command::Tell { weight: Weight::Note, key, text }, within(TELL_MAX)).await {
-        tracing::warn!(%subject, %friend, "can't record a change of backups as an event: {e}");
-    }
+async fn tell_of_change(node: &Node, (subject, friend): &JobKey, text: String) {
+    tell(node, Weight::Note, format!("backup-change/{subject}/{friend}"), text).await;
 }
 
 #[cfg(test)]

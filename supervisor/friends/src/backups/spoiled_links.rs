@@ -2,11 +2,9 @@
 
 use std::path::Path;
 use thermidor_backup::restic::Restic;
-use thermidor_host::ticks::within;
-use thermidor_model::Command;
 use thermidor_model::backup::Subject;
 use thermidor_model::state::Weight;
-use thermidor_radiator::command_support::COMMAND_TIMEOUT;
+use thermidor_radiator::command_support::tell;
 use thermidor_raft::Node;
 
 pub(super) async fn warn(
@@ -23,7 +21,7 @@ pub(super) async fn warn(
             "{subject} has a symbolic link to a name that is not UTF-8, {link:?}, which a restore would bring back broken. \
              Install restic 0.17 or newer on all radiators, or rename the link's target"
         );
-        node.propose(Command::Tell { weight: Weight::Mail, key, text }, within(COMMAND_TIMEOUT)).await?;
+        tell(node, Weight::Mail, key, text).await;
     }
     Ok(())
 }

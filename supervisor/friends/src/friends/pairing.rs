@@ -19,7 +19,7 @@ use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation,
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{State, Weight};
 use thermidor_model::{Command, Outcome};
-use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command, propose_command_at};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command, propose_command_at, tell};
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
 use tokio::net::UnixStream;
@@ -157,10 +157,7 @@ fn refusal_key(code_id: u64) -> String {
 
 /// The person who gave out the code may wait on another radiator, or not at all, so the reason becomes an event.
 async fn record_refusal(node: &Node, code_id: u64, text: String) {
-    let event = Command::Tell { weight: Weight::Note, key: refusal_key(code_id), text };
-    if let Err(why) = propose_command(node, event).await {
-        warn!("can't record why a pairing failed: {why}");
-    }
+    tell(node, Weight::Note, refusal_key(code_id), text).await;
 }
 
 /// Why the pairing with that code failed, if that was because of a name or a wrong code.

@@ -32,6 +32,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::restore::{Restore, RestoreOrder, RestoreStage};
 use thermidor_model::state::{Phase, Weight};
 use thermidor_model::{Command, Feature, Outcome, ServiceName, State};
+use thermidor_radiator::command_support::tell;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -166,9 +167,7 @@ impl Restores {
     async fn tell_of(&self, service: &ServiceName, why: &str) {
         let (weight, key) = (Weight::Mail, format!("restore/{service}/word"));
         let text = format!("the restore of {service} waits for your decision: {why}");
-        if let Err(e) = self.node.propose(Command::Tell { weight, key, text }, within(AGREE_MAX)).await {
-            warn!(%service, "can't record that its restore waits for a decision: {e}");
-        }
+        tell(&self.node, weight, key, text).await;
     }
 
     async fn tell_restore(&self, service: &ServiceName, order: RestoreOrder) {

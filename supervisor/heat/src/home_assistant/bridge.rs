@@ -19,7 +19,7 @@ use thermidor_model::spec::MqttSpec;
 use thermidor_model::state::{Off, Role, Sealed, Weight};
 use thermidor_model::telemetry::Report;
 use thermidor_model::{Command, Feature, NodeId, Outcome, RadiatorName, State};
-use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::command_support::{propose_command, tell};
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
@@ -329,12 +329,8 @@ impl AssistantBridge {
         let key = format!("home-assistant/{}", self.settings.radiator);
         let state = self.node.state().borrow();
         let is_told = state.last_told(&key).is_some_and(|last| last.text == text);
-        if !is_told
-            && !refused.is_no_quorum()
-            && let Err(e) =
-                propose_command(&self.node, Command::Tell { weight: Weight::Note, key, text }).await
-        {
-            warn!("can't record that as an event: {e}");
+        if !is_told && !refused.is_no_quorum() {
+            tell(&self.node, Weight::Note, key, text).await;
         }
     }
 }

@@ -3,11 +3,10 @@
 
 use super::in_use;
 use super::mounted_volume::{VolumeClosed, attached_epoch, failed, in_volume};
-use crate::command_support::COMMAND_TIMEOUT;
+use crate::command_support::{COMMAND_TIMEOUT, record};
 use crate::containers::Containers;
 use crate::member_call::{Body, BodyError, MemberCall};
 use crate::observed::SharedObserved;
-use anyhow::bail;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest};
@@ -15,7 +14,7 @@ use thermidor_app_data::staging::AwaitedContents;
 use thermidor_app_data::{placing, staging};
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
-use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
+use thermidor_model::{Command, NodeId, ServiceName, State};
 use thermidor_raft::Node;
 
 /// A [`CopyRequest`] and the bytes that follow it, as the command line has sent them.
@@ -148,11 +147,7 @@ async fn tell_arrived(
     if contents.is_empty() {
         return Ok(());
     }
-    let command = Command::DataArrived { app: app.clone(), epoch, contents };
-    match node.propose(command, within(COMMAND_TIMEOUT)).await? {
-        Outcome::Refused(refusal) => bail!("{refusal}"),
-        _ => Ok(()),
-    }
+    record(node, Command::DataArrived { app: app.clone(), epoch, contents }).await
 }
 
 /// A restored volume has what was copied into it, also if the home was recovered as it was before that.

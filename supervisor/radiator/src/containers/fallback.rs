@@ -1,7 +1,7 @@
 //! Watches mail and the web server while their new image is on trial, and returns to the previous one if it fails.
 
 use super::Containers;
-use crate::command_support::propose_command;
+use crate::command_support::tell;
 use crate::image_trial::{ImageTrial, TrialFinding};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use thermidor_host::ticks::tick;
 use thermidor_model::spec::RecipeSpec;
 use thermidor_model::state::Weight;
 use thermidor_model::telemetry::CRASHES_MAX;
-use thermidor_model::{Command, Problem, ProblemCode, ServiceName, State};
+use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 use thermidor_services::docker::{ContainerSpec, EngineError, ImageSource, PREVIOUS_IMAGE};
 use tracing::warn;
 
@@ -191,11 +191,7 @@ impl Containers {
         warn!(%service, "{text}");
         let node = self.node.clone();
         let text = format!("{}: {text}", node.state().borrow().name_of(node.id()));
-        let tell = Command::Tell { weight: Weight::Note, key: format!("image/{service}"), text };
-        tokio::spawn(async move {
-            if let Err(why) = propose_command(&node, tell).await {
-                warn!("can't record a change of image: {}", why.text);
-            }
-        });
+        let key = format!("image/{service}");
+        tokio::spawn(async move { tell(&node, Weight::Note, key, text).await });
     }
 }

@@ -1,6 +1,7 @@
 //! Deletes the images of volumes that somebody removed. Each radiator deletes its own and reports it; one that was away
 //! does so when it returns.
 
+use crate::command_support::{COMMAND_TIMEOUT, record};
 use anyhow::Context as _;
 use std::time::Duration;
 use thermidor_host::paths::Paths;
@@ -17,9 +18,6 @@ use tracing::{info, warn};
 
 /// How soon a failed deletion is tried again.
 const AGAIN: Duration = Duration::from_secs(2);
-
-/// Time limit for reporting a deletion.
-const TELL_MAX: Duration = Duration::from_secs(5);
 
 /// Deletes for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths) {
@@ -100,12 +98,12 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
         let radiator = state.name_of(removed.node);
         if let Some(text) = spawn_blocking(move || kept_images(&paths, &volume, &radiator)).await?? {
             let key = format!("kept/{}/{}", removed.volume, removed.node);
-            node.propose(Command::Tell { weight: Weight::Mail, key, text }, within(TELL_MAX)).await?;
+            record(node, Command::Tell { weight: Weight::Mail, key, text }).await?;
         }
     }
     let RemovedImage { volume, node: holder, id, .. } = removed.clone();
     let told = Command::ImageRemoved { volume, node: holder, id };
-    match node.propose(told, within(TELL_MAX)).await? {
+    match node.propose(told, within(COMMAND_TIMEOUT)).await? {
         Outcome::Refused(Refusal::Stale(_)) => Ok(()),
         Outcome::Refused(refusal) => anyhow::bail!("{refusal}"),
         _ => {

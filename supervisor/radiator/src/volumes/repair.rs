@@ -1,7 +1,7 @@
 //! The daemon's part in repairs: it restarts a service whose volume must be mounted again, reports what needs a person,
 //! and passes a request for a full check to the active radiator.
 
-use super::super::command_support::find_volume;
+use super::super::command_support::{find_volume, tell};
 use super::order_error::OrderError;
 use crate::member_call::{MemberCall, call};
 use crate::observed::SharedObserved;
@@ -17,7 +17,7 @@ use thermidor_host::threads::blocking;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::reconcile::Device;
 use thermidor_model::state::{Volume, Weight};
-use thermidor_model::{Command, ProblemCode, State, VolumeName};
+use thermidor_model::{ProblemCode, State, VolumeName};
 use thermidor_raft::Node;
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::health::{Damage, FullCheck, Health};
@@ -118,10 +118,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
             if told.insert(name.clone(), result.clone()).flatten() != result
                 && let Some(text) = result
             {
-                let tell = Command::Tell { weight: Weight::Note, key: format!("repair/{name}"), text };
-                if let Err(e) = node.propose(tell, within(ANSWER_MAX)).await {
-                    tracing::warn!(volume = %name, "can't record how its repair has ended: {e}");
-                }
+                tell(&node, Weight::Note, format!("repair/{name}"), text).await;
             }
             let why = match health.damage {
                 Some(Damage::Due) => "for a repair",

@@ -1,7 +1,7 @@
 //! Compares the replicas of a volume: the request goes to the primary, and what the comparison finds becomes an event,
 //! once.
 
-use super::super::command_support::find_volume;
+use super::super::command_support::{find_volume, tell};
 use crate::member_call::{MemberCall, call};
 use crate::observed::SharedObserved;
 use serde::{Deserialize, Serialize};
@@ -10,20 +10,18 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::scrub::StartedCheck;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::tick;
+use thermidor_model::VolumeName;
 use thermidor_model::memory::FINDINGS_TOPIC;
 use thermidor_model::scrub::ScrubRecord;
 use thermidor_model::state::{State, Weight};
 use thermidor_model::telemetry::ReplicaState;
-use thermidor_model::{Command, VolumeName};
 use thermidor_raft::Node;
 use thermidor_volume::control::{ControlError, VolumeControl};
 use tracing::warn;
 
 /// How long another radiator may take to start the comparison.
 const BEGIN_MAX: Duration = Duration::from_secs(10);
-/// Time limit for recording an event.
-const TELL_MAX: Duration = Duration::from_secs(5);
 /// How often the results are read.
 const EVERY: Duration = Duration::from_secs(1);
 
@@ -59,11 +57,7 @@ pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedChe
     Ok(StartedCheck::Pass(pass))
 }
 
-async fn record_findings(
-    node: &Node,
-    shared: &SharedObserved,
-    told: &mut BTreeSet<String>,
-) -> anyhow::Result<()> {
+async fn record_findings(node: &Node, shared: &SharedObserved, told: &mut BTreeSet<String>) {
     let state = node.state().borrow();
     let found: Vec<(VolumeName, ScrubRecord)> = {
         let found = shared.lock();
@@ -78,12 +72,12 @@ async fn record_findings(
                 continue;
             }
             warn!("{text}");
-            let tell = Command::Tell { weight: Weight::Mail, key, text: text.clone() };
-            node.propose(tell, within(TELL_MAX)).await?;
+            if !tell(node, Weight::Mail, key, text.clone()).await {
+                return;
+            }
             told.insert(text);
         }
     }
-    Ok(())
 }
 
 /// The events about repairs. What could not be repaired is a problem of the verdict.
@@ -97,9 +91,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
     let mut told = BTreeSet::new();
     loop {
         tick(EVERY).await;
-        if let Err(e) = record_findings(&node, &shared, &mut told).await {
-            tracing::debug!("can't record what a comparison found yet: {e:#}");
-        }
+        record_findings(&node, &shared, &mut told).await;
     }
 }
 

@@ -12,14 +12,14 @@ use thermidor_api::page::{Right, Viewer};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::Heats;
 use thermidor_model::state::Weight;
-use thermidor_model::{Command, Problem, ProblemCode, State};
-use thermidor_radiator::command_support::propose_command;
+use thermidor_model::{Problem, ProblemCode, State};
+use thermidor_radiator::command_support::tell;
 use thermidor_raft::Node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::pipe;
 use tokio::sync::OwnedSemaphorePermit;
-use tracing::{info, warn};
+use tracing::info;
 
 /// Of the family's commands, and as many of the others, which may take hours.
 pub(super) const RUNNING_MAX: usize = 12;
@@ -104,12 +104,7 @@ pub(super) async fn run(
 pub(super) fn record(node: &Node, viewer: &Viewer, command: &str) {
     let (node, text) = (node.clone(), format!("{} ran `{command}` on the page", viewer.person));
     info!("{text}");
-    tokio::spawn(async move {
-        let tell = Command::Tell { weight: Weight::Note, key: "page/deed".into(), text };
-        if let Err(why) = propose_command(&node, tell).await {
-            warn!("can't record who has used the page: {why}");
-        }
-    });
+    tokio::spawn(async move { tell(&node, Weight::Note, "page/deed".into(), text).await });
 }
 
 /// The command reads its deed from standard input, which is a socket, and writes its result back there.

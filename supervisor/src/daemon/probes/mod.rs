@@ -10,14 +10,15 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::tick;
 use thermidor_mail::config::probe_password;
 use thermidor_model::spec::{
     JOBS_PORT, MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec, WEB_HTTPS,
 };
 use thermidor_model::state::Weight;
-use thermidor_model::{Command, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_radiator::client_address::client_address;
+use thermidor_radiator::command_support::tell;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::probe_health::{Health, ProbeSchedule};
 use thermidor_radiator::problem_tracker::{Episodes, Sighting, Sightings, all_gone};
@@ -52,9 +53,6 @@ const VAULT_EVERY: Duration = Duration::from_secs(30);
 
 /// How often Docker is asked for the result of its health check.
 const HEALTH_EVERY: Duration = Duration::from_secs(15);
-
-/// Time limit for recording an event.
-const TELL_MAX: Duration = Duration::from_secs(5);
 
 /// A day, and how long before its end people are warned about a given certificate, ms.
 const DAY_MS: u64 = 86_400_000;
@@ -292,10 +290,7 @@ impl Probes {
         renewed.retain(|key, _| *key == ending_key(service) && expiry(&state, service, unix_ms()).is_none());
         self.shared.tracker.publish(&mut Episodes::default(), &state, renewed);
         let Some(text) = ending(&state, service, unix_ms()) else { return };
-        let tell = Command::Tell { weight: Weight::Mail, key: ending_key(service), text };
-        if let Err(e) = self.node.propose(tell, within(TELL_MAX)).await {
-            debug!(%service, "can't record the warning about its certificate yet: {e}");
-        }
+        tell(&self.node, Weight::Mail, ending_key(service), text).await;
     }
 
     /// Which of the services that are active here are sick, and which are surely healthy.
@@ -414,7 +409,8 @@ mod tests {
         let at_ms = ends_ms - 9 * DAY_MS;
         let text = ending(&state, &service(), at_ms).unwrap();
         assert!(text.contains("expires in 9 days") && text.contains("thermidor apply"), "{text}");
-        let command = Command::Tell { weight: Weight::Mail, key: ending_key(&service()), text };
+        let command =
+            thermidor_model::Command::Tell { weight: Weight::Mail, key: ending_key(&service()), text };
         state.apply(&Proposal { at_ms, command });
         thermidor_model::testing::flood(&mut state);
         assert_eq!(ending(&state, &service(), at_ms + DAY_MS / 2), None, "told today");

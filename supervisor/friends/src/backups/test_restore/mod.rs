@@ -13,23 +13,20 @@ use health_check::{ServiceCheck, TestedService};
 use mailboxes::RestoredMailboxes;
 use sandbox::Sandbox;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use thermidor_backup::job::{JobError, VaultJob};
 use thermidor_backup::restore::free_for_test_restore;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
-use thermidor_host::ticks::within;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject, TestRestore};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{AppSpec, RecipeSpec, ServiceSpec};
 use thermidor_model::state::{State, Weight};
-use thermidor_model::{Command, ServiceName, VolumeName};
+use thermidor_model::{ServiceName, VolumeName};
+use thermidor_radiator::command_support::tell;
 use thermidor_services::docker::{ContainerSpec, EngineError};
 use thermidor_services::recipe::mail::mail_authority;
 use thermidor_services::recipe::{VolumePlace, mail};
-
-/// Time limit for recording the result as an event.
-const TELL_MAX: Duration = Duration::from_secs(10);
 
 /// The most that a scheduled test restore fetches, in bytes: an hour at 5 Mbit/s. Backups to that friend wait for it.
 const BUDGET: u64 = 2 << 30;
@@ -77,9 +74,7 @@ pub async fn run(
         was.after_test_restore(test_restore, done.err().map(|failed| (failed.passes, failed.why)), unix_ms());
     let (weight, text) = told(&round.subject, &round.vault, was, &record);
     let key = format!("drill/{}/{}", round.subject, round.vault);
-    if let Err(e) = backups.node.propose(Command::Tell { weight, key, text }, within(TELL_MAX)).await {
-        tracing::warn!("can't record the result of a test restore as an event: {e}");
-    }
+    tell(&backups.node, weight, key, text).await;
     record
 }
 
