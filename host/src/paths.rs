@@ -62,11 +62,6 @@ impl Paths {
         self.run.join("page")
     }
 
-    /// The daemon's socket to the guard.
-    pub fn guard_socket(&self) -> PathBuf {
-        self.run.join("guard.sock")
-    }
-
     /// The guard's lease page.
     pub fn lease_page(&self) -> PathBuf {
         self.run.join("leases")

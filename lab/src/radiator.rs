@@ -284,12 +284,6 @@ impl Radiator {
         unit.map(act).ok_or_else(|| LabError::Unknown { what: "unit", name: name.to_owned() })
     }
 
-    /// Ends and removes a unit (SIGTERM, then SIGKILL).
-    pub fn remove_unit(&self, name: &str) -> Result<(), LabError> {
-        let unit = self.units.lock().remove(name);
-        unit.map_or(Ok(()), |unit| unit.down())
-    }
-
     /// Waits until the engine answers.
     pub fn engine_ready(&self) -> Result<(), LabError> {
         until(ENGINE_START, &format!("{}'s engine", self.name()), || Ok(self.ping().then_some(())))

@@ -102,11 +102,6 @@ impl Switch {
         self.on_hub(&format!("ip link set p{port} down"))
     }
 
-    /// Takes a port's link up again.
-    pub fn replug(&self, port: Port) -> Result<(), LabError> {
-        self.on_hub(&format!("ip link set p{port} up"))
-    }
-
     /// Cuts one direction: nothing that `from` sends reaches `to`.
     pub fn cut(&self, from: Port, to: Port) -> Result<(), LabError> {
         self.change(|rules| {

@@ -1,9 +1,9 @@
 //! Questions about the home's past. Its memory answers them or, while it has an older member, its events.
 
 use crate::Feature;
-use crate::event::Event;
+use crate::event::{Event, Weight};
 use crate::name::{NodeId, RadiatorName, UnixMs, VolumeName};
-use crate::problem::{BEGUN_TOPIC, ENDED_TOPIC};
+use crate::problem::{BEGUN_TOPIC, end_key};
 use crate::sentences::events;
 use crate::state::State;
 
@@ -39,18 +39,20 @@ impl State {
         self.told_under(key).into_iter().rfind(|event| event.key == key)
     }
 
-    /// The event with which a problem has begun, unless its end was told since.
-    pub fn open_problem(&self, id: &str) -> Option<&Event> {
-        let keys = [BEGUN_TOPIC, ENDED_TOPIC].map(|topic| format!("{topic}/{id}"));
-        self.last_told_of(&keys).filter(|event| event.key == keys[0])
+    /// The last beginning or end of the problem that begins with that key.
+    pub fn last_change(&self, key: &str) -> Option<&Event> {
+        self.last_told_of(&Vec::from_iter(end_key(key).into_iter().chain([key.to_owned()])))
     }
 
-    /// All of these, by the ids of their problems.
-    pub fn open_problems(&self) -> impl Iterator<Item = (&str, &Event)> {
-        let begun = self.told_under(&format!("{BEGUN_TOPIC}/")).into_iter();
-        begun
-            .filter_map(|event| event.key.split_once('/'))
-            .filter_map(|(_, id)| Some((id, self.open_problem(id)?)))
+    /// The event with which a problem has begun, unless it has ended since.
+    pub fn open_event(&self, key: &str) -> Option<&Event> {
+        self.last_change(key)
+            .filter(|it| it.key == key && (it.weight == Weight::Mail || end_key(key).is_some()))
+    }
+
+    /// The same by the id of a problem of the verdict.
+    pub fn open_problem(&self, id: &str) -> Option<&Event> {
+        self.open_event(&format!("{BEGUN_TOPIC}/{id}"))
     }
 
     /// The last event with any of these keys.
@@ -64,7 +66,6 @@ mod tests {
     use super::*;
     use crate::Command;
     use crate::disaster_recovery::Recoverer;
-    use crate::event::Weight;
     use crate::memory::{Memory, TOLD_FOR_MS, TOLD_MAX};
     use crate::testing::{box_volume, declare, done, flood, home_spec, serving_home};
 

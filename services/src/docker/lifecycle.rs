@@ -286,11 +286,6 @@ impl Engine {
         Ok(self.inspect(service).await?.map(|inspected| self.container_status(service.clone(), &inspected)))
     }
 
-    /// The address at which the ingress reaches a running service.
-    pub async fn container_ip(&self, service: &ServiceName) -> Result<Option<IpAddr>, EngineError> {
-        Ok(self.find(service).await?.and_then(|found| found.address))
-    }
-
     pub(super) fn container_status(&self, service: ServiceName, inspected: &Inspected) -> ContainerStatus {
         let (id, state) = (inspected.id.clone(), &inspected.state);
         let running = state.running;

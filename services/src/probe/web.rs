@@ -7,7 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::name::UnixMs;
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Most characters of an authority's answer that are quoted.
@@ -53,17 +55,24 @@ impl thermidor_tls::Trust for AnyCertificate {
     }
 }
 
+/// The inner error is that of the handshake itself.
+async fn handshake(
+    address: SocketAddr,
+    name: &str,
+) -> Result<std::io::Result<TlsStream<TcpStream>>, ProbeError> {
+    let config = thermidor_tls::client(Arc::new(AnyCertificate), None).map_err(ProbeError::Tls)?;
+    let name = ServerName::try_from(name.to_owned()).map_err(|e| ProbeError::invalid(name, e))?;
+    Ok(TlsConnector::from(Arc::new(config)).connect(name, connect(address).await?).await)
+}
+
 /// The certificate that the server at this address shows for a name; `None` if it has none.
 pub async fn certificate(
     address: SocketAddr,
     name: &str,
     limit: Duration,
 ) -> Result<Option<SiteCertificate>, ProbeError> {
-    let config = thermidor_tls::client(Arc::new(AnyCertificate), None).map_err(ProbeError::Tls)?;
-    let name = ServerName::try_from(name.to_owned()).map_err(|e| ProbeError::invalid(name, e))?;
     within(limit, async {
-        let stream = connect(address).await?;
-        let stream = match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
+        let stream = match handshake(address, name).await? {
             Ok(stream) => stream,
             Err(e) => {
                 let cause = e.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
@@ -78,15 +87,11 @@ pub async fn certificate(
 
 /// The status with which a site answers a GET.
 pub async fn status(address: SocketAddr, name: &str, path: &str, limit: Duration) -> Result<u16, ProbeError> {
-    let config = thermidor_tls::client(Arc::new(AnyCertificate), None).map_err(ProbeError::Tls)?;
-    let server = ServerName::try_from(name.to_owned()).map_err(|e| ProbeError::invalid(name, e))?;
     let request = hyper::Request::get(path).header("host", name).header("user-agent", "thermidor-probe");
     let request = request.body(Default::default()).map_err(|e| ProbeError::invalid(path, e))?;
     within(limit, async {
-        let stream = TlsConnector::from(Arc::new(config)).connect(server, connect(address).await?).await;
-        let status =
-            crate::http_client::status(stream.map_err(|e| ProbeError::connection(address, e))?, request)
-                .await;
+        let stream = handshake(address, name).await?.map_err(|e| ProbeError::connection(address, e))?;
+        let status = crate::http_client::status(stream, request).await;
         Ok(status.map_err(|e| ProbeError::connection(address, e))?.as_u16())
     })
     .await

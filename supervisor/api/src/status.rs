@@ -10,6 +10,7 @@ pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
 use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
+use std::borrow::Cow;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::name::UnixMs;
@@ -297,9 +298,9 @@ impl HomeStatus {
     }
 
     /// The home's problems, also if an older daemon has sent only their sentences.
-    pub fn home_problems(&self) -> Vec<Problem> {
+    pub fn home_problems(&self) -> Cow<'_, [Problem]> {
         if !self.problems.is_empty() {
-            return self.problems.clone();
+            return Cow::Borrowed(&self.problems);
         }
         let services: Vec<_> = self.services.iter().map(|s| (s.name.as_str(), s.reason.as_str())).collect();
         self.warnings.iter().map(|sentence| older::warning(sentence, &services)).collect()

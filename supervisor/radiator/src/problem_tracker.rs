@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::ticks::within;
-use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC};
+use thermidor_model::problem::end_key;
 use thermidor_model::sentences::reasons::{CLOSED, first_sentence};
 use thermidor_model::state::{Event, Weight};
 use thermidor_model::{Command, State};
@@ -16,14 +16,11 @@ use tokio::sync::Notify;
 /// Timeout for recording an event, and the pause before the next attempt.
 const RECORD_MAX: Duration = Duration::from_secs(10);
 
-/// The problems of these topics end under another topic. All others end with a note under their own key.
-const END_TOPICS: [(&str, &str); 2] = [(BEGUN_TOPIC, ENDED_TOPIC), ("sick", "well")];
-
 /// What a feature knows of one problem: how long that must hold, and the text of its event.
 #[derive(Debug, Clone)]
 pub enum Sighting {
     Present(Duration, String),
-    /// It is recorded but not sent, because its cause is. Only for [`END_TOPICS`].
+    /// It is recorded but not sent, because its cause is. Only for problems with an [`end_key`].
     Consequence(Duration, String),
     Gone(Duration, String),
 }
@@ -31,23 +28,9 @@ pub enum Sighting {
 /// By the key of the event with which each problem begins. Nothing is known of a problem that is left out.
 pub type Sightings = BTreeMap<String, Sighting>;
 
-fn end_key(key: &str) -> Option<String> {
-    let (topic, rest) = key.split_once('/')?;
-    END_TOPICS.iter().find(|(begun, _)| *begun == topic).map(|(_, ended)| format!("{ended}/{rest}"))
-}
-
-fn last_event<'s>(state: &'s State, key: &str) -> Option<&'s Event> {
-    state.last_told_of(&Vec::from_iter(end_key(key).into_iter().chain([key.to_owned()])))
-}
-
-/// The event with which a problem has begun, unless it has ended since.
-pub fn open_event<'s>(state: &'s State, key: &str) -> Option<&'s Event> {
-    last_event(state, key).filter(|it| it.key == key && (it.weight == Weight::Mail || end_key(key).is_some()))
-}
-
-/// Those of all keys that begin so, each with the rest of its key.
+/// The open events of all keys that begin so, each with the rest of its key.
 pub fn open_under<'s>(state: &'s State, start: &str) -> Vec<(&'s str, &'s Event)> {
-    let open = state.told_under(start).into_iter().filter(|it| open_event(state, &it.key) == Some(*it));
+    let open = state.told_under(start).into_iter().filter(|it| state.open_event(&it.key) == Some(*it));
     open.map(|event| (&event.key[start.len()..], event)).collect()
 }
 
@@ -74,7 +57,7 @@ impl Episodes {
             };
             let since = before.get(&key).filter(|(was, _)| *was == wanted).map_or(now, |(_, since)| *since);
             self.0.insert(key.clone(), (wanted, since));
-            let told = open_event(state, &key).map(|event| event.weight);
+            let told = state.open_event(&key).map(|event| event.weight);
             let (weight, event_key) = match (wanted, told) {
                 _ if now - since < after => continue,
                 (Some(weight), _) if wanted > told => (weight, key.clone()),
@@ -104,10 +87,10 @@ impl ProblemTracker {
     pub fn publish(&self, episodes: &mut Episodes, state: &State, sightings: Sightings) {
         // An all-clear that still waits for a majority is wrong once the problem is back.
         self.waiting.lock().retain(|key, _| {
-            !(matches!(sightings.get(key), Some(Sighting::Present(..))) && open_event(state, key).is_some())
+            !(matches!(sightings.get(key), Some(Sighting::Present(..))) && state.open_event(key).is_some())
         });
         for (key, event) in episodes.due(state, sightings, Instant::now()) {
-            let last = last_event(state, &key).map(|it| it.number);
+            let last = state.last_change(&key).map(|it| it.number);
             self.waiting.lock().entry(key).or_insert((event, last));
             self.wake.notify_one();
         }
@@ -124,7 +107,7 @@ impl ProblemTracker {
                 continue;
             };
             let is_over = |state: &State| {
-                last_event(state, &key).map(|it| it.number) != last || state.superseded_by().is_some()
+                state.last_change(&key).map(|it| it.number) != last || state.superseded_by().is_some()
             };
             if !is_over(&states.borrow())
                 && let Err(e) = node.propose(event, within(RECORD_MAX)).await

@@ -233,7 +233,8 @@ fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
     };
     // These have the planner's sentence, and what a person can do.
     let explaining = [ProblemCode::ServiceDown, ProblemCode::ServiceWaiting, ProblemCode::DataAwaited];
-    let problem = home.home_problems().into_iter().find(|problem| {
+    let problems = home.home_problems();
+    let problem = problems.iter().find(|problem| {
         problem.service() == Some(service.as_str())
             && (found.reason.is_empty() || explaining.contains(&problem.code))
     });
