@@ -90,6 +90,8 @@ pub enum Feature {
     LeaseExtension,
     /// `backup_places:`, which task has failed, and merges that are counted and can be cancelled.
     BackupPlaces,
+    /// An event of the state machine says whether a problem begins or ends with it.
+    EventTurns,
 }
 
 impl Feature {
@@ -131,7 +133,7 @@ impl Feature {
             | Self::Page
             | Self::Gateway
             | Self::LivingApps => 10,
-            Self::LeaseExtension | Self::BackupPlaces => 11,
+            Self::LeaseExtension | Self::BackupPlaces | Self::EventTurns => 11,
         }
     }
 }

@@ -1,11 +1,18 @@
 //! Questions about the home's past. Its memory answers them or, while it has an older member, its events.
 
 use crate::Feature;
-use crate::event::{Event, Weight};
+use crate::event::{Event, Turn, Weight};
 use crate::name::{NodeId, RadiatorName, UnixMs, VolumeName};
 use crate::problem::{BEGUN_TOPIC, end_key};
-use crate::sentences::events;
+use crate::sentences::{events, older};
 use crate::state::State;
+
+impl Event {
+    /// Only for events about a volume's copies, a backup or a friend's shares.
+    pub fn turn(&self) -> Option<Turn> {
+        self.turn.or_else(|| older::turn(&self.text))
+    }
+}
 
 impl State {
     /// When a member's replica of a volume was removed since home.yaml was last applied, oldest first.
@@ -143,5 +150,17 @@ mod tests {
         let findings: Vec<&str> =
             state.told_under("check/box").iter().map(|event| event.text.as_str()).collect();
         assert_eq!(findings, ["two", "one"]);
+    }
+
+    #[test]
+    fn an_event_has_its_turn_as_a_field_once_all_members_record_that() {
+        for (level, field) in
+            [(Feature::EventTurns.level() - 1, None), (Feature::EventTurns.level(), Some(Turn::Failure))]
+        {
+            let mut state = State { feature_level: level, ..serving_home(3, 1) };
+            state.record_turn(1, Weight::Mail, "backup/usb", "it fails: full".into(), Some(Turn::Failure));
+            let event = state.last_told("backup/usb").unwrap();
+            assert_eq!((event.turn, event.turn()), (field, Some(Turn::Failure)));
+        }
     }
 }

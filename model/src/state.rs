@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub use crate::event::{Event, Weight};
+pub use crate::event::{Event, Turn, Weight};
 pub use crate::lease_extension::LeaseExtension;
 pub use crate::replica::PassedOver;
 pub use crate::sealed::Sealed;

@@ -54,6 +54,9 @@ pub struct Report {
     /// Services that keep an older container here, because their new image has not arrived.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited_images: BTreeSet<ServiceName>,
+    /// Services that it prepares once more, after a failure. An older version says so only in `images`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub retried_images: BTreeSet<ServiceName>,
     /// Age of the packages in the image of each recipe that is built here and runs here, by its own clock, days.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub image_age_days: BTreeMap<ServiceName, u64>,

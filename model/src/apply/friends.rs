@@ -9,7 +9,7 @@ use crate::friends::{
 };
 use crate::gateway::{GatewayOffer, PORTS_MAX};
 use crate::name::{HomeName, UnixMs};
-use crate::state::{Sealed, State, Weight};
+use crate::state::{Sealed, State, Turn, Weight};
 
 const OLDER_MEMBER: &str =
     "a radiator with an older version does not know `--as`: upgrade those that `thermidor status` names";
@@ -325,15 +325,11 @@ impl State {
             (Some(_), None) if record.made.is_none() && self.has(Feature::BackupPlaces) => {}
             (None, Some(failure)) => {
                 let text = format!("the backup of {subject} to {friend} fails: {}", failure.why);
-                self.record_event(at, Weight::Mail, &key, text);
+                self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Failure));
             }
             (Some(_), None) if record.failure.is_none() => {
-                self.record_event(
-                    at,
-                    Weight::Mail,
-                    &key,
-                    format!("the backup of {subject} to {friend} works again"),
-                );
+                let text = format!("the backup of {subject} to {friend} works again");
+                self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Recovery));
             }
             _ => {}
         }

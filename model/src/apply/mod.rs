@@ -42,7 +42,7 @@ use crate::command::{Command, Outcome, Proposal, Refusal};
 use crate::memory::Memory;
 use crate::name::UnixMs;
 use crate::problem::{Problem, ProblemCode};
-use crate::state::{EVENTS_MAX, Event, State, Weight};
+use crate::state::{EVENTS_MAX, Event, State, Turn, Weight};
 
 type Applied = Result<Outcome, Refusal>;
 
@@ -251,9 +251,22 @@ impl State {
 
     /// Records an event, and deletes the oldest beyond [`EVENTS_MAX`].
     pub(crate) fn record_event(&mut self, at_ms: UnixMs, weight: Weight, key: &str, text: String) {
+        self.record_turn(at_ms, weight, key, text, None);
+    }
+
+    /// The same for an event with which a problem may begin or end.
+    pub(crate) fn record_turn(
+        &mut self,
+        at_ms: UnixMs,
+        weight: Weight,
+        key: &str,
+        text: String,
+        turn: Option<Turn>,
+    ) {
+        let turn = turn.filter(|_| self.has(Feature::EventTurns));
         let number = self.next_event;
         self.next_event += 1;
-        let event = Event { number, at_ms, weight, key: key.to_string(), text };
+        let event = Event { number, at_ms, weight, key: key.to_string(), text, turn };
         self.remember(|memory| memory.note_event(&event));
         self.events.push_back(event);
         while self.events.len() > EVENTS_MAX {

@@ -5,7 +5,7 @@ use crate::Feature;
 use crate::command::{Outcome, Refusal};
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replica::Position;
-use crate::state::{PassedOver, RemovedImage, Role, State, Volume, Weight};
+use crate::state::{PassedOver, RemovedImage, Role, State, Turn, Volume, Weight};
 
 impl State {
     fn volume_at(&self, name: &VolumeName, epoch: Option<u64>, set_was: u64) -> Result<&Volume, Refusal> {
@@ -21,11 +21,13 @@ impl State {
         }
     }
 
-    /// Changes a volume, raises its set version, and records an event that describes the new state.
+    /// Changes a volume, raises its set version, and records an event that describes the new state. The `turn`
+    /// counts only if that event is mailed.
     fn change_set(
         &mut self,
         at: UnixMs,
         name: &VolumeName,
+        turn: Option<Turn>,
         change: impl FnOnce(&mut Volume),
         words: impl FnOnce(&Self, &Volume) -> (Weight, String),
     ) -> Applied {
@@ -34,7 +36,13 @@ impl State {
         volume.set_version += 1;
         let version = volume.set_version;
         let (weight, text) = words(self, &self.volumes[name]);
-        self.record_event(at, weight, &format!("volume/{name}"), text);
+        self.record_turn(
+            at,
+            weight,
+            &format!("volume/{name}"),
+            text,
+            turn.filter(|_| weight == Weight::Mail),
+        );
         Ok(Outcome::Set(version))
     }
 
@@ -107,7 +115,7 @@ impl State {
             format!("{there} no longer keeps a copy of {name}"),
             format!("{name} is kept on {there} no more"),
         );
-        self.change_set(at, name, remove, |_, _| (Weight::Note, text))
+        self.change_set(at, name, None, remove, |_, _| (Weight::Note, text))
     }
 
     pub(super) fn join_set(
@@ -127,7 +135,7 @@ impl State {
             volume.in_sync.insert(node);
             volume.passed_over.remove(&node);
         };
-        self.change_set(at, name, insert, |state, volume| {
+        self.change_set(at, name, Some(Turn::Recovery), insert, |state, volume| {
             let there = volume.in_sync.len() as u32;
             let text = format!(
                 "{name} is in sync on {} ({there} of {} replicas)",
@@ -219,7 +227,7 @@ impl State {
         let remove = |volume: &mut Volume| {
             volume.in_sync.remove(&node);
         };
-        self.change_set(at, name, remove, |state, volume| {
+        self.change_set(at, name, Some(Turn::Failure), remove, |state, volume| {
             let (left, durability) = (volume.in_sync.len() as u32, volume.durability);
             let (there, wanted) = (state.name_of(node), volume.replicas_wanted);
             let text = state.worded(
@@ -276,7 +284,7 @@ impl State {
             volume.in_sync = [node].into();
             volume.passed_over.clear();
         };
-        self.change_set(at, name, only, |state, _| {
+        self.change_set(at, name, None, only, |state, _| {
             let here = state.name_of(node);
             let text = format!(
                 "{name}: the older replica on {here} was promoted by command; later writes are lost{left}"
@@ -304,7 +312,7 @@ impl State {
             let given_up = std::mem::take(&mut volume.passed_over);
             volume.replicas.retain(|holder, _| !given_up.contains_key(holder));
         };
-        self.change_set(at, name, only_others, |state, _| {
+        self.change_set(at, name, None, only_others, |state, _| {
             let here = state.name_of(node);
             (Weight::Mail, format!("{name}: a person chose to continue with the copy on {here}{left}"))
         })

@@ -3,7 +3,7 @@
 use crate::backup::{BackupRecord, FailureEnds, Subject};
 use crate::name::{HomeName, SPREAD, UnixMs};
 use crate::spread::HolderRecord;
-use crate::state::{State, Weight};
+use crate::state::{State, Turn, Weight};
 
 impl State {
     /// Why no friend can have this name.
@@ -87,7 +87,7 @@ impl State {
             }
             if let Some(trouble) = needs_person(holder).filter(|_| !is_known) {
                 let text = format!("{friend} takes no shares of {subject}: it {}", trouble.why);
-                self.record_event(at, Weight::Mail, &key, text);
+                self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Failure));
             }
         }
     }

@@ -1,10 +1,25 @@
 //! What the sentences of older versions mean.
 
 use super::advice;
+use crate::event::Turn;
 use crate::problem::{Problem, ProblemCode, ProblemSubject};
 
 /// The planner's remedy where waiting is enough.
 const REMEDY_WAIT: &str = "It starts automatically as soon as a radiator can run it";
+
+/// For an event that was recorded without its [`Turn`].
+pub(crate) fn turn(event: &str) -> Option<Turn> {
+    if event.ends_with(" works again") || event.contains(" is in sync on ") {
+        return Some(Turn::Recovery);
+    }
+    let failures = [" fails: ", " takes no shares of ", ", below its durability of "];
+    failures.iter().any(|words| event.contains(words)).then_some(Turn::Failure)
+}
+
+/// Whether a radiator is preparing a service once more, after a failure.
+pub fn is_retry(why: &str) -> bool {
+    why.contains("(the last try failed: ")
+}
 
 /// A refusal that has come as one string.
 pub fn refusal(sentence: &str) -> Problem {

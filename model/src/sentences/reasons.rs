@@ -1,6 +1,5 @@
 //! Reasons that travel as text, and are taken apart so that one cause is shown once. If one of them is reworded, a line
-//! is repeated or longer; no decision changes. The events of the state machine are told apart here too: their texts are
-//! the same on all members, and so change only with a feature level.
+//! is repeated or longer; no decision changes.
 
 /// Why an image could not be built, without the build's last output: that has ids and times, which differ between
 /// radiators and between tries that fail alike.
@@ -38,24 +37,7 @@ pub fn is_closing(event: &str) -> bool {
     event.starts_with(CLOSED)
 }
 
-/// Whether an event ends a problem, although the state machine records both under one key and with one weight.
-pub fn is_recovery(event: &str) -> bool {
-    event.ends_with(" works again") || event.contains(" is in sync on ")
-}
-
-/// Whether an event of the state machine begins a problem of a backup, of a friend's shares, or of a volume's copies.
-pub fn is_lasting_failure(event: &str) -> bool {
-    [" fails: ", " takes no shares of ", ", below its durability of "]
-        .iter()
-        .any(|words| event.contains(words))
-}
-
 /// What was wrong, from an event that goes on with its meaning and its remedy.
 pub fn first_sentence(event: &str) -> &str {
     event.split_once(". ").map_or(event, |(first, _)| first)
-}
-
-/// Whether a radiator is preparing a service once more, after a failure.
-pub fn is_retry(why: &str) -> bool {
-    why.contains("(the last try failed: ")
 }

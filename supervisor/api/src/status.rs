@@ -138,6 +138,9 @@ pub struct ServiceLine {
     /// It is paused or stopped while a backup captures its volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub held_for_backup: bool,
+    /// A radiator tries again to get its image, after a failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retries_image: bool,
     /// Its containers may still be those of an earlier home.yaml.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outdated: bool,
@@ -409,6 +412,8 @@ fn service_line(
                 || (it.healthy.is_none() && probe.is_none() && declared.is_some_and(ServiceSpec::is_probed))
         }),
         held_for_backup: instance.is_some_and(|it| it.serving.held_for_backup),
+        retries_image: leader
+            .is_some_and(|it| it.reports.values().any(|report| missing_image::is_retrying(report, name))),
         outdated: instance
             .and_then(|it| it.serving.revision)
             .zip(state.declared.as_ref())

@@ -146,6 +146,8 @@ pub struct Observed {
     ended_by_itself: BTreeSet<ServiceName>,
     /// The image with which each service could not be prepared last, and why.
     failed_tries: BTreeMap<ServiceName, (String, String)>,
+    /// The services whose present try follows one that has failed with the same image.
+    pub retried_images: BTreeSet<ServiceName>,
     /// Since when the engine does not answer.
     engine_away_since: Option<Instant>,
     /// Services that the engine was asked to start since it last listed its containers: they may run.
@@ -307,6 +309,7 @@ impl Observed {
 
     /// Notes how a try to prepare a service with this image has ended.
     pub fn note_try(&mut self, service: &ServiceName, image: &str, ready: &Readiness) {
+        self.retried_images.remove(service);
         match ready {
             Readiness::Ready => drop(self.failed_tries.remove(service)),
             Readiness::Preparing(_) => {}
@@ -326,11 +329,17 @@ impl Observed {
     }
 
     /// The readiness while the next try is under way. A build may take minutes to fail again in the same way.
-    pub fn readiness_during_try(&self, service: &ServiceName, image: &str) -> Readiness {
+    pub fn readiness_during_try(&mut self, service: &ServiceName, image: &str) -> Readiness {
         let what = "its image is being downloaded or built";
         Readiness::Preparing(match self.failed_tries.get(service) {
-            Some((failed, why)) if failed == image => format!("{what} again (the last try failed: {why})"),
-            _ => what.to_owned(),
+            Some((failed, why)) if failed == image => {
+                self.retried_images.insert(service.clone());
+                format!("{what} again (the last try failed: {why})")
+            }
+            _ => {
+                self.retried_images.remove(service);
+                what.to_owned()
+            }
         })
     }
 

@@ -6,8 +6,8 @@ use thermidor_api::verdict::titles;
 use thermidor_model::backup::Subject;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC, Severity};
-use thermidor_model::sentences::reasons::{is_closing, is_lasting_failure, is_recovery};
-use thermidor_model::state::{Event, State, Weight};
+use thermidor_model::sentences::reasons::is_closing;
+use thermidor_model::state::{Event, State, Turn, Weight};
 use thermidor_model::{Command, ProblemCode};
 
 /// Of several events with the same key within this time only one is mailed, ms.
@@ -65,7 +65,7 @@ impl Headline {
             ["away" | "backup" | "late" | "unpaired", name, ..] => {
                 (ProblemCode::BackupAtRisk, Some(name).filter(|it| *it != Subject::HomeItself.as_str()))
             }
-            ["volume", name] if is_lasting_failure(&event.text) || is_all_clear(event) => {
+            ["volume", name] if event.turn().is_some() || is_all_clear(event) => {
                 (ProblemCode::VolumeDegraded, Some(name))
             }
             ["clock", name] => (ProblemCode::FriendClock, Some(name)),
@@ -84,7 +84,7 @@ fn topic(event: &Event) -> &str {
 fn is_all_clear(event: &Event) -> bool {
     match topic(event) {
         ENDED_TOPIC | "well" => true,
-        "backup" | "volume" if is_recovery(&event.text) => true,
+        "backup" | "volume" if event.turn() == Some(Turn::Recovery) => true,
         _ => event.weight == Weight::Note,
     }
 }

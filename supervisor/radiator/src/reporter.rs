@@ -114,6 +114,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
             .filter(|s| found.containers.get(*s).is_some_and(|seen| seen.awaits_image))
             .cloned()
             .collect(),
+        retried_images: found.retried_images.clone(),
         image_age_days: image_age::days(found, unix_ms()),
         host_folders: found.host_folders.clone(),
         instances: declared().filter_map(|s| Some((s.clone(), instance(s)?))).collect(),

@@ -7,8 +7,9 @@ use thermidor_api::verdict::{Condition, Verdict};
 use thermidor_model::backup::Subject;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_AFTER_MS, BEGUN_TOPIC, ENDED_TOPIC, with_full_stop};
-use thermidor_model::sentences::reasons::{first_sentence, is_lasting_failure, without_last_output};
+use thermidor_model::sentences::reasons::{first_sentence, without_last_output};
 use thermidor_model::spec::units::rounded_duration;
+use thermidor_model::state::Turn;
 use thermidor_model::{Problem, ProblemCode, State};
 
 /// How long a problem must stay away, ms; the longer time if it has come back within an hour.
@@ -111,7 +112,7 @@ fn without_watcher(state: &State) -> Sightings {
         state.members.values().any(|it| it.name.as_str() == name)
             && state.spec().is_some_and(|spec| spec.radiators.contains_key(name))
     };
-    let is_failure = |key: &str| state.last_told(key).is_some_and(|it| is_lasting_failure(&it.text));
+    let is_failure = |key: &str| state.last_told(key).is_some_and(|it| it.turn() == Some(Turn::Failure));
     let open = ["sick/", "heat/", "air/", "dkim/", "volume/", "backup/", "shares/"]
         .into_iter()
         .flat_map(|topic| all_gone(state, topic));

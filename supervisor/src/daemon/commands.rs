@@ -480,6 +480,7 @@ mod tests {
             unagreed_images: BTreeMap::new(),
             image_identities: BTreeMap::new(),
             awaited_images: Default::default(),
+            retried_images: Default::default(),
             image_age_days: BTreeMap::new(),
             images: BTreeMap::new(),
             instances: BTreeMap::new(),

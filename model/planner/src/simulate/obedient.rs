@@ -50,6 +50,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         unagreed_images: BTreeMap::new(),
         image_identities: BTreeMap::new(),
         awaited_images: Default::default(),
+        retried_images: Default::default(),
         image_age_days: BTreeMap::new(),
         instances: actives.map(|(name, service)| (name.clone(), instance(service))).collect(),
         replicas: replicas.map(|(name, volume)| (name.clone(), replica(volume))).collect(),

@@ -36,6 +36,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         unagreed_images: Default::default(),
         image_identities: Default::default(),
         awaited_images: Default::default(),
+        retried_images: Default::default(),
         image_age_days: Default::default(),
         disk_free_files: None,
         images: [(mail(), Readiness::Ready)].into(),

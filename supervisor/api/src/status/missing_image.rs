@@ -3,14 +3,21 @@
 use crate::leader_view::LeaderView;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::problem::Severity;
-use thermidor_model::sentences::reasons::{is_retry, without_last_output};
-use thermidor_model::telemetry::Readiness;
+use thermidor_model::sentences::older;
+use thermidor_model::sentences::reasons::without_last_output;
+use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
 pub(super) fn warnings(state: &State, leader: &LeaderView, service: &ServiceName) -> Vec<Problem> {
     let awaited =
         previous_image(state, leader, service).map(|text| Problem::new(ProblemCode::ImageAwaited, text));
     no_standby(state, leader, service).into_iter().chain(awaited).map(|it| it.about(service)).collect()
+}
+
+/// Whether a radiator is preparing a service once more, after a failure.
+pub(super) fn is_retrying(report: &Report, service: &ServiceName) -> bool {
+    let Some(Readiness::Preparing(why)) = report.images.get(service) else { return false };
+    report.retried_images.contains(service) || older::is_retry(why)
 }
 
 /// Radiators that are silent, lack its data or lack one of its devices have warnings of their own.
@@ -23,7 +30,8 @@ fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Opti
         match report.and_then(|report| report.images.get(service)) {
             Some(Readiness::Ready) => return None,
             Some(ready @ (Readiness::Preparing(why) | Readiness::Failed(why))) if !is_lack(why) => {
-                if matches!(ready, Readiness::Failed(_)) || is_retry(why) {
+                if matches!(ready, Readiness::Failed(_)) || report.is_some_and(|it| is_retrying(it, service))
+                {
                     severity = Severity::Warning;
                 }
                 reasons.push(format!("{name}: {}", without_last_output(why)));

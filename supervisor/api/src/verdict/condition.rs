@@ -4,7 +4,6 @@ use crate::states::{RadiatorState, ServiceState, VolumeState};
 use crate::status::{HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
 use thermidor_model::ProblemCode;
 use thermidor_model::app_start::PartState;
-use thermidor_model::sentences::reasons::is_retry;
 
 /// A member that is silent for less is only slow, ms.
 const SILENT_MIN_MS: u64 = 3_000;
@@ -62,7 +61,7 @@ impl Condition {
             ServiceState::Sick => Self::Unhealthy,
             ServiceState::Waits => Self::Waiting,
             ServiceState::Down
-                if line.epoch == 0 && !is_retry(&line.reason) && has(ProblemCode::ServiceWaiting) =>
+                if line.epoch == 0 && !line.retries_image && has(ProblemCode::ServiceWaiting) =>
             {
                 Self::Starting
             }

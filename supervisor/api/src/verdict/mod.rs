@@ -21,7 +21,6 @@ use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_AFTER_MS, Severity};
-use thermidor_model::sentences::reasons::is_retry;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 
 /// How long a service may take until it answers before that is a problem, ms.
@@ -39,8 +38,9 @@ impl Verdict {
         let mut problems = if home.quorum { with_majority(home, now) } else { known_here(home, now) };
         problems.retain(|problem| !is_moot(home, problem));
         for problem in &mut problems {
+            let is_retried = |line: &ServiceLine| line.retries_image && problem.service() == Some(&line.name);
             // It stays the same problem during each further attempt.
-            if problem.code == ProblemCode::ServiceWaiting && is_retry(&problem.text) {
+            if problem.code == ProblemCode::ServiceWaiting && home.services.iter().any(is_retried) {
                 (problem.code, problem.hint, problem.separator) = (ProblemCode::ServiceDown, None, None);
             }
             let told = state

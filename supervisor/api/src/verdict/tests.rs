@@ -5,7 +5,7 @@ use crate::leader_view::LeaderView;
 use crate::status::tests::report;
 use thermidor_model::spec::Reminder;
 use thermidor_model::state::Weight;
-use thermidor_model::telemetry::{Instance, ProbeLeg, ProbeReport, Serving};
+use thermidor_model::telemetry::{Instance, ProbeLeg, ProbeReport, Readiness, Serving};
 use thermidor_model::testing::{done, mail, serving_home};
 
 const NOW: UnixMs = 1_800_000_000_000;
@@ -235,7 +235,7 @@ fn one_cause_is_one_problem_and_its_consequences_keep_their_entries() {
 
 #[test]
 fn a_new_service_may_wait_for_its_image_but_not_for_ever() {
-    let (state, view) = healthy();
+    let (state, mut view) = healthy();
     let mut home = HomeStatus::of(&state, Some(&view));
     (home.services[0].state, home.services[0].epoch) = (ServiceState::Down, 0);
     home.add_problems([
@@ -243,11 +243,9 @@ fn a_new_service_may_wait_for_its_image_but_not_for_ever() {
     ]);
     let after = |ms| Verdict::of(&home, Some(&state), state.last_told("apply").unwrap().at_ms + ms).level;
     assert_eq!([after(60_000), after(FIRST_START_MAX_MS)], [Level::Changing, Level::Down]);
-    home.problems.clear();
-    home.add_problems([Problem::new(
-        ProblemCode::ServiceWaiting,
-        "again (the last try failed: no such image)",
-    )
-    .about(&mail())]);
+    let report = view.reports.get_mut(&1).unwrap();
+    report.images.insert(mail(), Readiness::Preparing("in any words".into()));
+    report.retried_images.insert(mail());
+    home.services[0].retries_image = HomeStatus::of(&state, Some(&view)).services[0].retries_image;
     assert_eq!(codes(&Verdict::of(&home, None, NOW).problems), ["service-down"]);
 }

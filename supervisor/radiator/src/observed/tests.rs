@@ -94,6 +94,7 @@ fn a_failed_try_is_told_during_the_next_one_with_the_same_image() {
     found.note_try(&service(), "lamp:1", &Readiness::Preparing("Docker is busy".into()));
     let again = "its image is being downloaded or built again (the last try failed: no such package)";
     assert_eq!(found.readiness_during_try(&service(), "lamp:1"), Readiness::Preparing(again.into()));
+    assert!(found.retried_images.contains(&service()));
     assert_eq!(found.readiness_during_try(&service(), "lamp:2"), first, "home.yaml was corrected");
     found.note_try(&service(), "lamp:1", &Readiness::Ready);
     assert_eq!(found.readiness_during_try(&service(), "lamp:1"), first);
