@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use thermidor_api::verdict::titles;
 use thermidor_model::backup::Subject;
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC, Severity};
+use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC, Severity, end_key};
 use thermidor_model::sentences::reasons::is_closing;
 use thermidor_model::state::{Event, State, Turn, Weight};
 use thermidor_model::{Command, ProblemCode};
@@ -15,6 +15,9 @@ const SAME_KEY_MS: u64 = 3_600_000;
 
 /// How long an event waits before it is mailed, so that others can go into the same mail, ms.
 const GATHER_MS: u64 = 5_000;
+
+/// How long the verdict has to find a cause for an unhealthy service or for missing copies, ms.
+const CAUSE_SOUGHT_MS: u64 = 15_000;
 
 /// One mail to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,6 +114,48 @@ fn within(since: UnixMs, until: UnixMs, span_ms: u64) -> bool {
     until.checked_sub(since).is_some_and(|passed| passed < span_ms)
 }
 
+/// The key under which the tracker takes over a failure with this key, if that follows from another problem.
+pub(crate) fn stand_in_key(key: &str) -> Option<String> {
+    match key.split_once('/')? {
+        ("sick" | "well", name) => Some(format!("{BEGUN_TOPIC}/{}/service/{name}", ProblemCode::ServiceSick)),
+        ("volume", name) => Some(format!("{BEGUN_TOPIC}/{}/volume/{name}", ProblemCode::VolumeDegraded)),
+        _ => None,
+    }
+}
+
+/// Other news of a volume has the same key as its missing copies, and is always sent.
+fn stand_in_of(event: &Event) -> Option<String> {
+    stand_in_key(&event.key).filter(|_| topic(event) != "volume" || event.turn().is_some())
+}
+
+/// Whether it waits for the tracker to take it over. The margin lets the tracker's event arrive.
+fn awaits_cause(event: &Event, now_ms: UnixMs) -> bool {
+    within(event.at_ms, now_ms, CAUSE_SOUGHT_MS + GATHER_MS)
+        && stand_in_of(event).is_some()
+        && !is_all_clear(event)
+}
+
+/// Whether the tracker may still take a failure over: nobody has heard of it, so nobody waits for its all-clear.
+pub(crate) fn may_be_folded(state: &State, event: &Event, now_ms: UnixMs) -> bool {
+    let is_alike = |other: &&Event| stand_in_of(other) == stand_in_of(event);
+    event.number > state.notified
+        && awaits_cause(event, now_ms)
+        && within(event.at_ms, now_ms, CAUSE_SOUGHT_MS)
+        && arrived(state).into_iter().rfind(is_alike).is_none_or(is_all_clear)
+}
+
+/// Whether the tracker had taken over when the event was recorded, or did so while it waited.
+fn is_folded(state: &State, event: &Event) -> bool {
+    let Some(key) = stand_in_of(event) else { return false };
+    let end = end_key(&key);
+    let mut later = state.events.iter().filter(|it| it.number > event.number);
+    match later.find(|it| it.key == key || Some(&it.key) == end.as_ref()) {
+        // The tracker takes over with a note, so any other event of its own shows that it had done so before.
+        Some(next) => next.key != key || next.weight == Weight::Mail || awaits_cause(event, next.at_ms),
+        None => state.open_event(&key).is_some(),
+    }
+}
+
 fn says_the_same(event: &Event, other: &Event) -> bool {
     event.key == other.key
         && match topic(event) {
@@ -133,7 +178,7 @@ fn repeats(event: &Event, earlier: &Event) -> bool {
 fn arrived(state: &State) -> Vec<&Event> {
     let mut arrived: Vec<&Event> = Vec::new();
     for event in state.events.iter().filter(|event| event.number <= state.notified && is_sent(event)) {
-        if !arrived.iter().any(|earlier| repeats(event, earlier)) {
+        if !is_folded(state, event) && !arrived.iter().any(|earlier| repeats(event, earlier)) {
             arrived.push(event);
         }
     }
@@ -142,13 +187,15 @@ fn arrived(state: &State) -> Vec<&Event> {
 
 /// The mail to send now, if any.
 pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
-    let fresh: Vec<_> = state.events.iter().filter(|e| e.number > state.notified && is_sent(e)).collect();
+    let unsent = state.events.iter().filter(|e| e.number > state.notified && is_sent(e));
+    let fresh: Vec<_> = unsent.take_while(|e| !awaits_cause(e, now_ms)).collect();
     let first = fresh.first()?;
     if within(first.at_ms, now_ms, GATHER_MS) {
         return None;
     }
     let arrived = arrived(state);
-    let told = |event: &Event| arrived.iter().any(|earlier| repeats(event, earlier));
+    let told =
+        |event: &Event| is_folded(state, event) || arrived.iter().any(|earlier| repeats(event, earlier));
     let mut keys = BTreeSet::new();
     // Only the last event of each key is mailed: of "below durability" and then "in sync again", the latter.
     let lines: Vec<_> = fresh.iter().rev().filter(|e| !told(e) && keys.insert(e.key.clone())).collect();
@@ -176,6 +223,7 @@ pub fn last_word(state: &State, now_ms: UnixMs) -> Option<Command> {
             && is_sent(event)
             && event.number <= state.notified
             && (SAME_KEY_MS..2 * SAME_KEY_MS).contains(&age_ms)
+            && !is_folded(state, event)
     };
     let last = state.events.iter().filter(is_due).find(|event| {
         let mut later = state.events.iter().filter(|other| other.number > event.number && is_sent(other));

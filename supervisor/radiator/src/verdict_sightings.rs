@@ -1,5 +1,6 @@
 //! The problems of the verdict, as the member that speaks for the home publishes them to the tracker.
 
+use crate::outbox::{may_be_folded, stand_in_key};
 use crate::problem_tracker::{Sighting, Sightings, all_gone, open_under};
 use std::time::Duration;
 use thermidor_api::status::HomeStatus;
@@ -9,13 +10,16 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_AFTER_MS, BEGUN_TOPIC, ENDED_TOPIC, with_full_stop};
 use thermidor_model::sentences::reasons::{first_sentence, without_last_output};
 use thermidor_model::spec::units::rounded_duration;
-use thermidor_model::state::Turn;
+use thermidor_model::state::{Event, Turn, Weight};
 use thermidor_model::{Problem, ProblemCode, State};
 
 /// How long a problem must stay away, ms; the longer time if it has come back within an hour.
 const ENDED_AFTER_MS: u64 = 60_000;
 const ENDED_AGAIN_AFTER_MS: u64 = 30 * 60_000;
 const HOUR_MS: u64 = 3_600_000;
+
+/// A failure that was held back for its cause is sent after all, if no cause is sent for so long.
+const UNEXPLAINED_MAX: Duration = Duration::from_millis(BEGUN_AFTER_MS + 60_000);
 
 /// Whether the part that finds such a problem itself says when it begins and when it ends.
 fn has_own_events(code: &ProblemCode) -> bool {
@@ -33,25 +37,36 @@ fn has_own_events(code: &ProblemCode) -> bool {
     )
 }
 
-/// Whether the radiator that would report a problem is away, the volume is not mounted, or the service has still not come
-/// back. Then it has not ended.
-fn is_unknown(id: &str, home: &HomeStatus) -> bool {
+/// Whether the radiator that would report a problem is away, the volume is not mounted, or the service or its web server
+/// has still not come back. Then it has not ended.
+fn is_unknown(state: &State, id: &str, home: &HomeStatus) -> bool {
+    let needed = services_of(state, id);
+    let lines = home.services.iter().filter(|line| needed.contains(&line.name.as_str()));
+    let mut conditions = lines.map(|line| (line.name.as_str(), Condition::of(home, line)));
+    let is_absent = |it: Condition| it < Condition::Running && it != Condition::Unhealthy;
     match id.split('/').collect::<Vec<_>>()[..] {
         [code, "radiator", name]
             if ProblemCode::from(code.to_owned()) != ProblemCode::RadiatorUnreachable =>
         {
             home.radiators.iter().any(|line| line.name == name && line.power_w.is_none())
         }
-        [_, "volume", name] => home.volumes.iter().filter(|volume| volume.name == name).any(|volume| {
-            let mut services = home.services.iter().filter(|line| line.name == volume.service);
-            services
-                .any(|line| ![Condition::Running, Condition::Unhealthy].contains(&Condition::of(home, line)))
-        }),
         [_, "service", name] => {
-            let mut services = home.services.iter().filter(|line| line.name == name);
-            services.any(|line| Condition::of(home, line) < Condition::Running)
+            conditions.any(|(service, it)| is_absent(it) || service == name && it == Condition::Unhealthy)
         }
-        _ => false,
+        _ => conditions.any(|(_, it)| is_absent(it)),
+    }
+}
+
+/// The services that must run for a problem to be seen.
+fn services_of<'a>(state: &'a State, id: &'a str) -> Vec<&'a str> {
+    match Vec::from_iter(id.split('/'))[..] {
+        [code, "service", name] if ProblemCode::from(code.to_owned()) == ProblemCode::SiteFailing => {
+            let server = state.spec().and_then(|spec| spec.web_server());
+            [name].into_iter().chain(server.map(|(server, ..)| server.as_str())).collect()
+        }
+        [_, "service", name] => vec![name],
+        [_, "volume", name] => Vec::from_iter(state.volumes.get(name).map(|it| it.service.as_str())),
+        _ => Vec::new(),
     }
 }
 
@@ -63,13 +78,69 @@ fn given_up(state: &State, service: &str) -> Option<&'static str> {
     }
 }
 
-/// The details come last, because a phone shows only the first lines.
-fn message(problem: &Problem) -> String {
+/// A consequence gets the remedy of its cause. The details come last, because a phone shows only the first lines.
+fn message(verdict: &Verdict, problem: &Problem) -> String {
     // Events are not sealed, and a build may print anything.
     let (title, text) = (without_last_output(problem.heading()), without_last_output(&problem.text));
     let details = (text != title).then(|| format!("Details: {text}"));
-    let parts = [Some(title.to_owned()), problem.meaning.clone(), problem.remedy(), details];
-    Vec::from_iter(parts.iter().flatten().map(|it| with_full_stop(it))).join(" ")
+    let cause = cause_of(verdict, problem);
+    let mut parts = vec![title.to_owned()];
+    parts.extend(problem.meaning.clone());
+    parts.extend(cause.map(|it| format!("Cause: {}", without_last_output(it.heading()))));
+    let results = verdict.consequences(problem).into_iter().map(|it| without_last_output(it.heading()));
+    parts.extend(results.filter(|it| *it != title).map(|it| format!("As a result: {it}")));
+    parts.dedup();
+    parts.extend(cause.unwrap_or(problem).remedy());
+    parts.extend(details);
+    Vec::from_iter(parts.iter().map(|it| with_full_stop(it))).join(" ")
+}
+
+fn cause_of<'v>(verdict: &'v Verdict, problem: &Problem) -> Option<&'v Problem> {
+    let id = problem.cause.as_ref()?;
+    verdict.problems.iter().find(|it| it.cause.is_none() && it.id() == *id)
+}
+
+fn sent_event<'s>(state: &'s State, problem: &Problem) -> Option<&'s Event> {
+    state.open_problem(&problem.id()).filter(|it| it.weight == Weight::Mail)
+}
+
+/// Whether the message of its cause says enough. It does not if something worse has begun since that was sent. What had
+/// begun before is recorded within [`BEGUN_AFTER_MS`].
+fn is_covered(state: &State, problem: &Problem, cause: &Problem, now: UnixMs) -> bool {
+    problem.severity >= cause.severity
+        || state.open_problem(&problem.id()).is_some()
+        || sent_event(state, cause).is_none_or(|sent| now.abs_diff(sent.at_ms) <= BEGUN_AFTER_MS)
+}
+
+/// Takes over the failure that a `sick/` or `volume/` event reports, if it follows from another problem. The outbox then
+/// sends neither that event nor its all-clear.
+fn stand_in(
+    state: &State,
+    verdict: &Verdict,
+    codes: &[ProblemCode],
+    event: &Event,
+    now: UnixMs,
+) -> Option<(String, Sighting)> {
+    let (key, (_, name)) = stand_in_key(&event.key).zip(event.key.split_once('/'))?;
+    let problem =
+        verdict.problems.iter().find(|it| codes.contains(&it.code) && it.subject.name() == Some(name));
+    let cause = problem.and_then(|it| cause_of(verdict, it)).filter(|it| !has_own_events(&it.code));
+    let is_cause_sent = cause.is_some_and(|it| sent_event(state, it).is_some());
+    let text = problem.map_or_else(|| event.text.clone(), |it| message(verdict, it));
+    let sighting = if state.open_event(&key).is_none() {
+        let is_news = problem?.severity < cause?.severity && is_cause_sent;
+        (!is_news && may_be_folded(state, event, now))
+            .then_some(Sighting::Consequence(Duration::ZERO, text))?
+    } else if is_cause_sent || problem.is_some_and(|it| !it.needs_a_person()) {
+        Sighting::Consequence(Duration::ZERO, text)
+    } else {
+        Sighting::Present(UNEXPLAINED_MAX, text)
+    };
+    Some((key, sighting))
+}
+
+fn lacks_copies(state: &State, volume: &str) -> bool {
+    state.volumes.get(volume).is_some_and(|it| it.in_sync.len() < it.durability as usize)
 }
 
 /// `now` is the wall clock.
@@ -80,12 +151,12 @@ pub fn of(state: &State, home: &HomeStatus, verdict: &Verdict, now: UnixMs) -> S
         let has_returned = ended_before.is_some_and(|ended| begun.at_ms.abs_diff(ended.at_ms) < HOUR_MS);
         let after_ms = if has_returned { ENDED_AGAIN_AFTER_MS } else { ENDED_AFTER_MS };
         let lasted = rounded_duration((now + BEGUN_AFTER_MS).saturating_sub(begun.at_ms + after_ms));
-        let how = match id.split_once("/service/").and_then(|(_, name)| Some((name, given_up(state, name)?)))
-        {
-            Some((name, fate)) => format!("closed after {lasted}, because {name} was {fate}"),
-            None if is_unknown(id, home) => continue,
-            None => format!("solved after {lasted}"),
-        };
+        let how =
+            match services_of(state, id).into_iter().find_map(|name| Some((name, given_up(state, name)?))) {
+                Some((name, fate)) => format!("closed after {lasted}, because {name} was {fate}"),
+                None if is_unknown(state, id, home) => continue,
+                None => format!("solved after {lasted}"),
+            };
         let text = format!("{how}: {}", first_sentence(&begun.text));
         all.insert(begun.key.clone(), Sighting::Gone(Duration::from_millis(after_ms), text));
     }
@@ -93,7 +164,7 @@ pub fn of(state: &State, home: &HomeStatus, verdict: &Verdict, now: UnixMs) -> S
     let causes = verdict.causes();
     // The causes come last, so that they win where a consequence has the same key.
     let consequences = causes.iter().flat_map(|cause| {
-        verdict.consequences(cause).into_iter().map(|it| (it, it.severity >= cause.severity))
+        verdict.consequences(cause).into_iter().map(move |it| (it, is_covered(state, it, cause, now)))
     });
     for (problem, is_quiet) in
         consequences.chain(causes.iter().map(|it| (*it, false))).filter(|(it, _)| is_tracked(it))
@@ -101,7 +172,20 @@ pub fn of(state: &State, home: &HomeStatus, verdict: &Verdict, now: UnixMs) -> S
         let after_ms = if problem.code == ProblemCode::MachineReturned { 0 } else { BEGUN_AFTER_MS };
         let sighting = if is_quiet { Sighting::Consequence } else { Sighting::Present };
         let key = format!("{BEGUN_TOPIC}/{}", problem.id());
-        all.insert(key, sighting(Duration::from_millis(after_ms), message(problem)));
+        all.insert(key, sighting(Duration::from_millis(after_ms), message(verdict, problem)));
+    }
+    for (_, event) in open_under(state, "sick/") {
+        all.extend(stand_in(
+            state,
+            verdict,
+            &[ProblemCode::ServiceSick, ProblemCode::PartUnwell],
+            event,
+            now,
+        ));
+    }
+    let degraded = state.volumes.keys().filter(|name| lacks_copies(state, name.as_str()));
+    for event in degraded.filter_map(|name| state.last_told(&format!("volume/{name}"))) {
+        all.extend(stand_in(state, verdict, &[ProblemCode::VolumeDegraded], event, now));
     }
     all
 }
@@ -113,19 +197,25 @@ fn without_watcher(state: &State) -> Sightings {
             && state.spec().is_some_and(|spec| spec.radiators.contains_key(name))
     };
     let is_failure = |key: &str| state.last_told(key).is_some_and(|it| it.turn() == Some(Turn::Failure));
-    let open = ["sick/", "heat/", "air/", "dkim/", "volume/", "backup/", "shares/"]
+    let mail =
+        |service: &str| state.mail_services().find(|(name, _)| name.as_str() == service).map(|(_, it)| it);
+    let open = ["sick/", "heat/", "air/", "dkim/", "relay/", "certificate/", "volume/", "backup/", "shares/"]
         .into_iter()
         .flat_map(|topic| all_gone(state, topic));
     open.filter(|(key, _)| match Vec::from_iter(key.split('/'))[..] {
         ["sick", service] => given_up(state, service).is_some(),
         ["heat" | "air", room, _, ..] => !is_room(room),
+        ["certificate", service] => mail(service).is_none(),
+        ["relay", service, "fails"] => {
+            let last = state.last_told_of(&[key.clone(), format!("relay/{service}/works")]);
+            last.is_some_and(|it| it.key == *key)
+                && mail(service).is_none_or(|it| it.features.relays.is_empty())
+        }
         ["dkim", service, "failure"] => {
-            state.told_under(&format!("dkim/{service}/")).last().is_some_and(|it| it.key != *key)
+            mail(service).is_none_or(|it| !it.features.dkim)
+                || state.told_under(&format!("dkim/{service}/")).last().is_some_and(|it| it.key != *key)
         }
-        ["volume", name] => {
-            is_failure(key)
-                && state.volumes.get(name).is_none_or(|it| it.in_sync.len() >= it.durability as usize)
-        }
+        ["volume", name] => is_failure(key) && !lacks_copies(state, name),
         ["backup" | "shares", ..] => is_failure(key) && !has_failing_backup(state, key),
         _ => false,
     })
@@ -156,10 +246,12 @@ fn has_failing_backup(state: &State, key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::outbox::{due_mail, last_word};
     use crate::problem_tracker::Episodes;
     use thermidor_api::verdict::Level;
-    use thermidor_model::testing::{flood, serving_home};
-    use thermidor_model::{ProblemSubject, Proposal};
+    use thermidor_model::spec::{RecipeSpec, ServiceSpec};
+    use thermidor_model::testing::{box_volume, flood, mail, mail_on, serving_home};
+    use thermidor_model::{Command, ProblemSubject, Proposal};
 
     struct Watched {
         state: State,
@@ -167,22 +259,41 @@ mod tests {
         events: Episodes,
         began: std::time::Instant,
         now: UnixMs,
+        /// The lines of all messages.
+        sent: Vec<String>,
     }
 
     impl Watched {
         fn new() -> Self {
-            let state = serving_home(3, 1);
+            let mut state = serving_home(3, 1);
+            state.notified = state.next_event - 1;
             let mut home = HomeStatus::of(&state, None);
             home.radiators.iter_mut().for_each(|line| line.power_w = Some(10.0));
-            Self { state, home, events: Episodes::default(), began: std::time::Instant::now(), now: HOUR_MS }
+            Self {
+                state,
+                home,
+                events: Episodes::default(),
+                began: std::time::Instant::now(),
+                now: HOUR_MS,
+                sent: Vec::new(),
+            }
         }
 
         /// The texts of the events in so many minutes.
         fn pass(&mut self, minutes: u64, is_full: bool) -> Vec<String> {
-            let full = Problem::new(ProblemCode::DiskFull, "cave: the disk is nearly full");
-            let full =
-                full.about(ProblemSubject::Radiator { name: "cave".into() }).with_hint("free some space");
-            let problems = Vec::from_iter(is_full.then_some(full));
+            self.pass_with(minutes, Vec::from_iter(is_full.then(full_disk)))
+        }
+
+        fn tell(&mut self, weight: Weight, key: &str, text: &str) {
+            let command = Command::Tell { weight, key: key.into(), text: text.into() };
+            self.state.apply(&Proposal { at_ms: self.now, command });
+        }
+
+        fn declare(&mut self, name: &str, service: ServiceSpec) {
+            self.state.declared.as_mut().unwrap().spec.services.insert(name.parse().unwrap(), service);
+        }
+
+        fn pass_with(&mut self, minutes: u64, problems: Vec<Problem>) -> Vec<String> {
             let verdict =
                 Verdict { level: Level::Good, text: String::new(), problems, to_do: Vec::new(), plugs: None };
             let mut texts = Vec::new();
@@ -197,11 +308,29 @@ mod tests {
                     self.state.apply(&Proposal { at_ms: self.now, command });
                     texts.push(self.state.events.back().unwrap().text.clone());
                 }
+                assert!(last_word(&self.state, self.now).is_none());
+                if let Some(digest) = due_mail(&self.state, self.now) {
+                    self.state.notified = digest.up_to;
+                    self.sent.extend(digest.body.lines().map(str::to_owned));
+                }
             }
             texts
         }
     }
 
+    fn full_disk() -> Problem {
+        let full = Problem::new(ProblemCode::DiskFull, "cave: the disk is nearly full");
+        full.about(ProblemSubject::Radiator { name: "cave".into() }).with_hint("free some space")
+    }
+
+    fn consequence(code: ProblemCode, subject: impl Into<ProblemSubject>) -> Problem {
+        Problem {
+            cause: Some(full_disk().id()),
+            ..Problem::new(code, "it suffers").about(subject).with_hint("look at it")
+        }
+    }
+
+    const WITH_RESULT: &str = "cave: the disk is nearly full. As a result: it suffers. Free some space.";
     const BEGUN: &str = "cave: the disk is nearly full. Free some space.";
 
     #[test]
@@ -226,9 +355,9 @@ mod tests {
 
     #[test]
     fn a_service_that_is_down_for_another_reason_is_not_solved() {
-        let home = Watched::new().home;
-        assert!(is_unknown("service-waiting/service/mail", &home));
-        assert!(!is_unknown("service-waiting/service/removed", &home));
+        let Watched { state, home, .. } = Watched::new();
+        assert!(is_unknown(&state, "service-waiting/service/mail", &home));
+        assert!(!is_unknown(&state, "service-waiting/service/removed", &home));
     }
 
     #[test]
@@ -245,14 +374,9 @@ mod tests {
         for key in
             ["problem/service-down/service/mail", "sick/mail", "heat/attic/sensor", "heat/salon/sensor"]
         {
-            let command = thermidor_model::Command::Tell {
-                weight: thermidor_model::state::Weight::Mail,
-                key: key.into(),
-                text: key.into(),
-            };
-            watched.state.apply(&Proposal { at_ms: watched.now, command });
+            watched.tell(Weight::Mail, key, key);
         }
-        watched.state.overrides.stopped.insert(thermidor_model::testing::mail());
+        watched.state.overrides.stopped.insert(mail());
         assert_eq!(
             watched.pass(5, false),
             [
@@ -266,21 +390,106 @@ mod tests {
     #[test]
     fn a_failure_that_the_state_machine_has_reported_is_closed_once_it_is_no_longer_declared() {
         let mut watched = Watched::new();
-        let volume = thermidor_model::testing::box_volume();
+        let volume = box_volume();
         watched.state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
         for (key, text) in
             [("volume/box", "1 in sync, below its durability of 2"), ("backup/usb", "it fails: full")]
         {
-            let command = thermidor_model::Command::Tell {
-                weight: thermidor_model::state::Weight::Mail,
-                key: key.into(),
-                text: text.into(),
-            };
-            watched.state.apply(&Proposal { at_ms: watched.now, command });
+            watched.tell(Weight::Mail, key, text);
         }
         assert_eq!(watched.pass(5, false), ["this no longer applies: it fails: full"]);
         watched.state.volumes.get_mut(&volume).unwrap().durability = 1;
         assert_eq!(watched.pass(5, false).len(), 1);
         assert!(crate::outbox::is_sent(watched.state.events.back().unwrap()));
+    }
+
+    #[test]
+    fn missing_copies_are_sent_and_cleared_with_their_cause() {
+        let mut watched = Watched::new();
+        watched.home.services.clear();
+        watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1].into();
+        watched.tell(Weight::Mail, "volume/box", "1 in sync, below its durability of 2");
+        watched.pass_with(90, vec![full_disk(), consequence(ProblemCode::VolumeDegraded, &box_volume())]);
+        watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1, 2].into();
+        watched.tell(Weight::Mail, "volume/box", "box is in sync on cave");
+        watched.pass(90, false);
+        assert_eq!(watched.sent, [WITH_RESULT, "solved after 90 min: cave: the disk is nearly full"]);
+    }
+
+    #[test]
+    fn an_unhealthy_service_is_sent_only_if_it_outlasts_its_cause_or_has_none() {
+        let mut watched = Watched::new();
+        watched.home.services.clear();
+        watched.tell(Weight::Mail, "sick/mail", "it is sick");
+        watched.pass_with(10, vec![full_disk(), consequence(ProblemCode::ServiceSick, &mail())]);
+        assert_eq!(watched.sent, [WITH_RESULT]);
+        watched.pass(10, false);
+        for (key, text) in [
+            ("well/mail", "it is well"),
+            ("sick/mail", "it is sick again"),
+            ("well/mail", "it is well again"),
+        ] {
+            watched.tell(Weight::Mail, key, text);
+            watched.pass(5, false);
+        }
+        assert_eq!(
+            watched.sent[2..],
+            ["it is sick", "solved after 9 min: it is sick", "it is sick again", "it is well again"]
+        );
+    }
+
+    #[test]
+    fn a_worse_consequence_is_sent_only_if_it_begins_after_its_cause_was_and_with_that_remedy() {
+        let later = "it suffers. Cause: cave: the disk is nearly full. Free some space.";
+        for (minutes, sent) in [(0, vec![WITH_RESULT]), (1, vec![WITH_RESULT]), (3, vec![BEGUN, later])] {
+            let mut watched = Watched::new();
+            watched.pass(minutes, true);
+            watched.pass_with(10, vec![full_disk(), consequence(ProblemCode::ServiceDown, &mail())]);
+            assert_eq!(watched.sent, sent);
+        }
+    }
+
+    #[test]
+    fn a_problem_is_closed_when_the_service_that_shows_it_is_stopped() {
+        for (id, service) in [("volume-full/volume/box", "mail"), ("site-failing/service/mail", "web")] {
+            let mut watched = Watched::new();
+            let recipe = Some(RecipeSpec::Web(Default::default()));
+            watched.declare("web", ServiceSpec { recipe, ..thermidor_model::testing::plain_service() });
+            watched.home.services[0].name = service.into();
+            watched.tell(Weight::Mail, &format!("problem/{id}"), "it fails");
+            assert_eq!(watched.pass(5, false), [""; 0], "{service} is only down");
+            watched.state.overrides.stopped.insert(service.parse().unwrap());
+            watched.pass(5, false);
+            assert_eq!(
+                watched.sent[1..],
+                [format!("closed after 7 min, because {service} was stopped: it fails")]
+            );
+        }
+    }
+
+    #[test]
+    fn a_relay_and_a_dkim_key_get_one_all_clear_when_they_work() {
+        let (mut watched, mut service) = (Watched::new(), mail_on(box_volume()));
+        let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { unreachable!() };
+        settings.features.dkim = true;
+        watched.declare("mail", service);
+        watched.tell(Weight::Mail, "dkim/mail/failure", "no key");
+        watched.tell(Weight::Mail, "relay/mail/fails", "mail waits");
+        watched.tell(Weight::Note, "relay/mail/works", "mail leaves");
+        assert_eq!(watched.pass(5, false), [""; 0]);
+        watched.tell(Weight::Note, "dkim/mail/key", "it has a key");
+        watched.pass(5, false);
+        assert_eq!(watched.sent, ["no key", "mail waits", "mail leaves", "this no longer applies: no key"]);
+    }
+
+    #[test]
+    fn a_relay_a_dkim_key_and_a_certificate_get_one_all_clear_when_they_are_no_longer_declared() {
+        for key in ["relay/mail/fails", "dkim/mail/failure", "certificate/mail"] {
+            let mut watched = Watched::new();
+            watched.tell(Weight::Mail, key, "it fails");
+            watched.state.notified = watched.state.next_event - 1;
+            watched.pass(5, false);
+            assert_eq!(watched.sent, ["this no longer applies: it fails"], "{key}");
+        }
     }
 }

@@ -21,6 +21,7 @@ use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_AFTER_MS, Severity};
+use thermidor_model::state::Weight;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 
 /// How long a service may take until it answers before that is a problem, ms.
@@ -43,8 +44,12 @@ impl Verdict {
             if problem.code == ProblemCode::ServiceWaiting && home.services.iter().any(is_retried) {
                 (problem.code, problem.hint, problem.separator) = (ProblemCode::ServiceDown, None, None);
             }
+            // These two are noted as soon as they have a cause, long before anybody is told.
+            let is_noted_early =
+                matches!(problem.code, ProblemCode::ServiceSick | ProblemCode::VolumeDegraded);
             let told = state
                 .and_then(|state| state.open_problem(&problem.id()))
+                .filter(|event| !is_noted_early || event.weight == Weight::Mail)
                 .map(|event| event.at_ms.saturating_sub(BEGUN_AFTER_MS));
             problem.since_ms = problem.since_ms.into_iter().chain(told).min();
             if told.is_none() && is_in_progress(home, state, problem, now) {

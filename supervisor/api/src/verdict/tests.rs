@@ -4,7 +4,6 @@ use super::*;
 use crate::leader_view::LeaderView;
 use crate::status::tests::report;
 use thermidor_model::spec::Reminder;
-use thermidor_model::state::Weight;
 use thermidor_model::telemetry::{Instance, ProbeLeg, ProbeReport, Readiness, Serving};
 use thermidor_model::testing::{done, mail, serving_home};
 

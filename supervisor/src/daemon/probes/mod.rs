@@ -136,6 +136,13 @@ fn ending(state: &State, service: &ServiceName, now_ms: u64) -> Option<String> {
     expiry(state, service, now_ms).filter(|_| since_ms.is_none_or(|ms| ms >= DAY_MS))
 }
 
+/// The end of that warning.
+fn renewed(state: &State, service: &ServiceName, now_ms: u64) -> Sightings {
+    let mut gone = all_gone(state, &ending_key(service));
+    gone.retain(|key, _| *key == ending_key(service) && expiry(state, service, now_ms).is_none());
+    gone
+}
+
 fn expiry(state: &State, service: &ServiceName, now_ms: u64) -> Option<String> {
     let Some(RecipeSpec::Mail(mail)) = &state.spec()?.services.get(service)?.recipe else { return None };
     let (chain, ending_ms, advice) = match &mail.certificate {
@@ -286,9 +293,7 @@ impl Probes {
     /// Warns people once a day about a certificate that is about to expire, and says when it is renewed.
     async fn tell_ending(&self, service: &ServiceName) {
         let state = self.node.state().borrow();
-        let mut renewed = all_gone(&state, &ending_key(service));
-        renewed.retain(|key, _| *key == ending_key(service) && expiry(&state, service, unix_ms()).is_none());
-        self.shared.tracker.publish(&mut Episodes::default(), &state, renewed);
+        self.shared.tracker.publish(&mut Episodes::default(), &state, renewed(&state, service, unix_ms()));
         let Some(text) = ending(&state, service, unix_ms()) else { return };
         tell(&self.node, Weight::Mail, ending_key(service), text).await;
     }
@@ -416,6 +421,16 @@ mod tests {
         assert_eq!(ending(&state, &service(), at_ms + DAY_MS / 2), None, "told today");
         assert!(ending(&state, &service(), at_ms + 2 * DAY_MS).unwrap().contains("7 days"));
         assert!(ending(&state, &service(), ends_ms + 1).unwrap().contains("has expired"));
+
+        assert!(renewed(&state, &service(), at_ms).is_empty());
+        // With 90 days left it is as good as renewed.
+        let gone = renewed(&state, &service(), ends_ms - 90 * DAY_MS);
+        state.notified = state.next_event - 1;
+        for command in Episodes::default().due(&state, gone, Instant::now()).into_values() {
+            state.apply(&Proposal { at_ms, command });
+        }
+        let sent = thermidor_radiator::outbox::due_mail(&state, u64::MAX).unwrap().body;
+        assert!(sent.starts_with("this no longer applies: the certificate of"), "{sent}");
     }
 
     #[test]
