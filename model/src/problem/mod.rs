@@ -53,7 +53,8 @@ pub struct Problem {
     /// The other radiators and services that it concerns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub affects: Vec<ProblemSubject>,
-    /// The problem from which it follows, as `CODE` or `CODE/KIND/NAME`.
+    /// The problem from which it follows, as `CODE` or `CODE/KIND/NAME`; or `not-running` if it does not matter until
+    /// its service runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
 }

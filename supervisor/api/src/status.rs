@@ -409,6 +409,7 @@ fn service_line(
         down_on_purpose: Some(stays_ended || state.overrides.stopped.contains(name)),
         awaits_answer: instance.filter(|it| it.running).is_some_and(|it| {
             it.serving.awaits_answer
+                || apps::may_still_crash(state, name, it)
                 || (it.healthy.is_none() && probe.is_none() && declared.is_some_and(ServiceSpec::is_probed))
         }),
         held_for_backup: instance.is_some_and(|it| it.serving.held_for_backup),

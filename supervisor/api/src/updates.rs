@@ -85,10 +85,48 @@ impl UpdateLine {
     }
 }
 
-/// The updates that are under way, or have ended lately.
+/// The updates that are under way, or have ended lately. That one `apply` has changed nothing is stale after the next.
 pub(super) fn update_lines(state: &State, now_ms: UnixMs) -> Vec<UpdateLine> {
-    let is_shown = |update: &Update| !update.stage.is_over() || now_ms.abs_diff(update.since_ms) < SHOWN_MS;
+    let is_stale = |update: &Update| {
+        update.applied.is_some()
+            && update.stage.end() == Some(UpdateEnd::Unchanged)
+            && state.last_told("apply").is_some_and(|apply| apply.at_ms > update.since_ms)
+    };
+    let is_shown = |update: &Update| {
+        !update.stage.is_over() || now_ms.abs_diff(update.since_ms) < SHOWN_MS && !is_stale(update)
+    };
     let shown =
         state.updates.iter().filter(|(name, update)| state.services.contains_key(*name) && is_shown(update));
     shown.map(|(service, update)| UpdateLine::of(service, update)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+    use thermidor_model::update::AppliedChange;
+
+    #[test]
+    fn an_apply_that_has_updated_nothing_is_shown_until_the_next() {
+        let mut state = serving_home(3, 1);
+        let applied_ms = state.last_told("apply").unwrap().at_ms;
+        for (since_ms, lines) in [(applied_ms, 1), (applied_ms - 1, 0)] {
+            let update = Update {
+                number: 1,
+                wish: thermidor_model::update::UpdateWish {
+                    changes: Default::default(),
+                    wait_s: 60,
+                    timeout_s: 300,
+                },
+                stage: UpdateStage::Over(UpdateEnd::Unchanged),
+                since_ms,
+                snapshot: None,
+                keeps_data: false,
+                why: String::new(),
+                applied: Some(AppliedChange { images: Vec::new(), rolls_back: false, former: None }),
+            };
+            state.updates.insert(mail(), update);
+            assert_eq!(update_lines(&state, applied_ms).len(), lines);
+        }
+    }
 }

@@ -75,6 +75,14 @@ pub(super) fn is_unsteady(instance: &Instance) -> bool {
     instance.parts.values().any(PartReport::is_unsteady)
 }
 
+/// Whether an app was failing before it moved, and has not run long enough since. Its new radiator counts its ends anew.
+pub(super) fn may_still_crash(state: &State, name: &ServiceName, instance: &Instance) -> bool {
+    const STEADY_MS: u64 = 10_000;
+    let failure = state.open_event(&format!("sick/{name}"));
+    failure.zip(state.services.get(name)).is_some_and(|(failure, service)| failure.at_ms < service.since_ms)
+        && instance.parts.values().any(|part| part.ends > 0 || instance.serving.unchanged_ms < STEADY_MS)
+}
+
 /// A warning for each part in trouble.
 pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<Problem> {
     let parts = app.into_iter().flat_map(|app| &app.parts);

@@ -36,8 +36,8 @@ const NAMED_MAX: usize = 3;
 impl Verdict {
     /// Without the `state` it knows less of what is to do, and of when problems began.
     pub fn of(home: &HomeStatus, state: Option<&State>, now: UnixMs) -> Self {
-        let mut problems = if home.quorum { with_majority(home, now) } else { known_here(home, now) };
-        problems.retain(|problem| !is_moot(home, problem));
+        let found = if home.quorum { with_majority(home, now) } else { known_here(home, now) };
+        let (moot, mut problems): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| is_moot(home, it));
         for problem in &mut problems {
             let is_retried = |line: &ServiceLine| line.retries_image && problem.service() == Some(&line.name);
             // It stays the same problem during each further attempt.
@@ -57,6 +57,12 @@ impl Verdict {
             }
         }
         causes::link(&mut problems, home);
+        // Scripts still find these. No screen shows them, because their cause is no problem.
+        problems.extend(moot.into_iter().map(|it| Problem {
+            severity: Severity::Notice,
+            cause: Some("not-running".into()),
+            ..it
+        }));
         problems.sort_by_key(|problem| problem.severity.clone());
         let conditions: Vec<_> =
             home.services.iter().map(|line| (&line.name, Condition::of(home, line))).collect();

@@ -248,3 +248,29 @@ fn a_new_service_may_wait_for_its_image_but_not_for_ever() {
     home.services[0].retries_image = HomeStatus::of(&state, Some(&view)).services[0].retries_image;
     assert_eq!(codes(&Verdict::of(&home, None, NOW).problems), ["service-down"]);
 }
+
+#[test]
+fn the_problems_of_a_stopped_service_keep_their_entries_and_need_nobody() {
+    let (state, view) = healthy();
+    let mut home = HomeStatus::of(&state, Some(&view));
+    (home.services[0].state, home.services[0].down_on_purpose) = (ServiceState::Down, Some(true));
+    home.add_problems([Problem::new(ProblemCode::StepFailed, "mail: no such image").about(&mail())]);
+    let found = Verdict::of(&home, Some(&state), NOW);
+    assert_eq!(codes(&found.problems), ["step-failed"]);
+    assert!(found.causes().is_empty() && !found.needs_a_person(), "{found:?}");
+}
+
+#[test]
+fn an_app_that_was_crashing_is_not_running_as_soon_as_it_has_moved() {
+    use thermidor_model::app_start::{PartReport, PartState};
+    let (mut state, mut view) = healthy();
+    let (key, text) = ("sick/mail".into(), "it crashes".into());
+    done(&mut state, thermidor_model::Command::Tell { weight: Weight::Mail, key, text });
+    for (unchanged_ms, condition) in [(1_000, Condition::Starting), (20_000, Condition::Running)] {
+        let instance = view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap();
+        instance.parts.insert("web".into(), PartReport::new(PartState::Runs, ""));
+        instance.serving.unchanged_ms = unchanged_ms;
+        let home = HomeStatus::of(&state, Some(&view));
+        assert_eq!(Condition::of(&home, &home.services[0]), condition);
+    }
+}

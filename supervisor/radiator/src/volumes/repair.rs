@@ -96,6 +96,12 @@ fn result_text(name: &VolumeName, volume: &Volume, health: &Health) -> Option<St
     }
 }
 
+/// What was recorded since the volume's service was started, which may be before this daemon was.
+fn recorded_result(state: &State, name: &VolumeName) -> Option<String> {
+    let since_ms = state.services.get(&state.volumes.get(name)?.service)?.since_ms;
+    state.last_told(&format!("repair/{name}")).filter(|it| it.at_ms >= since_ms).map(|it| it.text.clone())
+}
+
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, shared: SharedObserved) {
     let mut restarted: BTreeMap<VolumeName, Instant> = BTreeMap::new();
@@ -115,7 +121,8 @@ pub async fn run(node: Node, shared: SharedObserved) {
                 None => snapshot_problem(&name, &state.name_of(node.id()), &health),
             });
             let result = result_text(&name, volume, &health);
-            if told.insert(name.clone(), result.clone()).flatten() != result
+            let before = told.insert(name.clone(), result.clone());
+            if before.unwrap_or_else(|| recorded_result(&state, &name)) != result
                 && let Some(text) = result
             {
                 tell(&node, Weight::Note, format!("repair/{name}"), text).await;
@@ -135,5 +142,24 @@ pub async fn run(node: Node, shared: SharedObserved) {
             }
         }
         shared.lock().set_problems(ProblemCode::VolumeDamaged, problems);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::Command;
+    use thermidor_model::testing::{box_volume, done, mail, serving_home};
+
+    #[test]
+    fn a_new_daemon_knows_the_result_of_this_start_but_not_of_an_earlier_one() {
+        let mut state = serving_home(3, 1);
+        done(
+            &mut state,
+            Command::Tell { weight: Weight::Note, key: "repair/box".into(), text: "repaired".into() },
+        );
+        assert_eq!(recorded_result(&state, &box_volume()).as_deref(), Some("repaired"));
+        state.services.get_mut(&mail()).unwrap().since_ms = u64::MAX;
+        assert_eq!(recorded_result(&state, &box_volume()), None);
     }
 }
