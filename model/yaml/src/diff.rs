@@ -356,7 +356,7 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
     }
 }
 
-/// `every 1h to alice, 22:00-06:00, tried every 168h, again after 10m`.
+/// `every 1h to alice, 22:00-06:00, a test restore every 7 days, again after 10m`.
 fn backup_text(backup: &BackupSpec) -> String {
     let mut text = format!("every {}", duration_text(backup.every_ms));
     let beside = if backup.to.is_empty() { " spread over" } else { ", spread over" };
@@ -370,7 +370,12 @@ fn backup_text(backup: &BackupSpec) -> String {
         text.push_str(&format!(", {}-{}", clock_text(window.from), clock_text(window.to)));
     }
     if backup.drill_ms > 0 {
-        text.push_str(&format!(", tried every {}", duration_text(backup.drill_ms)));
+        const DAY_MS: u64 = 86_400_000;
+        let every = match (backup.drill_ms / DAY_MS, backup.drill_ms % DAY_MS) {
+            (days @ 2.., 0) => format!("{days} days"),
+            _ => duration_text(backup.drill_ms),
+        };
+        text.push_str(&format!(", a test restore every {every}"));
     }
     if backup.retry_ms != RETRY_DEFAULT_MS {
         text.push_str(&format!(", again after {}", duration_text(backup.retry_ms)));

@@ -101,7 +101,7 @@ fn a_spread_backup_needs_this_version_and_more_friends_than_it_was_cut_for() {
             .contains("names 4 friends, but this backup was cut so that 4 give it back")
     );
     let shown = format!("{:?}", thermidor_yaml::difference(Some(&six), &four, &state));
-    assert!(shown.contains("every 1h spread over a and b and c and d, tried every"), "{shown}");
+    assert!(shown.contains("every 1h spread over a and b and c and d, a test restore every"), "{shown}");
 }
 
 #[test]

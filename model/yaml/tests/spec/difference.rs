@@ -63,7 +63,7 @@ fn each_change_is_one_line_with_its_consequence() {
 - services.notes.environment.TOKEN  (the service restarts)
 - services.notes.ports: 80:80
 + services.notes.ports: 81:80
-+ services.notes.backup: every 1h to alice, 22:00-06:00, tried every 168h, again after 10m
++ services.notes.backup: every 1h to alice, 22:00-06:00, a test restore every 7 days, again after 10m
 + services.search: yacy in freeworld
 - services.old: old  (it stops; its volumes are kept)
 ~ volumes.notes.size: 5 GiB -> 8 GiB  (it grows)
