@@ -238,7 +238,7 @@ fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
         problem.service() == Some(service.as_str())
             && (found.reason.is_empty() || explaining.contains(&problem.code))
     });
-    match (&found.state, problem) {
+    match (&found.state, problem.cloned()) {
         (ServiceState::Down, Some(problem)) if problem.code != ProblemCode::ServiceWaiting => {
             let next = problem.hint.unwrap_or_else(|| "`thermidor status` shows more".into());
             Obstacle { words: problem.text, passes: false, next }

@@ -22,13 +22,12 @@ use thermidor_backup::vault::{VaultClient, VaultClientError};
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::tick;
-use thermidor_model::Command;
+use thermidor_host::ticks::{tick, within};
 use thermidor_model::backup::{BackupFailure, Subject};
 use thermidor_model::friends::{Friend, PublicKey};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
-use thermidor_radiator::command_support;
+use thermidor_model::{Command, Outcome};
 use thermidor_raft::Node;
 use tracing::{debug, info, warn};
 
@@ -41,6 +40,8 @@ const SOON_MAX: Duration = Duration::from_secs(60);
 const DIAL_MAX: Duration = Duration::from_secs(15);
 /// How long the vault may take to answer.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Time limit for a command to the home.
+const PROPOSE_MAX: Duration = Duration::from_secs(10);
 
 /// Repositories that a new kit is known to open, by its key.
 type Admitted = BTreeSet<(HomeName, Subject, PublicKey)>;
@@ -183,11 +184,7 @@ impl Change<'_> {
         }
         let waits = self.state.kit_change.as_ref().and_then(|change| change.waiting.get(friend));
         if waits.is_some_and(|waits| waits.announced_ms.is_none()) {
-            command_support::record(
-                self.node,
-                Command::AnnouncedKit { friend: friend.clone(), key: self.key },
-            )
-            .await?;
+            self.note(Command::AnnouncedKit { friend: friend.clone(), key: self.key }).await?;
             info!(%friend, "the new recovery kit was announced there");
         }
         Ok(())
@@ -227,7 +224,7 @@ impl Change<'_> {
         let nobody_waits = self.state.kit_change.as_ref().is_some_and(|change| change.waiting.is_empty());
         if is_everywhere || nobody_waits && (exists || is_unused) {
             let folder = self.state.backup_folder(subject).to_owned();
-            command_support::record(self.node, Command::KitOpensSpread { folder, key: self.key }).await?;
+            self.note(Command::KitOpensSpread { folder, key: self.key }).await?;
         }
         Ok(())
     }
@@ -274,18 +271,13 @@ impl Change<'_> {
             if record != was && (failure.is_none() || why(&record.failure) != why(&was.failure)) {
                 let (was, record) = (Box::new(was), Box::new(record));
                 let subject = subject.clone();
-                command_support::record(
-                    self.node,
-                    Command::NoteBackup { subject, friend: friend.clone(), was, record },
-                )
-                .await?;
+                self.note(Command::NoteBackup { subject, friend: friend.clone(), was, record }).await?;
             }
             failures.extend(failure.map(|failure| format!("{subject}: {}", failure.why)));
         }
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("; "));
         self.hand_shares_over(&connection).await?;
-        command_support::record(self.node, Command::TookKit { friend: friend.clone(), key: self.key })
-            .await?;
+        self.note(Command::TookKit { friend: friend.clone(), key: self.key }).await?;
         info!(%friend, "it has confirmed the new recovery kit");
         Ok(())
     }
@@ -308,6 +300,13 @@ impl Change<'_> {
             subject: subject.clone(),
             challenges: challenge_file(&self.paths.data, &folder, friend),
             folder_name: folder,
+        }
+    }
+
+    async fn note(&self, command: Command) -> anyhow::Result<()> {
+        match self.node.propose(command, within(PROPOSE_MAX)).await? {
+            Outcome::Refused(why) => anyhow::bail!("the home refused to record it: {why}"),
+            _ => Ok(()),
         }
     }
 }
