@@ -63,6 +63,7 @@ pub mod testing;
 pub mod timing;
 mod unknown_names;
 pub mod update;
+mod url;
 
 pub use command::{Command, Outcome, Proposal, Refusal};
 pub use feature::Feature;

@@ -2,6 +2,7 @@
 
 use crate::spec::{EnvValue, HomeSpec, NotifyUrl, RecipeSpec};
 use crate::state::{Role, State};
+use crate::url::host_of;
 use std::net::IpAddr;
 
 impl HomeSpec {
@@ -23,7 +24,8 @@ impl HomeSpec {
     /// The key of each channel that carries messages, with its host unless that is a secret.
     fn channel_hosts(&self) -> Vec<(&'static str, Option<&str>)> {
         let Some(notify) = &self.notify else { return Vec::new() };
-        let urls = notify.urls().filter(|(key, _)| *key != "heartbeat").map(|(key, url)| (key, host_of(url)));
+        let urls =
+            notify.urls().filter(|(key, _)| *key != "heartbeat").map(|(key, url)| (key, plain_host(url)));
         notify.smtp.iter().map(|smtp| ("smtp", Some(smtp.host.as_str()))).chain(urls).collect()
     }
 
@@ -44,11 +46,7 @@ impl HomeSpec {
     }
 }
 
-fn host_of(channel: &NotifyUrl) -> Option<&str> {
+fn plain_host(channel: &NotifyUrl) -> Option<&str> {
     let EnvValue::Plain(url) = &channel.url else { return None };
-    let authority = url.split_once("://")?.1.split(['/', '?', '#']).next()?.rsplit('@').next()?;
-    match authority.strip_prefix('[') {
-        Some(ipv6) => ipv6.split(']').next(),
-        None => authority.split(':').next(),
-    }
+    host_of(url)
 }

@@ -3,6 +3,7 @@
 use super::declaration::is_default;
 use super::{EnvValue, FillerSpec, HomeSpec, RecipeSpec, SecretName, ServiceSpec};
 use crate::name::ServiceName;
+use crate::url::{authority_of, host_of};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -74,22 +75,16 @@ impl CrawledSite {
         let url = if given.contains("://") { given.to_owned() } else { format!("https://{given}") };
         let is_plain =
             !url.contains(|letter: char| letter.is_whitespace() || letter.is_control() || letter == '|');
-        let is_name =
-            |host: &str| host.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-".contains(letter));
-        (is_plain && host_of(&url).is_some_and(|host| !host.is_empty() && is_name(host))).then_some(url)
+        let authority = authority_of(&url)?;
+        let (host, port) = authority.split_once(':').unwrap_or((authority, "443"));
+        let is_name = !host.is_empty()
+            && host.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-".contains(letter));
+        let is_web = url.starts_with("https://") || url.starts_with("http://");
+        (is_plain && is_web && is_name && port.parse::<u16>().is_ok()).then_some(url)
     }
 
     pub fn host(&self) -> String {
         host_of(&self.url).unwrap_or_default().to_ascii_lowercase()
-    }
-}
-
-fn host_of(url: &str) -> Option<&str> {
-    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
-    let authority = rest.split(['/', '?', '#']).next()?;
-    match authority.split_once(':') {
-        Some((host, port)) => port.parse::<u16>().ok().map(|_| host),
-        None => Some(authority),
     }
 }
 
