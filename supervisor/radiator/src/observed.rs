@@ -344,7 +344,7 @@ impl Observed {
     }
 
     /// The readiness while this image is missing: failed from the first failed try on, also during the next ones.
-    pub fn readiness_without_image(&self, service: &ServiceName, image: &str) -> Readiness {
+    pub fn readiness_without_image(&mut self, service: &ServiceName, image: &str) -> Readiness {
         match self.failed_tries.get(service) {
             Some((failed, why)) if failed == image => Readiness::Failed(why.clone()),
             _ => self.readiness_during_try(service, image),
