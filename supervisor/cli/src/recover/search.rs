@@ -3,6 +3,7 @@
 use super::places::{connect_to_place, exported_login};
 use crate::arguments::refused;
 use crate::place_login::PlaceLogin;
+use anyhow::{Context as _, anyhow};
 use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,6 @@ use thermidor_backup::transport::{ConnectError, DialError};
 use thermidor_backup::vault::{Folder, VaultClient};
 use thermidor_backup::vault_connection::{KitConnector, VaultConnection};
 use thermidor_host::clock::unix_ms;
-use thermidor_host::error_chain::chain;
 use thermidor_model::State;
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::{HomeName, UnixMs};
@@ -141,7 +141,7 @@ impl ExportSearch<'_> {
                 Ok(home) => home,
                 Err(why) => {
                     answers.trouble(format!(
-                        "the backup of {} at {} can't be used: {why}",
+                        "the backup of {} at {} can't be used: {why:#}",
                         offer.snapshot.time, offer.vault
                     ));
                     continue;
@@ -222,7 +222,7 @@ impl ExportSearch<'_> {
             }
             Err(why) => {
                 let whose = name.map(|name| format!("{name} at ")).unwrap_or_default();
-                answers.trouble(format!("{whose}{}: {why}", login.place.address));
+                answers.trouble(format!("{whose}{}: {why:#}", login.place.address));
             }
         }
     }
@@ -255,13 +255,13 @@ impl ExportSearch<'_> {
                 }
                 Err(why) if name.is_some_and(|name| answers.logins.contains_key(name)) => {
                     eprintln!(
-                        "warning: the copy of the vault is used, because {} can't be asked: {why}",
+                        "warning: the copy of the vault is used, because {} can't be asked: {why:#}",
                         ways.join(", ")
                     );
                 }
                 Err(why) => {
                     let whose = name.map(|name| format!("{name}, ")).unwrap_or_default();
-                    answers.trouble(format!("{whose}{}: {why}", ways.join(", ")));
+                    answers.trouble(format!("{whose}{}: {why:#}", ways.join(", ")));
                 }
             }
         }
@@ -273,8 +273,8 @@ impl ExportSearch<'_> {
         &self,
         restic: &Restic,
         connected: anyhow::Result<VaultConnection>,
-    ) -> Result<(HomeName, HomeName, Vec<ExportOffer>), String> {
-        let connection = connected.map_err(|e| not_let_in(&e))?;
+    ) -> anyhow::Result<(HomeName, HomeName, Vec<ExportOffer>)> {
+        let connection = connected.map_err(not_let_in)?;
         let claimed = connection.place().map_or(0, |place| place.last_writer.generation);
         self.last_generation.set(self.last_generation.get().max(claimed));
         let (vault, home) = (connection.vault.clone(), connection.home.clone());
@@ -321,10 +321,10 @@ impl ExportSearch<'_> {
         restic: &Restic,
         connection: &VaultConnection,
         view: Option<u64>,
-    ) -> Result<Vec<(Snapshot, Option<u64>)>, String> {
+    ) -> anyhow::Result<Vec<(Snapshot, Option<u64>)>> {
         let snapshots = match restic.snapshots(&self.repository(connection, view)?).await {
             Err(ResticError::Missing) => Vec::new(),
-            snapshots => snapshots.map_err(|e| connection.last_error().unwrap_or_else(|| e.to_string()))?,
+            snapshots => snapshots.map_err(|e| cause_of(e, connection))?,
         };
         let generations = snapshots.iter().filter_map(Snapshot::order).map(|order| order.generation);
         self.last_generation.set(generations.fold(self.last_generation.get(), u64::max));
@@ -335,10 +335,10 @@ impl ExportSearch<'_> {
         Ok(snapshots.into_iter().rev().filter(is_wanted).take(3).map(|snapshot| (snapshot, view)).collect())
     }
 
-    fn repository(&self, connection: &VaultConnection, as_of: Option<u64>) -> Result<Repository, String> {
+    fn repository(&self, connection: &VaultConnection, as_of: Option<u64>) -> anyhow::Result<Repository> {
         let folder =
-            Folder::new(FOLDER).ok_or_else(|| format!("invalid name of a vault's folder: {FOLDER}"))?;
-        let key = self.kit.repository(&connection.vault).map_err(|e| e.to_string())?;
+            Folder::new(FOLDER).with_context(|| format!("invalid name of a vault's folder: {FOLDER}"))?;
+        let key = self.kit.repository(&connection.vault)?;
         Ok(Repository {
             at: connection.local_address(),
             home: connection.home.clone(),
@@ -349,21 +349,19 @@ impl ExportSearch<'_> {
         })
     }
 
-    async fn take(&self, restic: &Restic, offer: &ExportOffer) -> Result<HomeExport, String> {
+    async fn take(&self, restic: &Restic, offer: &ExportOffer) -> anyhow::Result<HomeExport> {
         let target = self.dir.join(offer.snapshot.id.as_str());
-        thermidor_backup::home_export::make_private(&target).map_err(|e| e.to_string())?;
+        thermidor_backup::home_export::make_private(&target)?;
         let restore =
             Restore { snapshot: offer.snapshot.id.clone(), target: target.clone(), only: None, verify: true };
-        let blamed =
-            |why: &dyn std::fmt::Display| offer.connection.last_error().unwrap_or_else(|| why.to_string());
         restic
             .restore(&self.repository(&offer.connection, offer.view)?, &restore)
             .await
-            .map_err(|e| blamed(&e))?;
-        let home = HomeExport::read_from(&target, self.kit).map_err(|e| chain(&e))?;
+            .map_err(|e| cause_of(e, &offer.connection))?;
+        let home = HomeExport::read_from(&target, self.kit)?;
         // A place keeps the name that the home had when it was prepared.
         if offer.connection.place().is_none() && home.state.name_at(&offer.vault) != Some(&offer.home) {
-            return Err("it belongs to another home".into());
+            anyhow::bail!("it belongs to another home");
         }
         Ok(home)
     }
@@ -402,15 +400,19 @@ pub(super) fn with_ways(mut home: HomeExport, met: &BTreeMap<HomeName, Vec<Strin
     home
 }
 
+/// When the connection fails, restic only sees that its local server does not answer.
+fn cause_of(error: ResticError, connection: &VaultConnection) -> anyhow::Error {
+    connection.last_error().map_or_else(|| error.into(), anyhow::Error::msg)
+}
+
 /// Why a friend refuses this recovery kit.
-fn not_let_in(error: &anyhow::Error) -> String {
+fn not_let_in(error: anyhow::Error) -> anyhow::Error {
     let is_stranger = |failed: &ConnectError| matches!(failed, ConnectError::NotKnown);
-    let hint = match error.downcast_ref::<DialError>() {
-        Some(DialError(all)) if all.iter().any(|(_, failed)| is_stranger(failed)) => {
-            "; if the recovery kit was replaced, try the other paper: a friend accepts only the kit that it confirmed \
-             last"
-        }
-        _ => "",
-    };
-    format!("{error:#}{hint}")
+    match error.downcast_ref::<DialError>() {
+        Some(DialError(all)) if all.iter().any(|(_, failed)| is_stranger(failed)) => anyhow!(
+            "{error:#}; if the recovery kit was replaced, try the other paper: a friend accepts only the kit that it \
+             confirmed last"
+        ),
+        _ => error,
+    }
 }
