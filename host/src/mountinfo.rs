@@ -3,6 +3,7 @@
 use rustix::fs::{IFlags, Mode, OFlags, ioctl_getflags, ioctl_setflags};
 use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_bind, mount_change, unmount};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Limit of mounts that are removed from one mountpoint.
@@ -75,6 +76,13 @@ pub fn mount_at(point: &Path) -> io::Result<Option<MountEntry>> {
 /// The mount that contains a path; of several on one mountpoint the last. Accesses no file system, so it cannot hang.
 pub fn mount_containing(path: &Path) -> io::Result<Option<MountEntry>> {
     Ok(covering(all()?, path))
+}
+
+/// The same with links followed, and `None` for a mount that a later one hides. It hangs if the file system does.
+pub fn visible_mount(path: &Path) -> io::Result<Option<MountEntry>> {
+    let minor = rustix::fs::minor(path.metadata()?.dev());
+    // Each subvolume of btrfs has a number of its own.
+    Ok(mount_containing(&path.canonicalize()?)?.filter(|it| it.minor == minor || it.kind == "btrfs"))
 }
 
 fn covering(mounts: Vec<MountEntry>, path: &Path) -> Option<MountEntry> {
@@ -174,6 +182,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         assert!(mount_at(Path::new("/")).unwrap().is_some());
         assert_eq!(mount_at(dir.path()).unwrap(), None);
+        assert_eq!(visible_mount(Path::new("/proc/self")).unwrap().unwrap().kind, "proc");
         unmount_all(dir.path(), true).unwrap();
     }
 }

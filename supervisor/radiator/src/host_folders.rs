@@ -3,6 +3,7 @@
 
 use super::containers::Containers;
 use crate::command_support::{COMMAND_TIMEOUT, older_member, propose_command};
+use crate::host_mounts::MountWatch;
 use crate::no_quorum;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,12 +25,17 @@ type Looks = BTreeMap<String, Option<FolderLook>>;
 
 /// Runs for as long as the daemon lives.
 pub async fn run(containers: Containers) {
+    let mut mounts = MountWatch::default();
     for round in 0_u64.. {
+        let with_known = round.is_multiple_of(KNOWN_EVERY_ROUNDS);
         let state = containers.node.state().borrow();
         let mut for_leader = BTreeMap::new();
         for app in state.services.keys() {
-            let looks = follow(&containers, &state, app, round.is_multiple_of(KNOWN_EVERY_ROUNDS)).await;
+            let looks = follow(&containers, &state, app, with_known, &mut mounts).await;
             for_leader.extend((!looks.is_empty()).then(|| (app.clone(), looks)));
+        }
+        if with_known {
+            mounts.end_round(&containers);
         }
         let before = std::mem::replace(&mut containers.shared.lock().host_folders, for_leader.clone());
         if before != for_leader {
@@ -40,7 +46,13 @@ pub async fn run(containers: Containers) {
 }
 
 /// Tells the home what the running app has in its folders, and returns the looks that the leader needs.
-async fn follow(containers: &Containers, state: &State, app: &ServiceName, with_known: bool) -> Looks {
+async fn follow(
+    containers: &Containers,
+    state: &State,
+    app: &ServiceName,
+    with_known: bool,
+    mounts: &mut MountWatch,
+) -> Looks {
     let (node, folders) = (containers.node.id(), state.host_folders_of(app));
     let is_active = state.services.get(app).is_some_and(|service| service.active == Some(node));
     let has_unknown = folders.values().any(Option::is_none);
@@ -55,8 +67,12 @@ async fn follow(containers: &Containers, state: &State, app: &ServiceName, with_
     let is_in_use = is_active && runs_as_declared(containers, app);
     let paths = folders.iter().filter(|(_, known)| is_in_use || known.is_none());
     let paths: Vec<String> = paths.map(|(path, _)| (*path).to_owned()).collect();
+    let looks = containers.engine.look_at_folders(app, paths).await.ok();
+    if is_in_use && with_known {
+        mounts.check(containers, state, app, looks.as_ref()).await;
+    }
     // The app's readiness says that a path does not answer.
-    let Ok(looks) = containers.engine.look_at_folders(app, paths).await else { return Looks::new() };
+    let Some(looks) = looks else { return Looks::new() };
     let is_shared = |path: &str| state.declared_app(app).is_some_and(|declared| declared.is_shared(path));
     let mut for_leader = Looks::new();
     for (path, look) in looks {

@@ -7,63 +7,69 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_host::mountinfo;
-use thermidor_host::ticks::tick;
+use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::{MountSource, Restart};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
-const INTERVAL: Duration = Duration::from_secs(10);
 /// A sleeping disk has spun up by then.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs for as long as the daemon lives.
-pub async fn run(containers: Containers) {
-    let mut silent_since = BTreeMap::<ServiceName, Instant>::new();
-    loop {
-        tick(INTERVAL).await;
-        let state = containers.node.state().borrow();
-        let (before, mut problems) = (std::mem::take(&mut silent_since), Vec::new());
-        for app in state.services.keys().filter(|app| !state.host_folders_of(app).is_empty()) {
-            if !crate::host_folders::runs_as_declared(&containers, app)
-                || containers.shared.lock().stopping.contains(app)
-            {
-                continue;
+#[derive(Default)]
+pub struct MountWatch {
+    /// As of the last round.
+    was_silent_since: BTreeMap<ServiceName, Instant>,
+    silent_since: BTreeMap<ServiceName, Instant>,
+    problems: Vec<Problem>,
+}
+
+impl MountWatch {
+    /// `looks` has all folders of an app that runs here; `None`: they have not answered.
+    pub async fn check(
+        &mut self,
+        containers: &Containers,
+        state: &State,
+        app: &ServiceName,
+        looks: Option<&BTreeMap<String, Option<FolderLook>>>,
+    ) {
+        if containers.shared.lock().stopping.contains(app) {
+            return;
+        }
+        let problem = |text| Problem::new(ProblemCode::DeviceMissing, text).about(app);
+        let least = state.least_in_host_folders(app, containers.node.id());
+        let paths = Vec::from_iter(least.keys().cloned());
+        let mounts = containers.engine.mounts_of_folders(app, paths.clone()).await.ok();
+        let Some((looks, mounts)) = looks.zip(mounts) else {
+            let since = self.was_silent_since.get(app).copied().unwrap_or_else(Instant::now);
+            self.silent_since.insert(app.clone(), since);
+            if since.elapsed() >= SILENCE_TIMEOUT {
+                let text = format!("{app} gets no answer from {}", paths.join(" or "));
+                self.problems
+                    .push(problem(text).advise(": ", "check that disk or file server, or mount it again"));
             }
-            let problem = |text| Problem::new(ProblemCode::DeviceMissing, text).about(app);
-            let least = state.least_in_host_folders(app, containers.node.id());
-            let paths = Vec::from_iter(least.keys().cloned());
-            let found = async {
-                let looks = containers.engine.look_at_folders(app, paths.clone()).await.ok()?;
-                Some((looks, containers.engine.mounts_of_folders(app, paths.clone()).await.ok()?))
-            };
-            let Some((looks, mounts)) = found.await else {
-                let since = before.get(app).copied().unwrap_or_else(Instant::now);
-                silent_since.insert(app.clone(), since);
-                if since.elapsed() >= SILENCE_TIMEOUT {
-                    let text = format!("{app} gets no answer from {}", paths.join(" or "));
-                    problems.push(
-                        problem(text).advise(": ", "check that disk or file server, or mount it again"),
-                    );
-                }
-                continue;
-            };
-            // An app that could not start again is better left running.
-            let could_start = looks.iter().all(|(path, look)| {
-                look.as_ref()
-                    .zip(least[path].as_ref())
-                    .is_some_and(|(look, least)| look.lack(least, path).is_none())
-            });
-            if could_start && let Some((path, policy)) = replaced_mount(&containers, &state, app, &mounts) {
-                let why = format!("{app} still has an earlier mount of {path}");
-                let is_paused = containers.shared.lock().paused_for_backup.contains(app);
-                if policy != Restart::No && !is_paused {
-                    restart(&containers.node, &containers.shared, &state, app.clone(), &why).await;
-                }
-                if !containers.shared.lock().to_restart.contains(app) {
-                    problems.push(problem(why).advise(": ", format!("run `thermidor restart {app}`")));
-                }
+            return;
+        };
+        // An app that could not start again is better left running.
+        let could_start = looks.iter().all(|(path, look)| {
+            look.as_ref()
+                .zip(least[path].as_ref())
+                .is_some_and(|(look, least)| look.lack(least, path).is_none())
+        });
+        if could_start && let Some((path, policy)) = replaced_mount(containers, state, app, &mounts) {
+            let why = format!("{app} still has an earlier mount of {path}");
+            let is_paused = containers.shared.lock().paused_for_backup.contains(app);
+            if policy != Restart::No && !is_paused {
+                restart(&containers.node, &containers.shared, state, app.clone(), &why).await;
+            }
+            if !containers.shared.lock().to_restart.contains(app) {
+                self.problems.push(problem(why).advise(": ", format!("run `thermidor restart {app}`")));
             }
         }
-        containers.shared.lock().set_problems(ProblemCode::DeviceMissing, problems);
+    }
+
+    /// Publishes what the checks since the last call have found.
+    pub fn end_round(&mut self, containers: &Containers) {
+        self.was_silent_since = std::mem::take(&mut self.silent_since);
+        containers.shared.lock().set_problems(ProblemCode::DeviceMissing, std::mem::take(&mut self.problems));
     }
 }
 

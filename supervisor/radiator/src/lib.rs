@@ -22,7 +22,7 @@ pub mod firewall_watch;
 pub mod guard_client;
 pub mod home_keys;
 pub mod host_folders;
-pub mod host_mounts;
+mod host_mounts;
 mod http_notifications;
 mod hung_ingress;
 pub mod image_age;

@@ -39,9 +39,8 @@ use thermidor_machine::{filler_floors, systemd};
 use thermidor_model::state::Role;
 use thermidor_radiator::member_call::Handlers;
 use thermidor_radiator::{
-    app_files, container_names, containers, disk_space, engine_disk, firewall_watch, host_folders,
-    host_mounts, image_age, image_versions, networks, notifier, reconciler, reporter, routes, volumes,
-    web_config,
+    app_files, container_names, containers, disk_space, engine_disk, firewall_watch, host_folders, image_age,
+    image_versions, networks, notifier, reconciler, reporter, routes, volumes, web_config,
 };
 use thermidor_raft::{Handler, Node, StartOptions};
 use tokio::task::JoinSet;
@@ -145,7 +144,6 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(engine_disk::run(containers.clone()));
     tasks.spawn(auto_update::run(containers.clone()));
     tasks.spawn(host_folders::run(containers.clone()));
-    tasks.spawn(host_mounts::run(containers.clone()));
     tasks.spawn(image_age::run(containers.clone()));
     tasks.spawn(image_versions::run(containers.clone()));
     tasks.spawn(routes::run(node.clone(), paths.clone(), shared.clone(), guard));

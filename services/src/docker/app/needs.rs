@@ -4,11 +4,10 @@ use super::memory::{EngineFacts, HungSearch};
 use super::plan::AppPlan;
 use crate::docker::{Engine, EngineError};
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_host::mountinfo::{MountEntry, mount_containing};
+use thermidor_host::mountinfo::{MountEntry, visible_mount};
 use thermidor_model::ServiceName;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::host_needs::{host_paths, lack_words};
@@ -95,14 +94,7 @@ impl Engine {
         app: &ServiceName,
         paths: Vec<String>,
     ) -> Result<BTreeMap<String, Option<MountEntry>>, EngineError> {
-        let visible = |path: &Path| {
-            let minor = rustix::fs::minor(path.metadata().ok()?.dev());
-            // The table also has mounts that a later one hides. Each subvolume of btrfs has a number of its own.
-            mount_containing(&path.canonicalize().ok()?)
-                .ok()?
-                .filter(|it| it.minor == minor || it.kind == "btrfs")
-        };
-        self.search(app, paths, visible).await
+        self.search(app, paths, |path| visible_mount(path).ok().flatten()).await
     }
 
     /// A path may be on a file server that does not answer. Then one thread waits for it, and nothing else.
