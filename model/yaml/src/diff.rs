@@ -87,6 +87,16 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     out
 }
 
+/// Compares `stores:`, which only the texts have. It is never a removal, for which a script would need `--yes`.
+pub fn compare_stores(old_text: &str, new_text: &str, out: &mut Difference) {
+    let [from, to] = [old_text, new_text].map(|text| match crate::stores::stores_in(text) {
+        None => "the default store".to_owned(),
+        Some(all) if all.is_empty() => "none".to_owned(),
+        Some(all) => all.join(", "),
+    });
+    out.field("stores".into(), from, to, "");
+}
+
 /// Why the floating address can't be used: it is a member's own, which would lose it with every move.
 fn taken_address(new: &HomeSpec, state: &State) -> Option<String> {
     let ip = new.address?.ip;

@@ -66,7 +66,7 @@ pub use comfort::{tank_notice, target_refusal};
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
 pub use diff::heating::unknown_to_a_member;
 pub use diff::networks::separate_networks;
-pub use diff::{Change, Difference, Kind, difference};
+pub use diff::{Change, Difference, Kind, compare_stores, difference};
 pub use emptied_variables::FormerDeclaration;
 pub use env_file::{EnvFileError, parse_env_file};
 pub use files::{FileError, ReadFile, no_files};

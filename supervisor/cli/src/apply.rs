@@ -273,6 +273,9 @@ impl Proposal {
         ) {
             eprintln!("warning: {words}");
         }
+        // This comes after the networks, because another store is no reason to restart a service.
+        let old_text = state.declared.as_ref().map_or("", |it| &it.text);
+        thermidor_yaml::compare_stores(old_text, &text, &mut difference);
         let copies = folders.copies;
         let mut proposal = Self {
             from_home: Vec::new(),

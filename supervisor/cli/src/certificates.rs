@@ -1,7 +1,7 @@
 //! The user's own certificates: `apply` checks them, and stores their keys as secrets before it applies home.yaml.
 
+use crate::terminal::has_colour;
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -32,7 +32,7 @@ pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys
             let path = ["services", service, "settings", "certificate", field];
             let name = file.display().to_string();
             let error = SpecErrors::at_path(&name, text, &path, message, help.map(Into::into));
-            eprint!("{}", error.render(std::io::stderr().is_terminal()));
+            eprint!("{}", error.render(has_colour(&std::io::stderr())));
             CommandError::new(format!("{name}: 1 error; nothing was changed"))
         };
         let Some(key_file) = &given.key_file else {

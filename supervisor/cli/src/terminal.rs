@@ -32,13 +32,19 @@ fn width_of(text: &str) -> usize {
     text.chars().count()
 }
 
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+pub fn has_colour(stream: &impl IsTerminal) -> bool {
+    stream.is_terminal() && variable("NO_COLOR").is_none() && variable("TERM").as_deref() != Some("dumb")
+}
+
 impl Terminal {
     pub fn of_output() -> Self {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let size = rustix::termios::tcgetwinsize(stdout()).ok().map(|size| usize::from(size.ws_col));
         let width = size.or_else(|| variable("COLUMNS")?.parse().ok()).filter(|width| *width > 0);
-        let is_plain = variable("NO_COLOR").is_some() || variable("TERM").as_deref() == Some("dumb");
-        Self { width: width.unwrap_or(usize::MAX), has_colour: stdout().is_terminal() && !is_plain }
+        Self { width: width.unwrap_or(usize::MAX), has_colour: has_colour(&stdout()) }
     }
 
     pub fn paint(self, text: &str, colour: Colour) -> String {

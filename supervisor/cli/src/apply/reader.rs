@@ -1,10 +1,11 @@
 //! Reads a home.yaml with the files and variables that it leads to, and remembers which those were.
 
 use crate::home_yaml::local_files::whole;
+use crate::terminal::has_colour;
 use crate::text_file;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, IsTerminal};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
@@ -95,7 +96,7 @@ impl<'a> HomeReader<'a> {
         self.parse_in(text, &self.shell, &|path| self.beside(path)).map_err(|unreadable| match unreadable {
             UnreadableHome::EnvFile(why) => CommandError::new(format!("can't read .env: {why}")),
             UnreadableHome::Spec(errors) => {
-                eprint!("{}", errors.render(std::io::stderr().is_terminal()));
+                eprint!("{}", errors.render(has_colour(&std::io::stderr())));
                 let (name, n) = (self.file.display(), errors.problems.len());
                 CommandError::new(format!(
                     "{name}: {n} error{}; nothing was changed",

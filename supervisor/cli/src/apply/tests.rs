@@ -89,3 +89,12 @@ fn only_an_edit_of_its_comfort_ends_the_target_of_a_room() {
     new.radiators.get_mut("salon").unwrap().comfort.as_mut().unwrap().target_c = 19.0;
     assert!(changes_overridden_comfort(&state, &new));
 }
+
+#[test]
+fn a_change_of_stores_is_in_the_plan_and_needs_no_consent() {
+    let mut plan = Difference::default();
+    thermidor_yaml::compare_stores("stores: a", "stores: [ a ]", &mut plan);
+    thermidor_yaml::compare_stores("stores: [ a, b ]", "home: maison", &mut plan);
+    assert_eq!(plan.to_string(), "~ stores: a, b -> the default store\n");
+    assert!(!plan.needs_consent());
+}
