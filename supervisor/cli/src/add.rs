@@ -102,8 +102,8 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     let state: State = client::ask(paths, request::State)?;
     let home: HomeStatus = client::ask(paths, request::Status)?;
     let file = &args.file;
-    let home_file = HomeFile::complete(paths, file, &state, args.consent.dry_run)?
-        .with_machines(&state, &args.consent)?;
+    let home_file =
+        HomeFile::complete(paths, file, &state, &args.consent)?.with_machines(&state, &args.consent)?;
     let text = &home_file.text;
     let (old, _) = apply::validate(file, text)?;
     if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| recipe == Recipe::Gateway) {

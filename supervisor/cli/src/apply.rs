@@ -14,14 +14,15 @@ mod volume_sizes;
 
 use super::checks::{firewall, is_witness};
 use super::{certificates, text_file};
-use crate::home_yaml::local_files::{BorrowedFiles, LocalFiles, missing_projects};
+use crate::home_yaml::borrowed_files::BorrowedFiles;
+use crate::home_yaml::local_files::{LocalFiles, missing_projects, whole};
+use crate::home_yaml::{HomeCopy, note_applied};
 use crate::outcome::{self, Wait};
 use crate::output::confirmed;
 use apps::{AppFolders, PendingCopies};
 use changed_images::{ChangedImageArgs, ChangedImages, renew_images};
 use clap::Args;
 use edited_folders::{EditedFolders, FollowedApp};
-pub(crate) use old_copy::note_applied;
 use reader::{HomeReader, ParsedHome};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -187,7 +188,8 @@ fn borrow_projects(
         return Ok(BorrowedFiles::default());
     }
     missing.retain(|folder| reader.has_looked_in(folder));
-    LocalFiles::of(paths, state, file)?.borrow(|path| missing.iter().any(|folder| path.starts_with(folder)))
+    let copy = HomeCopy::of(paths, state)?;
+    LocalFiles::of(&copy, file)?.borrow(|path| missing.iter().any(|folder| path.starts_with(folder)))
 }
 
 /// The text of a home.yaml that was checked, and what it would change.
@@ -298,11 +300,12 @@ impl Proposal {
     }
 
     pub fn note_borrowed(&mut self, borrowed: &BorrowedFiles) {
-        for app in self.followed.iter_mut().filter(|app| borrowed.has(&app.project)) {
+        let is_borrowed = |path: &Path| whole(path).is_ok_and(|it| borrowed.paths().contains(&it));
+        for app in self.followed.iter_mut().filter(|app| is_borrowed(&app.project)) {
             app.folders.clear();
             self.from_home.push(app.name.clone());
         }
-        if !borrowed.is_empty() {
+        if !borrowed.paths().is_empty() {
             self.keep_folder();
         }
     }
@@ -442,7 +445,7 @@ impl Proposal {
         };
         // Passing build contexts to the other radiators may take minutes.
         client::wait_for(paths, apply)?;
-        old_copy::note_applied(paths, &self.file, &self.text);
+        note_applied(paths, &self.file, &self.text);
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
 
@@ -456,7 +459,7 @@ impl Proposal {
         let is_possible = state.seals_declarations() && !is_witness(paths);
         let Some(declared) = state.declared.filter(|_| is_possible) else { return false };
         if declared.text == text && kept_sources.as_ref() == Some(&sources) {
-            old_copy::note_applied(paths, &file, &text);
+            note_applied(paths, &file, &text);
             return true;
         }
         let again = request::Apply {
@@ -471,7 +474,7 @@ impl Proposal {
         match &sent {
             Ok(_) => {
                 eprintln!("The home keeps a sealed copy of these files now.");
-                old_copy::note_applied(paths, &file, &text);
+                note_applied(paths, &file, &text);
             }
             Err(e) => eprintln!("warning: the home has no copy of these files yet: {}", e.text),
         }

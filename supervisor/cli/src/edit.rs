@@ -1,20 +1,21 @@
 //! `thermidor edit`: changes the home's own home.yaml in an editor, on any radiator.
 
 use crate::add::draft::Draft;
-use crate::add::home_file::HomeFile;
 use crate::apply::{self, Consent};
 use crate::arguments::refused;
-use crate::home_yaml::{self, local_files::LocalFiles};
+use crate::home_yaml::{self, HomeCopy, local_files::LocalFiles};
 use crate::outcome::Wait;
 use crate::output::confirmed;
 use clap::Args;
-use std::io::Write as _;
+use std::io::{IsTerminal, Write as _};
 use std::path::Path;
 use std::process::Command;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
 use thermidor_yaml::{Change, EditRefusal, Kind, edited_on_page};
+
+const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
 
 #[derive(Debug, Args)]
 pub struct EditArgs {
@@ -32,12 +33,20 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
     home_yaml::ensure_no_witness(paths)?;
-    // The run folder is in memory, and these files have passwords in clear.
-    let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
-    let own = home_yaml::file_here(paths, &state)?.or(home_yaml::own_file(paths, &state)?);
+    let (of_home, scratch) = (HomeCopy::of(paths, &state)?, home_yaml::scratch_folder(paths)?);
+    let own = of_home.file_here()?.or(of_home.own_file()?);
     let file = match &own {
         Some(file) => file.clone(),
-        None => home_yaml::write_scratch(paths, &state, scratch.path())?,
+        None => {
+            of_home.outside_of(scratch.path())?.replace_clashing(args.yes)?;
+            of_home.write_scratch(scratch.path())?
+        }
+    };
+    let complete = |file: &Path| {
+        let files = LocalFiles::of(&of_home, file)?;
+        files.replace_clashing(args.yes)?;
+        files.catch_up()?;
+        files.borrow(|_| true)
     };
     let mut draft =
         tempfile::Builder::new().prefix("home-").suffix(".yaml").tempfile_in(&paths.run).map_err(refused)?;
@@ -61,14 +70,11 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
             Ok(copy) => copy,
             Err(error) => break error,
         };
-        // Not in the scratch folder: a file that was set aside there would be lost with it.
-        let complete = own.as_deref().map(|file| HomeFile::complete(paths, file, &state, false)).transpose();
-        match complete.and_then(|_borrowed| apply::Proposal::of(paths, &file, text, args.keep_overrides)) {
-            Ok(proposal) if proposal.revision() != declared.revision => {
-                break CommandError::new(
-                    "home.yaml was changed from elsewhere meanwhile; nothing was changed",
-                );
-            }
+        let borrowed = own.as_deref().map(complete).transpose();
+        let proposal =
+            borrowed.and_then(|_borrowed| apply::Proposal::of(paths, &file, text, args.keep_overrides));
+        let why = match proposal {
+            Ok(proposal) if proposal.revision() != declared.revision => break CommandError::new(STALE),
             Ok(mut proposal) => {
                 proposal.keep_folder();
                 let mut is_applied = false;
@@ -77,20 +83,24 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
                     copy.map_or(Ok(()), Draft::save)
                 };
                 match apply::carry_out(paths, proposal, &consent, &Default::default(), args.wait, save) {
-                    Err(error) if !is_applied => eprintln!("error: {}", error.text),
+                    Err(error) if !is_applied => error.text,
                     Ok(()) if !is_applied => break CommandError::new("the home does not have your text"),
                     done => return done,
                 }
             }
             Err(error) => {
-                eprintln!("error: {}", error.text);
                 if own.is_none() {
                     eprintln!(
                         "Relative paths lead into the home's copy here. To add a project, run `thermidor home-yaml --update` in the folder that has it, and edit from there."
                     );
                 }
+                error.text
             }
+        };
+        if !std::io::stdin().is_terminal() {
+            break CommandError::new(why);
         }
+        eprintln!("{why}");
         if !confirmed("Edit it again?")? {
             break CommandError::new("your changes are not applied");
         }
@@ -105,10 +115,7 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
     let state: State = client::ask(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
     let elsewhere = |text: &str| CommandError::new(text).with_hint("run `thermidor edit` on a radiator");
-    let stale = || {
-        CommandError::new("home.yaml was changed from elsewhere meanwhile; nothing was changed")
-            .with_hint("copy your changes, and open the editor again")
-    };
+    let stale = || CommandError::new(STALE).with_hint("copy your changes, and open the editor again");
     if declared.revision != revision {
         return Err(stale());
     }
@@ -116,9 +123,10 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
         EditRefusal::Unreadable { .. } => CommandError::new(why.to_string()),
         _ => elsewhere(&why.to_string()),
     })?;
-    let (_scratch, file) = home_yaml::enter_copy(paths, &state, "run `thermidor edit` on a radiator")?;
+    let of_home = HomeCopy::of(paths, &state)?;
+    let (_scratch, file) = of_home.enter("run `thermidor edit` on a radiator")?;
     apply::without_excerpts(&file, &text)?;
-    let own = if is_final { home_yaml::own_file(paths, &state)? } else { None };
+    let own = if is_final { of_home.own_file()? } else { None };
     let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
     let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
     if proposal.revision() != revision {
@@ -132,8 +140,8 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
     apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || {
         copy.map_or(Ok(()), Draft::save)?;
         if let Some(file) = &own {
-            LocalFiles::of(paths, &state, file)?.catch_up()?;
-            apply::note_applied(paths, file, &text);
+            LocalFiles::of(&of_home, file)?.catch_up()?;
+            home_yaml::note_applied(paths, file, &text);
         }
         Ok(())
     })

@@ -1,5 +1,6 @@
 //! `thermidor home-yaml`: prints the home.yaml that was applied last, or writes it out with all that `apply` has read.
 
+pub(super) mod borrowed_files;
 mod common_versions;
 pub(super) mod local_files;
 pub(super) mod source_tree;
@@ -8,7 +9,7 @@ use super::apply::{self, Proposal};
 use super::arguments::refused;
 use crate::standard_streams::{quietly, write_output};
 use clap::Args;
-use local_files::{LocalFiles, Standing};
+use local_files::{LocalFiles, is_current};
 use source_tree::SourceTree;
 use std::path::{Path, PathBuf};
 use thermidor_api::sources::SourceFiles;
@@ -35,7 +36,9 @@ pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let declared = declared(&state)?;
     if let Some(file) = &args.update {
-        update(paths, &state, &if file.is_dir() { file.join("home.yaml") } else { file.clone() })?;
+        ensure_no_witness(paths)?;
+        let file = if file.is_dir() { file.join("home.yaml") } else { file.clone() };
+        LocalFiles::of(&HomeCopy::of(paths, &state)?, &file)?.update(true)?;
         eprintln!("The files have all changes of the home. Keep those with passwords out of git.");
         return Ok(());
     }
@@ -63,12 +66,17 @@ pub fn ensure_no_witness(paths: &Paths) -> Result<(), CommandError> {
     }
 }
 
-/// Returns whether all edits are still in their files.
-pub fn update(paths: &Paths, state: &State, file: &Path) -> Result<bool, CommandError> {
-    ensure_no_witness(paths)?;
-    let is_clean = LocalFiles::of(paths, state, file)?.update()?;
-    apply::note_applied(paths, file, &declared(state)?.text);
-    Ok(is_clean)
+/// Records that the home has got this text, and the files around it, from `file`.
+pub fn note_applied(paths: &Paths, file: &Path, text: &str) {
+    let noted = client::ask(paths, request::State).and_then(|state| match is_current(paths, &state, file) {
+        true => Ok(()),
+        false => LocalFiles::of(&HomeCopy::of(paths, &state)?, file)?.note(text),
+    });
+    noted.unwrap_or_else(warn_of_no_note);
+}
+
+fn warn_of_no_note(error: CommandError) {
+    eprintln!("warning: can't note which files are the home's: {}", error.text);
 }
 
 pub fn declared(state: &State) -> Result<&Declared, CommandError> {
@@ -79,27 +87,7 @@ pub fn declared(state: &State) -> Result<&Declared, CommandError> {
     })
 }
 
-/// Returns the path of home.yaml.
-fn write_tree(paths: &Paths, state: &State, folder: &Path) -> Result<PathBuf, CommandError> {
-    let sources = apply::kept_sources(paths, state)?.unwrap_or_else(|| {
-        eprintln!(
-            "warning: an earlier version has applied home.yaml, and has kept no Compose files or env files. The next \
-             `thermidor apply` keeps them"
-        );
-        SourceFiles { name: "home.yaml".into(), ..SourceFiles::default() }
-    });
-    let file = tree(paths, state, &sources)?.write(folder).map_err(refused)?;
-    apply::note_applied(paths, &file, &declared(state)?.text);
-    Ok(file)
-}
-
-/// The same for a scratch folder. Files with absolute paths are read in their places, so those must be up to date.
-pub fn write_scratch(paths: &Paths, state: &State, scratch: &Path) -> Result<PathBuf, CommandError> {
-    LocalFiles::of(paths, state, &scratch.join("home/home.yaml"))?.replace_unedited()?;
-    write_tree(paths, state, &scratch.join("home"))
-}
-
-fn tree<'a>(paths: &Paths, state: &State, sources: &'a SourceFiles) -> Result<SourceTree<'a>, CommandError> {
+fn tree(paths: &Paths, state: &State, sources: &SourceFiles) -> Result<SourceTree, CommandError> {
     let packed = |hash: &str| match state.contexts.get(hash) {
         Some(bytes) => Some(bytes.to_vec()),
         None => ContextFiles::of(paths).read(hash),
@@ -107,52 +95,102 @@ fn tree<'a>(paths: &Paths, state: &State, sources: &'a SourceFiles) -> Result<So
     SourceTree::of(declared(state)?, sources, &packed).map_err(refused)
 }
 
-/// The file that was applied last, if it is on this machine and has no edits of its own. It may be out of date.
-pub fn own_file(paths: &Paths, state: &State) -> Result<Option<PathBuf>, CommandError> {
-    let kept =
-        apply::kept_sources(paths, state)?.map(|sources| Path::new(&sources.folder).join(sources.name));
-    kept.map_or(Ok(None), |file| if_unedited(paths, state, file))
+/// The run folder is in memory, and the home's files have passwords in clear.
+pub fn scratch_folder(paths: &Paths) -> Result<tempfile::TempDir, CommandError> {
+    tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)
 }
 
-/// The same for the home.yaml in the working folder, if it was ever applied or updated.
-pub fn file_here(paths: &Paths, state: &State) -> Result<Option<PathBuf>, CommandError> {
-    let known = common_versions::CommonVersions::load(paths, state);
-    let file = local_files::whole(Path::new("home.yaml")).ok().filter(|it| known.texts.contains_key(it));
-    file.map_or(Ok(None), |file| if_unedited(paths, state, file))
+/// The files that the home keeps, unpacked.
+pub struct HomeCopy<'a> {
+    paths: &'a Paths,
+    state: &'a State,
+    /// A witness and a home of an earlier version have none.
+    tree: Option<SourceTree>,
 }
 
-fn if_unedited(paths: &Paths, state: &State, file: PathBuf) -> Result<Option<PathBuf>, CommandError> {
-    let (declared, Ok(text)) = (declared(state)?, apply::read(&file)) else { return Ok(None) };
-    let files = LocalFiles::of(paths, state, &file)?;
-    let is_unedited = files.merged(&text).is_some_and(|text| text == declared.text);
-    Ok((is_unedited && files.those(&[Standing::BothChanged, Standing::Unknown]).is_empty()).then_some(file))
-}
-
-/// Writes the home's files into a scratch folder, and makes theirs the working folder, so that messages have short paths.
-/// Returns the name of home.yaml too. Fails with `hint` if applying them would change something.
-pub fn enter_copy(
-    paths: &Paths,
-    state: &State,
-    hint: &str,
-) -> Result<(tempfile::TempDir, PathBuf), CommandError> {
-    let scratch = tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)?;
-    let written = write_scratch(paths, state, scratch.path())?;
-    std::env::set_current_dir(written.parent().unwrap_or(scratch.path())).map_err(refused)?;
-    let (file, text) =
-        (PathBuf::from(written.file_name().unwrap_or_default()), declared(state)?.text.clone());
-    if !quietly(|| Proposal::of(paths, &file, text, true))
-        .is_ok_and(|proposal| proposal.difference.is_empty())
-    {
-        return Err(CommandError::new(
-            "the home's copy of its files would change more than you have asked for",
-        )
-        .with_hint(hint));
+impl<'a> HomeCopy<'a> {
+    pub fn of(paths: &'a Paths, state: &'a State) -> Result<Self, CommandError> {
+        let may_have_files = state.declared.is_some() && !crate::checks::is_witness(paths);
+        let sources = if may_have_files { apply::kept_sources(paths, state)? } else { None };
+        Ok(Self { paths, state, tree: sources.map(|it| tree(paths, state, &it)).transpose()? })
     }
-    Ok((scratch, file))
+
+    /// Returns the path of home.yaml.
+    fn write(&self, folder: &Path) -> Result<PathBuf, CommandError> {
+        let written = match &self.tree {
+            Some(tree) => tree.write(folder),
+            None => {
+                // A witness gets its refusal here.
+                let sources = apply::kept_sources(self.paths, self.state)?
+                    .unwrap_or_else(|| SourceFiles { name: "home.yaml".into(), ..SourceFiles::default() });
+                eprintln!(
+                    "warning: an earlier version has applied home.yaml, and has kept no Compose files or env files. \
+                     The next `thermidor apply` keeps them"
+                );
+                tree(self.paths, self.state, &sources)?.write(folder)
+            }
+        };
+        let file = written.map_err(refused)?;
+        LocalFiles::of(self, &file)?.note(&declared(self.state)?.text).unwrap_or_else(warn_of_no_note);
+        Ok(file)
+    }
+
+    /// The files with absolute paths, which a home.yaml in a scratch folder reads in their places.
+    pub fn outside_of(&self, scratch: &Path) -> Result<LocalFiles<'_>, CommandError> {
+        let mut files = LocalFiles::of(self, &scratch.join("home/home.yaml"))?;
+        // A file that was set aside in the scratch folder would be lost with it.
+        files.aside_in.clone_from(&self.paths.data);
+        Ok(files)
+    }
+
+    /// Returns the path of home.yaml.
+    pub fn write_scratch(&self, scratch: &Path) -> Result<PathBuf, CommandError> {
+        self.outside_of(scratch)?.catch_up()?;
+        self.write(&scratch.join("home"))
+    }
+
+    /// The file that was applied last, if it is on this machine and has no edits of its own. It may be out of date.
+    pub fn own_file(&self) -> Result<Option<PathBuf>, CommandError> {
+        self.tree.as_ref().map_or(Ok(None), |it| self.if_unedited(Path::new(&it.folder).join(&it.name)))
+    }
+
+    /// The same for the home.yaml in the working folder, if it was ever applied or updated.
+    pub fn file_here(&self) -> Result<Option<PathBuf>, CommandError> {
+        match local_files::whole(Path::new("home.yaml")) {
+            Ok(file) if LocalFiles::of(self, &file)?.is_tracked() => self.if_unedited(file),
+            _ => Ok(None),
+        }
+    }
+
+    fn if_unedited(&self, file: PathBuf) -> Result<Option<PathBuf>, CommandError> {
+        let (declared, Ok(text)) = (declared(self.state)?, apply::read(&file)) else { return Ok(None) };
+        let files = LocalFiles::of(self, &file)?;
+        let is_unedited = files.merged(&text).is_some_and(|text| text == declared.text);
+        Ok((is_unedited && files.clashing().is_empty()).then_some(file))
+    }
+
+    /// Writes the files into a scratch folder, and makes theirs the working folder, so that messages have short paths.
+    /// Returns the path of home.yaml too. Fails with `hint` if applying them would change something.
+    pub fn enter(&self, hint: &str) -> Result<(tempfile::TempDir, PathBuf), CommandError> {
+        let scratch = scratch_folder(self.paths)?;
+        let Some(declared) = &self.state.declared else {
+            let first = scratch.path().join("home.yaml");
+            return Ok((scratch, first));
+        };
+        let written = self.write_scratch(scratch.path())?;
+        std::env::set_current_dir(written.parent().unwrap_or(scratch.path())).map_err(refused)?;
+        let file = PathBuf::from(written.file_name().unwrap_or_default());
+        let unchanged = quietly(|| Proposal::of(self.paths, &file, declared.text.clone(), true));
+        if !unchanged.is_ok_and(|proposal| proposal.difference.is_empty()) {
+            return Err(refused("the home's copy of its files would change more than you have asked for")
+                .with_hint(hint));
+        }
+        Ok((scratch, file))
+    }
 }
 
 fn write_out(paths: &Paths, state: &State, folder: &Path) -> Result<(), CommandError> {
-    let file = write_tree(paths, state, folder)?;
+    let file = HomeCopy::of(paths, state)?.write(folder)?;
     println!("{}", file.display());
 
     let unfit = |why: CommandError| {

@@ -44,10 +44,8 @@ pub struct AddBackup<'a> {
 impl AddBackup<'_> {
     pub fn run(&self, paths: &Paths) -> Result<(), CommandError> {
         let state: State = client::ask(paths, request::State)?;
-        let (old, _) = apply::validate(
-            self.file,
-            &HomeFile::complete(paths, self.file, &state, self.consent.dry_run)?.text,
-        )?;
+        let (old, _) =
+            apply::validate(self.file, &HomeFile::complete(paths, self.file, &state, self.consent)?.text)?;
         let (name, login) = match BackupTarget::asked(self.flags.to.as_deref(), self.name, &old, &state)? {
             BackupTarget::Known(name) => (name, None),
             BackupTarget::NewPlace(name, address) => {
@@ -111,8 +109,8 @@ impl AddBackup<'_> {
             return Err(CommandError::new(why)
                 .with_hint(format!("{hint}, and then `thermidor add backup --to {name}`")));
         }
-        let home_file = HomeFile::complete(paths, file, &state, self.consent.dry_run)?
-            .with_machines(&state, self.consent)?;
+        let home_file =
+            HomeFile::complete(paths, file, &state, self.consent)?.with_machines(&state, self.consent)?;
         let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
         let text = match &login {
             Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,

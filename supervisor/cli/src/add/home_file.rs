@@ -6,7 +6,7 @@ use super::password::Password;
 use crate::apply;
 use crate::apply::{Consent, Proposal};
 use crate::checks::print_step;
-use crate::home_yaml::local_files::{BorrowedFiles, LocalFiles, Standing};
+use crate::home_yaml::{HomeCopy, borrowed_files::BorrowedFiles, local_files::LocalFiles};
 use std::fmt::Write as _;
 use std::io::IsTerminal;
 use std::path::Path;
@@ -53,12 +53,13 @@ impl<'a> HomeFile<'a> {
         paths: &Paths,
         path: &'a Path,
         state: &State,
-        is_dry_run: bool,
+        consent: &Consent,
     ) -> Result<Self, CommandError> {
-        let (file, files) = (Self::of(path, state)?, LocalFiles::of(paths, state, path)?);
-        if !is_dry_run {
-            if files.clashes_with(&file.text) || !files.those(&[Standing::BothChanged]).is_empty() {
-                crate::home_yaml::update(paths, state, path)?;
+        let copy = HomeCopy::of(paths, state)?;
+        let (file, files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
+        if !consent.dry_run {
+            if files.clashes_with(&file.text) || !files.clashing().is_empty() {
+                files.update(consent.yes)?;
                 return Self::of(path, state);
             }
             files.catch_up()?;
@@ -80,7 +81,10 @@ impl<'a> HomeFile<'a> {
     pub fn proposal(&self, paths: &Paths, text: &str, consent: &Consent) -> Result<Proposal, CommandError> {
         let mut proposal = Proposal::of(paths, self.path, text.to_owned(), consent.keep_overrides)?;
         proposal.note_borrowed(&self.borrowed);
-        proposal.warn_if_old(paths, &self.text)?;
+        // Only a dry run has left the files as they were.
+        if consent.dry_run {
+            proposal.warn_if_old(paths, &self.text)?;
+        }
         Ok(proposal)
     }
 

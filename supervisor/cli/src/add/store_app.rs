@@ -201,7 +201,7 @@ impl NewApp {
         if let Some(((file, folder), draft)) = own.zip(draft) {
             folder.keep();
             draft.save()?;
-            apply::note_applied(paths, file.path, &self.text);
+            crate::home_yaml::note_applied(paths, file.path, &self.text);
             print_step(&format!(
                 "declared, and written to {} and the folder {} beside it",
                 file.path.display(),

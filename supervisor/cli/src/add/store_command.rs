@@ -107,7 +107,7 @@ impl StoreFlags {
         wait: Wait,
     ) -> Result<(), CommandError> {
         let state: State = client::ask(paths, request::State)?;
-        let home_file = HomeFile::complete(paths, file, &state, consent.dry_run)?;
+        let home_file = HomeFile::complete(paths, file, &state, consent)?;
         let home_file = home_file.with_machines(&state, consent)?;
         let (old, _) = apply::validate(file, &home_file.text)?;
         let entry = self.stores(paths, &home_file)?.entry(id)?;

@@ -5,7 +5,7 @@ use super::store_app::{NewApp, choices, free_name, print_origin, site_of};
 use super::stores::Stores;
 use crate::apply::{self, Proposal};
 use crate::arguments::refused;
-use crate::home_yaml::{self, local_files::LocalFiles};
+use crate::home_yaml::{HomeCopy, local_files::LocalFiles};
 use crate::output::print_line;
 use std::path::Path;
 use thermidor_api::store::{AppOrder, StoreApp, StoreListing, StoreOffer};
@@ -71,17 +71,9 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
         return Err(changed("the store's entry"));
     }
     let elsewhere = format!("run `thermidor add {}` on a radiator", order.id);
-    let (_scratch, file, own) = match &state.declared {
-        Some(_) => {
-            let (scratch, file) = home_yaml::enter_copy(paths, &state, &elsewhere)?;
-            (scratch, file, home_yaml::own_file(paths, &state)?)
-        }
-        None => {
-            let scratch = tempfile::tempdir_in(&paths.run).map_err(refused)?;
-            let file = scratch.path().join("home.yaml");
-            (scratch, file, None)
-        }
-    };
+    let copy = HomeCopy::of(paths, &state)?;
+    let (_scratch, file) = copy.enter(&elsewhere)?;
+    let own = copy.own_file()?;
     let own = own.as_deref().map(|path| HomeFile::of(path, &state)).transpose()?;
     let text = HomeFile::of(&file, &state)?.text;
     let (old, _) = apply::validate(&file, &text)?;
@@ -106,7 +98,7 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
         return proposal.ensure_not_refused();
     }
     proposal.keep_folder();
-    own.iter().try_for_each(|own| LocalFiles::of(paths, &state, own.path)?.catch_up())?;
+    own.iter().try_for_each(|own| LocalFiles::of(&copy, own.path)?.catch_up())?;
     let folder = own.as_ref().map(|own| app.folder_beside(own.path)).transpose()?;
     app.declare(paths, proposal, own.as_ref().zip(folder))
 }

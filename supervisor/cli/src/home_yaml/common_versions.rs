@@ -34,14 +34,29 @@ pub fn line_hashes(text: &str) -> String {
     text.lines().map(|line| hash(line) + "\n").collect()
 }
 
+fn read<T: serde::de::DeserializeOwned>(paths: &Paths, name: &str) -> Option<T> {
+    serde_json::from_slice(&std::fs::read(paths.data.join(name)).ok()?).ok()
+}
+
+/// Earlier versions kept one hash of each text. If the home's has changed since, no line is known to be common.
+fn migrated_texts(paths: &Paths, state: &State) -> BTreeMap<PathBuf, String> {
+    let present = state.declared.as_ref().map_or("", |it| &it.text);
+    let mut texts: BTreeMap<PathBuf, String> = read(paths, "applied-files.json").unwrap_or_default();
+    for known in texts.values_mut() {
+        *known = if known.starts_with(&hash(present)) { line_hashes(present) } else { String::new() };
+    }
+    texts
+}
+
 impl CommonVersions {
-    /// Without a usable record every file that differs counts as edited, which loses nothing.
+    /// Without a usable record every file that differs counts as a clash, which loses nothing.
     pub fn load(paths: &Paths, state: &State) -> Self {
         let home = hash(format!("{}{}", state.generation, state.authority_pem));
-        let kept = std::fs::read(paths.data.join(RECORD))
-            .ok()
-            .and_then(|it| serde_json::from_slice::<Self>(&it).ok());
-        kept.filter(|it| it.home == home).unwrap_or(Self { home, ..Self::default() })
+        match read::<Self>(paths, RECORD) {
+            Some(kept) if kept.home == home => kept,
+            Some(_) => Self { home, ..Self::default() },
+            None => Self { home, texts: migrated_texts(paths, state), ..Self::default() },
+        }
     }
 
     pub fn save(&mut self, paths: &Paths) -> std::io::Result<()> {
@@ -77,6 +92,18 @@ impl CommonVersions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_record_of_an_earlier_version_still_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let (paths, mut state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        state.declared.as_mut().unwrap().text = "a\n".into();
+        let record = serde_json::json!({ "/new.yaml": blake3::hash(b"a\n").to_string(), "/old.yaml": "0" });
+        std::fs::write(paths.data.join("applied-files.json"), record.to_string()).unwrap();
+        let known = CommonVersions::load(&paths, &state);
+        assert_eq!(known.merged(Path::new("/new.yaml"), "b\n", "a\n").unwrap(), "b\n");
+        assert_eq!(known.merged(Path::new("/old.yaml"), "b\n", "a\n"), None);
+    }
 
     #[test]
     fn changes_to_different_lines_are_merged_and_no_others() {

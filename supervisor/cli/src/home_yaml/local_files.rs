@@ -1,13 +1,17 @@
 //! The files around a home.yaml on this machine, compared with the home's copy, which is the truth.
 
+use super::HomeCopy;
+use super::borrowed_files::{BorrowedFiles, is_missing};
 use super::common_versions::{CommonVersions, hash, line_hashes};
 use super::source_tree::{TreeEntry, cleaned};
 use crate::add::draft::Draft;
 use crate::apply;
 use crate::arguments::refused;
 use crate::checks::is_witness;
+use crate::output::confirmed;
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::IsTerminal;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
@@ -18,7 +22,7 @@ use thermidor_model::State;
 use thermidor_model::spec::SHELL_FILE;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+enum Standing {
     Same,
     /// Only this machine's has changed.
     Edited,
@@ -37,52 +41,29 @@ pub struct LocalFiles<'a> {
     /// The absolute path of home.yaml.
     file: PathBuf,
     /// What the home keeps beside home.yaml, by its place on this machine.
-    entries: BTreeMap<PathBuf, TreeEntry>,
+    entries: BTreeMap<PathBuf, &'a TreeEntry>,
+    /// The folder that gets the copies of files that are replaced.
+    pub(super) aside_in: PathBuf,
     known: CommonVersions,
-}
-
-/// Files and folders that are on this machine only until this is dropped, in the order of their creation.
-#[derive(Default)]
-pub struct BorrowedFiles(Vec<PathBuf>);
-
-impl BorrowedFiles {
-    pub fn has(&self, path: &Path) -> bool {
-        whole(path).is_ok_and(|path| self.0.contains(&path))
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
-impl Drop for BorrowedFiles {
-    fn drop(&mut self) {
-        for path in self.0.iter().rev() {
-            if let Err(e) = fs::remove_file(path).or_else(|_| fs::remove_dir(path)) {
-                eprintln!("warning: {} was written from the home's copy, and stays: {e}", path.display());
-            }
-        }
-    }
 }
 
 pub fn whole(path: &Path) -> Result<PathBuf, CommandError> {
     std::path::absolute(path).map(|path| cleaned(&path)).map_err(refused)
 }
 
-fn is_missing(path: &Path) -> bool {
-    path.symlink_metadata().is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound)
-}
-
 fn unwritable(path: &Path) -> impl Fn(std::io::Error) -> CommandError {
     move |e| CommandError::new(format!("can't write {}: {e}", path.display()))
 }
 
-/// The folders of the home's apps that this machine lacks.
-pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
+/// The folders of the home's apps.
+fn projects(state: &State, file: &Path) -> Vec<PathBuf> {
     let apps =
         state.spec().into_iter().flat_map(|spec| spec.services.values()).filter_map(|it| it.app.as_ref());
-    let folders = apps.filter_map(|app| whole(&resolve(file.parent()?, &app.folder)).ok());
-    folders.filter(|folder| is_missing(folder)).collect()
+    apps.filter_map(|app| whole(&resolve(file.parent()?, &app.folder)).ok()).collect()
+}
+
+pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
+    projects(state, file).into_iter().filter(|folder| is_missing(folder)).collect()
 }
 
 /// Whether nothing was applied since these files were last found up to date. It reads none of them.
@@ -92,26 +73,32 @@ pub fn is_current(paths: &Paths, state: &State, file: &Path) -> bool {
 }
 
 impl<'a> LocalFiles<'a> {
-    /// A witness and a home of an earlier version have no files beside home.yaml.
-    pub fn of(paths: &'a Paths, state: &'a State, file: &Path) -> Result<Self, CommandError> {
-        let (file, mut entries) = (whole(file)?, BTreeMap::new());
-        if state.declared.is_some()
-            && !is_witness(paths)
-            && let Some(sources) = apply::kept_sources(paths, state)?
-        {
-            let mut kept = super::tree(paths, state, &sources)?.entries;
-            kept.remove(Path::new(&sources.name));
-            entries
-                .extend(kept.into_iter().map(|(path, entry)| (cleaned(&file.with_file_name(path)), entry)));
+    pub fn of(copy: &'a HomeCopy<'_>, file: &Path) -> Result<Self, CommandError> {
+        let (paths, state, file) = (copy.paths, copy.state, whole(file)?);
+        let mut entries = BTreeMap::new();
+        if let Some(tree) = &copy.tree {
+            let others = tree.entries.iter().filter(|(path, _)| path.as_path() != Path::new(&tree.name));
+            entries.extend(others.map(|(path, entry)| (cleaned(&file.with_file_name(path)), entry)));
             entries.remove(&file);
         }
-        Ok(Self { paths, state, file, entries, known: CommonVersions::load(paths, state) })
+        let aside_in = file.with_file_name("");
+        Ok(Self { paths, state, file, entries, aside_in, known: CommonVersions::load(paths, state) })
+    }
+
+    /// Whether this home.yaml was ever applied or updated.
+    pub fn is_tracked(&self) -> bool {
+        self.known.texts.contains_key(&self.file)
     }
 
     /// The text of home.yaml with the home's changes, if they can be merged.
     pub fn merged(&self, text: &str) -> Option<String> {
         let declared = self.state.declared.as_ref().filter(|_| !is_witness(self.paths))?;
         self.known.merged(&self.file, text, &declared.text)
+    }
+
+    fn is_outside(&self, path: &Path) -> bool {
+        !path.starts_with(self.file.with_file_name(""))
+            && !projects(self.state, &self.file).iter().any(|folder| path.starts_with(folder))
     }
 
     fn standing(&self, path: &Path, entry: &TreeEntry) -> Standing {
@@ -126,6 +113,8 @@ impl<'a> LocalFiles<'a> {
             // A link, or something of another kind, is never replaced.
             (_, EntryBody::Folder | EntryBody::Link(_)) => Standing::Edited,
             _ if !path.is_file() || path.is_symlink() => Standing::Edited,
+            // It may belong to the machine, as a certificate in /etc does.
+            (None, _) if self.is_outside(path) => Standing::Edited,
             (None, _) => Standing::Unknown,
             (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
             (_, EntryBody::File(bytes)) if self.known.former.get(path) == Some(&hash(&bytes[..])) => {
@@ -136,14 +125,40 @@ impl<'a> LocalFiles<'a> {
         }
     }
 
-    pub fn those(&self, wanted: &[Standing]) -> Vec<&Path> {
+    fn those(&self, wanted: &[Standing]) -> Vec<&Path> {
         let found = self.entries.iter().filter(|(path, entry)| wanted.contains(&self.standing(path, entry)));
         found.map(|(path, _)| path.as_path()).collect()
     }
 
-    /// Whether both sides are known to have changed the same lines of home.yaml.
+    /// Whether this text of home.yaml may lack a change of the home that can't be merged into it.
     pub fn clashes_with(&self, text: &str) -> bool {
-        self.known.texts.contains_key(&self.file) && !is_witness(self.paths) && self.merged(text).is_none()
+        self.state.declared.is_some() && !is_witness(self.paths) && self.merged(text).is_none()
+    }
+
+    /// The other files of that kind.
+    pub fn clashing(&self) -> Vec<&Path> {
+        self.those(&[Standing::BothChanged, Standing::Unknown])
+    }
+
+    /// Sets those aside, and takes the home's.
+    pub fn replace_clashing(&self, yes: bool) -> Result<(), CommandError> {
+        let clashing = self.clashing();
+        self.displace(&clashing, yes)?;
+        clashing.into_iter().try_for_each(|path| self.replace(path))
+    }
+
+    /// Saves files that are about to be replaced. A person is asked first, unless `yes` is given.
+    fn displace(&self, files: &[&Path], yes: bool) -> Result<(), CommandError> {
+        if !files.is_empty() && !yes && std::io::stdin().is_terminal() {
+            eprintln!("These files differ from the home's, and may undo a change that was made elsewhere:");
+            files.iter().for_each(|file| eprintln!("  {}", file.display()));
+            if !confirmed("Set them aside, and continue with the home's?")? {
+                return Err(CommandError::new("nothing was changed").with_hint(
+                    "if your files are right, first run `thermidor apply` in the folder of your home.yaml",
+                ));
+            }
+        }
+        self.set_aside(files, "can't be merged with the home's")
     }
 
     /// The files that were added elsewhere to a project that is here.
@@ -151,7 +166,7 @@ impl<'a> LocalFiles<'a> {
         let (mut all, missing) =
             (self.those(&[Standing::NeverHere]), missing_projects(self.state, &self.file));
         all.retain(|path| {
-            self.known.texts.contains_key(&self.file)
+            self.is_tracked()
                 && matches!(self.entries[*path].body, EntryBody::File(_))
                 && !path.ends_with(SHELL_FILE)
                 && !missing.iter().any(|it| path.starts_with(it))
@@ -184,7 +199,7 @@ impl<'a> LocalFiles<'a> {
     }
 
     fn replace(&self, path: &Path) -> Result<(), CommandError> {
-        let entry = &self.entries[path];
+        let entry = self.entries[path];
         if let EntryBody::File(bytes) = &entry.body {
             Draft::of(path, &bytes[..])?.save()?;
             eprintln!("Updated {} from the home's copy.", path.display());
@@ -192,14 +207,9 @@ impl<'a> LocalFiles<'a> {
         entry.set_attributes(path).map_err(unwritable(path))
     }
 
-    /// Replaces the files that only the home has changed.
-    pub fn replace_unedited(&self) -> Result<(), CommandError> {
-        self.those(&[Standing::Behind]).into_iter().try_for_each(|path| self.replace(path))
-    }
-
-    /// The same with the files that were added or deleted elsewhere. The latter are set aside.
+    /// Follows the changes that only the home has made. Files that it has deleted are set aside.
     pub fn catch_up(&self) -> Result<(), CommandError> {
-        self.replace_unedited()?;
+        self.those(&[Standing::Behind]).into_iter().try_for_each(|path| self.replace(path))?;
         let (added, deleted) = (self.added_elsewhere(), self.deleted_elsewhere());
         self.add(|path| added.iter().any(|it| it.starts_with(path)))?;
         self.set_aside(&deleted, "is no longer in the home's copy")?;
@@ -212,9 +222,7 @@ impl<'a> LocalFiles<'a> {
         let missing =
             Vec::from_iter(self.entries.iter().filter(|(path, _)| is_missing(path) && is_wanted(path)));
         for (path, entry) in &missing {
-            let new = Vec::from_iter(path.ancestors().take_while(|it| is_missing(it)));
-            made.0.extend(new.iter().rev().map(PathBuf::from));
-            entry.create(path).map_err(unwritable(path))?;
+            made.create(path, entry).map_err(unwritable(path))?;
         }
         missing
             .iter()
@@ -225,7 +233,7 @@ impl<'a> LocalFiles<'a> {
 
     /// The same for good. Those that no app mounts belong to the owner of their folder, who may keep them in git.
     fn add(&self, is_wanted: impl Fn(&Path) -> bool) -> Result<(), CommandError> {
-        for path in std::mem::take(&mut self.borrow(is_wanted)?.0) {
+        for path in self.borrow(is_wanted)?.keep() {
             if self.entries.get(&path).is_none_or(|entry| entry.attributes.is_none()) {
                 let above = path.with_file_name(".").metadata().map_err(unwritable(&path))?;
                 lchown(&path, Some(above.uid()), Some(above.gid())).map_err(unwritable(&path))?;
@@ -264,22 +272,21 @@ impl<'a> LocalFiles<'a> {
 
     /// Brings all files up to date, and keeps edits that are not applied yet. A file whose edits can't be kept is first
     /// copied to a new folder. Returns whether there was none.
-    pub fn update(self) -> Result<bool, CommandError> {
+    pub fn update(self, yes: bool) -> Result<bool, CommandError> {
         let (file, of_home) = (&self.file, &super::declared(self.state)?.text);
         let own = (!is_missing(file)).then(|| apply::read(file)).transpose()?;
         let merged = self.merged(own.as_ref().unwrap_or(of_home));
         let text = merged.as_ref().unwrap_or(of_home);
-        let draft = (own.as_ref() != Some(text)).then(|| Draft::of(file, text)).transpose()?;
-        let clashing = self.those(&[Standing::BothChanged, Standing::Unknown]);
+        let clashing = self.clashing();
         let displaced =
             Vec::from_iter(clashing.iter().copied().chain(merged.is_none().then_some(file.as_path())));
         let is_clean = displaced.is_empty();
-        self.set_aside(&displaced, "can't be merged with the home's")?;
+        self.displace(&displaced, yes)?;
+        let draft = (own.as_ref() != Some(text)).then(|| Draft::of(file, text)).transpose()?;
         clashing.into_iter().try_for_each(|path| self.replace(path))?;
         self.catch_up()?;
         // Whoever applies from here has the shell's variables, which may be passwords.
-        let is_tracked = self.known.texts.contains_key(file);
-        self.add(|path| !(is_tracked && path.ends_with(SHELL_FILE)))?;
+        self.add(|path| !(self.is_tracked() && path.ends_with(SHELL_FILE)))?;
         if let Some(draft) = draft {
             draft.save()?;
             eprintln!("Updated {} from the home's copy.", file.display());
@@ -300,18 +307,18 @@ impl<'a> LocalFiles<'a> {
         if files.is_empty() {
             return Ok(());
         }
-        let top = self.file.with_file_name("");
+        let top = &self.aside_in;
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o700);
         let folder = tempfile::Builder::new()
             .prefix("replaced-")
             .permissions(mode)
-            .tempdir_in(&top)
-            .map_err(unwritable(&top))?
+            .tempdir_in(top)
+            .map_err(unwritable(top))?
             .keep();
         // They may have passwords.
         fs::write(folder.join(".gitignore"), "*\n").map_err(unwritable(&folder))?;
         for file in files {
-            let copy = folder.join(file.strip_prefix(&top).or(file.strip_prefix("/")).map_err(refused)?);
+            let copy = folder.join(file.strip_prefix(top).or(file.strip_prefix("/")).map_err(refused)?);
             let copied = fs::create_dir_all(copy.with_file_name("")).and_then(|()| fs::copy(file, &copy));
             copied.and_then(|_| fs::File::open(&copy)?.sync_all()).map_err(unwritable(&copy))?;
             eprintln!("warning: {} {why}; your version is now {}", file.display(), copy.display());

@@ -29,8 +29,10 @@ pub(super) struct TreeEntry {
     pub attributes: Option<FileAttributes>,
 }
 
-pub struct SourceTree<'a> {
-    sources: &'a SourceFiles,
+pub struct SourceTree {
+    /// The name of home.yaml, and the folder from which it was applied.
+    pub(super) name: String,
+    pub(super) folder: String,
     /// By the path from the folder of home.yaml, or by an absolute one.
     pub(super) entries: BTreeMap<PathBuf, TreeEntry>,
 }
@@ -52,14 +54,15 @@ fn is_saved_as(text: &str, bytes: &[u8]) -> bool {
     text_file::read_all(bytes).is_ok_and(|saved| saved == text)
 }
 
-impl<'a> SourceTree<'a> {
+impl SourceTree {
     /// `packed` gives a build context or an archive by its hash.
     pub fn of(
         declared: &Declared,
-        sources: &'a SourceFiles,
+        sources: &SourceFiles,
         packed: &dyn Fn(&str) -> Option<Vec<u8>>,
     ) -> anyhow::Result<Self> {
-        let mut tree = Self { sources, entries: BTreeMap::new() };
+        let mut tree =
+            Self { name: sources.name.clone(), folder: sources.folder.clone(), entries: BTreeMap::new() };
         for (name, service) in &declared.spec.services {
             let packed = |hash: &str, what: &str| {
                 let bytes = packed(hash);
@@ -126,7 +129,7 @@ impl<'a> SourceTree<'a> {
             });
             let Some(path) = innermost else { continue };
             // `apply` has made the origins absolute if the app waited for `import`.
-            let path = cleaned(path.strip_prefix(&self.sources.folder).unwrap_or(&path));
+            let path = cleaned(path.strip_prefix(&self.folder).unwrap_or(&path));
             let attributes = Some(entry.attributes);
             self.entries.insert(path, TreeEntry { body: entry.body, is_executable: false, attributes });
         }
@@ -153,7 +156,7 @@ impl<'a> SourceTree<'a> {
         let steps_up =
             |path: &PathBuf| path.components().take_while(|step| *step == Component::ParentDir).count();
         let depth = self.entries.keys().map(steps_up).max().unwrap_or(0);
-        let original = cleaned(Path::new(&self.sources.folder));
+        let original = cleaned(Path::new(&self.folder));
         let names: Vec<&Path> = original.iter().filter(|name| *name != "/").map(Path::new).collect();
         let name = |up: usize| names.iter().rev().nth(up).copied().unwrap_or(Path::new("home"));
         (0..depth).rev().fold(top.to_owned(), |folder, up| folder.join(name(up)))
@@ -195,7 +198,7 @@ impl<'a> SourceTree<'a> {
                 .set_attributes(path)
                 .with_context(|| format!("can't set the owner and mode of {}", path.display()))?;
         }
-        Ok(home.join(&self.sources.name))
+        Ok(home.join(&self.name))
     }
 }
 

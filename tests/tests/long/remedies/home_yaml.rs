@@ -102,7 +102,30 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
         "y\n",
     )?;
     typed(salon, "sed -i s/hallo/mine/ apps/notes/compose.yaml", "")?;
-    let said = edit_with(salon, "thermidor edit", "power: 23", "power: 24")?;
-    ensure!(said.contains("is not what was applied, and stays"));
-    typed(salon, "grep mine apps/notes/compose.yaml", "").map(drop)
+    let said = typed(salon, "! thermidor edit; grep mine apps/notes/compose.yaml", "n\n")?;
+    ensure!(said.contains("Set them aside"));
+    let said = edit_with(salon, "thermidor edit </dev/null", "power: 23", "power: 24")?;
+    ensure!(!said.contains("apps.notes"));
+    let aside = said.lines().find_map(|it| it.split_once("your version is now ")).context("no warning")?.1;
+    typed(salon, &format!("grep mine {aside}; grep ciao apps/notes/compose.yaml"), "")?;
+
+    // A fresh clone of old files has a new date, and no record.
+    let clone = "mkdir clone; cd clone; thermidor home-yaml | sed 's/power: 24/power: 98/' >home.yaml";
+    let add = "thermidor add greeter --name seventh --set TITLE=f </dev/null";
+    typed(bureau, &format!("{clone}; {add}; grep 'power: 98' replaced-*/home.yaml"), "")?;
+    has(&["seventh:", "power: 24"])?;
+
+    let said = typed(bureau, "! VISUAL='sed -i /^stores/d' thermidor edit", "n\nn\n")?;
+    ensure!(said.contains("~ stores: ") && said.matches("error:").count() == 1);
+    let said =
+        typed(bureau, "echo 'hom: a' >bad.yaml; ! TERM=xterm NO_COLOR=1 thermidor apply bad.yaml", "")?;
+    ensure!(said.contains("unknown key") && !said.contains('\x1b'));
+
+    // `add` waits for its answers, with the projects borrowed, until it is interrupted. Only an empty folder can be removed.
+    let interrupt =
+        "(exec 3>../answers; test -d greeter && kill -INT $$; while kill -0 $$; do sleep 1; done)";
+    let add = "exec thermidor add greeter --name eighth --answers ../answers";
+    let line =
+        format!("mkfifo answers; mkdir empty; cd empty; ! sh -c '{interrupt} & {add}'; rmdir ../empty");
+    typed(bureau, &line, "none\n").map(drop)
 }

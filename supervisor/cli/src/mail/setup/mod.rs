@@ -76,8 +76,8 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
             .with_hint("upgrade those that `thermidor status` names"));
     }
     let home: HomeStatus = client::ask(paths, request::Status)?;
-    let home_file = HomeFile::complete(paths, &args.file, &state, args.consent.dry_run)?
-        .with_machines(&state, &args.consent)?;
+    let home_file =
+        HomeFile::complete(paths, &args.file, &state, &args.consent)?.with_machines(&state, &args.consent)?;
     let mut draft = MailDraft::of(&home_file.text, &service, &args, &state, &home)?;
     let spec = draft.add_features(&args)?;
     (draft.settings.text, _) =
