@@ -101,7 +101,7 @@ async fn follow(
 }
 
 /// Containers of an earlier declaration may not mount the folder.
-pub(crate) fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
+fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
     let plans = containers.specs.app_plans();
     let Some(Ok(plan)) = plans.get(app) else { return false };
     let (hash, observed) = (plan.hash(), containers.shared.lock());

@@ -1,7 +1,7 @@
 //! `thermidor add backup`: tests a place, backs every service with data up to it, and prints the recovery kit.
 
 use super::backup_target::BackupTarget;
-use super::home_file::HomeFile;
+use super::home_file::{HomeFile, unsafe_form};
 use super::new_service::FirstLogin;
 use super::password::Password;
 use super::vault;
@@ -157,12 +157,6 @@ fn tested_text(
     text
 }
 
-fn unsafe_form(file: &Path, addition: &str) -> CommandError {
-    let file = file.display();
-    CommandError::new(format!("{file} has a form to which lines can't be added safely; nothing was changed"))
-        .with_hint(format!("{addition}, and run this again"))
-}
-
 fn with_place(
     file: &Path,
     text: &str,
@@ -177,7 +171,8 @@ fn with_place(
     lines.extend(place.host_keys.first().map(|_| "  host_keys:".to_owned()));
     lines.extend(place.host_keys.iter().map(|key| format!("    - {}", quoted(key))));
     let grown = thermidor_yaml::extended(text, &[Entry { section: "backup_places", lines }]);
-    Ok(grown.ok_or_else(|| unsafe_form(file, "put each entry of `backup_places:` on a line of its own"))?.0)
+    let hint = "put each entry of `backup_places:` on a line of its own, and run this again";
+    Ok(grown.ok_or_else(|| unsafe_form(file, hint.into()))?.0)
 }
 
 /// The text in which each service with data is backed up to `name`, and what it declares.
@@ -203,13 +198,8 @@ fn with_all_services(
                 .and_then(|grown| Some((apply::validate(file, &grown).ok()?.0, grown)))
                 .filter(|(new, _)| is_covered(new) && without_backups(new) == without_backups(&old))
                 .ok_or_else(|| {
-                    unsafe_form(
-                        file,
-                        &format!(
-                            "give {service} `backup: {}`",
-                            thermidor_yaml::usual_backup(&[name.as_str()])
-                        ),
-                    )
+                    let backup = thermidor_yaml::usual_backup(&[name.as_str()]);
+                    unsafe_form(file, format!("give {service} `backup: {backup}`, and run this again"))
                 })?;
         }
     }

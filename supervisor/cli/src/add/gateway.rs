@@ -122,16 +122,10 @@ impl NewPassage {
         let grown =
             grown.and_then(|text| thermidor_yaml::with_keys(&text, &settings, self.addresses().as_slice()));
         let name = file.display();
-        let unsafe_form = || {
-            CommandError::new(format!(
-                "{name} has a form to which lines can't be added safely; nothing was changed"
-            ))
-            .with_hint(format!(
-                "add this to the settings of {vault}, and run `thermidor apply {name}`:\n\n{lines}"
-            ))
-        };
+        let hint =
+            format!("add this to the settings of {vault}, and run `thermidor apply {name}`:\n\n{lines}");
         Ok((
-            grown.ok_or_else(unsafe_form)?,
+            grown.ok_or_else(|| super::home_file::unsafe_form(file, hint))?,
             format!("The settings of {vault} in {name} would get:\n\n{lines}\n"),
         ))
     }

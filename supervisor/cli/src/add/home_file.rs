@@ -12,6 +12,7 @@ use std::io::IsTerminal;
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{Role, State};
 use thermidor_yaml::{Addition, Entry, NewKey};
@@ -113,7 +114,12 @@ impl<'a> HomeFile<'a> {
         let draft = self.draft(text)?;
         let updates = proposal.changed_images(&Default::default())?;
         let copies = std::mem::take(&mut proposal.copies);
-        carry_out(paths, proposal, text, secrets)?;
+        let new =
+            secrets.iter().filter_map(|(login, password)| Some((login.secret.as_str(), password.text()?)));
+        let if_unknown = drawn(secrets).map(|(FirstLogin { user, .. }, drawn)| {
+            format!("the home may have accepted it: `thermidor status` shows that. {user} then has the password {drawn}")
+        });
+        execute_with_secrets(paths, proposal, text, &Vec::from_iter(new), None, if_unknown)?;
         if let Some((login, password)) = drawn(secrets) {
             println!("{} has the password {password}", login.user);
             eprintln!("  It is shown only now. `thermidor secret set {}` changes it.", login.secret);
@@ -141,35 +147,33 @@ fn drawn<'s>(secrets: &[(&'s FirstLogin, &'s Password)]) -> Option<(&'s FirstLog
 }
 
 /// Sets the secrets, then declares the service, which needs them to start. If the home refuses the declaration, nothing
-/// is left of either.
-fn carry_out(
+/// is left of either, unless another command has declared `app` meanwhile. `if_unknown` is the hint for a lost answer.
+pub fn execute_with_secrets(
     paths: &Paths,
     proposal: Proposal,
     text: &str,
-    secrets: &[(&FirstLogin, &Password)],
+    secrets: &[(&str, &str)],
+    app: Option<&ServiceName>,
+    if_unknown: Option<String>,
 ) -> Result<(), CommandError> {
     let set = |name: &str, value: Option<&str>| {
         client::ask(paths, request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
             .map(drop)
     };
-    let new = secrets.iter().filter_map(|(login, password)| Some((login.secret.as_str(), password.text()?)));
-    let new: Vec<(&str, &str)> = new.collect();
-    new.iter().try_for_each(|&(name, value)| set(name, Some(value)))?;
-    let Err(refused) = proposal.execute(paths) else { return Ok(()) };
-    let with_password = |unknown: CommandError| {
-        match drawn(secrets) {
-        Some((FirstLogin { user, .. }, drawn)) => unknown.with_hint(format!(
-            "the home may have accepted it: `thermidor status` shows that. {user} then has the password {drawn}"
-        )),
-        None => unknown,
-    }
-    };
+    let sealed = secrets.iter().try_for_each(|&(name, value)| set(name, Some(value)));
+    let Err(refused) = sealed.and_then(|()| proposal.execute(paths)) else { return Ok(()) };
     // An answer that came too late is no refusal.
-    let state: State = client::ask(paths, request::State).map_err(with_password)?;
-    if state.declared.is_some_and(|declared| declared.text == text) {
+    let state: State = client::ask(paths, request::State).map_err(|unknown| match if_unknown {
+        Some(hint) => unknown.with_hint(hint),
+        None => unknown,
+    })?;
+    if state.declared.as_ref().is_some_and(|declared| declared.text == text) {
         return Ok(());
     }
-    new.iter().try_for_each(|&(name, _)| set(name, None))?;
+    if app.is_none_or(|app| state.declared_app(app).is_none()) {
+        let mut sealed = secrets.iter().filter(|(name, _)| state.secrets.contains_key(*name));
+        sealed.try_for_each(|&(name, _)| set(name, None))?;
+    }
     Err(refused)
 }
 
@@ -235,13 +239,14 @@ fn sections(entries: &[Entry]) -> String {
 
 /// The text with one more key at its top level.
 pub fn with_top_key(file: &Path, text: &str, key: NewKey) -> Result<String, CommandError> {
-    let (name, line) = (file.display(), key.line());
-    thermidor_yaml::with_keys(text, &[], &[key]).ok_or_else(|| {
-        CommandError::new(format!(
-            "{name} has a form to which lines can't be added safely; nothing was changed"
-        ))
-        .with_hint(format!("add this line to it, and run this again:\n\n{line}"))
-    })
+    let hint = format!("add this line to it, and run this again:\n\n{}", key.line());
+    thermidor_yaml::with_keys(text, &[], &[key]).ok_or_else(|| unsafe_form(file, hint))
+}
+
+pub fn unsafe_form(file: &Path, hint: String) -> CommandError {
+    let name = file.display();
+    CommandError::new(format!("{name} has a form to which lines can't be added safely; nothing was changed"))
+        .with_hint(hint)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Adds an app of a store to a home. Its folder, its secrets and its lines in home.yaml stay only if the home accepts it.
 
-use super::home_file::HomeFile;
+use super::home_file::{HomeFile, execute_with_secrets, unsafe_form};
 use super::new_service::{remarked, size};
 use crate::apply::{self, Proposal};
 use crate::arguments::refused;
@@ -150,13 +150,9 @@ impl NewApp {
         let own = [backup, remarked(&format!("size: {size}"), "it can grow, but not shrink")];
         let mut lines = vec![format!("{name}:")];
         lines.extend(project.lines.iter().chain(&own).map(|line| format!("  {line}")));
+        let hint = "write `apps:` on a line of its own, with each app below it";
         let (text, _) = thermidor_yaml::extended(text, &[Entry { section: "apps", lines: lines.clone() }])
-            .ok_or_else(|| {
-                CommandError::new(
-                    "home.yaml has a form to which lines can't be added safely; nothing was changed",
-                )
-                .with_hint("write `apps:` on a line of its own, with each app below it")
-            })?;
+            .ok_or_else(|| unsafe_form(Path::new("home.yaml"), hint.into()))?;
         Ok(Self { name, project, lines, text })
     }
 
@@ -212,9 +208,6 @@ impl NewApp {
     }
 
     fn seal_and_apply(&self, paths: &Paths, proposal: Proposal) -> Result<(), CommandError> {
-        let set = |name: &String, value| {
-            client::ask(paths, request::SetSecret { name: name.clone(), value }).map(drop)
-        };
         let secrets = &self.project.secrets;
         let before: State = client::ask(paths, request::State)?;
         if secrets.keys().any(|name| before.secrets.contains_key(name)) {
@@ -223,23 +216,9 @@ impl NewApp {
                 self.name
             )));
         }
-        let sealed = secrets.iter().try_for_each(|(name, value)| set(name, Some(value.clone())));
-        let Err(error) = sealed.and_then(|()| proposal.execute(paths)) else { return Ok(()) };
-        // An answer that came too late is no refusal.
-        let state: State = client::ask(paths, request::State).map_err(|unknown| {
-            unknown.with_hint(
-                "if `thermidor status` shows the app, `thermidor home-yaml --to FOLDER` writes out its files",
-            )
-        })?;
-        if state.declared.as_ref().is_some_and(|declared| declared.text == self.text) {
-            return Ok(());
-        }
-        if state.declared_app(&self.name).is_none() {
-            secrets
-                .keys()
-                .filter(|name| state.secrets.contains_key(*name))
-                .try_for_each(|name| set(name, None))?;
-        }
-        Err(error)
+        let secrets = Vec::from_iter(secrets.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let hint =
+            "if `thermidor status` shows the app, `thermidor home-yaml --to FOLDER` writes out its files";
+        execute_with_secrets(paths, proposal, &self.text, &secrets, Some(&self.name), Some(hint.into()))
     }
 }
