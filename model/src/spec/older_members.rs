@@ -8,6 +8,17 @@ use crate::spec::{
 };
 use crate::state::State;
 
+fn needs_upgrade(what: &str) -> String {
+    format!(
+        "a radiator with an older version does not know {what}: upgrade those that `thermidor status` names"
+    )
+}
+
+/// The refusal of a key; `what` is "it", or the part of it that is new.
+pub fn unknown_key(path: &str, what: &str) -> String {
+    format!("`{path}`: {}", needs_upgrade(what))
+}
+
 pub fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
     spec.services.iter().filter_map(|(name, service)| match &service.recipe {
         Some(RecipeSpec::Mail(settings)) => Some((name, settings)),
@@ -25,10 +36,7 @@ pub fn unknown_mail_features(new: &HomeSpec, state: &State) -> Option<String> {
         feature.or_else(|| first_send_limit(&settings.features))
     };
     let (name, key) = mail_of(new).find_map(|(name, settings)| Some((name, unknown(settings)?)))?;
-    Some(format!(
-        "`services.{name}.settings.{key}`: a radiator with an older version does not know it: upgrade those that \
-         `thermidor status` names"
-    ))
+    Some(unknown_key(&format!("services.{name}.settings.{key}"), "it"))
 }
 
 fn first_send_limit(features: &MailFeatures) -> Option<String> {
@@ -130,20 +138,14 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
     }
     let first =
         |has: fn(&ServiceSpec) -> bool| new.services.iter().find(|(_, s)| has(s)).map(|(name, _)| name);
-    let of_safeguards = first(|s| s.app.as_ref().is_some_and(|app| app.sync_writes))
-        .map(|name| format!("apps.{name}.sync_writes"))
-        .or_else(|| {
-            first(|s| s.app.as_ref().is_some_and(|app| app.auto_update))
-                .map(|name| format!("apps.{name}.auto_update"))
-        })
-        .or_else(|| {
-            first(|s| s.app.as_ref().is_some_and(|app| app.is_folder))
-                .map(|name| format!("apps.{name}.folder"))
-        })
-        .or_else(|| {
-            first(|s| s.app.as_ref().is_some_and(|app| !app.shared_paths.is_empty()))
-                .map(|name| format!("apps.{name}.host.shared"))
-        })
+    let of_app = |key: &str, has: fn(&AppSpec) -> bool| {
+        let (name, _) = new.services.iter().find(|(_, service)| service.app.as_deref().is_some_and(has))?;
+        Some(format!("apps.{name}.{key}"))
+    };
+    let of_safeguards = of_app("sync_writes", |app| app.sync_writes)
+        .or_else(|| of_app("auto_update", |app| app.auto_update))
+        .or_else(|| of_app("folder", |app| app.is_folder))
+        .or_else(|| of_app("host.shared", |app| !app.shared_paths.is_empty()))
         .or_else(|| {
             let (name, ..) = new.web_server().filter(|(.., web)| web.auto_update_off)?;
             Some(format!("services.{name}.settings.auto_update"))
@@ -157,9 +159,7 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
         })
         .filter(|_| !state.has(Feature::Apps))
         .or(of_safeguards)?;
-    Some(format!(
-        "`{path}`: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
-    ))
+    Some(unknown_key(&path, "it"))
 }
 
 /// The first thing in a home that needs [`Feature::LivingApps`].
@@ -188,9 +188,7 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
         && state.home.is_some()
         && !state.has(Feature::LivingApps)
     {
-        return Some(format!(
-            "{what}: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
-        ));
+        return Some(format!("{what}: {}", needs_upgrade("it")));
     }
     if state.home.is_none() || state.has(Feature::Verdict) {
         return None;
@@ -216,7 +214,5 @@ pub fn unknown_newest_keys(new: &HomeSpec, state: &State) -> Option<String> {
     let path = path.or_else(|| new.first_key_of_gateways());
     let path =
         path.or_else(|| new.first_key_of_work()).or_else(|| new.page.as_ref().map(|_| "page".to_owned()))?;
-    Some(format!(
-        "`{path}`: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
-    ))
+    Some(unknown_key(&path, "it"))
 }

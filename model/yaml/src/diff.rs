@@ -27,6 +27,7 @@ use mounts::{handed_on, hidden_files, mounts, unknown_subpath};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS, Subject};
+use thermidor_model::spec::older_members::unknown_key;
 use thermidor_model::spec::units::{clock_text, duration_text, size_text};
 use thermidor_model::{Feature, ServiceName, State};
 
@@ -309,10 +310,7 @@ fn lan_field(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut
 fn unknown_lan(new: &HomeSpec, state: &State) -> Option<String> {
     let (name, _) = new.services.iter().find(|(_, service)| service.lan.is_some())?;
     (state.home.is_some() && !state.has(Feature::OwnNetworks)).then(|| {
-        format!(
-            "`services.{name}.lan`: a radiator with an older version does not know it: upgrade those that \
-             `thermidor status` names. Until then every service reaches the LAN"
-        )
+        unknown_key(&format!("services.{name}.lan"), "it") + ". Until then every service reaches the LAN"
     })
 }
 

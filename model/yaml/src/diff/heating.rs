@@ -3,6 +3,7 @@
 use super::value_text::{line, sensor};
 use super::{Difference, words_of};
 use thermidor_model::backup::Window;
+use thermidor_model::spec::older_members::unknown_key;
 use thermidor_model::spec::units::{duration_text, span_text};
 use thermidor_model::spec::{
     AirMailSpec, ElementSpec, FillerSpec, HomeHeating, HomeSpec, LendingTerms, MqttSpec, PriceSpec,
@@ -54,9 +55,7 @@ pub fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
         None if !new.registries.is_empty() && lacks(Feature::Apps) => ("registries".into(), "it"),
         None => (first_login(new).filter(|_| lacks(Feature::SensorLogins))?, "`token` and `headers`"),
     };
-    Some(format!(
-        "`{path}`: a radiator with an older version does not know {what}: upgrade those that `thermidor status` names"
-    ))
+    Some(unknown_key(&path, what))
 }
 
 fn first_case_limit(spec: &HomeSpec) -> Option<String> {

@@ -2,6 +2,7 @@
 
 use super::{Difference, RESTARTS};
 use std::collections::BTreeSet;
+use thermidor_model::spec::older_members::unknown_key;
 use thermidor_model::spec::{HomeSpec, MountSpec, ServiceSpec};
 use thermidor_model::state::declared_service_of;
 use thermidor_model::{Feature, ServiceName, State};
@@ -36,11 +37,7 @@ pub(super) fn unknown_subpath(new: &HomeSpec, state: &State) -> Option<String> {
     let has_subpath = |service: &ServiceSpec| service.volumes.iter().any(|mount| mount.subpath.is_some());
     let (name, _) = new.services.iter().find(|(_, service)| has_subpath(service))?;
     let is_known = state.home.is_none() || state.has(Feature::Subpaths);
-    (!is_known).then(|| {
-        format!(
-            "`services.{name}.volumes`: a radiator with an older version does not know `subpath`: upgrade those that `thermidor status` names"
-        )
-    })
+    (!is_known).then(|| unknown_key(&format!("services.{name}.volumes"), "`subpath`"))
 }
 
 fn mount_text(mount: &MountSpec) -> String {
