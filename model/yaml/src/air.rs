@@ -49,8 +49,7 @@ fn mail(mut fields: Fields<'_>, findings: &mut Findings) -> AirMailSpec {
     let humidity_percent = fields
         .take("humidity")
         .and_then(|n| number(n, &fields.at("humidity"), "in %", 1.0..=100.0, findings));
-    let window_ms =
-        fields.take("window").and_then(|n| duration(n, &fields.at("window"), 1000..=86_400_000, findings));
+    let window_ms = fields.read_within("window", duration, 1000..=86_400_000, findings);
     let window_s = window_ms.map(|ms| ms.div_ceil(1000));
     let mut mail = AirMailSpec { co2_ppm, humidity_percent, window_s, ..AirMailSpec::default() };
     let path = fields.at("presence");

@@ -1,7 +1,7 @@
 //! `backup:` of a service, and of the whole home.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, choice, duration, items, name, text};
+use super::fields::{Fields, duration, items, name, one_of, text};
 use super::yaml_tree::{Key, Node, Value};
 use thermidor_model::backup::{
     BackupMode, BackupSpec, RETRY_DEFAULT_MS, RETRY_MAX_MS, TEST_RESTORE_DEFAULT_MS, UploadLimit, Window,
@@ -62,12 +62,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
 }
 
 fn mode(node: &Node, path: &str, findings: &mut Findings) -> Option<BackupMode> {
-    let given = text(node, path, findings)?;
-    let mode = BackupMode::ALL.into_iter().find(|mode| mode.as_str() == given);
-    if mode.is_none() {
-        choice(node, path, given, &BackupMode::ALL.map(BackupMode::as_str), findings);
-    }
-    mode
+    one_of(node, path, &BackupMode::ALL.map(|mode| (mode.as_str(), mode)), findings)
 }
 
 fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeName>> {

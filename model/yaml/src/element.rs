@@ -23,7 +23,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     }
     let mut given: Vec<_> = ["mqtt", "http", "command"].iter().filter_map(|k| fields.take_entry(k)).collect();
     given.sort_by_key(|(key, _)| key.place);
-    let has_own_timer = fields.take("timer").and_then(|n| boolean(n, &fields.at("timer"), findings));
+    let has_own_timer = fields.read("timer", boolean, findings);
     let reports = sensor::take(&mut fields, "reports", SensorUse::Plug, findings);
     let before = findings.problems.len();
     fields.finish(&["power", "mqtt", "http", "command", "timer", "reports"], findings);
@@ -96,7 +96,7 @@ fn switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option
                 let url = fields.need(key, &format!("\"http://plug.lan/relay/0?turn={key}\""), findings)?;
                 http_url(url, &fields.at(key), findings)
             });
-            let body = fields.take("body").and_then(|n| json(n, &fields.at("body"), findings));
+            let body = fields.read("body", json, findings);
             let token = fields.take("token").and_then(|n| password(n, &fields.at("token"), "plug", findings));
             fields.finish(&["on", "off", "body", "token"], findings);
             let (on, off) = different(both, key.place, path, findings)?;

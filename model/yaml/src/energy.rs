@@ -57,6 +57,6 @@ fn price(node: &Node, findings: &mut Findings) -> Option<PriceSpec> {
         let hours = day_spans::read(fields, "0.18", "euros", findings, euros);
         return Some(PriceSpec::Fixed { usual: usual?, hours });
     }
-    let add = fields.take("add").and_then(|n| euros(n, &fields.at("add"), findings)).unwrap_or(0.0);
+    let add = fields.read("add", euros, findings).unwrap_or(0.0);
     Some(PriceSpec::Read { from: sensor::read(fields, SensorUse::Price, &["add"], findings)?, add })
 }

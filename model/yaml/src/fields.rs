@@ -16,6 +16,21 @@ pub(super) fn choice(node: &Node, path: &str, given: &str, words: &[&str], findi
     }
 }
 
+/// What the given word stands for.
+pub(super) fn one_of<T: Clone>(
+    node: &Node,
+    path: &str,
+    all: &[(&str, T)],
+    findings: &mut Findings,
+) -> Option<T> {
+    let given = text(node, path, findings)?;
+    let found = all.iter().find(|(word, _)| *word == given);
+    if found.is_none() {
+        choice(node, path, given, &Vec::from_iter(all.iter().map(|(word, _)| *word)), findings);
+    }
+    found.map(|(_, value)| value.clone())
+}
+
 /// A mapping that is being read: each known key is taken once; what is left is unknown.
 pub(super) struct Fields<'n> {
     /// Path of the mapping, such as `volumes.mail`; empty for the file itself.
@@ -62,6 +77,27 @@ impl<'n> Fields<'n> {
     /// Takes a key's value; `None` if it is missing or empty.
     pub fn take(&mut self, key: &str) -> Option<&'n Node> {
         self.take_entry(key).map(|(_, node)| node)
+    }
+
+    /// Takes a key's value, and gives it to `reader` with its path.
+    pub fn read<T>(
+        &mut self,
+        key: &str,
+        reader: impl FnOnce(&'n Node, &str, &mut Findings) -> Option<T>,
+        findings: &mut Findings,
+    ) -> Option<T> {
+        reader(self.take(key)?, &self.at(key), findings)
+    }
+
+    /// The same for a value that must be within a range.
+    pub fn read_within<T>(
+        &mut self,
+        key: &str,
+        reader: fn(&Node, &str, RangeInclusive<T>, &mut Findings) -> Option<T>,
+        range: RangeInclusive<T>,
+        findings: &mut Findings,
+    ) -> Option<T> {
+        reader(self.take(key)?, &self.at(key), range, findings)
     }
 
     /// Takes a key and its value; `None` if it is missing or empty.

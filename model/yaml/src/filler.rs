@@ -2,7 +2,7 @@
 
 use super::diagnostics::{Findings, Place};
 use super::environment;
-use super::fields::{Fields, choice, items, name, non_empty_text, text};
+use super::fields::{Fields, items, name, non_empty_text, one_of, text};
 use super::secret_reference::password;
 use super::service::{Draft, SpecInputs, absolute, argv};
 use super::yaml_tree::{Node, Value};
@@ -73,13 +73,7 @@ fn entry(node: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Opti
     let settings = given.2.map(|settings| boinc(settings, findings));
     match (given.0, given.1, settings) {
         (Some(named), None, None) => service(named, findings),
-        (None, Some(recipe), Some(boinc)) => match text(recipe, "filler.recipe", findings)? {
-            "boinc" => boinc,
-            other => {
-                choice(recipe, "filler.recipe", other, &["boinc"], findings);
-                None
-            }
-        },
+        (None, Some(recipe), Some(boinc)) => one_of(recipe, "filler.recipe", &[("boinc", boinc)], findings)?,
         _ if findings.problems.len() > before => None,
         _ => {
             findings
@@ -102,9 +96,9 @@ fn worker(
             .error(fields.place, "an image in `filler` needs `name:` and `image:`")
             .help("write `{ name: folding, image: IMAGE }`");
     }
-    let command = fields.take("command").and_then(|n| argv(n, &fields.at("command"), findings));
+    let command = fields.read("command", argv, findings);
     let environment = environment::read(&mut fields, outside, findings);
-    let data = fields.take("data").and_then(|n| absolute(n, &fields.at("data"), findings));
+    let data = fields.read("data", absolute, findings);
     fields.finish(&WORKER_KEYS, findings);
     let image = non_empty_text(image?, "filler.image", findings)?.to_owned();
     let name: ServiceName = name(text(named?, "filler.name", findings)?, named?.place, findings)?;

@@ -225,13 +225,10 @@ fn placement(node: &Node, findings: &mut Findings) -> PlacementSpec {
         .and_then(|n| number(n, &fields.at("move_gain_w"), "in watts", 0.0..=20_000.0, findings))
         .unwrap_or(default.move_gain_w);
     let minimum_stay_s = fields
-        .take("minimum_stay")
-        .and_then(|n| duration(n, &fields.at("minimum_stay"), 0..=7 * 86_400_000, findings))
+        .read_within("minimum_stay", duration, 0..=7 * 86_400_000, findings)
         .map_or(default.minimum_stay_s, |ms| ms.div_ceil(1000));
-    let moves_per_day = fields
-        .take("moves_per_day")
-        .and_then(|n| whole(n, &fields.at("moves_per_day"), 0..=1000, findings))
-        .unwrap_or(default.moves_per_day);
+    let moves_per_day =
+        fields.read_within("moves_per_day", whole, 0..=1000, findings).unwrap_or(default.moves_per_day);
     fields.finish(&["move_gain_w", "minimum_stay", "moves_per_day"], findings);
     PlacementSpec { move_gain_w, minimum_stay_s, moves_per_day }
 }

@@ -2,7 +2,7 @@
 
 use super::diagnostics::Findings;
 use super::new_keys::{NewKey, with_keys};
-use super::yaml_tree::{self, Node, Value};
+use super::yaml_tree::{self, Node, Value, get};
 
 /// The value of `backup:` that commands write.
 pub fn usual_backup(names: &[&str]) -> String {
@@ -17,12 +17,12 @@ pub fn with_backup_to(text: &str, service: &str, name: &str) -> Option<String> {
     }
     let root = yaml_tree::parse(text, &mut Findings::default())?;
     let (section, entry) =
-        ["services", "apps"].into_iter().find_map(|it| Some((it, below(below(&root, it)?, service)?)))?;
+        ["services", "apps"].into_iter().find_map(|it| Some((it, get(get(&root, it)?, service)?)))?;
     let add_key = |path: &[&str], key: &'static str, value| {
         with_keys(text, path, &[NewKey { key: key.into(), value, comment: "" }])
     };
     let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let Some(backup) = below(entry, "backup") else {
+    let Some(backup) = get(entry, "backup") else {
         let backup = usual_backup(&[name]);
         if matches!(entry.value, Value::Map(_)) {
             return add_key(&[section, service], "backup", backup);
@@ -31,7 +31,7 @@ pub fn with_backup_to(text: &str, service: &str, name: &str) -> Option<String> {
         let (before, files, after) = around(text, entry)?;
         return Some(format!("{before}{{ compose: {files}, backup: {backup} }}{after}"));
     };
-    let Some(to) = below(backup, "to") else {
+    let Some(to) = get(backup, "to") else {
         return add_key(&[section, service, "backup"], "to", format!("[ {name} ]"));
     };
     let Value::List(names) = &to.value else {
@@ -45,11 +45,6 @@ pub fn with_backup_to(text: &str, service: &str, name: &str) -> Option<String> {
     }
     let (comment, after) = after.split_at(after.find(line_end).unwrap_or(after.len()));
     Some(format!("{before}{last}{comment}{line_end}{margin}{name}{after}"))
-}
-
-fn below<'n>(node: &'n Node, name: &str) -> Option<&'n Node> {
-    let Value::Map(entries) = &node.value else { return None };
-    entries.iter().find(|(key, _)| key.text == name).map(|(_, node)| node)
 }
 
 /// The text before a single value or a list in brackets, its own, and that after it.

@@ -147,8 +147,7 @@ fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings
         }
         certificate_file(node, &path, "such as the authority's root.crt", outside, findings)
     });
-    let auto_update =
-        fields.take("auto_update").and_then(|n| boolean(n, &fields.at("auto_update"), findings));
+    let auto_update = fields.read("auto_update", boolean, findings);
     fields.finish(&["email", "acme", "acme_root", "auto_update"], findings);
     WebSpec {
         email,

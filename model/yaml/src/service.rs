@@ -1,7 +1,7 @@
 //! One entry of `services:`: fields of the Compose Specification, Thermidor's own, and defaults of its recipe.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, choice, duration, items, name, non_empty_text, number, size, text};
+use super::fields::{Fields, duration, items, name, non_empty_text, number, one_of, size, text};
 use super::files::ReadFile;
 use super::yaml_tree::{Key, Node, Value};
 use super::{backup, build, compose, environment, mail, ports, recipe, volumes};
@@ -60,8 +60,8 @@ pub(super) fn read(
             .error(key.place, format!("`{path}` has nothing to run"))
             .help("give it an `image:`, a `build:` folder or a `recipe:` (jobs, mail, vault, web, yacy)");
     }
-    let command = fields.take("command").and_then(|n| argv(n, &fields.at("command"), findings));
-    let entrypoint = fields.take("entrypoint").and_then(|n| argv(n, &fields.at("entrypoint"), findings));
+    let command = fields.read("command", argv, findings);
+    let entrypoint = fields.read("entrypoint", argv, findings);
     let environment = environment::read(&mut fields, outside, findings);
     let mut ports = match fields.take("ports") {
         Some(node) => ports::read(node, &path, &defaults.ports, findings),
@@ -79,18 +79,13 @@ pub(super) fn read(
         volumes::check_recipe_data(key, &path, &defaults, &mounts, findings);
     }
     let healthcheck = fields.take("healthcheck").and_then(|n| health(n, &path, findings));
-    let user =
-        fields.take("user").and_then(|n| non_empty_text(n, &fields.at("user"), findings)).map(str::to_string);
-    let working_dir =
-        fields.take("working_dir").and_then(|n| absolute(n, &fields.at("working_dir"), findings));
-    let init = fields.take("init").and_then(|n| super::fields::boolean(n, &fields.at("init"), findings));
-    let memory_max_bytes =
-        fields.take("mem_limit").and_then(|n| size(n, &fields.at("mem_limit"), 6 << 20..=1 << 42, findings));
+    let user = fields.read("user", non_empty_text, findings).map(str::to_string);
+    let working_dir = fields.read("working_dir", absolute, findings);
+    let init = fields.read("init", super::fields::boolean, findings);
+    let memory_max_bytes = fields.read_within("mem_limit", size, 6 << 20..=1 << 42, findings);
     let cpus_max =
         fields.take("cpus").and_then(|n| number(n, &fields.at("cpus"), "", 0.01..=1024.0, findings));
-    let stop_ms = fields
-        .take("stop_grace_period")
-        .and_then(|n| duration(n, &fields.at("stop_grace_period"), 0..=STOP_MAX_MS, findings));
+    let stop_ms = fields.read_within("stop_grace_period", duration, 0..=STOP_MAX_MS, findings);
     let restart = match fields.take_entry("restart") {
         Some((key, node)) => compose::restart(node, key, &fields.at("restart"), findings),
         None => None,
@@ -101,7 +96,7 @@ pub(super) fn read(
         None => Default::default(),
     };
     let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
-    let lan = fields.take("lan").and_then(|n| super::fields::boolean(n, &fields.at("lan"), findings));
+    let lan = fields.read("lan", super::fields::boolean, findings);
     // `web::complete` reads it.
     fields.take("web");
     refuse_reserved_name(key, findings);
@@ -171,14 +166,8 @@ pub(super) fn absolute(node: &Node, path: &str, findings: &mut Findings) -> Opti
 }
 
 pub(super) fn heat_class(node: &Node, path: &str, findings: &mut Findings) -> Option<HeatClass> {
-    match text(node, &format!("{path}.heat"), findings)? {
-        "steady" => Some(HeatClass::Steady),
-        "elastic" => Some(HeatClass::Elastic),
-        other => {
-            choice(node, &format!("{path}.heat"), other, &["steady", "elastic"], findings);
-            None
-        }
-    }
+    let classes = [("steady", HeatClass::Steady), ("elastic", HeatClass::Elastic)];
+    one_of(node, &format!("{path}.heat"), &classes, findings)
 }
 
 pub(super) fn read_place(
@@ -219,7 +208,7 @@ fn health(node: &Node, path: &str, findings: &mut Findings) -> Option<HealthSpec
     let mut fields = Fields::of(node, node.place, &path, findings)?;
     let time = |key: &str, fields: &mut Fields<'_>, findings: &mut Findings| {
         let range = 0..=24 * STOP_MAX_MS;
-        fields.take(key).and_then(|n| duration(n, &fields.at(key), range, findings)).unwrap_or(0)
+        fields.read_within(key, duration, range, findings).unwrap_or(0)
     };
     let interval_ms = time("interval", &mut fields, findings);
     let timeout_ms = time("timeout", &mut fields, findings);
@@ -227,14 +216,8 @@ fn health(node: &Node, path: &str, findings: &mut Findings) -> Option<HealthSpec
     if let Some((key, _)) = fields.take_entry("start_interval") {
         findings.notice(key.place, "`start_interval` is ignored: `interval` counts from the start");
     }
-    let retries = fields
-        .take("retries")
-        .and_then(|n| super::fields::whole(n, &fields.at("retries"), 1..=1000u32, findings))
-        .unwrap_or(0);
-    let disable = fields
-        .take("disable")
-        .and_then(|n| super::fields::boolean(n, &fields.at("disable"), findings))
-        .unwrap_or(false);
+    let retries = fields.read_within("retries", super::fields::whole, 1..=1000u32, findings).unwrap_or(0);
+    let disable = fields.read("disable", super::fields::boolean, findings).unwrap_or(false);
     let test = match fields.take("test") {
         _ if disable => vec!["NONE".to_string()],
         None => Vec::new(),

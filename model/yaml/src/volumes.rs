@@ -2,7 +2,7 @@
 
 use super::compose;
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, choice, items, name, size, text, unknown, whole};
+use super::fields::{Fields, boolean, items, name, one_of, size, text, unknown, whole};
 use super::recipe::Defaults;
 use super::yaml_tree::{Key, Node, Value};
 use std::path::{Component, Path};
@@ -280,13 +280,7 @@ pub(super) fn take_volume(
         None => Some(default_bytes),
     };
     let driver = match fields.take("replication") {
-        Some(node) => match text(node, &fields.at("replication"), findings)? {
-            "none" => VolumeDriver::Local,
-            other => {
-                choice(node, &fields.at("replication"), other, &["none"], findings);
-                return None;
-            }
-        },
+        Some(node) => one_of(node, &fields.at("replication"), &[("none", VolumeDriver::Local)], findings)?,
         None => VolumeDriver::Replicated,
     };
     let driver = shared(fields, key, driver, findings)?;
@@ -296,14 +290,8 @@ pub(super) fn take_volume(
     }
     let size_bytes = if driver.is_folder() { Some(0) } else { size_bytes };
     let on_degraded = fields.take("on_degraded").map_or(Some(OnDegraded::Continue), |n| {
-        match text(n, &fields.at("on_degraded"), findings)? {
-            "continue" => Some(OnDegraded::Continue),
-            "stop" => Some(OnDegraded::Stop),
-            other => {
-                choice(n, &fields.at("on_degraded"), other, &["continue", "stop"], findings);
-                None
-            }
-        }
+        let answers = [("continue", OnDegraded::Continue), ("stop", OnDegraded::Stop)];
+        one_of(n, &fields.at("on_degraded"), &answers, findings)
     });
     let (replicas, durability) = counts(fields, &driver, radiators, findings)?;
     Some(VolumeSpec { size_bytes: size_bytes?, replicas, durability, on_degraded: on_degraded?, driver })

@@ -3,7 +3,7 @@
 use super::diagnostics::{Findings, Place};
 use super::traefik_labels;
 use super::web_sites::{self, SiteDraft};
-use super::yaml_tree::{Node, Value};
+use super::yaml_tree::{Node, get};
 use std::collections::BTreeSet;
 use thermidor_model::spec::web_types::{INNER_PORT_FIRST, published};
 use thermidor_model::spec::{
@@ -46,11 +46,6 @@ pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings
     }
 }
 
-fn child<'n>(node: &'n Node, key: &str) -> Option<&'n Node> {
-    let Value::Map(entries) = &node.value else { return None };
-    entries.iter().find(|(known, _)| known.text == key).map(|(_, value)| value)
-}
-
 fn section(service: &ServiceSpec) -> &'static str {
     if service.app.is_some() { "apps" } else { "services" }
 }
@@ -77,8 +72,8 @@ fn propose_sites(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
 fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<SiteDraft> {
     let mut all: Vec<SiteDraft> = Vec::new();
     for (name, service) in &mut spec.services {
-        let entry = child(root, section(service)).and_then(|entries| child(entries, name.as_str()));
-        let Some(node) = entry.and_then(|entry| child(entry, "web")) else { continue };
+        let entry = get(root, section(service)).and_then(|entries| get(entries, name.as_str()));
+        let Some(node) = entry.and_then(|entry| get(entry, "web")) else { continue };
         let path = format!("{}.{name}.web", section(service));
         let drafts = web_sites::read(node, &path, findings);
         // Its Compose file has an error already.

@@ -53,19 +53,17 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
         }
         _ => (Fields::empty(node.place, path), Some(node)),
     };
-    let prefix =
-        fields.take("path").and_then(|n| url_path(n, &fields.at("path"), findings)).unwrap_or_default();
-    let strip_path =
-        fields.take("strip_path").and_then(|n| boolean(n, &fields.at("strip_path"), findings)) == Some(true);
+    let prefix = fields.read("path", url_path, findings).unwrap_or_default();
+    let strip_path = fields.read("strip_path", boolean, findings) == Some(true);
     if strip_path && prefix.is_empty() && findings.problems.len() == before {
         findings
             .error(node.place, format!("`{path}.strip_path` needs a `path`"))
             .help("add one, as in `path: /api`");
     }
-    let part = fields.take("part").and_then(|n| non_empty_text(n, &fields.at("part"), findings));
-    let port = fields.take("port").and_then(|n| whole(n, &fields.at("port"), 1..=u16::MAX, findings));
-    let tls = fields.take("tls").and_then(|n| boolean(n, &fields.at("tls"), findings));
-    let internet = fields.take("internet").and_then(|n| boolean(n, &fields.at("internet"), findings));
+    let part = fields.read("part", non_empty_text, findings);
+    let port = fields.read_within("port", whole, 1..=u16::MAX, findings);
+    let tls = fields.read("tls", boolean, findings);
+    let internet = fields.read("internet", boolean, findings);
     let authority = fields.take("authority");
     if let Some(node) = authority
         && let Some(given) = non_empty_text(node, &fields.at("authority"), findings)

@@ -28,9 +28,7 @@ pub(super) fn read(mut fields: Fields<'_>, findings: &mut Findings) -> Option<Ya
         }
         (yacy.names_defaults[0], yacy.network) = (given == yacy.network, given.to_owned());
     }
-    if let Some(bytes) =
-        fields.take("heap").and_then(|n| size(n, &fields.at("heap"), 256 << 20..=256 << 30, findings))
-    {
+    if let Some(bytes) = fields.read_within("heap", size, 256 << 20..=256 << 30, findings) {
         (yacy.names_defaults[1], yacy.heap_mib) = (bytes >> 20 == yacy.heap_mib, bytes >> 20);
     }
     yacy.password =
@@ -70,10 +68,8 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<CrawledSite>
     if matches!(node.value, Value::Map(_)) {
         let mut fields = Fields::of(node, node.place, path, findings)?;
         url = fields.need("url", "https://example.org/", findings);
-        depth = fields.take("depth").and_then(|n| whole(n, &fields.at("depth"), 0..=99, findings));
-        every_ms = fields
-            .take("every")
-            .and_then(|n| duration(n, &fields.at("every"), HOUR_MS..=366 * 24 * HOUR_MS, findings));
+        depth = fields.read_within("depth", whole, 0..=99, findings);
+        every_ms = fields.read_within("every", duration, HOUR_MS..=366 * 24 * HOUR_MS, findings);
         fields.finish(&["url", "depth", "every"], findings);
     }
     let given = text(url?, path, findings)?;

@@ -22,9 +22,8 @@ pub(super) struct Node {
 impl Node {
     /// Position of the key at a dotted path, if it has a value.
     pub fn key_at(&self, path: &str) -> Option<Place> {
-        let Value::Map(entries) = &self.value else { return None };
         let (first, rest) = path.split_once('.').unwrap_or((path, ""));
-        let (key, node) = entries.iter().find(|(key, _)| key.text == first)?;
+        let (key, node) = entries(self).iter().find(|(key, _)| key.text == first)?;
         if rest.is_empty() {
             (!matches!(node.value, Value::Null)).then_some(key.place)
         } else {
@@ -61,14 +60,25 @@ impl Value {
     }
 }
 
+/// What is no mapping has none.
+pub(super) fn entries(node: &Node) -> &[(Key, Node)] {
+    match &node.value {
+        Value::Map(entries) => entries,
+        _ => &[],
+    }
+}
+
+pub(super) fn get<'n>(node: &'n Node, name: &str) -> Option<&'n Node> {
+    entries(node).iter().find(|(key, _)| key.text == name).map(|(_, node)| node)
+}
+
 /// Position of the value at a path, or of its nearest parent that exists.
 pub(super) fn place_of(text: &str, path: &[&str]) -> Place {
     let Some(root) = parse(text, &mut Findings::default()) else { return Place::START };
     let mut node = &root;
     let mut place = Place::START;
     for part in path {
-        let Value::Map(entries) = &node.value else { break };
-        let Some((_, value)) = entries.iter().find(|(key, _)| key.text == *part) else { break };
+        let Some(value) = get(node, part) else { break };
         (node, place) = (value, value.place);
     }
     place

@@ -189,7 +189,7 @@ fn read(
             )
             .help("leave the key out: the backup is made from a snapshot of one moment");
     }
-    let lan = fields.take("lan").and_then(|n| boolean(n, &fields.at("lan"), findings));
+    let lan = fields.read("lan", boolean, findings);
     // Keys that were not reached after an error are known all the same.
     for known in KEYS {
         fields.take(known);

@@ -2,17 +2,10 @@
 
 use crate::diagnostics::Place;
 use crate::yaml_tree::{Key, Node, Value};
+pub(super) use crate::yaml_tree::{entries, get};
 
 pub(super) fn empty_map(place: Place) -> Node {
     Node { place, value: Value::Map(Vec::new()) }
-}
-
-/// What is no mapping has none.
-pub(super) fn entries(node: &Node) -> &[(Key, Node)] {
-    match &node.value {
-        Value::Map(entries) => entries,
-        _ => &[],
-    }
 }
 
 pub(super) fn entries_mut(node: &mut Node) -> &mut [(Key, Node)] {
@@ -26,10 +19,6 @@ pub(super) fn retain(node: &mut Node, mut keeps: impl FnMut(&Key, &Node) -> bool
     if let Value::Map(entries) = &mut node.value {
         entries.retain(|(key, node)| keeps(key, node));
     }
-}
-
-pub(super) fn get<'n>(node: &'n Node, name: &str) -> Option<&'n Node> {
-    entries(node).iter().find(|(key, _)| key.text == name).map(|(_, node)| node)
 }
 
 pub(super) fn get_mut<'n>(node: &'n mut Node, name: &str) -> Option<&'n mut Node> {

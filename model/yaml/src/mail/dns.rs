@@ -27,7 +27,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         Some(node) => addresses(node, &fields.at("addresses"), findings),
         None => Vec::new(),
     };
-    let resolver = fields.take("resolver").and_then(|n| resolver(n, &fields.at("resolver"), findings));
+    let resolver = fields.read("resolver", resolver, findings);
     let mut known = vec!["provider", "addresses", "resolver"];
     let named = match fields.take("provider") {
         None => Some(None),

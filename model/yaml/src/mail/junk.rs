@@ -22,8 +22,8 @@ pub(super) fn read(fields: &mut Fields<'_>, has_filter: bool, findings: &mut Fin
     if let Some((key, node)) = fields.take_entry("expire")
         && let Some(mut expire) = Fields::of(node, key.place, &path, findings)
     {
-        junk.junk_days = expire.take("junk").and_then(|n| days(n, &expire.at("junk"), findings));
-        junk.trash_days = expire.take("trash").and_then(|n| days(n, &expire.at("trash"), findings));
+        junk.junk_days = expire.read("junk", days, findings);
+        junk.trash_days = expire.read("trash", days, findings);
         expire.finish(&["junk", "trash"], findings);
     }
     junk

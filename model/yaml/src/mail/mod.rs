@@ -74,8 +74,7 @@ pub(super) fn read(
         duration(n, &fields.at("probe_every"), 5_000..=86_400_000, findings).map(|ms| ms / 1000)
     });
     let mut features = switches(&mut fields, findings);
-    let search_index =
-        fields.take("search_index").and_then(|n| boolean(n, &fields.at("search_index"), findings));
+    let search_index = fields.read("search_index", boolean, findings);
     features.no_search_index = search_index == Some(false);
     features.domains = other_domains(&mut fields, domain.as_deref(), findings);
     // Without the first domain, no address is reported as foreign.
@@ -111,8 +110,7 @@ pub(super) fn read(
 }
 
 fn switches(fields: &mut Fields<'_>, findings: &mut Findings) -> MailFeatures {
-    let mut is_on =
-        |key: &str| fields.take(key).and_then(|n| boolean(n, &fields.at(key), findings)) == Some(true);
+    let mut is_on = |key: &str| fields.read(key, boolean, findings) == Some(true);
     MailFeatures {
         dots_in_folders: is_on("dots_in_folders"),
         sieve: is_on("sieve"),

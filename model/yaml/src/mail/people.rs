@@ -67,7 +67,7 @@ fn entries<'n>(node: Option<&'n Node>, path: &str, findings: &mut Findings) -> V
 }
 
 fn quota(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u64> {
-    fields.take("quota").and_then(|n| size(n, &fields.at("quota"), QUOTA_BYTES, findings))
+    fields.read_within("quota", size, QUOTA_BYTES, findings)
 }
 
 /// `none` is read as 0. The number 0 is refused, because it could also mean that nothing may be sent.

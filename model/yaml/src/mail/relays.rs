@@ -66,7 +66,7 @@ fn relay(
     let used_for = fields
         .take("for")
         .map_or(Some(RelayUse::All), |n| used_for(n, &fields.at("for"), own_domains, findings));
-    let spf = fields.take("spf").and_then(|n| spf(n, &fields.at("spf"), findings));
+    let spf = fields.read("spf", spf, findings);
     let example = "such as the authority's root.crt";
     let root_pem =
         fields.take("root").and_then(|n| certificate_file(n, &fields.at("root"), example, outside, findings));
