@@ -171,6 +171,8 @@ async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
          postmaster@example.org has got held mail for what is no address here any more: gone@example.org\n\
          3 begun, 3 whole, 2 told\nkept 4-1, 1 told\nstatus 75"
     );
+    let faults = ["python3", "-Bc", include_str!("holding.py")].map(str::to_owned).to_vec();
+    stage.engine.run_tool(&name("mail"), faults, 3 * PATIENCE).await.unwrap();
     let returned = super::people::shell(&stage, include_str!("expiry-cases")).await;
     assert_eq!(returned, "2 days ago: []\n1 minute ago: [a]");
 }
