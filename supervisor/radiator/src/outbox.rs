@@ -8,7 +8,7 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_TOPIC, ENDED_TOPIC, Severity, end_key};
 use thermidor_model::sentences::reasons::is_closing;
 use thermidor_model::state::{Event, State, Turn, Weight};
-use thermidor_model::{Command, ProblemCode};
+use thermidor_model::{Command, Feature, ProblemCode};
 
 /// Of several events with the same key within this time only one is mailed, ms.
 const SAME_KEY_MS: u64 = 3_600_000;
@@ -138,14 +138,16 @@ fn awaits_cause(event: &Event, now_ms: UnixMs) -> bool {
 /// Whether the tracker may still take a failure over: nobody has heard of it, so nobody waits for its all-clear.
 pub(crate) fn may_be_folded(state: &State, event: &Event, now_ms: UnixMs) -> bool {
     let is_alike = |other: &&Event| stand_in_of(other) == stand_in_of(event);
-    event.number > state.notified
+    // An older member would call the tracker's note solved, and never send the failure.
+    state.has(Feature::EventTurns)
+        && event.number > state.notified
         && awaits_cause(event, now_ms)
         && within(event.at_ms, now_ms, CAUSE_SOUGHT_MS)
         && arrived(state).into_iter().rfind(is_alike).is_none_or(is_all_clear)
 }
 
 /// Whether the tracker had taken over when the event was recorded, or did so while it waited.
-fn is_folded(state: &State, event: &Event) -> bool {
+pub(crate) fn is_folded(state: &State, event: &Event) -> bool {
     let Some(key) = stand_in_of(event) else { return false };
     let end = end_key(&key);
     let mut later = state.events.iter().filter(|it| it.number > event.number);

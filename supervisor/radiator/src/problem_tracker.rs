@@ -55,7 +55,8 @@ impl Episodes {
                 Sighting::Consequence(after, text) => (Some(Weight::Note), after, text),
                 Sighting::Gone(after, text) => (None, after, text),
             };
-            let since = before.get(&key).filter(|(was, _)| *was == wanted).map_or(now, |(_, since)| *since);
+            let goes_on = |was: Option<Weight>| was == wanted || wanted.is_some() && was > wanted;
+            let since = before.get(&key).filter(|(was, _)| goes_on(*was)).map_or(now, |(_, since)| *since);
             self.0.insert(key.clone(), (wanted, since));
             let told = state.open_event(&key).map(|event| event.weight);
             let (weight, event_key) = match (wanted, told) {

@@ -1,6 +1,6 @@
 //! The problems of the verdict, as the member that speaks for the home publishes them to the tracker.
 
-use crate::outbox::{may_be_folded, stand_in_key};
+use crate::outbox::{is_folded, may_be_folded, stand_in_key};
 use crate::problem_tracker::{Sighting, Sightings, all_gone, open_under};
 use std::time::Duration;
 use thermidor_api::status::HomeStatus;
@@ -109,7 +109,7 @@ fn sent_event<'s>(state: &'s State, problem: &Problem) -> Option<&'s Event> {
 fn is_covered(state: &State, problem: &Problem, cause: &Problem, now: UnixMs) -> bool {
     problem.severity >= cause.severity
         || state.open_problem(&problem.id()).is_some()
-        || sent_event(state, cause).is_none_or(|sent| now.abs_diff(sent.at_ms) <= BEGUN_AFTER_MS)
+        || sent_event(state, cause).is_some_and(|sent| now.abs_diff(sent.at_ms) <= BEGUN_AFTER_MS)
 }
 
 /// Takes over the failure that a `sick/` or `volume/` event reports, if it follows from another problem. The outbox then
@@ -127,12 +127,23 @@ fn stand_in(
     let cause = problem.and_then(|it| cause_of(verdict, it)).filter(|it| !has_own_events(&it.code));
     let is_cause_sent = cause.is_some_and(|it| sent_event(state, it).is_some());
     let text = problem.map_or_else(|| event.text.clone(), |it| message(verdict, it));
-    let sighting = if state.open_event(&key).is_none() {
-        let is_news = problem?.severity < cause?.severity && is_cause_sent;
+    let open = state.open_event(&key);
+    // It has failed once more under the same note, or just as that was closed. Waiting anew each time might never end.
+    let is_relapse = open.is_none_or(|it| it.number < event.number)
+        && event.turn() != Some(Turn::Recovery)
+        && is_folded(state, event);
+    let sighting = if open.is_some() && is_cause_sent {
+        Sighting::Consequence(Duration::ZERO, text)
+    } else if is_relapse {
+        Sighting::Present(Duration::ZERO, text)
+    } else if open.is_none() {
+        // No volume falls below its durability silently, and a message that has left can't name it any more.
+        let is_grave = problem?.severity < cause?.severity || problem?.code == ProblemCode::VolumeDegraded;
+        let is_news = is_grave && is_cause_sent;
         (!is_news && may_be_folded(state, event, now))
             .then_some(Sighting::Consequence(Duration::ZERO, text))?
-    } else if is_cause_sent || problem.is_some_and(|it| !it.needs_a_person()) {
-        Sighting::Consequence(Duration::ZERO, text)
+    } else if problem.is_some_and(|it| !it.needs_a_person()) {
+        Sighting::Present(Duration::from_millis(HOUR_MS), text)
     } else {
         Sighting::Present(UNEXPLAINED_MAX, text)
     };
@@ -169,10 +180,14 @@ pub fn of(state: &State, home: &HomeStatus, verdict: &Verdict, now: UnixMs) -> S
     for (problem, is_quiet) in
         consequences.chain(causes.iter().map(|it| (*it, false))).filter(|(it, _)| is_tracked(it))
     {
-        let after_ms = if problem.code == ProblemCode::MachineReturned { 0 } else { BEGUN_AFTER_MS };
+        let after = match cause_of(verdict, problem) {
+            _ if problem.code == ProblemCode::MachineReturned => Duration::ZERO,
+            Some(cause) if !is_quiet && sent_event(state, cause).is_none() => UNEXPLAINED_MAX,
+            _ => Duration::from_millis(BEGUN_AFTER_MS),
+        };
         let sighting = if is_quiet { Sighting::Consequence } else { Sighting::Present };
         let key = format!("{BEGUN_TOPIC}/{}", problem.id());
-        all.insert(key, sighting(Duration::from_millis(after_ms), message(verdict, problem)));
+        all.insert(key, sighting(after, message(verdict, problem)));
     }
     for (_, event) in open_under(state, "sick/") {
         all.extend(stand_in(
@@ -446,6 +461,51 @@ mod tests {
             watched.pass(minutes, true);
             watched.pass_with(10, vec![full_disk(), consequence(ProblemCode::ServiceDown, &mail())]);
             assert_eq!(watched.sent, sent);
+        }
+    }
+
+    #[test]
+    fn a_worse_consequence_is_sent_although_its_cause_comes_and_goes() {
+        let (mut watched, down) = (Watched::new(), consequence(ProblemCode::ServiceDown, &mail()));
+        for _ in 0..2 {
+            watched.pass_with(1, vec![full_disk(), down.clone()]);
+            watched.pass_with(1, vec![Problem { cause: None, ..down.clone() }]);
+        }
+        assert_eq!(watched.sent, ["it suffers. Look at it."]);
+    }
+
+    #[test]
+    fn a_relapse_is_sent_at_once_also_if_the_note_of_the_first_failure_is_just_being_closed() {
+        for is_closed in [false, true] {
+            let mut watched = Watched::new();
+            watched.tell(Weight::Mail, "sick/mail", "it is sick");
+            watched.pass_with(1, vec![full_disk(), consequence(ProblemCode::ServiceSick, &mail())]);
+            watched.tell(Weight::Mail, "well/mail", "it is well");
+            watched.tell(Weight::Mail, "sick/mail", "it is sick again");
+            if is_closed {
+                watched.tell(Weight::Note, "solved/service-sick/service/mail", "solved");
+            }
+            watched.pass(1, false);
+            assert_eq!(watched.sent, ["it is sick again"]);
+        }
+    }
+
+    #[test]
+    fn missing_copies_are_sent_after_an_old_cause_with_an_older_member_and_if_copying_does_not_end() {
+        let (level, text) = (thermidor_model::Feature::EventTurns.level(), "1, below its durability of 2");
+        for (full_minutes, level, last) in
+            [(9, level, text), (0, level - 1, text), (0, level, "it suffers. Look at it.")]
+        {
+            let mut watched = Watched::new();
+            watched.state.feature_level = level;
+            watched.pass(full_minutes, true);
+            watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1].into();
+            watched.tell(Weight::Mail, "volume/box", text);
+            let degraded = consequence(ProblemCode::VolumeDegraded, &box_volume());
+            watched.pass_with(1, vec![full_disk(), degraded.clone()]);
+            let severity = thermidor_model::problem::Severity::Notice;
+            watched.pass_with(61, vec![Problem { cause: None, severity, ..degraded }]);
+            assert!(watched.sent.iter().any(|it| it == last), "{:?}", watched.sent);
         }
     }
 
