@@ -1,9 +1,8 @@
 //! Notices a home.yaml that lacks what was applied from elsewhere since. Applying it would undo that.
 
-use crate::home_yaml::local_files::{LocalFiles, is_current};
+use crate::home_yaml::local_files::{LocalFiles, is_current, predates_last_apply};
 use crate::home_yaml::{HomeCopy, ensure_no_witness};
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
@@ -52,8 +51,7 @@ fn of_text(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Op
     let is_older = if files.is_tracked() {
         files.clashes_with(text) || files.merged(text)? != text
     } else {
-        let applied = UNIX_EPOCH + Duration::from_millis(state.last_told("apply")?.at_ms);
-        lacking > 0 && file.metadata().ok()?.modified().ok()? < applied
+        lacking > 0 && predates_last_apply(state, file)?
     };
     let lines = if lacking > 0 { format!(", and lacks {lacking} of its lines") } else { String::new() };
     is_older.then(|| format!("{} is older than the home's own home.yaml{lines}", file.display()))

@@ -14,6 +14,7 @@ use std::fs;
 use std::io::IsTerminal;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 use thermidor_api::CommandError;
 use thermidor_app_data::archive::EntryBody;
 use thermidor_app_data::origins::resolve;
@@ -66,6 +67,12 @@ pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
     projects(state, file).into_iter().filter(|folder| is_missing(folder)).collect()
 }
 
+/// `None`: one of the two times is unknown.
+pub fn predates_last_apply(state: &State, file: &Path) -> Option<bool> {
+    let applied = UNIX_EPOCH + Duration::from_millis(state.last_told("apply")?.at_ms);
+    Some(file.metadata().ok()?.modified().ok()? < applied)
+}
+
 /// Whether nothing was applied since these files were last found up to date. It reads none of them.
 pub fn is_current(paths: &Paths, state: &State, file: &Path) -> bool {
     let known = whole(file).ok().and_then(|file| CommonVersions::load(paths, state).revisions.remove(&file));
@@ -101,6 +108,14 @@ impl<'a> LocalFiles<'a> {
             && !projects(self.state, &self.file).iter().any(|folder| path.starts_with(folder))
     }
 
+    /// Earlier versions recorded only home.yaml. If the home still has that text, the other files are judged by their dates.
+    fn is_edit_after_upgrade(&self, path: &Path) -> bool {
+        !self.known.revisions.contains_key(&self.file)
+            && self.known.texts.get(&self.file)
+                == self.state.declared.as_ref().map(|it| line_hashes(&it.text)).as_ref()
+            && predates_last_apply(self.state, path) == Some(false)
+    }
+
     fn standing(&self, path: &Path, entry: &TreeEntry) -> Standing {
         let is_as_known = |known: &String| {
             fs::read(path).is_ok_and(|it| hash(it) == *known)
@@ -115,6 +130,7 @@ impl<'a> LocalFiles<'a> {
             _ if !path.is_file() || path.is_symlink() => Standing::Edited,
             // It may belong to the machine, as a certificate in /etc does.
             (None, _) if self.is_outside(path) => Standing::Edited,
+            (None, _) if self.is_edit_after_upgrade(path) => Standing::Edited,
             (None, _) => Standing::Unknown,
             (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
             (_, EntryBody::File(bytes)) if self.known.former.get(path) == Some(&hash(&bytes[..])) => {
@@ -324,5 +340,30 @@ impl<'a> LocalFiles<'a> {
             eprintln!("warning: {} {why}; your version is now {}", file.display(), copy.display());
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_api::sources::SourceFiles;
+
+    #[test]
+    fn an_edit_in_the_folder_from_which_an_earlier_version_has_applied_is_no_clash() {
+        let dir = tempfile::tempdir().unwrap();
+        let (paths, state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        let (file, env) = (dir.path().join("home.yaml"), dir.path().join(".env"));
+        let files = BTreeMap::from([(".env".to_owned(), "A=1".to_owned())]);
+        let sources = SourceFiles { name: "home.yaml".into(), files, ..SourceFiles::default() };
+        let tree = Some(crate::home_yaml::tree(&paths, &state, &sources).unwrap());
+        let copy = HomeCopy { paths: &paths, state: &state, tree };
+        let clashes = || LocalFiles::of(&copy, &file).unwrap().clashing().len();
+        fs::write(&env, "A=2").unwrap();
+        assert_eq!(clashes(), 1, "it may be a fresh clone of old files");
+        let record = BTreeMap::from([(&file, hash(&state.declared.as_ref().unwrap().text))]);
+        fs::write(paths.data.join("applied-files.json"), serde_json::to_vec(&record).unwrap()).unwrap();
+        assert_eq!(clashes(), 0);
+        fs::File::open(&env).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        assert_eq!(clashes(), 1, "the home's version was applied later, from elsewhere");
     }
 }
