@@ -12,6 +12,9 @@ use std::fmt;
 pub const BEGUN_TOPIC: &str = "problem";
 pub const ENDED_TOPIC: &str = "solved";
 
+/// The `cause` of a problem that does not matter until its service runs.
+pub const NOT_RUNNING: &str = "not-running";
+
 /// The key with which a problem ends. `None`: it ends with a note under the key with which it has begun.
 pub fn end_key(key: &str) -> Option<String> {
     match key.split_once('/')? {
@@ -175,6 +178,11 @@ impl Problem {
 
     pub fn needs_a_person(&self) -> bool {
         self.severity != Severity::Notice
+    }
+
+    /// Whether it is listed only for scripts.
+    pub fn is_moot(&self) -> bool {
+        self.cause.as_deref() == Some(NOT_RUNNING)
     }
 
     /// What is wrong, what that means and what to do, each with its full stop.

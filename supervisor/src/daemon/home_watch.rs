@@ -177,7 +177,8 @@ async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
         return;
     }
     let verdict = Verdict::in_status(&status(parts, state, None), unix_ms());
-    let details: Vec<String> = verdict.problems.iter().flat_map(Problem::sentences).collect();
+    let shown = verdict.problems.iter().filter(|it| !it.is_moot());
+    let details: Vec<String> = shown.flat_map(Problem::sentences).collect();
     let text = format!("{} reports: {} {}", state.name_of(node.id()), verdict.text, details.join(" "));
     match notifier::notify_directly(node, state, Some(ProblemCode::NoQuorum), &text).await {
         Ok(()) => alone.is_told = true,

@@ -20,7 +20,7 @@ use crate::states::{RadiatorState, ServiceState};
 use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
-use thermidor_model::problem::{BEGUN_AFTER_MS, Severity};
+use thermidor_model::problem::{BEGUN_AFTER_MS, NOT_RUNNING, Severity};
 use thermidor_model::state::Weight;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 
@@ -60,7 +60,7 @@ impl Verdict {
         // Scripts still find these. No screen shows them, because their cause is no problem.
         problems.extend(moot.into_iter().map(|it| Problem {
             severity: Severity::Notice,
-            cause: Some("not-running".into()),
+            cause: Some(NOT_RUNNING.into()),
             ..it
         }));
         problems.sort_by_key(|problem| problem.severity.clone());

@@ -258,6 +258,7 @@ fn the_problems_of_a_stopped_service_keep_their_entries_and_need_nobody() {
     let found = Verdict::of(&home, Some(&state), NOW);
     assert_eq!(codes(&found.problems), ["step-failed"]);
     assert!(found.causes().is_empty() && !found.needs_a_person(), "{found:?}");
+    assert!(found.problems[0].is_moot());
 }
 
 #[test]

@@ -175,7 +175,8 @@ impl Advice<'_> {
     pub fn has_ended(&self) -> Result<()> {
         let code = &self.problem.code;
         let is_gone = |it: &Verdict| {
-            it.level != Level::Down && it.problems.iter().chain(&it.to_do).all(|it| it.code != *code)
+            it.level != Level::Down
+                && it.problems.iter().chain(&it.to_do).all(|it| it.code != *code || it.is_moot())
         };
         verdict(self.home, &format!("the end of {code}"), is_gone).map(drop)
     }
