@@ -6,7 +6,8 @@ use super::password::Password;
 use crate::apply;
 use crate::apply::{Consent, Proposal};
 use crate::checks::print_step;
-use crate::home_yaml::{HomeCopy, borrowed_files::BorrowedFiles, local_files::LocalFiles};
+use crate::home_yaml::local_files::{LocalFiles, predates_last_apply};
+use crate::home_yaml::{HomeCopy, borrowed_files::BorrowedFiles};
 use std::fmt::Write as _;
 use std::io::IsTerminal;
 use std::path::Path;
@@ -60,8 +61,15 @@ impl<'a> HomeFile<'a> {
         let (file, files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
         if !consent.dry_run {
             if files.clashes_with(&file.text) || !files.clashing().is_empty() {
-                files.update(consent.yes)?;
-                return Self::of(path, state);
+                // A script may have generated these files just now, and then means what they say.
+                let is_script = consent.yes || !std::io::stdin().is_terminal();
+                if !is_script || files.is_tracked() || predates_last_apply(state, path) != Some(false) {
+                    files.update(consent.yes)?;
+                    return Self::of(path, state);
+                }
+                eprintln!(
+                    "warning: these files are new to the home and differ from its own, so this may undo a change. In a new clone, first run `thermidor home-yaml --update`"
+                );
             }
             files.catch_up()?;
         }
