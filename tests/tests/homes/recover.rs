@@ -5,6 +5,7 @@
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 use thermidor_api::states::ServiceState;
+use thermidor_backup::recovery_kit::Kit;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::recovery::{
@@ -47,10 +48,15 @@ fn recover(home: &mut Home, words: &str, sum: &str, friend: &str) -> Result<()> 
     let refused = |home: &Home, args: &[String]| {
         home.expect_refusal_on("neuf", &args.iter().map(String::as_str).collect::<Vec<_>>())
     };
-    // One word is wrong.
-    let mut wrong: Vec<&str> = words.split_whitespace().collect();
-    wrong.swap(3, 11);
-    std::fs::write(&paper, wrong.join(" "))?;
+    // Two words are swapped. The checksum overlooks one swap in 256.
+    let swapped = |other: usize| {
+        let mut wrong: Vec<&str> = words.split_whitespace().collect();
+        wrong.swap(3, other);
+        wrong.join(" ")
+    };
+    let wrong =
+        (11..24).map(swapped).find(|wrong| Kit::read(wrong).is_err()).context("no swap is noticed")?;
+    std::fs::write(&paper, wrong)?;
     let said = refused(home, &arguments("--others-are-unplugged"))?;
     ensure!(said.contains("one of the words is wrong, or their order is"), "{said}");
     std::fs::write(&paper, words)?;
