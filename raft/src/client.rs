@@ -116,6 +116,8 @@ impl HomeClient {
                     self.leader.store(from, Ordering::Relaxed);
                     return Ok(answer);
                 }
+                // The deadline may cut the last round short, which must not hide what a member has answered.
+                Err(_) if matches!(last, RequestError::Failed(_)) => {}
                 Err(e) => last = e,
             }
             sleep_until(deadline.min(Instant::now() + LOOK_AGAIN)).await;

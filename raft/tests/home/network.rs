@@ -135,7 +135,7 @@ async fn a_client_needs_no_local_daemon_and_finds_the_next_leader() {
     client.call_leader("echo", Bytes::from_static(b"bail"), deadline()).await.unwrap();
     client.propose(event("to the next"), deadline()).await.unwrap();
     assert_ne!(client.leader(), Some(old.id()));
-    let failed = client.call_leader("grumble", Bytes::new(), Instant::now() + Duration::from_secs(1)).await;
+    let failed = client.call_leader("grumble", Bytes::new(), Instant::now() + Duration::from_secs(5)).await;
     assert!(failed.unwrap_err().to_string().contains("not today"));
     eventually("both are there", || {
         let recorded = events(&state(&local.node));
@@ -263,6 +263,19 @@ async fn a_slow_member_on_the_same_machine_is_asked_once_over_one_connection() {
         assert_eq!(answer, count.to_string());
     }
     assert_eq!(relay.opened.load(SeqCst), 1);
+    shut_all(vec![machine]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_reports_the_leaders_failure_although_its_last_request_times_out() {
+    let machine = new_home(None).await;
+    leader(&[&machine.node]).await;
+    let client = HomeClient::open(&machine.data()).unwrap();
+    client.set_members(BTreeMap::from([(machine.node.id(), machine.node.address())]));
+    client.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
+    let failed = client.call_leader("sulk", Bytes::new(), Instant::now() + Duration::from_secs(5)).await;
+    let why = failed.unwrap_err().to_string();
+    assert!(why.contains("not today"), "{why}");
     shut_all(vec![machine]).await;
 }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use thermidor_model::name::HomeName;
@@ -67,7 +67,8 @@ impl Machine {
     }
 }
 
-/// Handlers for requests; `echo` returns the caller and the request, `slow` how often it was asked.
+/// Handlers for requests; `echo` returns the caller and the request, `slow` how often it was asked. `sulk` fails
+/// once, and then answers no more.
 pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
     let echo: Handler = Arc::new(move |from, body: Bytes| {
         Box::pin(
@@ -89,7 +90,17 @@ pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
             Ok(Bytes::from(count.to_string()))
         })
     });
-    BTreeMap::from([("echo", echo), ("grumble", grumble), ("sleep", sleep), ("slow", slow)])
+    let has_failed = AtomicBool::new(false);
+    let sulk: Handler = Arc::new(move |_, _| {
+        let is_silent = has_failed.swap(true, Ordering::SeqCst);
+        Box::pin(async move {
+            if is_silent {
+                std::future::pending::<()>().await;
+            }
+            Err("not today".to_string())
+        })
+    });
+    BTreeMap::from([("echo", echo), ("grumble", grumble), ("sleep", sleep), ("slow", slow), ("sulk", sulk)])
 }
 
 pub async fn start(data: PathBuf, snapshot_every: Option<u64>) -> Node {
