@@ -168,10 +168,11 @@ async fn a_new_leader_learns_since_when_the_old_one_can_have_proven_nothing() {
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let old = leader(&nodes).await;
     let survivors: Vec<&Node> = nodes.iter().copied().filter(|n| n.id() != old.id()).collect();
+    let mut proven_ns = thermidor_host::clock::boottime_ns();
+    old.read_index().await.unwrap();
     let prover = {
         let old = old.clone();
         tokio::spawn(async move {
-            let mut proven_ns = 0;
             loop {
                 let asked_ns = thermidor_host::clock::boottime_ns();
                 match old.read_index().await.map(drop) {
@@ -188,7 +189,7 @@ async fn a_new_leader_learns_since_when_the_old_one_can_have_proven_nothing() {
     let leadership = new.leadership().borrow().clone();
     eventually("it knows", || new.earlier_leaders_silent_since_ns(&leadership).is_some()).await;
     let quiet_ns = new.earlier_leaders_silent_since_ns(&leadership).unwrap();
-    assert!(proven_ns > 0 && quiet_ns >= proven_ns, "{quiet_ns} is before {proven_ns}");
+    assert!(quiet_ns >= proven_ns, "{quiet_ns} is before {proven_ns}");
     let other = survivors.iter().find(|n| n.id() != new.id()).unwrap();
     assert_eq!(other.earlier_leaders_silent_since_ns(&leadership), None, "the leader alone knows");
     shut_all(machines).await;

@@ -113,19 +113,22 @@ async fn a_heartbeat_confirms_leadership_only_while_others_answer() {
     shut_all(last).await;
 }
 
+/// Opens a client once the machine has written down where these members listen.
+async fn client_that_knows(local: &Machine, nodes: &[&Node]) -> HomeClient {
+    let all: BTreeMap<_, _> = nodes.iter().map(|node| (node.id(), node.address())).collect();
+    let known = || HomeClient::open(&local.data()).is_ok_and(|client| client.members() == all);
+    eventually("members.json is complete", known).await;
+    HomeClient::open(&local.data()).unwrap()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_needs_no_local_daemon_and_finds_the_next_leader() {
     let machines = three(None).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let old = leader(&nodes).await.clone();
     let local = machines.iter().find(|m| m.node.id() != old.id()).unwrap();
-    eventually("members.json is complete", || {
-        HomeClient::open(&local.data()).is_ok() && local.data().join("members.json").exists()
-    })
-    .await;
     same_states(&nodes).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    let client = HomeClient::open(&local.data()).unwrap();
+    let client = client_that_knows(local, &nodes).await;
     let answer = client.call_leader("echo", Bytes::from_static(b"bail"), deadline()).await.unwrap();
     assert_eq!(answer, format!("someone hears {}: bail", local.node.id()));
     assert_eq!(client.leader(), Some(old.id()));
@@ -157,9 +160,7 @@ async fn a_client_reuses_the_last_leader_and_still_finds_the_next_one() {
     let old = leader(&nodes).await.clone();
     let local = machines.iter().find(|m| m.node.id() != old.id()).unwrap();
     same_states(&nodes).await;
-    let known = || HomeClient::open(&local.data()).is_ok_and(|client| client.members().len() == 3);
-    eventually("members.json is complete", known).await;
-    let client = HomeClient::open(&local.data()).unwrap();
+    let client = client_that_knows(local, &nodes).await;
     client.propose(event("first"), deadline()).await.unwrap();
     old.shutdown().await;
     // The client sends it directly to the old leader. It either has an unknown outcome, or was certainly not applied
@@ -228,7 +229,7 @@ async fn a_stuck_connection_is_replaced_by_another() {
     let ask = || {
         client.call_leader("echo", Bytes::from_static(b"bail"), Instant::now() + Duration::from_millis(800))
     };
-    ask().await.unwrap();
+    client.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
     assert_ne!(relay.opened.load(SeqCst), 0);
     for _ in 0..3 {
         // All existing connections are stuck, so a new one is needed.
