@@ -2,7 +2,7 @@
 //! that is too large for the vault goes on later.
 
 use crate::fixture::{home, random_bytes};
-use crate::job::{Bob, ONE_A_DAY, clock, why};
+use crate::job::{Bob, ONE_A_DAY, clock, keep_clear_of_midnight, why};
 use std::time::Duration;
 use thermidor_backup::job::{Forget, FrozenFiles, is_unfinished};
 use thermidor_backup::restic::RetentionPolicy;
@@ -58,6 +58,7 @@ impl Bob {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_quota_is_relieved_of_what_has_expired_and_a_long_list_is_cut() {
+    keep_clear_of_midnight().await;
     let bob = Bob::new().await;
     let record = bob.with_films(4).await;
     let quota = bob.usage().used;

@@ -1,7 +1,7 @@
 //! Incomplete snapshots, and those of a clock that was ahead: neither is taken for the newest, nor kept instead of
 //! complete ones of a known time.
 
-use crate::job::{Bob, ONE_A_DAY, clock, why};
+use crate::job::{Bob, ONE_A_DAY, clock, keep_clear_of_midnight, why};
 use crate::restic_process::settings;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -63,6 +63,7 @@ fn write_time(dir: &Path, hours: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incomplete_snapshot_is_in_no_head_and_replaces_no_complete_one() {
+    keep_clear_of_midnight().await;
     let bob = bob().await;
     let whole = bob.back_up(&BackupRecord::default(), clock()).await;
     assert_eq!(whole.failure, None);
@@ -107,6 +108,7 @@ async fn an_incomplete_first_snapshot_is_recognized_by_its_head() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() {
+    keep_clear_of_midnight().await;
     let bob = bob().await;
     // Newer versions of restic keep the oldest snapshot too, so the one that must go is the second.
     let oldest = bob.back_up(&BackupRecord::default(), clock()).await;

@@ -91,8 +91,9 @@ impl Bob {
         self.round().back_up_files(&files, was, || now).await
     }
 
-    /// Three backups, each with one more message; returns the record after the last.
+    /// Three backups of one day, each with one more message; returns the record after the last.
     pub async fn backed_up_thrice(&self) -> BackupRecord {
+        keep_clear_of_midnight().await;
         let mut record = BackupRecord::default();
         for n in 0..3 {
             self.message(10 + n);
@@ -126,6 +127,17 @@ pub const ONE_A_DAY: RetentionPolicy = RetentionPolicy {
     pause_max_ms: None,
     old_keys: false,
 };
+
+/// Waits for the next day if this one is about to end: restic dates snapshots by the real clock, and [`ONE_A_DAY`] keeps
+/// one on each side of midnight.
+pub async fn keep_clear_of_midnight() {
+    let now = jiff::Zoned::now();
+    let midnight = now.tomorrow().unwrap().start_of_day().unwrap();
+    let left_s = midnight.timestamp().as_second().abs_diff(now.timestamp().as_second());
+    if left_s < 180 {
+        tokio::time::sleep(std::time::Duration::from_secs(left_s + 1)).await;
+    }
+}
 
 /// Unix ms.
 pub fn clock() -> u64 {

@@ -512,8 +512,9 @@ mod tests {
 
     #[test]
     fn a_moment_is_a_date_a_time_or_a_duration_ago() {
-        let now = jiff::Timestamp::now().as_second() as u64;
-        assert!((now - 3 * 86400 - 5..=now - 3 * 86400).contains(&moment_s("3d").unwrap()));
+        let three_days_ago = || jiff::Timestamp::now().as_second() as u64 - 3 * 86400;
+        let (earliest, moment) = (three_days_ago(), moment_s("3d").unwrap());
+        assert!((earliest..=three_days_ago()).contains(&moment));
         assert_eq!(moment_s("2026-11-25T18:00:00Z").unwrap(), 1_795_629_600);
         let day = moment_s("2026-11-25").unwrap();
         assert!(day > moment_s("2026-11-25T18:00").unwrap(), "a date means the end of that day");
