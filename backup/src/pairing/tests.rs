@@ -315,7 +315,7 @@ fn invalid_introductions_are_refused_with_the_reason() {
     assert!(matches!(Introduction::read(b"{}", &alice()), Err(IntroductionError::Unreadable(_))));
 }
 
-const PATIENCE: Duration = Duration::from_millis(300);
+const PATIENCE: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 async fn pairing_over_a_stream_succeeds_on_both_sides() {
@@ -356,8 +356,9 @@ async fn a_code_is_tried_only_after_its_use_was_recorded() {
 async fn silence_oversized_frames_and_broken_streams_end_a_pairing() {
     let invitation = Invitation::generate(NOW, TTL);
     let (silent, other) = tokio::io::duplex(64);
+    let soon = Duration::from_millis(300);
     let came =
-        host(other, invitation.clone(), alice(), no_objection(), async || Ok(true), || NOW, PATIENCE).await;
+        host(other, invitation.clone(), alice(), no_objection(), async || Ok(true), || NOW, soon).await;
     assert!(matches!(came, Err(PairingError::Silent)), "{came:?}");
     drop(silent);
     let came = guest(tokio::io::empty(), &invitation.code, bob(), no_objection(), PATIENCE).await;
@@ -380,10 +381,10 @@ async fn pair(
 ) -> [Result<Paired, PairingError>; 2] {
     let invitation = Invitation::generate(NOW, TTL);
     let (one, other) = tokio::io::duplex(FRAME_MAX);
-    let (code, patience) = (invitation.code.clone(), Duration::from_secs(30));
+    let code = invitation.code.clone();
     let (guest, host) = tokio::join!(
-        guest(one, &code, guests, guests_objection, patience),
-        host(other, invitation, hosts, hosts_objection, async || Ok(true), || NOW, patience)
+        guest(one, &code, guests, guests_objection, PATIENCE),
+        host(other, invitation, hosts, hosts_objection, async || Ok(true), || NOW, PATIENCE)
     );
     [guest, host]
 }

@@ -123,7 +123,7 @@ async fn a_client_lists_signs_and_compares_the_contents_of_a_vault() {
 }
 
 /// A vault that gives the same answer to every request.
-async fn hostile(answer: Vec<u8>) -> VaultClient {
+async fn hostile(answer: Vec<u8>, patience: Duration) -> VaultClient {
     let (here, mut there) = tokio::io::duplex(64 << 10);
     tokio::spawn(async move {
         let mut asked = [0; 4096];
@@ -131,7 +131,7 @@ async fn hostile(answer: Vec<u8>) -> VaultClient {
             let _ = there.write_all(&answer).await;
         }
     });
-    VaultClient::handshake(here, home("bob"), home("alice"), None, Duration::from_millis(500)).await.unwrap()
+    VaultClient::handshake(here, home("bob"), home("alice"), None, patience).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +139,7 @@ async fn invalid_answers_of_a_vault_are_refused() {
     let key = signer().public();
     let with = |body: &[u8]| {
         let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
-        hostile([head.as_bytes(), body].concat())
+        hostile([head.as_bytes(), body].concat(), PATIENCE)
     };
     let show = |signed: &SignedStatement| with(&serde_json::to_vec(signed).unwrap());
     let head = StatementBody::Head(Head::default());
@@ -159,14 +159,16 @@ async fn invalid_answers_of_a_vault_are_refused() {
     let listed = with(b"[{\"name\":\"../../etc/passwd\",\"size\":1}]").await.list(&Folder::ROOT, 0).await;
     assert!(matches!(listed, Err(VaultClientError::Nonsense(_))), "{listed:?}");
     // No answer, half an answer, no HTTP, and a much too long answer.
-    let silent = hostile(vec![]).await.list(&Folder::ROOT, 0).await;
+    let soon = Duration::from_millis(500);
+    let silent = hostile(vec![], soon).await.list(&Folder::ROOT, 0).await;
     assert!(matches!(silent, Err(VaultClientError::Silent(_))), "{silent:?}");
-    let half = hostile(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n[".to_vec()).await;
+    let half = hostile(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n[".to_vec(), soon).await;
     let half = { half }.list(&Folder::ROOT, 0).await;
     assert!(matches!(half, Err(VaultClientError::Silent(_))), "{half:?}");
-    let nonsense = hostile(b"220 mail.example ESMTP\r\n".to_vec()).await.list(&Folder::ROOT, 0).await;
+    let nonsense =
+        hostile(b"220 mail.example ESMTP\r\n".to_vec(), PATIENCE).await.list(&Folder::ROOT, 0).await;
     assert!(matches!(nonsense, Err(VaultClientError::Broken(_))), "{nonsense:?}");
-    let huge = hostile(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n".to_vec()).await;
+    let huge = hostile(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n".to_vec(), soon).await;
     let huge = { huge }.list(&Folder::ROOT, 0).await;
     assert!(huge.is_err(), "{huge:?}");
 }

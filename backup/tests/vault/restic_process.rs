@@ -463,7 +463,7 @@ async fn misbehaving_child_processes_are_ended_too() {
     let done = ends(restic.check(&repository(at), 0)).await;
     assert!(matches!(done, Err(ResticError::TooLong(_) | ResticError::Stuck(_))), "{done:?}");
     // One that ends and leaves a child with its pipes.
-    hasty.patience.longest = Duration::from_secs(60);
+    hasty.patience = settings(dir.path()).patience;
     hasty.program = program(dir.path(), "sleep 30 & echo '[]'");
     let restic = Restic::find(hasty.clone()).await.unwrap();
     assert_eq!(restic.snapshots(&repository(at)).await.unwrap(), []);

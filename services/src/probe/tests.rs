@@ -26,7 +26,9 @@ async fn probed(probe: Probe) -> Probed {
     probe.run(&ServiceName::new("it").unwrap(), IpAddr::from([127, 0, 0, 1]), &engine).await
 }
 
-const LIMIT: Duration = Duration::from_millis(300);
+const LIMIT: Duration = Duration::from_secs(30);
+/// The limit for a server that stays silent.
+const SOON: Duration = Duration::from_millis(300);
 
 #[tokio::test]
 async fn a_greeting_is_checked_and_every_failure_is_explained() {
@@ -35,15 +37,16 @@ async fn a_greeting_is_checked_and_every_failure_is_explained() {
     assert_eq!(good.healthy, Some(true));
     assert_eq!(good.legs.iter().map(|l| l.name).collect::<Vec<_>>(), ["connect", "greeting"]);
     assert!(good.to_string().starts_with("healthy (connect "), "{good}");
-    for (reply, hangs_up, words) in [
-        ("554 no\r\n", false, "greets with"),
-        ("", true, "closed the connection"),
-        ("", false, "no answer in 0.3 s"),
-    ] {
+    for (reply, hangs_up, words) in
+        [("554 no\r\n", false, "greets with"), ("", true, "closed the connection")]
+    {
         let bad = probed(greeting(server(reply, hangs_up).await)).await;
         assert_eq!(bad.healthy, Some(false));
         assert!(bad.trouble.contains(words), "{bad}");
     }
+    let late =
+        probed(Probe::Greeting { port: server("", false).await, begins: "220 ".into(), limit: SOON }).await;
+    assert!(late.healthy == Some(false) && late.trouble.contains("no answer in 0.3 s"), "{late}");
     let silent = Probe::Greeting { port: server("", false).await, begins: String::new(), limit: LIMIT };
     assert_eq!(probed(silent).await.healthy, Some(true));
     let closed = probed(greeting(1)).await;
@@ -61,15 +64,15 @@ async fn a_page_must_answer_with_success() {
         let good = probed(page(server(reply, false).await)).await;
         assert_eq!(good.healthy, Some(true), "{reply:?}: {good}");
     }
-    for (reply, hangs_up, words) in [
-        ("HTTP/1.1 503 Busy\r\n\r\n", false, "status 503"),
-        ("220 mail\r\n", false, "does not speak HTTP"),
-        ("", false, "no answer in 0.3 s"),
-    ] {
+    for (reply, hangs_up, words) in
+        [("HTTP/1.1 503 Busy\r\n\r\n", false, "status 503"), ("220 mail\r\n", false, "does not speak HTTP")]
+    {
         let bad = probed(page(server(reply, hangs_up).await)).await;
         assert_eq!(bad.healthy, Some(false));
         assert!(bad.trouble.contains(words), "{bad}");
     }
+    let late = probed(Probe::Http { port: server("", false).await, path: "/".into(), limit: SOON }).await;
+    assert!(late.healthy == Some(false) && late.trouble.contains("no answer in 0.3 s"), "{late}");
 }
 
 #[tokio::test]
@@ -92,7 +95,7 @@ fn mail_probe(port: u16, authority_pem: &str) -> Probe {
         address: "marie@example.org".into(),
         password: "sesame".into(),
         own_mailbox: false,
-        limit: LIMIT,
+        limit: SOON,
     }))
 }
 

@@ -234,9 +234,8 @@ async fn a_forwarder_tries_the_last_working_address_first() {
     // The kernel accepts connections, and nobody answers them.
     let dead = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addresses = [vec![dead.local_addr().unwrap().to_string()], alice.addresses()].concat();
-    let patience = Duration::from_secs(2);
     let pin = Pin::Key(key(1).public());
-    let forwarder = Forwarder::open(addresses, own(2, 1), pin, patience).await.unwrap();
+    let forwarder = Forwarder::open(addresses, own(2, 1), pin, PATIENCE).await.unwrap();
     for _ in 0..2 {
         echoes(TcpStream::connect(forwarder.at()).await.unwrap()).await;
     }

@@ -286,26 +286,22 @@ impl Home {
     }
 
     pub fn configure_as(&self, node: NodeId, record: Volume) -> Result<(), ControlError> {
+        self.wait(self.radiators[&node].control.configure(self.configuration(node, record)))
+    }
+
+    fn configuration(&self, node: NodeId, record: Volume) -> Configuration {
         let create = record.epoch == 0 || !record.in_sync.contains(&node);
         let reached = |r: &Radiator| self.reached_by.get(&r.node).copied().unwrap_or(r.ip);
         let members = self.radiators.values().map(|r| (r.node, reached(r))).collect();
-        let configuration = Configuration { record, members, create };
-        self.wait(async {
-            let control = &self.radiators[&node].control;
-            let within = Duration::from_secs(3);
-            match tokio::time::timeout(within, control.configure(configuration)).await {
-                Ok(done) => done,
-                // The process was stopped; the daemon would try again.
-                Err(_) => Err(ControlError::Silent(volume())),
-            }
-        })
+        Configuration { record, members, create }
     }
 
     pub fn configure_all(&self) {
         for (node, radiator) in &self.radiators {
             if radiator.child.is_some() {
                 // A killed or stopped process is configured when it is back.
-                drop(self.configure(*node));
+                let configured = radiator.control.configure(self.configuration(*node, self.record()));
+                drop(self.wait(async { tokio::time::timeout(Duration::from_secs(3), configured).await }));
             }
         }
     }
