@@ -404,11 +404,11 @@ fn a_price_without_tax_or_in_crowns_is_read_with_the_doubt_until_a_factor_settle
         (peak, "crowns, not euros"),
         ("70 HUF/kWh", "forints, not euros"),
     ] {
-        let place = said(&reader(Price, ""), text).unwrap().place;
-        assert!(place.contains(doubt), "{place}");
+        let words = said(&reader(Price, ""), text).unwrap().doubts.words(false).unwrap();
+        assert!(words.contains(doubt), "{words}");
         let settled = PayloadReader { conversions: vec![(0.09, 0.0)], ..reader(Price, "") };
-        assert!(!said(&settled, text).unwrap().place.contains(doubt), "{text}");
+        assert_eq!(said(&settled, text).unwrap().doubts.words(false), None, "{text}");
     }
-    assert_eq!(said(&reader(Price, "prices.invoicePrice"), untaxed).unwrap().place, "`prices.invoicePrice`");
+    assert_eq!(said(&reader(Price, "prices.invoicePrice"), untaxed).unwrap().doubts.tax, None);
     assert!(said(&reader(Price, ""), &peak.replace("NOK", "EUR")).is_err());
 }

@@ -2,6 +2,7 @@
 //! machine's start, so a reading also ages while it sleeps.
 
 use super::error::{Flaw, SensorError};
+use super::prices::PriceDoubts;
 use super::quantity::SensorValue;
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ pub(super) struct LatestReading {
     /// An implausibly high temperature that has come after the value, °C.
     pub too_hot_c: Option<f64>,
     pub heard: Option<HeardMessage>,
+    /// Of the last message that had a value.
+    pub doubts: PriceDoubts,
 }
 
 /// The last message, for `thermidor sensor test`.
@@ -34,7 +37,8 @@ pub(super) struct HeardMessage {
 
 impl LatestReading {
     pub(super) fn accept(&mut self, value: SensorValue, until: Duration) {
-        *self = Self { value: Some((value, until)), heard: self.heard.take(), ..Self::default() };
+        let (heard, doubts) = (self.heard.take(), std::mem::take(&mut self.doubts));
+        *self = Self { value: Some((value, until)), heard, doubts, ..Self::default() };
     }
 
     /// Garbage is told when it comes again: one bad reading changes nothing.

@@ -2,11 +2,11 @@
 
 use super::error::Flaw;
 use super::leaves::{Leaf, leaves, listed};
+use super::prices::PriceDoubts;
 use super::quantity::{Conversion, Quantity, SensorValue, unit};
 use super::{meter, prices, stamp, thermometer};
 use serde_json::Value;
 use std::time::Duration;
-use thermidor_model::heat::PriceSlot;
 use thermidor_model::name::UnixMs;
 
 /// How deep a usual key is looked for.
@@ -27,8 +27,9 @@ pub(super) struct SaidValue {
     pub(super) value: SensorValue,
     /// By its own time stamp.
     pub(super) age: Option<Duration>,
-    /// Where in the JSON it was found, in backticks, and any doubt about a price; empty: it is the whole answer.
+    /// Where in the JSON it was found, in backticks; empty: it is the whole answer.
     pub(super) place: String,
+    pub(super) doubts: PriceDoubts,
 }
 
 impl PayloadReader {
@@ -37,12 +38,7 @@ impl PayloadReader {
         let mut said = self.in_text(text.trim(), now_ms)?;
         if self.quantity == Quantity::Price {
             let currency = prices::currency::checked(&said.value, &said.place, &text)?;
-            if let Some(name) = currency.filter(|_| self.conversions.is_empty()) {
-                let place = if said.place.is_empty() { "the message" } else { said.place.as_str() };
-                said.place = format!(
-                    "{place}; but these are {name}, not euros: add `factor:` with what one is worth in euros"
-                );
-            }
+            said.doubts.currency = currency.filter(|_| self.conversions.is_empty());
         }
         Ok(said)
     }
@@ -55,6 +51,7 @@ impl PayloadReader {
                 value: self.signed(value, key, &Value::Null, false)?,
                 age: None,
                 place: String::new(),
+                doubts: PriceDoubts::default(),
             });
         }
         let json: Value =
@@ -71,8 +68,8 @@ impl PayloadReader {
         }
         let mut steps: Vec<String> =
             self.path.split('.').filter(|_| !self.path.is_empty()).map(String::from).collect();
-        if let Some((slots, place)) = self.price_list(json, &steps)? {
-            return Ok(SaidValue { value: SensorValue::Slots(slots), age: None, place });
+        if let Some(list) = self.price_list(json, &steps)? {
+            return Ok(list);
         }
         let mut chain = self.walk(json, &steps)?;
         let is_ours = chain[steps.len()].is_object();
@@ -114,25 +111,25 @@ impl PayloadReader {
         };
         // A message with one field was made for this.
         let value = self.signed(value, key, json, is_ours && leaves(json).len() > 1)?;
-        let mut place = format!("`{}`", steps.join("."));
+        let (place, mut doubts) = (format!("`{}`", steps.join(".")), PriceDoubts::default());
         if self.quantity == Quantity::Price && is_ours && entity.is_none() && self.conversions.is_empty() {
-            place += &prices::tax_doubt(json, &steps.join("."), str::to_owned);
+            doubts.tax = prices::tax_doubt(json, &steps.join("."), str::to_owned);
         }
         let age = chain.iter().rev().find_map(|object| stamp::age(object, now_ms));
         if entity.is_none() {
-            return Ok(SaidValue { value, age, place });
+            return Ok(SaidValue { value, age, place, doubts });
         }
         // Home Assistant's stamps are those of the last change, in its API even `last_reported`.
         match (age, self.unchanged_max_h(&value)) {
             (Some(age), Some(hours)) if age.as_secs() > hours * 3600 => {
                 Err(Flaw::Absent(format!("it has not changed for {hours} h")))
             }
-            _ => Ok(SaidValue { value, age: None, place }),
+            _ => Ok(SaidValue { value, age: None, place, doubts }),
         }
     }
 
     /// A path may go on into a list's entries, to name the price among their fields.
-    fn price_list(&self, json: &Value, steps: &[String]) -> Result<Option<(Vec<PriceSlot>, String)>, Flaw> {
+    fn price_list(&self, json: &Value, steps: &[String]) -> Result<Option<SaidValue>, Flaw> {
         if self.quantity != Quantity::Price {
             return Ok(None);
         }

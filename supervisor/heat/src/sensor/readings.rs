@@ -237,8 +237,10 @@ impl Sensors {
 
     fn collect(&mut self, home: &HomeHeating, radiator: &RadiatorSpec, readings: &mut Readings) {
         let mut values = BTreeMap::new();
+        let adds_fees = matches!(home.energy.price, Some(PriceSpec::Read { add, .. }) if add != 0.0);
         for (role, sensor) in &self.running {
             let (value, trouble) = sensor.latest();
+            let trouble = trouble.or_else(|| sensor.doubts().words(adds_fees));
             let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.troubles };
             list.extend(trouble.map(|why| role.trouble(why.to_string())));
             values.extend(value.map(|value| (*role, value)));

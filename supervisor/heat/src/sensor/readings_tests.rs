@@ -238,6 +238,17 @@ async fn a_long_list_of_prices_is_asked_for_once_and_outlasts_stale() {
 }
 
 #[tokio::test]
+async fn a_doubtful_price_is_used_and_is_a_trouble_until_home_yaml_settles_it() {
+    let mut radiator = SensedRadiator::new(None);
+    let untaxed = r#"{"price":0.25,"price_incl_vat":0.3}"#;
+    for (message, add, troubles) in [(untaxed, 0.0, 1), (untaxed, 0.25, 0), ("0.25 NOK/kWh", 0.5, 1)] {
+        radiator.home.energy.price = Some(PriceSpec::Read { from: command(&["echo", message]), add });
+        let readings = radiator.until(|readings| readings.prices.at(0, 0) == Some(0.25 + add)).await;
+        assert_eq!(readings.troubles.len(), troubles, "{readings:?}");
+    }
+}
+
+#[tokio::test]
 async fn the_battery_is_watched_from_the_first_heat_until_it_allows_heat_again() {
     let mut radiator = SensedRadiator::new(Some(SensorSpec::Thermal { zone: "room".into() }));
     let root = radiator.sysfs.path().to_owned();

@@ -5,6 +5,7 @@ use super::error::{Flaw, SensorError};
 use super::external::{self, ANSWER_MAX};
 use super::latest::{HeardMessage, LatestReading, since_boot};
 use super::payload::{PayloadReader, SaidValue};
+use super::prices::PriceDoubts;
 use super::quantity::{Conversion, Quantity, SensorValue};
 use super::sysfs;
 use crate::mqtt::{Broker, Link, Login, MESSAGE_MAX, Message};
@@ -140,6 +141,10 @@ impl RunningSensor {
     /// A temperature that is too high to be believed, since the last that was, °C.
     pub(super) fn too_hot_c(&self) -> Option<f64> {
         self.latest.borrow().too_hot_c
+    }
+
+    pub(super) fn doubts(&self) -> PriceDoubts {
+        self.latest.borrow().doubts.clone()
     }
 
     /// Whether it is a topic whose first value may still come in time.
@@ -293,6 +298,9 @@ impl SensorTask {
         let place = said.as_ref().map(|said| said.place.clone()).map_err(Flaw::clone);
         self.tell.send_if_modified(|latest| {
             latest.heard = Some(HeardMessage { text, at: since_boot(), place });
+            if let Ok(said) = &said {
+                latest.doubts.clone_from(&said.doubts);
+            }
             false
         });
         said

@@ -60,9 +60,13 @@ impl EntryFields {
     }
 }
 
-/// What to say after a price's place, if `entry` also has one with tax or fees. A home may add those itself, so the
+/// What to say if `entry` also has a price with tax or fees. A home may add those itself, so the
 /// price that was `taken` stays.
-pub(in crate::sensor) fn tax_doubt(entry: &Value, taken: &str, path_of: impl Fn(&str) -> String) -> String {
+pub(in crate::sensor) fn tax_doubt(
+    entry: &Value,
+    taken: &str,
+    path_of: impl Fn(&str) -> String,
+) -> Option<String> {
     let fullness = |path: &str| {
         let name = plain(path);
         (
@@ -73,12 +77,12 @@ pub(in crate::sensor) fn tax_doubt(entry: &Value, taken: &str, path_of: impl Fn(
     let mut fuller = leaves(entry);
     fuller.retain(|leaf| number(leaf.value).is_some() && fullness(&leaf.path()) > fullness(taken));
     fuller.sort_by_key(|leaf| std::cmp::Reverse(fullness(&leaf.path())));
-    let Some(best) = fuller.first() else { return String::new() };
-    format!(
-        "; but that may lack tax or fees, since it also has {}: choose one, as in `path: {}`",
+    let best = fuller.first()?;
+    Some(format!(
+        "the price may lack tax or fees, since the message also has {}: choose one, as in `path: {}`, or give them with `add:`",
         listed(fuller.iter().map(|leaf| path_of(&leaf.path()))),
         path_of(&best.path())
-    )
+    ))
 }
 
 fn price(list: &PriceList<'_>, mut found: Vec<&Leaf<'_>>) -> Result<String, Flaw> {

@@ -9,7 +9,8 @@ mod units;
 
 use super::error::Flaw;
 use super::leaves::{leaves, listed};
-use super::quantity::{Conversion, Quantity};
+use super::payload::SaidValue;
+use super::quantity::{Conversion, Quantity, SensorValue};
 use super::stamp::time_ms;
 use fields::EntryFields;
 pub(super) use fields::tax_doubt;
@@ -33,6 +34,24 @@ const REPEATS_MAX: usize = 4;
 /// The end, if there is one, and the price, by the start.
 type DatedPrices = BTreeMap<UnixMs, (Option<UnixMs>, f64)>;
 
+/// Why a price may not be what the household pays. It is used all the same, since it tells cheap hours from dear ones.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct PriceDoubts {
+    pub tax: Option<String>,
+    /// Its name, unless it is the euro.
+    pub currency: Option<&'static str>,
+}
+
+impl PriceDoubts {
+    /// `adds_fees`: home.yaml adds something to the price, so its author knows what it lacks.
+    pub(super) fn words(self, adds_fees: bool) -> Option<String> {
+        let currency = self.currency.map(|name| {
+            format!("the prices are {name}, not euros: add `factor:` with what one is worth in euros, or 1 to keep them")
+        });
+        self.tax.filter(|_| !adds_fees).or(currency)
+    }
+}
+
 pub(super) fn is_list(json: &Value) -> bool {
     shapes::entries(json).is_some()
 }
@@ -43,7 +62,7 @@ pub(super) fn slots(
     (chain, steps): (&[&Value], &[String]),
     field: &[String],
     declared: &[Conversion],
-) -> Result<Option<(Vec<PriceSlot>, String)>, Flaw> {
+) -> Result<Option<SaidValue>, Flaw> {
     let lists = shapes::lists(chain, steps);
     let ambiguous = || {
         let names = lists.iter().map(|list| list.steps.join("."));
@@ -75,15 +94,15 @@ pub(super) fn slots(
             slots.push(PriceSlot { from_ms, until_ms, price });
         }
     }
-    let mut place = listed(places);
+    let (place, mut doubts) = (listed(places), PriceDoubts::default());
     if let Some(list) = lists.first().filter(|_| field.is_empty() && declared.is_empty()) {
         let taken = EntryFields::of(list, field)?.price;
-        place += &tax_doubt(&list.entries[0], &taken, |name| list.path_of(name));
+        doubts.tax = tax_doubt(&list.entries[0], &taken, |name| list.path_of(name));
     }
     match (lists.is_empty(), slots.is_empty()) {
         (true, _) => Ok(None),
         (_, true) => Err(Flaw::Absent("its list has no price".into())),
-        _ => Ok(Some((slots, place))),
+        _ => Ok(Some(SaidValue { value: SensorValue::Slots(slots), age: None, place, doubts })),
     }
 }
 
