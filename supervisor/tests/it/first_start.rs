@@ -113,6 +113,13 @@ fn what_add_needs_to_know_is_asked_on_a_terminal() {
         assert!(text.contains(line), "{text}");
     }
     assert!(!file.exists());
+
+    let shown =
+        typed(dir.path(), &format!("add jobs --no-wait --file {}", file.display()), "toaster\noffice\nn\n");
+    let text = String::from_utf8(shown.stdout).unwrap();
+    for words in ["Kind of machine of salon", "give a kind such as", "room, 45 W"] {
+        assert!(text.contains(words), "{text}");
+    }
 }
 
 #[test]

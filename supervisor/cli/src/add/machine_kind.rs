@@ -24,19 +24,21 @@ pub fn asked(radiators: &[&str]) -> Result<Vec<u16>, CommandError> {
     for name in radiators {
         let usual_w = all.last().copied().unwrap_or(KINDS[1].2);
         let question = format!("Kind of machine of {name} (Enter for {usual_w} W)");
-        all.push(answer("add", &question, "--yes", None, |typed| watts_of(typed, usual_w))?);
+        all.push(answer("add", &question, "--yes", None, |typed| {
+            watts_of(typed, usual_w)
+                .ok_or_else(|| "give a kind such as `mini`, or watts such as 60".to_owned())
+        })?);
     }
     Ok(all)
 }
 
-fn watts_of(typed: &str, usual_w: u16) -> Result<u16, String> {
+fn watts_of(typed: &str, usual_w: u16) -> Option<u16> {
     if typed.is_empty() {
-        return Ok(usual_w);
+        return Some(usual_w);
     }
     let kind = KINDS.iter().find(|(word, ..)| word.eq_ignore_ascii_case(typed)).map(|(.., watts)| *watts);
     let number = typed.trim_end_matches(['W', 'w', ' ']).parse::<u16>().ok();
     kind.or(number.filter(|watts| (1..=5000).contains(watts)))
-        .ok_or_else(|| "give a kind such as `mini`, or watts such as 60".to_owned())
 }
 
 #[cfg(test)]
@@ -45,7 +47,7 @@ mod tests {
 
     #[test]
     fn an_answer_is_a_kind_or_watts() {
-        let read = ["", "Pi", "60", "60 W", "0", "toaster"].map(|typed| watts_of(typed, 45).ok());
+        let read = ["", "Pi", "60", "60 W", "0", "toaster"].map(|typed| watts_of(typed, 45));
         assert_eq!(read, [Some(45), Some(12), Some(60), Some(60), None, None]);
     }
 

@@ -75,13 +75,13 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     let (_scratch, file) = copy.enter(&elsewhere)?;
     let own = copy.own_file()?;
     let own = own.as_deref().map(|path| HomeFile::of(path, &state)).transpose()?;
-    let text = HomeFile::of(&file, &state)?.text;
-    let (old, _) = apply::validate(&file, &text)?;
+    let home_file = HomeFile::of(&file, &state)?;
+    let (old, _) = apply::validate(&file, &home_file.text)?;
     let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)?;
     let site = site_of(&order.web, &name, &entry)?;
     let media = shared_media(&order.media, &old)?;
     let choices = AppChoices { media, ..choices(name, site, order.answers, &old, &state)? };
-    let mut app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
+    let mut app = NewApp::of(paths, &entry, choices, (&home_file.text, &old), &state)?;
     if let Some(demands) = app.demands(&file)? {
         return Err(
             CommandError::new(format!("the page may not add this app. {demands}")).with_hint(elsewhere)
@@ -94,6 +94,7 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
         return Err(changed("home.yaml"));
     }
     app.show(paths, &proposal);
+    home_file.warn_of_guess();
     if !is_final {
         return proposal.ensure_not_refused();
     }
