@@ -57,17 +57,22 @@ fn plain(html: &str) -> String {
     printable(&html_escape::decode_html_entities(&unmarked)).replace(['\n', '\u{a0}'], " ")
 }
 
+#[derive(Debug, thiserror::Error)]
+enum FeedError {
+    #[error(transparent)]
+    Unanswered(#[from] YacyError),
+    #[error("its answer can't be read: {0}")]
+    Unreadable(serde_json::Error),
+}
+
 /// YaCy leaves out a first hit that takes over 10 s, but not the comma after it. Its search goes on meanwhile.
-fn read_feed(mut ask: impl FnMut() -> Result<String, YacyError>) -> Result<Feed, String> {
-    let mut failure = String::new();
-    for _ in 0..TRIES {
-        failure = match ask().map(|page| serde_json::from_str::<Feed>(&page)) {
-            Ok(Ok(feed)) => return Ok(feed),
-            Ok(Err(why)) => format!("its answer can't be read: {why}"),
-            Err(why) => return Err(why.to_string()),
-        };
+fn read_feed(mut ask: impl FnMut() -> Result<String, YacyError>) -> Result<Feed, FeedError> {
+    for _ in 1..TRIES {
+        if let Ok(feed) = serde_json::from_str(&ask()?) {
+            return Ok(feed);
+        }
     }
-    Err(failure)
+    serde_json::from_str(&ask()?).map_err(FeedError::Unreadable)
 }
 
 pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
@@ -86,7 +91,8 @@ pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
     let ip = address(&home, name).ok_or_else(|| failed("it is not running".into()))?;
     let query = form(&[("query", &args.words.join(" ")), ("maximumRecords", &args.count.to_string())]);
     let (runtime, page) = (runtime()?, format!("/yacysearch.json?{query}"));
-    let feed = read_feed(|| runtime.block_on(public_page((ip, port).into(), &page))).map_err(failed)?;
+    let feed = read_feed(|| runtime.block_on(public_page((ip, port).into(), &page)))
+        .map_err(|why| failed(why.to_string()))?;
     let hits = feed.channels.into_iter().flat_map(|channel| channel.items);
     let hits: Vec<Hit> = hits
         .map(|hit| Hit {
@@ -156,6 +162,6 @@ mod tests {
         let page = |items: &str| format!(r#"{{"channels": [{{"items": [{items}]}}]}}"#);
         let mut answers = [",{}", "{},{}"].into_iter();
         assert_eq!(read_feed(|| Ok(page(answers.next().unwrap()))).unwrap().channels[0].items.len(), 2);
-        assert!(read_feed(|| Ok(page(",{}"))).is_err());
+        assert!(matches!(read_feed(|| Ok(page(",{}"))), Err(FeedError::Unreadable(_))));
     }
 }
