@@ -3,7 +3,7 @@
 use super::declaration::is_default;
 use super::{EnvValue, FillerSpec, HomeSpec, RecipeSpec, SecretName, ServiceSpec};
 use crate::name::ServiceName;
-use crate::url::{authority_of, host_of};
+use crate::url::authority_of;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -73,19 +73,24 @@ impl CrawledSite {
     /// The URL that a person means: `example.org` is `https://example.org`. YaCy would read `|` as the start of another.
     pub fn url_of(given: &str) -> Option<String> {
         let url = if given.contains("://") { given.to_owned() } else { format!("https://{given}") };
-        let is_plain =
-            !url.contains(|letter: char| letter.is_whitespace() || letter.is_control() || letter == '|');
-        let authority = authority_of(&url)?;
-        let (host, port) = authority.split_once(':').unwrap_or((authority, "443"));
-        let is_name = !host.is_empty()
-            && host.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-".contains(letter));
+        let is_plain = !url.contains(|letter: char| letter.is_whitespace() || letter.is_control());
         let is_web = url.starts_with("https://") || url.starts_with("http://");
-        (is_plain && is_web && is_name && port.parse::<u16>().is_ok()).then_some(url)
+        (is_plain && is_web && is_address(authority_of(&url)?)).then(|| url.replace('|', "%7C"))
     }
+}
 
-    pub fn host(&self) -> String {
-        host_of(&self.url).unwrap_or_default().to_ascii_lowercase()
-    }
+/// Whether it is a host with at most a port.
+fn is_address(authority: &str) -> bool {
+    let (host, port) =
+        authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).unwrap_or((authority, "443"));
+    let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
+        None => {
+            !host.is_empty()
+                && host.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-_".contains(letter))
+        }
+    };
+    is_host && port.parse::<u16>().is_ok()
 }
 
 /// An image that runs once on every radiator that wants heat.
@@ -151,7 +156,12 @@ mod tests {
     fn a_site_is_one_web_address() {
         assert_eq!(CrawledSite::url_of("Example.org/a?b").as_deref(), Some("https://Example.org/a?b"));
         assert_eq!(host_of("http://10.0.0.2:8000/wiki"), Some("10.0.0.2"));
-        for wrong in ["", "file:///etc", "a b", "a.org/|file:///etc", "user:word@a.org", "a.org:x"] {
+        for right in
+            ["http://my_nas/", "http://[fd00::1]", "http://[fd00::1]:81/a", "http://a.org/?b|file:///etc"]
+        {
+            assert_eq!(CrawledSite::url_of(right), Some(right.replace('|', "%7C")));
+        }
+        for wrong in ["", "file:///etc", "[a.org]", "fd00::1", "a|b", "a b", "user:word@a.org", "a.org:x"] {
             assert_eq!(CrawledSite::url_of(wrong), None, "{wrong}");
         }
     }
