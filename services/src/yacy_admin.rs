@@ -18,11 +18,15 @@ use tokio::net::TcpStream;
 
 /// A crawl is started only after its first page was loaded.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
+/// The viewer has indexed a page within this time, ms.
+const VIEWING_MS: u64 = 300_000;
 const BODY_MAX: usize = 8 << 20;
 /// In letters.
 const REASON_MAX: usize = 240;
 /// What the names of our crawls' collections begin with. Those of a person's crawls are `user`, or their own.
 const COLLECTION: &str = "thermidor";
+/// The same for pages that YaCy has indexed in passing, as its viewer does.
+const VIEWED: &str = "robot_snippet";
 /// The index also has an entry for each address that could not be loaded.
 const LOADED: &str = "+httpstatus_i:200";
 
@@ -62,12 +66,20 @@ impl CrawlerStatus {
     }
 }
 
-/// What YaCy has noted about the address at which a crawl began.
-#[derive(Debug, Default, PartialEq, Eq)]
+/// Where a site's crawl begins.
+#[derive(Debug)]
 pub struct CrawlEntrance {
-    /// Where its redirects end.
-    pub moved_to: Option<String>,
-    pub failure: Option<String>,
+    /// Where the redirects of the site's address end.
+    pub url: String,
+    /// `None` if that is another site or a login.
+    pub scope: Option<CrawlScope>,
+}
+
+/// A crawl of an earlier version, which has the same collection as a person's.
+#[derive(Debug, PartialEq, Eq)]
+pub struct UnmarkedCrawl {
+    pub started_ms: UnixMs,
+    pub depth: u32,
 }
 
 /// Pages that are to leave the index.
@@ -76,14 +88,21 @@ pub struct UnwantedPages {
     pub within: BTreeSet<CrawlScope>,
     pub except: BTreeSet<CrawlScope>,
     pub loaded_before_ms: Option<UnixMs>,
-    /// Earlier versions gave their crawls no collection of their own.
-    pub is_unmarked: bool,
+    /// Only what this crawl can have loaded, instead of our collections.
+    pub unmarked: Option<UnmarkedCrawl>,
 }
 
 impl UnwantedPages {
     fn query(&self) -> String {
-        let collection = if self.is_unmarked { "user".to_owned() } else { format!("{COLLECTION}*") };
-        let mut clauses = vec![format!("+collection_sxt:{collection} +{}", any_of(&self.within))];
+        let origin = match self.unmarked {
+            Some(UnmarkedCrawl { started_ms, depth }) => format!(
+                "+collection_sxt:user +{} -crawldepth_i:[{} TO *]",
+                loaded_since(started_ms),
+                depth + 1
+            ),
+            None => format!("+collection_sxt:/({COLLECTION}|{VIEWED}).*/"),
+        };
+        let mut clauses = vec![format!("{origin} +{}", any_of(&self.within))];
         clauses.extend(self.except.iter().map(|scope| format!("-sku:/{}/", scope.pattern())));
         clauses.extend(self.loaded_before_ms.map(|ms| format!("-{}", loaded_since(ms))));
         clauses.join(" ")
@@ -126,20 +145,13 @@ fn refusal(answer: &str) -> Result<Option<String>, YacyError> {
     Ok((!comment.ends_with("' started.")).then(|| reason(why)))
 }
 
-/// YaCy notes each redirect as a failure, which begins with the name of its category.
-fn entrance(failures: &[String]) -> CrawlEntrance {
-    let (mut hops, mut failure) = (Vec::new(), None);
-    for text in failures {
-        match between(text, "Redirect of URL=", " placed on crawler queue")
-            .and_then(|it| it.split_once(" to "))
-        {
-            Some((from, to)) => hops.push((from, to.split('#').next().unwrap_or(to))),
-            None => failure = Some(reason(text.split_once(' ').map_or(text.as_str(), |(_, why)| why))),
-        }
-    }
-    let last = hops.iter().find(|hop| hops.iter().all(|next| next.0 != hop.1));
-    let moved_to = last.and_then(|hop| CrawledSite::url_of(&hop.1.replace('|', "%7C").replace(' ', "%20")));
-    CrawlEntrance { moved_to, failure }
+/// The list has the newest first. Its other categories are about links that were not followed, or not loaded.
+fn rejection(list: &str, scope: &CrawlScope) -> Option<String> {
+    list.rsplit("<tr").find_map(|row| {
+        let url = texts(row, "<td><a href=\"", '"').pop()?;
+        let why = texts(row, "<td>FINAL_PROCESS_CONTEXT ", '<').pop()?;
+        scope.contains(&CrawlScope::below(&url)).then(|| reason(&why))
+    })
 }
 
 /// YaCy keeps the digest that HTTP's digest login is made from, so no password is needed, whoever has set it.
@@ -237,6 +249,11 @@ impl YacyAdmin {
         Ok(String::from_utf8_lossy(self.ask(page, None).await?.body()).into_owned())
     }
 
+    /// A filter can be too long for an address.
+    async fn post(&self, page: &str, form: &str) -> Result<String, YacyError> {
+        Ok(String::from_utf8_lossy(self.ask(page, Some(form)).await?.body()).into_owned())
+    }
+
     pub async fn crawler(&self) -> Result<CrawlerStatus, YacyError> {
         let xml = self.get("/api/status_p.xml").await?;
         let size = |queue| element(&xml, queue).and_then(|queue| element(queue, "size")).map(number);
@@ -270,13 +287,35 @@ impl YacyAdmin {
     }
 
     /// YaCy loads the page, not the daemon, which may reach addresses that the service must not.
-    pub async fn scope_of(&self, url: &str) -> Result<CrawlScope, YacyError> {
-        if let Some(scope) = CrawlScope::by_name(url) {
-            return Ok(scope);
+    /// `getpageinfo_p.xml` would not do: it closes most connections before it reads them.
+    async fn view(&self, url: &str, mode: &str) -> Result<String, YacyError> {
+        // This page decodes the address twice.
+        let url: String = form_urlencoded::byte_serialize(url.as_bytes()).collect();
+        self.post("/ViewFile.html", &form(&[("url", url.as_str()), ("viewMode", mode)])).await
+    }
+
+    /// A crawl has to begin behind the redirects, since YaCy forgets what it has visited only for the first server.
+    pub async fn entrance_of(&self, site: &CrawledSite) -> Result<CrawlEntrance, YacyError> {
+        let (page, own) = (self.view(&site.url, "parsed").await?, CrawlScope::below(&site.url));
+        let Some(url) = between(&page, "<dt>dc:identifier</dt><dd>", "</dd>").and_then(CrawledSite::url_of)
+        else {
+            // The crawl's start will say why the page can't be loaded.
+            return Ok(CrawlEntrance {
+                url: site.url.clone(),
+                scope: CrawlScope::by_name(&site.url).or(Some(own)),
+            });
+        };
+        let mut scope = CrawlScope::despite_redirect(&site.url, &url);
+        if scope.is_none() && own.may_move_to(&CrawlScope::below(&url)) {
+            scope = Some(match CrawlScope::by_name(&url) {
+                Some(named) => named,
+                None => CrawlScope::by_links(
+                    &url,
+                    &texts(&self.view(&url, "links").await?, "<tt><a href=\"", '"'),
+                ),
+            });
         }
-        let query = form(&[("url", url), ("actions", "title"), ("maxLinks", "2000")]);
-        let xml = self.get(&format!("/api/getpageinfo_p.xml?{query}")).await?;
-        Ok(CrawlScope::by_links(url, &texts(&xml, "<link name=\"", '"')))
+        Ok(CrawlEntrance { url, scope })
     }
 
     /// Loads every page again: YaCy follows no link of one that it skips. This also ends a pause, and any other crawl of
@@ -287,7 +326,7 @@ impl YacyAdmin {
         url: &str,
         scope: &CrawlScope,
     ) -> Result<Option<String>, YacyError> {
-        // No redirect or failure is noted for an address that is still on this list.
+        // No failure is noted for an address that is still on this list.
         self.get("/IndexCreateParserErrors_p.html?clearRejected=1").await?;
         let order = form(&[
             ("crawlingstart", "1"),
@@ -297,14 +336,17 @@ impl YacyAdmin {
             ("range", "wide"),
             ("mustmatch", &scope.pattern()),
             ("crawlingQ", "on"),
+            // Otherwise `/v1.2` counts as a file of an unknown kind.
+            ("crawlerAlwaysCheckMediaType", "true"),
             ("collection", &format!("user,{}", collection(site))),
             ("recrawl", "reload"),
-            ("reloadIfOlderNumber", "0"),
-            ("reloadIfOlderUnit", "hour"),
+            // The viewer may index the first page while the crawl starts, which would then skip it.
+            ("reloadIfOlderNumber", "-1"),
+            ("reloadIfOlderUnit", "minute"),
             ("indexText", "on"),
             ("obeyHtmlRobotsNoindex", "on"),
         ]);
-        refusal(&self.get(&format!("/Crawler_p.json?{order}")).await?)
+        refusal(&self.post("/Crawler_p.json", &order).await?)
     }
 
     pub async fn end_crawl(&self, handle: &str) -> Result<(), YacyError> {
@@ -312,11 +354,20 @@ impl YacyAdmin {
         self.get(&format!("/Crawler_p.html?{order}")).await.map(drop)
     }
 
-    pub async fn entrance_of(
+    /// Why a page was loaded but not indexed, as with `noindex`. YaCy keeps that only among its last 1,000 rejections.
+    pub async fn rejection_in(&self, scope: &CrawlScope) -> Result<Option<String>, YacyError> {
+        Ok(rejection(
+            &self.get("/IndexCreateParserErrors_p.html?moreRejected=1&showRejected=1000").await?,
+            scope,
+        ))
+    }
+
+    /// Why the crawl's first page was not loaded.
+    pub async fn failure_of(
         &self,
         site: &CrawledSite,
         since_ms: UnixMs,
-    ) -> Result<CrawlEntrance, YacyError> {
+    ) -> Result<Option<String>, YacyError> {
         let wanted =
             format!("+collection_sxt:{} +crawldepth_i:0 +{}", collection(site), loaded_since(since_ms));
         // Without `sort`, YaCy adds the filters of its ranking.
@@ -328,7 +379,9 @@ impl YacyAdmin {
             ("wt", "xml"),
         ]);
         let xml = self.get(&format!("/solr/select?{query}")).await?;
-        Ok(entrance(&texts(&xml, "<str name=\"failreason_s\">", '<')))
+        // It begins with the name of its category.
+        let last = texts(&xml, "<str name=\"failreason_s\">", '<').pop();
+        Ok(last.map(|text| reason(text.split_once(' ').map_or(text.as_str(), |(_, why)| why))))
     }
 
     async fn count(&self, wanted: &str) -> Result<u64, YacyError> {
@@ -351,9 +404,18 @@ impl YacyAdmin {
     }
 
     pub async fn delete(&self, pages: &UnwantedPages) -> Result<(), YacyError> {
-        let query = pages.query();
-        self.submit("/IndexDeletion_p.html", &[("engage-querydelete", "1"), ("querydelete", query.as_str())])
-            .await?;
+        self.delete_all(&pages.query()).await
+    }
+
+    /// The viewer indexes a first page even if it is a stranger's, or robots.txt forbids it.
+    pub async fn delete_viewed(&self, page: &CrawlScope, at_ms: UnixMs) -> Result<(), YacyError> {
+        let (from, until) = (loaded_since(at_ms), loaded_since(at_ms + VIEWING_MS));
+        let query = format!("+collection_sxt:{VIEWED}* +sku:/{}/ +{from} -{until}", page.pattern());
+        if self.count(&query).await? > 0 { self.delete_all(&query).await } else { Ok(()) }
+    }
+
+    async fn delete_all(&self, query: &str) -> Result<(), YacyError> {
+        self.submit("/IndexDeletion_p.html", &[("engage-querydelete", "1"), ("querydelete", query)]).await?;
         // YaCy repeats the results of a search for ten minutes. Opening this page makes it forget them.
         self.get("/ContentAnalysis_p.html").await.map(drop)
     }
@@ -392,24 +454,18 @@ mod tests {
     }
 
     #[test]
-    fn redirects_are_followed_to_their_end_but_only_on_the_web() {
-        let hop =
-            |from: &str, to: &str| format!("CRAWLER Redirect of URL={from} to {to} placed on crawler queue");
-        let found = entrance(&[
-            hop("http://a.lan/", "http://b.lan/#top"),
-            "FINAL_ROBOTS_RULE denied by robots.txt".to_owned(),
-            hop("http://b.lan/", "http://c.lan/?a|b"),
-        ]);
-        assert_eq!(found.moved_to.as_deref(), Some("http://c.lan/?a%7Cb"));
-        assert_eq!(found.failure.as_deref(), Some("denied by robots.txt"));
-        assert_eq!(entrance(&[hop("http://a.lan/", "file:///etc/")]), CrawlEntrance::default());
+    fn a_rejection_is_about_a_loaded_page_of_the_site() {
+        let list = r#"<tr><td><a href="http://a.lan/"></a></td><td>FINAL_PROCESS_CONTEXT denied by rule</td></tr>
+            <tr><td><a href="http://b.lan/"></a></td><td>FINAL_LOAD_CONTEXT url does not match</td></tr>"#;
+        let found = ["http://a.lan/", "http://b.lan/"].map(|url| rejection(list, &CrawlScope::below(url)));
+        assert_eq!(found, [Some("denied by rule".to_owned()), None]);
     }
 
     #[test]
     fn a_deletion_spares_other_sites_newer_pages_and_a_persons_crawls() {
         let [all, part] = ["http://a.lan/", "http://a.lan/1/"].map(CrawlScope::below);
         let wanted = format!(
-            "+collection_sxt:thermidor* +sku:/({})/ -sku:/{}/ -load_date_dt:[1970-01-01T00:00:01Z TO *]",
+            "+collection_sxt:/(thermidor|robot_snippet).*/ +sku:/({})/ -sku:/{}/ -load_date_dt:[1970-01-01T00:00:01Z TO *]",
             all.pattern(),
             part.pattern()
         );
@@ -417,8 +473,12 @@ mod tests {
             within: [all].into(),
             except: [part].into(),
             loaded_before_ms: Some(1500),
-            is_unmarked: false,
+            unmarked: None,
         };
         assert_eq!(pages.query(), wanted);
+        let earlier = UnwantedPages { unmarked: Some(UnmarkedCrawl { started_ms: 0, depth: 3 }), ..pages };
+        assert!(
+            earlier.query().contains("user +load_date_dt:[1970-01-01T00:00:00Z TO *] -crawldepth_i:[4 TO *]")
+        );
     }
 }

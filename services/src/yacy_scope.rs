@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// How a part of a login page's address may end, as in `wp-login.php` and `users/sign_in`.
+const LOGIN_ENDS: [&str; 7] = ["login", "logon", "signin", "sign_in", "sign-in", "auth", "oauth2"];
+
 /// A folder with all below it, as in `example.org:8080/docs`: by HTTP or HTTPS, with or without `www.`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CrawlScope(String);
@@ -70,19 +73,41 @@ impl CrawlScope {
         if is_folder { below } else { Self::around(url) }
     }
 
+    /// The scope of an address whose redirects end within it.
+    pub fn despite_redirect(url: &str, target: &str) -> Option<Self> {
+        let own = Self::by_name(url).filter(|own| own.contains(&Self::below(target)));
+        own.or_else(|| Some(Self::below(url)).filter(|own| own.contains(&Self::around(target))))
+    }
+
+    /// Whether a redirect leads to the same site in another place, and not to a stranger or a login.
+    pub fn may_move_to(&self, target: &Self) -> bool {
+        let is_login = |scope: &Self| {
+            let is_word = |part: &str| part == "sso" || LOGIN_ENDS.iter().any(|end| part.ends_with(end));
+            scope.0.to_ascii_lowercase().split(['/', '.', ';']).any(is_word)
+        };
+        self.has_in_domain(target) && (is_login(self) || !is_login(target))
+    }
+
+    /// Whether the other is on this host or a subdomain of it, at any port.
+    pub fn has_in_domain(&self, other: &Self) -> bool {
+        format!(".{}", other.host()).ends_with(&format!(".{}", self.host()))
+    }
+
     pub fn contains(&self, other: &Self) -> bool {
         decoded(&format!("{}/", other.0)).starts_with(&decoded(&format!("{}/", self.0)))
     }
 
     pub fn host(&self) -> &str {
-        self.0.split([':', '/']).next().unwrap_or_default()
+        let server = self.0.split('/').next().unwrap_or_default();
+        server.rsplit_once(':').filter(|_| !server.ends_with(']')).map_or(server, |(host, _)| host)
     }
 
     /// A regular expression that means the same to Java, for the crawler, and to Lucene, for the index.
     pub fn pattern(&self) -> String {
         let mut parts = self.0.split('/');
-        let mut pattern =
-            format!(r"https?:\/\/(www\.)?{}", parts.next().unwrap_or_default().replace('.', r"\."));
+        let server =
+            parts.next().unwrap_or_default().replace('.', r"\.").replace('[', r"\[").replace(']', r"\]");
+        let mut pattern = format!(r"https?:\/\/(www\.)?{server}");
         for part in parts {
             pattern.push_str(r"\/");
             for chunk in decoded(part).utf8_chunks() {
@@ -117,6 +142,38 @@ mod tests {
         assert_eq!(CrawlScope::by_name(url), None);
         assert_eq!(with("http://a.org/wiki/Cafés/menu"), "a.org/wiki");
         assert_eq!(with("https://a.org/wiki/Caf%c3%a9/menu"), "a.org/wiki/Café");
+    }
+
+    #[test]
+    fn a_redirect_within_the_folder_does_not_narrow_it() {
+        for (url, target, kept) in [
+            ("http://a.org", "https://www.a.org/en/home", Some("a.org")),
+            ("http://a.org/docs", "http://a.org/docs/en/", Some("a.org/docs")),
+            ("http://a.org/docs/", "http://a.org/docs", Some("a.org/docs")),
+            ("http://a.org/wiki/Page", "https://a.org/wiki/Page", None),
+            ("http://a.org/old", "http://a.org/new/", None),
+        ] {
+            assert_eq!(CrawlScope::despite_redirect(url, target).map(|it| it.0).as_deref(), kept, "{url}");
+        }
+    }
+
+    #[test]
+    fn a_site_moves_neither_to_a_stranger_nor_to_a_login() {
+        let site = CrawlScope::below("http://www.a.org/old");
+        let may = |to: &str| site.may_move_to(&CrawlScope::below(&format!("https://{to}")));
+        assert_eq!(["a.org/designing/", "a.org:81/authors", "en.a.org"].map(may), [true; 3]);
+        assert_eq!(
+            ["ba.org/old", "a.org.b.org", "sso.a.org", "a.org/wp-login.php?to=old"].map(may),
+            [false; 4]
+        );
+    }
+
+    #[test]
+    fn an_ipv6_address_is_a_host() {
+        for scope in ["http://[fd00::80]/a:b", "http://[fd00::80]:81"].map(CrawlScope::below) {
+            assert_eq!(scope.host(), "[fd00::80]");
+            assert!(scope.pattern().contains(r"\[fd00::80\]"));
+        }
     }
 
     #[test]

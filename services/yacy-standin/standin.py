@@ -7,6 +7,9 @@
 - range=subpath drops the port and keeps the whole path. Links with a query need crawlingQ. robots.txt is obeyed.
 - A crawl's first page may redirect anywhere, but only what its filter matches is indexed.
 - A failure or redirect is an entry of the index, unless the address is still on the list of rejected ones.
+- An address is visited once, until a crawl starts at its server. An unknown extension needs crawlerAlwaysCheckMediaType.
+- A page with `noindex` is only on the list of rejected ones.
+- ViewFile.html needs the login, decodes its URL twice, and indexes the page that it shows.
 - A refused start is a "success". An ended crawl stays alive. Solr shows an entry after 5 s.
 - Snippets have HTML's entities. The first search with several hits leaves the first one out, but not its comma.
 - The crawler halts silently above a load, which the first start sets. It pauses below 4 GiB of free space.
@@ -32,7 +35,7 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
-from urllib.parse import parse_qsl, quote, urljoin, urlparse, urlsplit
+from urllib.parse import parse_qsl, quote, unquote_plus, urljoin, urlparse, urlsplit
 from urllib.request import parse_http_list, parse_keqv_list
 from urllib.robotparser import RobotFileParser
 
@@ -81,7 +84,8 @@ def documents() -> dict[str, dict[str, Any]]:
 def matches(entry: dict[str, Any], field: str, wanted: str) -> bool:
     value = entry.get(field, [])
     if wanted.startswith("["):
-        return bool(value >= datetime.fromisoformat(wanted[1:].split()[0]).timestamp())
+        least = wanted[1:].split()[0]
+        return bool((value or 0) >= (int(least) if least.isdigit() else datetime.fromisoformat(least).timestamp()))
     pattern = wanted[1:-1] if wanted.startswith("/") else wanted.replace("*", ".*")
     return any(re.fullmatch(pattern, str(it)) for it in (value if isinstance(value, list) else [value]))
 
@@ -124,14 +128,25 @@ def links_in(url: str, page: str) -> list[str]:
     return sorted({normal(urljoin(url, html.unescape(link))) for link in re.findall('href="([^"]*)"', page)})
 
 
-def scrape(url: str) -> list[str]:
-    """The links of the page at which the redirects end."""
+def scrape(url: str) -> tuple[str, list[str]]:
+    """The address at which the redirects end, and the links of its page."""
     for _ in range(6):
         page, moved_to = load(url)
         if not moved_to:
-            return links_in(url, page)
+            return url, links_in(url, page)
         url = moved_to
     raise OSError("retry counter exceeded")
+
+
+def view(url: str, mode: str) -> str:
+    try:
+        url, links = scrape(url)
+    except OSError as why:
+        return f"<tt>error loading resource: {why}</tt>"
+    append(url + " " + json.dumps({"collection_sxt": ["robot_snippetGlobalText"], "load_date_dt": time.time()}))
+    if mode == "links":
+        return "".join(f'<tt><a href="{link}">{link}</a></tt>' for link in links)
+    return f"<dt>dc:identifier</dt><dd>{url}</dd>"
 
 
 def is_allowed(url: str) -> bool:
@@ -145,14 +160,18 @@ def is_allowed(url: str) -> bool:
     return robots[address].can_fetch("yacybot", url)
 
 
+def has_parser(url: str, order: dict[str, str]) -> bool:
+    return "crawlerAlwaysCheckMediaType" in order or os.path.splitext(urlsplit(url).path)[1] in ("", ".html", ".htm", ".php", ".txt")
+
+
 def visit(url: str, depth: int, handle: str, order: dict[str, str]) -> None:
     def accepts(link: str) -> bool:
         return bool(re.fullmatch(order["mustmatch"], link, re.I)) and ("?" not in link or order.get("crawlingQ") == "on")
 
     def stack(link: str, at: int) -> None:
         is_wanted = at == 0 or (accepts(link) and at <= int(order["crawlingDepth"]))
-        if is_wanted and link not in seen.setdefault(handle, set()):
-            seen[handle].add(link)
+        if is_wanted and has_parser(link, order) and link not in seen:
+            seen.add(link)
             queue.append((link, at, handle))
 
     def store(**fields: object) -> None:
@@ -161,7 +180,7 @@ def visit(url: str, depth: int, handle: str, order: dict[str, str]) -> None:
 
     def reject(why: str) -> None:
         if url not in rejected:
-            rejected.add(url)
+            rejected[url] = why
             store(httpstatus_i=-1, failreason_s=why)
 
     if not is_allowed(url):
@@ -176,7 +195,10 @@ def visit(url: str, depth: int, handle: str, order: dict[str, str]) -> None:
         reject(f"TEMPORARY_NETWORK_FAILURE cannot load: load error - {why}")
         return
     if accepts(url):
-        store(text=html.unescape(" ".join(re.sub("<[^>]*>", " ", page).split())))
+        if re.search("<meta[^>]*noindex", page) and order.get("obeyHtmlRobotsNoindex") == "on":
+            rejected.setdefault(url, "FINAL_PROCESS_CONTEXT denied by rule in document, process case=LOCAL_CRAWLING")
+        else:
+            store(text=html.unescape(" ".join(re.sub("<[^>]*>", " ", page).split())))
         for link in links_in(url, page):
             stack(link, depth + 1)
 
@@ -216,7 +238,9 @@ def start_crawl(given: dict[str, str]) -> str:
     if order.get("range") == "subpath":
         order["mustmatch"] = f"https?://(www.)?{re.escape(order['name'].removeprefix('www.'))}{parts.path}.*"
     handle = md5("".join(order[key] for key in ("name", "mustmatch", "crawlingDepth", "collection")))[:12]
-    profiles[handle], seen[handle] = order, {url}
+    profiles[handle] = order
+    seen.difference_update([link for link in list(seen) if urlsplit(link)[:2] == parts[:2]])
+    seen.add(url)
     queue[:] = [entry for entry in queue if urlsplit(entry[0]).netloc != parts.netloc]
     for link, fields in documents().items():
         if link == url or ("failreason_s" in fields and urlsplit(link).netloc == parts.netloc):
@@ -224,8 +248,10 @@ def start_crawl(given: dict[str, str]) -> str:
     try:
         scrape(url)
     except OSError as why:
-        rejected.add(url)
+        rejected[url] = f"FINAL_LOAD_CONTEXT {why}"
         return f"Crawling of '{url}' failed. Reason: scraper cannot load URL: {why}/"
+    if not has_parser(url, order):
+        return f"Crawling of '{url}' failed. Reason: URL '{url}' file extension is not supported/"
     queue.append((url, 0, handle))
     configure({PAUSED: "false"})
     return f"Crawling of '{url}' started."
@@ -293,7 +319,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         url = urlparse(self.path)
         query = dict(parse_qsl(url.query or self.rfile.read(int(self.headers.get("Content-Length", "0"))).decode()))
-        if ("_p." in url.path or url.path == "/Steering.html") and not self.is_administrator():
+        if ("_p." in url.path or url.path in ("/Steering.html", "/ViewFile.html")) and not self.is_administrator():
             challenge = f'Digest realm="{settings["adminRealm"]}", nonce="{NONCE}", algorithm=MD5, qop="auth"'
             self.answer("", 401, ("WWW-Authenticate", challenge))
         elif url.path in ("/", "/Status.html", "/ConfigAccounts_p.html", "/ContentAnalysis_p.html"):
@@ -309,15 +335,13 @@ class Handler(BaseHTTPRequestHandler):
             self.answer("<html></html>")
         elif url.path == "/Crawler_p.json":
             self.answer(json.dumps({"success": "true", "comment": steer_crawler(query)}))
-        elif url.path == "/api/getpageinfo_p.xml":
-            links = ""
-            with suppress(OSError):
-                links = "".join(f'<link name="{html.escape(link)}" />' for link in scrape(normal(query["url"])))
-            self.answer(f"<pageinfo><links>{links}</links></pageinfo>")
+        elif url.path == "/ViewFile.html":
+            self.answer(view(normal(unquote_plus(query["url"])), query["viewMode"]))
         elif url.path == "/IndexCreateParserErrors_p.html":
             if "clearRejected" in query:
                 rejected.clear()
-            self.answer("<html></html>")
+            row = '<tr><td><a href="{}"></a></td><td>{}</td></tr>'
+            self.answer("".join(row.format(html.escape(link), html.escape(why)) for link, why in reversed(list(rejected.items()))))
         elif url.path == "/ConfigProperties_p.html":
             configure({query["key"]: query["value"]})
             self.answer("<html></html>")
@@ -358,8 +382,8 @@ queue: list[tuple[str, int, str]] = [(url, depth, handle) for url, depth, handle
 profiles: dict[str, dict[str, str]] = saved[1]
 saved_queue.unlink(missing_ok=True)
 append("# started")
-seen: dict[str, set[str]] = {handle: set(documents()) for handle in profiles}
-rejected: set[str] = set()
+seen = set(documents())
+rejected: dict[str, str] = {}
 robots: dict[str, RobotFileParser] = {}
 has_searched = threading.Event()
 threading.Thread(target=crawl, daemon=True).start()

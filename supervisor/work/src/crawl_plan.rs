@@ -4,17 +4,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::CrawledSite;
-use thermidor_services::yacy_admin::{CrawlerStatus, UnwantedPages};
+use thermidor_services::yacy_admin::{CrawlerStatus, UnmarkedCrawl, UnwantedPages};
 use thermidor_services::yacy_scope::CrawlScope;
 
 /// A crawl has ended when the queue has been empty for so long: pages that are being parsed are in no queue, ms.
 const QUIET_MS: u64 = 15_000;
 /// A busy YaCy may take so long to show a page that it has loaded, ms.
 const INDEXING_MS: u64 = 60_000;
-/// For so long after a start, a redirect is looked for without waiting for the queue, which all sites share, ms.
+/// For so long after a start, a rejection is looked for without waiting for the queue, which all sites share, ms.
 const STARTING_MS: u64 = 300_000;
-/// How often in a row a crawl starts anew behind a redirect.
-const MOVES_MAX: u32 = 5;
 
 /// A crawl whose first page has failed is tried again after this, ms.
 const FAILED_AGAIN_MS: u64 = 3_600_000;
@@ -41,17 +39,18 @@ pub struct Crawl {
     /// How many it has indexed; `None`: it has not ended.
     documents: Option<u64>,
     /// `None` in the record of an earlier version, whose filter and count were wrong.
-    scope: Option<CrawlScope>,
+    pub scope: Option<CrawlScope>,
     /// Of all the site's crawls.
     pub scopes: BTreeSet<CrawlScope>,
     handles: Vec<String>,
-    /// Where it begins instead of the site's address.
-    moved_to: Option<String>,
-    moves: u32,
-    /// It was lost, redirected or deleted.
+    /// Where the redirects of its address have ended.
+    pub first_page: Option<CrawlScope>,
+    /// It was lost or deleted.
     is_void: bool,
-    /// YaCy's reason for having indexed nothing.
+    /// Why its first page was not loaded.
     pub failure: Option<String>,
+    /// YaCy's reason for not indexing a page that it has loaded.
+    pub rejection: Option<String>,
     /// Whether the index has pages of the site, if only from earlier crawls.
     pub has_pages: bool,
     /// The start of the last crawl that has indexed something.
@@ -143,15 +142,10 @@ impl CrawlRecord {
         open
     }
 
-    /// Returns whether the crawl has to start anew there, because its filter keeps it out.
-    pub fn note_redirect(&mut self, site: &CrawledSite, to: String) -> bool {
-        let Some(crawl) = self.crawls.get_mut(&site.url) else { return false };
-        let is_outside = crawl.scope.as_ref().is_some_and(|scope| !scope.contains(&CrawlScope::below(&to)));
-        if is_outside && crawl.moves < MOVES_MAX {
-            (crawl.is_void, crawl.moved_to) = (true, Some(to));
-            crawl.moves += 1;
+    pub fn note_rejection(&mut self, site: &CrawledSite, why: String) {
+        if let Some(crawl) = self.crawls.get_mut(&site.url) {
+            crawl.rejection = Some(why);
         }
-        crawl.is_void
     }
 
     /// Returns the pages that two crawls in a row have missed. A single one may have met a site under repair.
@@ -174,12 +168,6 @@ impl CrawlRecord {
         Some(UnwantedPages { loaded_before_ms: Some(before), ..self.only_of(&site.url, within, sites) })
     }
 
-    /// Each regular crawl begins at the site's own address, since a redirect may change.
-    pub fn first_page(&self, site: &CrawledSite) -> String {
-        let void = self.crawls.get(&site.url).filter(|crawl| crawl.is_void);
-        void.and_then(|crawl| crawl.moved_to.clone()).unwrap_or_else(|| site.url.clone())
-    }
-
     /// The handles that the site's last crawl has left in YaCy.
     pub fn handles(&self, site: &CrawledSite) -> Vec<String> {
         self.crawls.get(&site.url).map(|crawl| crawl.handles.clone()).unwrap_or_default()
@@ -188,15 +176,15 @@ impl CrawlRecord {
     pub fn note_start(
         &mut self,
         site: &CrawledSite,
+        first_page: &str,
         scope: CrawlScope,
         handles: Vec<String>,
         refusal: Option<String>,
         now: UnixMs,
     ) {
         let crawl = self.crawls.entry(site.url.clone()).or_default();
-        if !std::mem::take(&mut crawl.is_void) {
-            (crawl.moved_to, crawl.moves) = (None, 0);
-        }
+        (crawl.is_void, crawl.rejection) = (false, None);
+        crawl.first_page = Some(CrawlScope::below(first_page));
         crawl.has_pages |= crawl.scope.is_none() && crawl.documents.is_some_and(|count| count > 0);
         crawl.scopes.insert(scope.clone());
         (crawl.started_ms, crawl.busy_ms, crawl.depth) = (now, Some(now), site.depth);
@@ -204,13 +192,13 @@ impl CrawlRecord {
         (crawl.documents, crawl.failure) = (refusal.is_some().then_some(0), refusal);
     }
 
-    /// A new crawl would end another one of its host.
+    /// A new crawl would end another one of its host, which after a redirect may be a subdomain.
     pub fn due<'a>(&self, sites: &'a [CrawledSite], now: UnixMs) -> Option<&'a CrawledSite> {
         sites.iter().find(|site| {
-            let first = CrawlScope::below(&self.first_page(site));
+            let first = CrawlScope::below(&site.url);
             let running = self.crawls.values().filter(|crawl| crawl.is_running());
             self.crawls.get(&site.url).is_none_or(|crawl| crawl.is_due(site, now))
-                && running.filter_map(|crawl| crawl.scope.as_ref()).all(|scope| scope.host() != first.host())
+                && running.filter_map(|crawl| crawl.scope.as_ref()).all(|scope| !first.has_in_domain(scope))
         })
     }
 
@@ -244,7 +232,9 @@ impl CrawlRecord {
             let is_unnamed = is_unmarked && crawl.documents.is_none() && !crawl.is_void;
             let mut handles = if is_unnamed { status.handles(url) } else { crawl.handles.clone() };
             handles.retain(|handle| sites.iter().all(|site| !self.handles(site).contains(handle)));
-            let pages = UnwantedPages { is_unmarked, ..self.only_of(url, within, sites) };
+            let unmarked =
+                is_unmarked.then_some(UnmarkedCrawl { started_ms: crawl.started_ms, depth: crawl.depth });
+            let pages = UnwantedPages { unmarked, ..self.only_of(url, within, sites) };
             all.push(SiteRemoval { url: url.clone(), handles, pages });
         }
         all
@@ -252,7 +242,7 @@ impl CrawlRecord {
 
     pub fn note_removal(&mut self, url: &str, now: UnixMs) {
         let Some(crawl) = self.crawls.get_mut(url) else { return };
-        (crawl.is_void, crawl.moved_to, crawl.moves, crawl.has_pages) = (true, None, 0, false);
+        (crawl.is_void, crawl.has_pages) = (true, false);
         if crawl.removed_ms.replace(now).is_some() {
             self.crawls.remove(url);
         }
@@ -284,8 +274,8 @@ mod tests {
     }
 
     fn start(record: &mut CrawlRecord, site: &CrawledSite, now: UnixMs) {
-        let scope = CrawlScope::below(&record.first_page(site));
-        record.note_start(site, scope, vec![site.url.clone()], None, now);
+        let scope = CrawlScope::below(&site.url);
+        record.note_start(site, &site.url, scope, vec![site.url.clone()], None, now);
     }
 
     fn pages(documents: u64) -> CrawlYield {
@@ -304,6 +294,7 @@ mod tests {
         assert_eq!(record.due(&sites, 60_000), Some(&sites[1]));
         record.note_start(
             &sites[1],
+            &sites[1].url,
             CrawlScope::below(&sites[1].url),
             Vec::new(),
             Some("503".into()),
@@ -330,18 +321,16 @@ mod tests {
     }
 
     #[test]
-    fn a_crawl_follows_its_first_page_out_of_the_folder_but_not_for_ever() {
-        let (sites, mut record) = (sites(), CrawlRecord::default());
+    fn a_site_that_forbids_indexing_has_a_reason_and_is_not_loaded_every_hour() {
+        let (sites, mut record) = ([site("https://a.org/")], CrawlRecord::default());
         start(&mut record, &sites[0], 0);
-        assert!(!record.note_redirect(&sites[0], "http://www.a.org/one/en/".into()));
-        for number in 0..MOVES_MAX {
-            let to = format!("https://b.org/{number}/");
-            assert!(record.note_redirect(&sites[0], to.clone()));
-            assert_eq!((record.due(&sites, 0), record.first_page(&sites[0])), (Some(&sites[0]), to));
-            start(&mut record, &sites[0], 0);
-        }
-        assert!(!record.note_redirect(&sites[0], "https://c.org/".into()));
-        assert_eq!(record.first_page(&sites[0]), sites[0].url);
+        record.note_rejection(&sites[0], "denied".into());
+        record.note_end(&sites, &sites[0], pages(0), INDEXING_MS);
+        assert_eq!(record.empty().next().unwrap().1.rejection.as_deref(), Some("denied"));
+        assert_eq!(
+            [FAILED_AGAIN_MS, EMPTY_AGAIN_MS].map(|now| record.due(&sites, now)),
+            [None, Some(&sites[0])]
+        );
     }
 
     #[test]
@@ -371,7 +360,8 @@ mod tests {
         assert!(record.is_paused_for_heat && record.empty().next().is_none());
         assert_eq!(record.due(&sites, 0), Some(&sites[0]));
         let removal = record.removals(&[], &with_queue(9), 0).remove(0);
-        assert!(removal.pages.is_unmarked && removal.handles.len() == 1);
+        assert_eq!(removal.pages.unmarked, Some(UnmarkedCrawl { started_ms: 0, depth: 3 }));
+        assert_eq!(removal.handles.len(), 1);
     }
 
     #[test]

@@ -12,7 +12,8 @@ use thermidor_model::spec::{CrawledSite, HeatClass, RecipeSpec, ServiceSpec, Yac
 use thermidor_model::telemetry::{CrawlerPause, CrawlerReport};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 use thermidor_services::recipe::yacy::{self, DATA};
-use thermidor_services::yacy_admin::{CrawlerStatus, YacyAdmin, YacyError};
+use thermidor_services::yacy_admin::{CrawlEntrance, CrawlerStatus, YacyAdmin, YacyError};
+use thermidor_services::yacy_scope::CrawlScope;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// While nothing is to be changed.
@@ -109,13 +110,24 @@ async fn review_sites(
         record.note_removal(&removal.url, unix_ms());
     }
     for (site, crawl) in record.look(sites, status, now) {
-        let entrance = admin.entrance_of(site, crawl.started_ms).await?;
-        if entrance.moved_to.is_some_and(|to| record.note_redirect(site, to)) || !crawl.has_ended(now) {
+        let documents = admin.indexed_by(site, crawl.started_ms).await?;
+        if documents == 0
+            && crawl.failure.is_none()
+            && crawl.rejection.is_none()
+            && let Some(scope) = &crawl.scope
+            && let Some(why) = admin.rejection_in(scope).await?
+        {
+            record.note_rejection(site, why);
+        }
+        if !crawl.has_ended(now) {
             continue;
         }
-        let documents = admin.indexed_by(site, crawl.started_ms).await?;
+        if let Some(page) = crawl.first_page.as_ref().filter(|_| documents == 0) {
+            admin.delete_viewed(page, crawl.started_ms).await?;
+        }
         let has_pages = documents > 0 || admin.documents_in(&crawl.scopes).await? > 0;
-        let found = CrawlYield { documents, has_pages, failure: entrance.failure };
+        let found =
+            CrawlYield { documents, has_pages, failure: admin.failure_of(site, crawl.started_ms).await? };
         if let Some(stale) = record.note_end(sites, site, found, now) {
             admin.delete(&stale).await?;
         }
@@ -129,12 +141,19 @@ async fn start_site(
     site: &CrawledSite,
     before: &CrawlerStatus,
 ) -> Result<(), YacyError> {
-    let (url, now) = (record.first_page(site), unix_ms());
-    let scope = admin.scope_of(&url).await?;
+    let now = unix_ms();
+    let CrawlEntrance { url, scope } = admin.entrance_of(site).await?;
     let own = record.handles(site);
     for handle in &own {
         admin.end_crawl(handle).await?;
     }
+    let Some(scope) = scope else {
+        // A login's query differs each time, and may hold a token.
+        let target = url.split(['?', ';']).next().unwrap_or_default();
+        let why = format!("it redirects to {target:.200}, which is another site or a login");
+        record.note_start(site, &url, CrawlScope::below(&site.url), Vec::new(), Some(why), now);
+        return Ok(());
+    };
     let refusal = admin.start_crawl(site, &url, &scope).await?;
     // YaCy does not name the handle. It is a new one, or that of the same order before, whose answer may have been lost.
     let earlier = before.handles(&url);
@@ -145,7 +164,7 @@ async fn start_site(
         .into_iter()
         .partition(|it| own.contains(it) || !earlier.contains(it));
     let handles = if ours.is_empty() && refusal.is_none() { others } else { ours };
-    record.note_start(site, scope, handles, refusal, now);
+    record.note_start(site, &url, scope, handles, refusal, now);
     Ok(())
 }
 
@@ -268,9 +287,18 @@ impl Steering {
             } else {
                 format!("it has indexed nothing of {url}")
             };
-            all.push(match &crawl.failure {
-                Some(why) => problem(format!("{text}: {why}"), "check that address; it is tried again every hour".into()),
-                None => problem(text, "its pages may forbid indexing; YaCy lists what it rejects at /IndexCreateParserErrors_p.html".into()),
+            all.push(match (&crawl.failure, &crawl.rejection) {
+                (Some(why), _) => problem(
+                    format!("{text}: {why}"),
+                    "check that address; it is tried again every hour".into(),
+                ),
+                (None, Some(why)) => problem(
+                    format!("{text}: {why}"),
+                    "check whether its pages say `noindex`; it is tried again within a day".into(),
+                ),
+                (None, None) => {
+                    problem(text, "YaCy lists what it rejects at /IndexCreateParserErrors_p.html".into())
+                }
             });
         }
         all

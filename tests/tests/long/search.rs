@@ -19,7 +19,7 @@ const PAGES: u64 = 80;
 const FOLDER: &str = "/c++(%C3%A9)/";
 
 /// A site whose first page links to all others, each of which takes a while, and to one outside its folder.
-/// `/old/` redirects to it.
+/// `/old` redirects to it.
 fn site(home: &Home) -> Result<SocketAddr> {
     let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0)))??;
     let address = listener.local_addr()?;
@@ -32,7 +32,7 @@ fn site(home: &Home) -> Result<SocketAddr> {
                 .collect();
             let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
             let answer = match path.strip_prefix(FOLDER) {
-                Some("Main_Page") => {
+                Some("Release_1.2") => {
                     let links: String =
                         (1..PAGES).map(|number| format!("<a href=\"show?id={number}\">more</a>")).collect();
                     format!("200 OK\r\n\r\n<a href=\"/about\">more</a>{links}")
@@ -41,7 +41,8 @@ fn site(home: &Home) -> Result<SocketAddr> {
                     std::thread::sleep(Duration::from_millis(600));
                     format!("200 OK\r\n\r\nrecipe{}x of lavender crème", page.trim_start_matches("show?id="))
                 }
-                None if path == "/old/" => format!("301 Moved\r\nLocation: {FOLDER}Main_Page\r\n\r\n"),
+                None if path == "/old" => format!("301 Moved\r\nLocation: {FOLDER}Release_1.2\r\n\r\n"),
+                None if path == "/private/" => "302 Found\r\nLocation: /login?to=private\r\n\r\n".to_owned(),
                 None if path == "/down/" => "503 Service Unavailable\r\n\r\n".to_owned(),
                 None => "200 OK\r\n\r\nelsewhere".to_owned(),
             };
@@ -58,7 +59,7 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     let home = Home::new(thermidor_tests::lab("search", &["salon"], &home_images())?, "salon");
     home.form()?;
     let (salon, server) = (home.lab.radiator("salon")?, format!("http://{}", site(&home)?));
-    let site = format!("{server}/old/");
+    let site = format!("{server}/old");
     let file = salon.dir().join("home.yaml");
     std::fs::write(
         &file,
@@ -121,7 +122,7 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     reports("the whole site", &|it| it.documents == PAGES)?;
 
     ensure!(!home.run_here(&["search", "elsewhere"])?.contains("/about"), "the crawl stays in its folder");
-    home.apply(&yaml.replace(&site, &format!("{server}/down/")))?;
+    home.apply(&yaml.replace(&site, &format!("{server}/down/\", \"{server}/private/")))?;
     set_cold(&home, "salon", true)?;
     eventually("a site without pages", || {
         let status = home.run_here(&["status"])?;
@@ -129,8 +130,9 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
             status.contains(&format!("indexed nothing of {server}/down/")) && status.contains("Unavailable"),
             "{status}"
         );
+        ensure!(status.contains(&format!("{server}/login,")), "{status}");
         Ok(())
     })?;
-    reports("the removed site to leave the index", &|it| it.documents == 0 && it.queue == 0)?;
+    reports("the removed site and the login to leave the index", &|it| it.documents == 0 && it.queue == 0)?;
     Ok(home.lab.ensure_no_panic()?)
 }
