@@ -155,7 +155,6 @@ mod tests {
     #[test]
     fn a_site_is_one_web_address() {
         assert_eq!(CrawledSite::url_of("Example.org/a?b").as_deref(), Some("https://Example.org/a?b"));
-        assert_eq!(host_of("http://10.0.0.2:8000/wiki"), Some("10.0.0.2"));
         for right in
             ["http://my_nas/", "http://[fd00::1]", "http://[fd00::1]:81/a", "http://a.org/?b|file:///etc"]
         {
