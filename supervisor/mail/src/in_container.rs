@@ -7,6 +7,7 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_model::{Feature, ServiceName};
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
+use thermidor_services::docker::ExecError;
 use thermidor_services::recipe::mail_filter::MAKE_KEYS;
 
 /// Time limit for a command.
@@ -109,6 +110,19 @@ impl MemberCall for ToolRequest {
 #[error("{0}")]
 pub struct ToolFailure(String);
 
+impl ToolFailure {
+    fn of(service: &ServiceName, error: &ExecError) -> Self {
+        Self(match error {
+            ExecError::Late(limit) => format!(
+                "{service} has not answered within {} s, perhaps because its radiator is busy: try again, or see \
+                 `thermidor logs {service}`",
+                limit.as_secs()
+            ),
+            other => other.to_string(),
+        })
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ToolError {
     /// The text names the services that exist.
@@ -160,5 +174,20 @@ pub async fn answer_member(parts: &MailParts, asked: ToolRequest) -> Result<Stri
     if !is_mail {
         return Err(ToolFailure(format!("{service} is not a service with the recipe `mail`")));
     }
-    parts.engine.run_tool(&service, tool.command(), RUN_MAX).await.map_err(|e| ToolFailure(e.to_string()))
+    parts.engine.run_tool(&service, tool.command(), RUN_MAX).await.map_err(|e| ToolFailure::of(&service, &e))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::mail;
+
+    #[test]
+    fn a_late_command_names_the_service_and_what_to_do() {
+        assert_eq!(
+            ToolFailure::of(&mail(), &ExecError::Late(RUN_MAX)).to_string(),
+            "mail has not answered within 20 s, perhaps because its radiator is busy: try again, or see \
+             `thermidor logs mail`"
+        );
+    }
 }
