@@ -22,7 +22,10 @@ def findings(port):
     subprocess.run(["testssl", *tests, *options, *starttls, f"{HOST}:{port}"], stdin=subprocess.DEVNULL, capture_output=True)
     lines = json.loads(report.read_text())
     assert any(line["id"] == "TLS1_3" and line["finding"].startswith("offered") for line in lines), (port, lines)
-    grave = [line for line in lines if line["severity"] in GRAVE and line["id"] not in OF_THE_LAB]
+    # Port 25 also has a self-signed certificate. With several, an id ends in the certificate's number.
+    for number in {line["id"].partition(" <")[2] for line in lines if port == 25 and line["finding"] == "mail.invalid"} - {""}:
+        lines = [line for line in lines if not line["id"].endswith(number)]
+    grave = [line for line in lines if line["severity"] in GRAVE and line["id"].split()[0] not in OF_THE_LAB]
     print(f"port {port}: {len(lines)} lines, {len(grave)} grave")
     return [f"{port} {line['severity']} {line['id']}: {line['finding']}" for line in grave]
 
