@@ -92,6 +92,8 @@ pub enum Feature {
     BackupPlaces,
     /// An event of the state machine says whether a problem begins or ends with it.
     EventTurns,
+    /// Events about a DKIM key ask only for its RSA record.
+    OneSignature,
 }
 
 impl Feature {
@@ -133,7 +135,7 @@ impl Feature {
             | Self::Page
             | Self::Gateway
             | Self::LivingApps => 10,
-            Self::LeaseExtension | Self::BackupPlaces | Self::EventTurns => 11,
+            Self::LeaseExtension | Self::BackupPlaces | Self::EventTurns | Self::OneSignature => 11,
         }
     }
 }

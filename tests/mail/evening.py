@@ -85,15 +85,15 @@ def write_out():
 
 
 def sent_to(server, subject):
-    """Waits for the only copy of a message there; dkimpy must accept both its signatures."""
+    """Waits for the only copy of a message there; dkimpy must accept its one signature."""
     found = eventually(f"`{subject}` at {server}", lambda: received_by(server, subject))
     assert len(found) == 1, f"`{subject}` came {len(found)} times"
-    eventually(f"two good signatures on {found[0]}", lambda: signatures(found[0]) == [True, True], 20)
+    eventually(f"one good signature on {found[0]}", lambda: signatures(found[0]) == [True], 20)
     return found[0]
 
 
 def signed():
-    assert signatures(sent_to("post", "to post").replace(b"Bonjour", b"Bonsoir")) == [False, False]
+    assert signatures(sent_to("post", "to post").replace(b"Bonjour", b"Bonsoir")) == [False]
 
 
 def relayed():

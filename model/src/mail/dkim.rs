@@ -2,6 +2,7 @@
 
 use super::{MailEvent, MailSurroundings, MailView};
 use crate::command::Refusal;
+use crate::feature::Feature;
 use crate::name::UnixMs;
 use crate::state::{Sealed, Weight};
 use serde::{Deserialize, Serialize};
@@ -40,13 +41,14 @@ pub struct DkimRecord {
     pub retired: Vec<String>,
 }
 
-/// An RSA key and an Ed25519 key, which come and go together.
+/// The public half of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DkimPublic {
-    /// Both selectors start with it.
+    /// Its selectors start with it.
     pub name: String,
     /// Base64, as in the record.
     pub rsa: String,
+    /// Only older versions publish this key and sign with it.
     pub ed25519: String,
 }
 
@@ -98,7 +100,7 @@ pub enum DkimStep {
 }
 
 /// The selectors of a key's RSA and Ed25519 records.
-pub fn dkim_selectors(name: &str) -> [String; 2] {
+fn dkim_selectors(name: &str) -> [String; 2] {
     [format!("{name}-rsa"), format!("{name}-ed")]
 }
 
@@ -107,12 +109,9 @@ impl DkimPublic {
         format!("{DKIM_SECRETS}{}", self.name)
     }
 
-    pub fn records(&self) -> [DkimTxt; 2] {
-        let [rsa, ed25519] = dkim_selectors(&self.name);
-        [
-            DkimTxt { selector: rsa, text: format!("v=DKIM1; k=rsa; p={}", self.rsa) },
-            DkimTxt { selector: ed25519, text: format!("v=DKIM1; k=ed25519; p={}", self.ed25519) },
-        ]
+    pub fn record(&self) -> DkimTxt {
+        let [selector, _] = dkim_selectors(&self.name);
+        DkimTxt { selector, text: format!("v=DKIM1; k=rsa; p={}", self.rsa) }
     }
 
     fn is_well_formed(&self) -> bool {
@@ -123,9 +122,13 @@ impl DkimPublic {
         made_of(&self.name, 50, b"-") && made_of(&self.rsa, 800, b"+/=") && made_of(&self.ed25519, 44, b"+/=")
     }
 
-    fn record_names(&self) -> String {
+    /// The names of the records that the domains need.
+    fn record_names(&self, view: MailView<'_>) -> String {
         let [rsa, ed25519] = dkim_selectors(&self.name);
-        format!("{rsa}._domainkey and {ed25519}._domainkey")
+        match view.state.has_feature(Feature::OneSignature) {
+            true => format!("{rsa}._domainkey"),
+            false => format!("{rsa}._domainkey and {ed25519}._domainkey"),
+        }
     }
 }
 
@@ -167,10 +170,10 @@ impl DkimRecord {
     /// The records that each domain should have.
     pub fn published(&self) -> Vec<DkimTxt> {
         let current = self.keys().map(|key| &key.public);
-        current.chain(self.former.iter().map(|(public, _)| public)).flat_map(DkimPublic::records).collect()
+        current.chain(self.former.iter().map(|(public, _)| public)).map(DkimPublic::record).collect()
     }
 
-    /// The selectors whose records should be deleted.
+    /// The selectors whose records should be deleted. An older version may have published an Ed25519 key.
     pub fn retired_selectors(&self) -> Vec<String> {
         self.retired.iter().flat_map(|name| dkim_selectors(name)).collect()
     }
@@ -261,7 +264,7 @@ impl DkimRecord {
             self.sign_with(key, view);
             "It signs already, but nobody can verify that without them"
         };
-        let names = public.record_names();
+        let names = public.record_names(view);
         let (weight, what) = match by_hand {
             true => {
                 (Weight::Mail, format!("write the TXT records {names}, which `thermidor mail dns` shows"))
@@ -308,7 +311,7 @@ impl DkimRecord {
         (key.seen_ms, key.told_ms) = (None, Some(view.at));
         let text = format!(
             "the TXT records {} are missing or wrong in {}: `thermidor mail dns` shows them. {meanwhile}",
-            key.public.record_names(),
+            key.public.record_names(view),
             domains.join(", ")
         );
         vec![event(view, Weight::Mail, &key.public.name, &text)]
@@ -324,8 +327,11 @@ impl DkimRecord {
         };
         let mut events = Vec::new();
         for (public, _) in over {
-            let text =
-                format!("an old DKIM key is out of use: {who} the TXT records {}", public.record_names());
+            let mut names = public.record_names(view);
+            if view.state.has_feature(Feature::OneSignature) {
+                names.push_str(&format!(", and any others that begin with {}", public.name));
+            }
+            let text = format!("an old DKIM key is out of use: {who} the TXT records {names}");
             events.push(event(view, weight, &public.name, &text));
             self.remember_retired(public.name);
         }

@@ -62,8 +62,7 @@ impl SigningHome {
     fn summary(&self) -> String {
         let record = self.record();
         let published = record.published();
-        let published: String =
-            published.iter().filter_map(|txt| txt.selector.strip_suffix("-rsa")).collect();
+        let published: String = published.iter().map(|txt| txt.selector.trim_end_matches("-rsa")).collect();
         let secrets: String =
             self.0.secrets.keys().filter_map(|name| name.strip_prefix(DKIM_SECRETS)).collect();
         let signing = record.signing.map(|key| key.public.name).unwrap_or_default();
@@ -155,14 +154,23 @@ fn without_a_provider_a_person_is_told_at_once_and_monthly_and_the_first_key_sta
     let mut home = SigningHome::new(false);
     assert_eq!(
         home.change(0, made("a")).unwrap(),
-        ["mail: there is a new DKIM key: in each domain, write the TXT records a-rsa._domainkey and \
-          a-ed._domainkey, which `thermidor mail dns` shows. It signs already, but nobody can verify that without \
-          them"]
+        ["mail: there is a new DKIM key: in each domain, write the TXT records a-rsa._domainkey, which \
+          `thermidor mail dns` shows. It signs already, but nobody can verify that without them"]
     );
     assert_eq!(home.step(29 * DAY_MS), look("a", false, HOUR_MS));
     assert_eq!(home.step(400 * DAY_MS), look("a", true, HOUR_MS));
     assert!(home.change(400 * DAY_MS, missing("a")).unwrap()[0].contains("missing or wrong in example.net"));
     assert_eq!(home.step(401 * DAY_MS), look("a", false, HOUR_MS));
+}
+
+#[test]
+fn a_home_with_an_older_member_records_the_events_that_this_member_does() {
+    let mut home = SigningHome::new(false);
+    home.0.feature_level = Feature::OneSignature.level() - 1;
+    for change in [made("a"), missing("a")] {
+        let told = home.change(0, change).unwrap();
+        assert!(told[0].contains("the TXT records a-rsa._domainkey and a-ed._domainkey"), "{told:?}");
+    }
 }
 
 #[test]
@@ -206,17 +214,16 @@ fn changes_that_come_late_or_are_malformed_change_nothing() {
 
 #[test]
 fn a_record_counts_if_a_verifier_would_get_the_key_from_it() {
-    let [rsa, ed25519] = public("a").records();
-    let cases: [(&DkimTxt, &[&str], bool); 7] = [
-        (&rsa, &["v=DKIM1; k=rsa; p=UlNB"], true),
-        (&rsa, &["v=DKIM1;t=s;p=Ul NB;"], true),
-        (&rsa, &["v=DKIM1; k=rsa; p=UlN"], false),
-        (&rsa, &["v=DKIM1; k=rsa; p=UlNB", "v=DKIM1; p="], false),
-        (&rsa, &[], false),
-        (&ed25519, &["v=DKIM1; k=ed25519; p=RUQ="], true),
-        (&ed25519, &["v=DKIM1; p=RUQ="], false),
+    let txt = public("a").record();
+    let cases: [(&[&str], bool); 6] = [
+        (&["v=DKIM1; k=rsa; p=UlNB"], true),
+        (&["v=DKIM1;t=s;p=Ul NB;"], true),
+        (&["v=DKIM1; k=rsa; p=UlN"], false),
+        (&["v=DKIM1; k=rsa; p=UlNB", "v=DKIM1; p="], false),
+        (&[], false),
+        (&["v=DKIM1; k=ed25519; p=UlNB"], false),
     ];
-    for (txt, found, counts) in cases {
+    for (found, counts) in cases {
         let found: Vec<String> = found.iter().map(|text| (*text).to_owned()).collect();
         assert_eq!(txt.is_in(&found), counts, "{found:?}");
     }

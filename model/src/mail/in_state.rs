@@ -2,6 +2,7 @@
 
 use super::MailSurroundings;
 use super::name_error::MailNameError;
+use crate::feature::Feature;
 use crate::name::ServiceName;
 use crate::spec::{MailSpec, RecipeSpec};
 use crate::state::State;
@@ -30,6 +31,10 @@ impl State {
 }
 
 impl MailSurroundings for State {
+    fn has_feature(&self, feature: Feature) -> bool {
+        self.has(feature)
+    }
+
     fn has_secret(&self, name: &str) -> bool {
         self.secrets.contains_key(name)
     }

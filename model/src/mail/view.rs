@@ -2,6 +2,7 @@
 
 use super::name_error::MailNameError;
 use crate::event::Weight;
+use crate::feature::Feature;
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::MailSpec;
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ pub struct MailView<'a> {
 
 /// The few things that the records need of the home's state.
 pub trait MailSurroundings: Sync {
+    fn has_feature(&self, feature: Feature) -> bool;
     fn has_secret(&self, name: &str) -> bool;
     /// The number of the home key that seals the secrets.
     fn sealed_under(&self) -> u64;

@@ -105,6 +105,7 @@ pub fn mail_image() -> ImageSource {
             asset!("features/filter/junk.sieve"),
             asset!("features/filter/keep-lesson"),
             asset!("features/filter/learn"),
+            asset!("features/filter/long_lines.lua"),
             asset!("features/filter/make-keys"),
             asset!("features/filter/mark-spam"),
             asset!("features/filter/moved.sieve"),

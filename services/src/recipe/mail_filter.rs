@@ -72,6 +72,7 @@ pub fn files(settings: &MailSpec, key: Option<&SigningKey>) -> BTreeMap<String, 
     if let Some(SigningKey { name, rsa, ed25519 }) = key.filter(|_| features.dkim) {
         filter.push_str(&format!("key={name}\n"));
         files.insert(format!("dkim-{name}.rsa"), pem(rsa));
+        // An older image, which may take the volume back, refuses to send without it.
         files.insert(format!("dkim-{name}.ed25519"), ed25519.clone());
     }
     if features.spam_filter {

@@ -169,21 +169,17 @@ async fn make(parts: &MailParts, service: &ServiceName) -> anyhow::Result<DkimCh
     Ok(DkimChange::Made { public, private })
 }
 
-/// The domains in which one of a key's records is not seen, also because no name server answers.
+/// The domains in which a key's record is not seen, also because no name server answers.
 async fn domains_without(settings: &MailSpec, public: &DkimPublic) -> Vec<String> {
     let domains: Vec<String> = settings.all_domains().map(str::to_owned).collect();
     let mut without = Vec::new();
+    let record = public.record();
     for domain in domains {
-        for record in public.records() {
-            let name = format!("{}._domainkey.{domain}", record.selector);
-            let found = lookup::txt(settings, &name).await;
-            if !found
-                .inspect_err(|e| warn!("can't look up {name}: {e}"))
-                .is_ok_and(|found| record.is_in(&found))
-            {
-                without.push(domain);
-                break;
-            }
+        let name = format!("{}._domainkey.{domain}", record.selector);
+        let found = lookup::txt(settings, &name).await;
+        if !found.inspect_err(|e| warn!("can't look up {name}: {e}")).is_ok_and(|found| record.is_in(&found))
+        {
+            without.push(domain);
         }
     }
     without

@@ -127,13 +127,11 @@ impl AgeingHome {
             now.dkim.signing.as_ref().is_some_and(|key| key.public == new)
         })?;
         self.provider.client("evening.py", &["signs_with", &new.name])?;
-        let published = || -> Result<Vec<bool>> {
-            old.records().iter().map(|txt| self.has_text(&format!("{}._domainkey", txt.selector))).collect()
-        };
-        ensure!(published()? == [true, true], "the old records are deleted too early");
+        let published = || self.has_text(&format!("{}._domainkey", old.record().selector));
+        ensure!(published()?, "the old records are deleted too early");
         self.pass(kept_s + 60)?;
         eventually("the old records to go", || {
-            ensure!(published()? == [false, false], "{:?}", self.records()?.dkim);
+            ensure!(!published()?, "{:?}", self.records()?.dkim);
             Ok(())
         })
     }

@@ -4,8 +4,10 @@
 local logger = require 'rspamd_logger'
 local lua_mime = require 'lua_mime'
 local auth_results = require 'lua_auth_results'
+local shorten_lines = dofile('/usr/share/thermidor/features/filter/long_lines.lua')
 
 local CURRENT = '/run/thermidor/current/'
+local SUFFIXES = '/usr/share/publicsuffix/public_suffix_list.dat'
 local PROBE = 'thermidor-probe'
 local SPAM_HEADERS = {
   'X-Spam', 'X-Spam-Flag', 'X-Spam-Level', 'X-Spam-Score', 'X-Spam-Status', 'X-Spam-Verified-Sender', 'X-Spamd-Result',
@@ -70,15 +72,8 @@ local function signing_domain(author, settings)
   return settings.domain
 end
 
-local function key(settings, domain, selector, file)
-  return { domain = domain, selector = settings.key .. selector, key = CURRENT .. 'dkim-' .. settings.key .. file }
-end
-
-local function sign(task, domain, settings)
-  if not settings.key then return 'soft reject', 'The key for signing is being made: try again in a minute' end
-  for _, one in ipairs({ key(settings, domain, '-rsa', '.rsa'), key(settings, domain, '-ed', '.ed25519') }) do
-    assert(rspamd_plugins.dkim.sign(task, one), 'the key ' .. one.selector .. ' does not sign')
-  end
+local function key(settings, domain)
+  return { domain = domain, selector = settings.key .. '-rsa', key = CURRENT .. 'dkim-' .. settings.key .. '.rsa' }
 end
 
 -- Devices that know no domain write scanner@home.
@@ -93,28 +88,38 @@ local function is_leaving(task, settings)
   return false
 end
 
+-- `author` replaces the message's From: line, if it is given.
+local function sign(task, domain, settings, author)
+  if not settings.key then return 'soft reject', 'The key for signing is being made: try again in a minute' end
+  local replaced, remove, add = { From = author and { author } }, {}, {}
+  if is_leaving(task, settings) then shorten_lines(task, replaced) end
+  for name, values in pairs(replaced) do
+    remove[name], add[name] = 0, {}
+    for _, value in ipairs(values) do table.insert(add[name], { order = -1, value = value }) end
+  end
+  if next(replaced) then lua_mime.modify_headers(task, { remove = remove, add = add }, 'modern') end
+  assert(rspamd_plugins.dkim.sign(task, key(settings, domain)), 'the key ' .. settings.key .. ' does not sign')
+end
+
 -- Other servers take mail only from a real domain, so a device's mail leaves under the address of its account. Returns
--- whether that has become its author.
+-- the new From: line, if it needs one.
 local function replace_device(task, address)
   local sender = envelope_sender(task)
   if sender and not is_real(sender:match('[^@]*$')) then task:set_milter_reply({ change_from = address }) end
   local written = authors(task)
-  if #written ~= 1 or is_real(written[1].domain) then return false end
+  if #written ~= 1 or is_real(written[1].domain) then return nil end
   local name = written[1].name ~= '' and written[1].name or written[1].address:gsub('@.*', '')
   name = name:gsub('[%c"\\]', '')
   name = name:find('[\128-\255]') and require('rspamd_util').mime_header_encode(name) or '"' .. name .. '"'
-  local from = { order = 1, value = string.format('%s <%s>', name, address) }
-  lua_mime.modify_headers(task, { remove = { From = 0 }, add = { From = from } })
-  return true
+  return string.format('%s <%s>', name, address)
 end
 
 local function from_account(task, login, settings)
   local account, domain = login:lower():gsub('@.*', ''), nil
   -- The probe's mail stays here, and must not wait for the first key.
   if account == PROBE and not settings.key then return end
-  if is_leaving(task, settings) and replace_device(task, account .. '@' .. settings.domain) then
-    return sign(task, settings.domain, settings)
-  end
+  local new_author = is_leaving(task, settings) and replace_device(task, account .. '@' .. settings.domain)
+  if new_author then return sign(task, settings.domain, settings, new_author) end
   for _, author in ipairs(authors(task)) do
     if is_real(author.domain) then
       if author.address ~= 'thermidor@' .. settings.hostname and not has_word(owners(author.address), account) then
@@ -216,7 +221,7 @@ if not rspamd_config:get_all_opt('greylist') then return end
 -- For the module `arc`. All mail from outside is sealed, since a Sieve rule may forward it later.
 function thermidor_seal(task)
   local settings = task:cache_get('thermidor_checked')
-  return settings and settings.key and key(settings, settings.domain, '-rsa', '.rsa')
+  return settings and settings.key and key(settings, settings.domain)
 end
 
 -- The length of the longest entry of a list that covers an address, or 0. So an address beats its domain.
@@ -263,12 +268,47 @@ local function points_for_forwarding(task)
   return points
 end
 
+-- The part of a domain that somebody has registered. Rspamd's shortened list would take the customers of a host for one.
+local function registered(domain, suffixes)
+  local function has(rule) return suffixes:find('\n' .. rule .. '\n', 1, true) end
+  local below, name = domain, domain
+  while true do
+    local above = name:match('%.(.+)')
+    if has('!' .. name) then return name end
+    if not above or has(name) or has('*.' .. above) then return below end
+    below, name = name, above
+  end
+end
+
+-- Whether SPF or DKIM has passed for a domain of the same owner, as in DMARC's relaxed mode.
+local function is_aligned(domain, passed)
+  if passed[domain] then return true end
+  if not next(passed) or #domain > 253 then return false end
+  local file = assert(io.open(SUFFIXES))
+  local suffixes = file:read('*a')
+  file:close()
+  local owner = registered(domain, suffixes)
+  for other in pairs(passed) do
+    if registered(other, suffixes) == owner then return true end
+  end
+  return false
+end
+
 -- Noted early, because Rspamd's composite rules remove the symbols that they combine.
 rspamd_config:register_symbol({
   name = 'THERMIDOR_PASSED',
   type = 'callback',
   callback = function(task)
-    local passed = { spf = task:has_symbol('R_SPF_ALLOW'), dmarc = task:has_symbol('DMARC_POLICY_ALLOW') }
+    local passed = { spf = task:has_symbol('R_SPF_ALLOW'), domains = {} }
+    -- A DMARC record may ask for more than alignment, and so may one that can't be looked up now.
+    if task:has_symbol('DMARC_POLICY_ALLOW') or task:has_symbol('DMARC_NA') or task:has_symbol('DMARC_BAD_POLICY') then
+      local sender = ((task:get_from('smtp') or {})[1] or {}).domain or ''
+      local checked = sender ~= '' and sender or task:get_helo()
+      if passed.spf and checked then passed.domains[checked:lower()] = true end
+      for _, signature in ipairs(task:get_dkim_results() or {}) do
+        if signature.result == 'allow' then passed.domains[signature.domain:lower()] = true end
+      end
+    end
     task:cache_set('thermidor_passed', passed)
   end,
 })
@@ -286,7 +326,8 @@ local lists = rspamd_config:register_symbol({
     local function score() return task:get_metric_score()[1] end
     local is_forwarded, written = is_from_forwarder(task, settings), authors(task)
     if is_forwarded then task:insert_result('TRUSTED_FORWARDER', -points_for_forwarding(task)) end
-    local is_verified = #written == 1 and (is_forwarded or task:cache_get('thermidor_passed').dmarc)
+    local passed = task:cache_get('thermidor_passed').domains
+    local is_verified = #written == 1 and (is_forwarded or is_aligned(written[1].domain, passed))
     local author = is_verified and written[1].address or nil
     if closest(settings.allow, author) > closest(settings.block, author) then
       task:insert_result('ALLOWED_SENDER', -math.max(score(), 0))

@@ -1,6 +1,6 @@
 """Uses a mail server that signs and filters, with dkimpy as the judge and Knot as the only name server.
 
-filter.py SERVER OWN_ADDRESS DNS_PORT FOLDER STEP [SELECTOR TEXT]...
+filter.py SERVER OWN_ADDRESS DNS_PORT RELAY_PORT FOLDER STEP [SELECTOR TEXT]...
 """
 
 import base64
@@ -20,8 +20,10 @@ import dkim
 import dns.exception
 import dns.resolver
 import nacl.signing
+from aiosmtpd.controller import Controller
+from aiosmtpd.smtp import Envelope
 
-server, own_address, dns_port, folder, step, *published = sys.argv[1:]
+server, own_address, dns_port, relay_port, folder, step, *published = sys.argv[1:]
 TLS = ssl._create_unverified_context()
 BANK_KEY = nacl.signing.SigningKey.generate()
 BANK, STRANGER, LISTED, REFUSED_LOOKUP = "192.0.2.1", "198.51.100.1", "203.0.113.2", "203.0.113.3"
@@ -51,7 +53,10 @@ def start_knot():
         "2.113.0.203.zen.spamhaus.org. A 127.0.0.4",
         "3.113.0.203.zen.spamhaus.org. A 127.255.255.254",
         "*.dbl.spamhaus.org. A 127.255.255.254",
+        txt("_dmarc.strict.net", "v=DMARC1; p=none; aspf=s"),
     ]
+    for domain in ["club.net", "lists.club.net", "otherclub.net", "other.github.io", "lists.strict.net"]:
+        zone += [txt(domain, f"v=spf1 ip4:{BANK} -all"), txt(f"s._domainkey.{domain}", f"v=DKIM1; k=ed25519; p={bank_public}")]
     Path(folder, "zone").write_text("\n".join(zone) + "\n")
     Path(folder, "knot.conf").write_text(
         f"server:\n  rundir: {folder}\n  listen: {own_address}@{dns_port}\ndatabase:\n  storage: {folder}\n"
@@ -129,10 +134,32 @@ def headers(text, name):
 
 
 def assert_signed(text):
-    signatures = headers(text, "DKIM-Signature")
-    assert sorted(one.split("a=")[1].split(";")[0] for one in signatures) == ["ed25519-sha256", "rsa-sha256"], text
-    assert all("d=example.org;" in one for one in signatures), text
-    assert all(dkim.DKIM(text).verify(idx=n, dnsfunc=look_up) for n in (0, 1)), text
+    [signature] = headers(text, "DKIM-Signature")
+    assert "a=rsa-sha256;" in signature and "d=example.org;" in signature, text
+    assert dkim.verify(text, dnsfunc=look_up), text
+
+
+def signed_by(domain: str, text: bytes) -> bytes:
+    key = base64.b64encode(bytes(BANK_KEY))
+    return bytes(dkim.sign(text, b"s", domain.encode(), key, signature_algorithm=b"ed25519-sha256")) + text
+
+
+class Relay:
+    """Keeps what leaves the server, by its recipient. Like many servers, aiosmtpd refuses long lines."""
+
+    def __init__(self) -> None:
+        self.got: dict[str, bytes] = {}
+
+    async def handle_DATA(self, _server: object, _session: object, envelope: Envelope) -> str:
+        self.got[envelope.rcpt_tos[0]] = envelope.original_content or b""
+        return "250 OK"
+
+    def passes(self, text: bytes) -> bytes:
+        to = f"{time.monotonic_ns()}@elsewhere.example"
+        assert submit(text, to) == 250, text
+        until(f"{text[:200]!r} at the relay", lambda: to in self.got)
+        assert_signed(self.got[to])
+        return self.got[to]
 
 
 def signing():
@@ -170,6 +197,58 @@ def devices() -> None:
         assert not dkim.DKIM(got.replace(headers(got, name)[0].encode(), b"other")).verify(dnsfunc=look_up), name
 
 
+def long_headers() -> None:
+    ids = [f"<{number}@thread.example>" for number in range(900)]
+    for name, values in [
+        ("References", [" ".join(ids)]),
+        ("references", [",".join(ids)]),
+        ("To", [", ".join(ids[:70]) + ",\r\n\t" + ", ".join(ids)]),
+        ("Cc", [ids[0], ",".join(ids), ids[1]]),
+        ("Subject", ["é" * 1500]),
+        ("X-Other", ["word " * 300 + "end"]),
+        *(("Subject", ["x" * length]) for length in [989, 990]),
+    ]:
+        head = "".join(f"{name}: {value}\r\n" for value in values)
+        got = relay.passes(f"From: marie@example.org\r\n{head}\r\n{TEXT}".encode()).decode()
+        found = email.message_from_string(got).get_all(name, [])
+        assert ["".join(one.split()) for one in found] == ["".join(one.split()) for one in values], got
+        assert all(one in got for one in ids if one in head), got
+    relay.passes(f"From: marie@example.org\r\nCc:\r\nCc: {', '.join(ids * 4)}\r\n\r\n{TEXT}".encode())
+    relay.passes(f"From: {'Scanner ' * 200}<scanner@home>\r\n\r\n{'x' * 999}\r\n".encode())
+
+
+def long_bodies() -> None:
+    def contents(text: bytes) -> list[object]:
+        return [part.get_payload(decode=True) for part in email.message_from_bytes(text).walk()]
+
+    html = "Content-Transfer-Encoding: 8bit\r\nContent-Type: text/html; charset=utf-8\r\n\r\n" + '<p id="é">. ' * 9000
+    parts = [
+        html,
+        "\r\n\r\n" + "." * 999,
+        "\r\n" + "x" * 998,
+        "Content-Transfer-Encoding: BASE64\r\n\r\n" + "QUJD" * 600,
+        "Content-Transfer-Encoding: quoted-printable\r\n\r\n" + "=C3=A9x" * 600 + "=\r\nend",
+        f"Content-Type: message/rfc822\r\n\r\nSubject: {'word ' * 300}\r\n{html}",
+        f"Content-Type: multipart/related; boundary=b+2\r\n\r\n--b+2\r\n{html}\r\n--b+2--",
+    ]
+    mixed = 'Content-Type: multipart/mixed;\r\n Boundary="b+"\r\n' + "".join(f"\r\n--b+\r\n{part}" for part in parts)
+    for rest in [*parts, mixed + "\r\n--b+--"]:
+        sent = f"From: marie@example.org\r\nSubject: long-lines\r\n{rest}\r\n".encode()
+        assert contents(relay.passes(sent)) == contents(sent), rest[:200]
+    assert submit(sent) == 250
+    assert fetch("long-lines").endswith(sent.partition(b"\r\n\r\n")[2]), "mail within the home has changed"
+
+
+def hidden_devices() -> None:
+    trace = "Received: from phone.example ([10.9.8.7])\r\n\tby phone.example (Postfix); Fri, 2 Jan 2026 10:00:00 +0000\r\n"
+    got = relay.passes(message("private", "marie@example.org", trace + "X-Originating-IP: [10.9.8.7]\r\n"))
+    assert not any(word in got.decode() for word in ["phone.example", "10.9.8.7", own_address]), got
+    own, earlier = headers(got, "Received")
+    assert "by mail.example.org (Postfix) with ESMTPSA id" in own and earlier.endswith("+0000"), got
+    attached = f"\r\n{trace}\r\n{TEXT}".encode()
+    assert relay.passes(b"From: marie@example.org\r\nContent-Type: message/rfc822\r\n" + attached).endswith(attached)
+
+
 def the_servers_own():
     """Paul's rules answer, forward and refuse. Postfix writes its reports as it writes bounces."""
     for subject in ["holiday", "as-marie", "return"]:
@@ -185,9 +264,7 @@ def the_servers_own():
 
 def checking():
     forged = "Authentication-Results: mail.example.org; dkim=pass header.d=forged.example\r\nX-Spam: Yes\r\n"
-    sent = message("statement", "info@bank.example.com")
-    key = base64.b64encode(bytes(BANK_KEY))
-    sent = dkim.sign(sent, b"s", b"bank.example.com", key, signature_algorithm=b"ed25519-sha256") + sent
+    sent = signed_by("bank.example.com", message("statement", "info@bank.example.com"))
     assert come_from(BANK, "info@bank.example.com", forged.encode() + sent) == 250
     got = fetch("statement")
     [results] = headers(got, "Authentication-Results")
@@ -206,16 +283,58 @@ def checking():
     find("unknown")
 
 
+def allowing() -> None:
+    """All these authors are in `allow_senders`, and only strict.net has a DMARC record."""
+    cases = [
+        (True, "club.net", BANK, "club.net", ""),
+        (True, "club.net", BANK, "Lists.Club.net", ""),
+        (True, "news.club.net", STRANGER, "example.net", "club.net"),
+        (False, "club.net", STRANGER, "club.net", ""),
+        (False, "club.net", BANK, "otherclub.net", "otherclub.net"),
+        (False, "club.net", STRANGER, "example.net", "keyless.club.net"),
+        (False, "club.github.io", BANK, "other.github.io", "other.github.io"),
+        (False, "strict.net", BANK, "lists.strict.net", ""),
+    ]
+    # The bad Reply-To gives the list a point to take away. Held mail is never greylisted.
+    for number, (is_allowed, author, client, sender, signer) in enumerate(cases):
+        sent = message(f"club-{number}", f"ann@{author}", "Reply-To: ,\r\n")
+        assert hand_over(client, f"ann@{sender}", signed_by(signer, sent) if signer else sent) == 250
+        got = fetch(f"club-{number}")
+        assert (b"ALLOWED_SENDER" in got) == is_allowed, got
+
+
 def teaching():
     """Two lessons for spam and one for good mail."""
-    marie.append("Junk", None, None, message("imported", "ann@example.com"))
+    for trash in ["Trash", "Papierkorb", "INBOX.Trash", "Archive.Bin"]:
+        marie.create(trash)
+        marie.append("Junk", None, None, message("imported", "ann@example.com"))
+        assert marie._simple_command("MOVE", find("imported", "Junk"), trash)[0] == "OK"
     for subject, source, target in [
-        ("imported", "Junk", "Trash"),
         ("unknown", "INBOX", "Junk"),
         ("phish", "Junk", "INBOX"),
         ("scan", "INBOX", "Junk"),
     ]:
         assert marie._simple_command("MOVE", find(subject, source), target)[0] == "OK"
+    assert marie.select('"Allowed senders"')[1] == [b"1"]
+
+
+def certificates() -> None:
+    """Port 25 shows its self-signed RSA certificate only to a sender that can't use the home's."""
+
+    def shown(port: int, options: str) -> str:
+        command = ["openssl", "s_client", "-starttls", "smtp", "-connect", f"{server}:{port}", *options.split()]
+        printed = subprocess.run(command, input="", capture_output=True, text=True, timeout=60, check=False).stdout
+        return printed.partition("-----BEGIN")[2].partition("-----END")[0]
+
+    own = shown(587, "")
+    assert own
+    for options in [
+        "-tls1_3 -sigalgs rsa_pss_rsae_sha256:ecdsa_secp256r1_sha256",
+        "-tls1_2 -cipher ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-AES128-SHA",
+    ]:
+        assert shown(25, options) == own, options
+    for options in ["-tls1_3 -sigalgs rsa_pss_rsae_sha256", "-tls1_2 -cipher ECDHE+aRSA", "-tls1_2 -cipher AES128-SHA"]:
+        assert shown(25, options) not in ["", own] and not shown(587, options), options
 
 
 def without_names():
@@ -226,13 +345,20 @@ def without_names():
 marie = imaplib.IMAP4_SSL(server, ssl_context=TLS, timeout=60)
 marie.login("marie", "sesame")
 if step == "with-names":
+    relay = Relay()
+    Controller(relay, own_address, int(relay_port), server_hostname="relay.example", ready_timeout=60).start()
     knot = start_knot()
     try:
         until("Knot answers", lambda: look_up(b"bank.example.com", 0.2))
+        certificates()
         signing()
         devices()
+        long_headers()
+        long_bodies()
+        hidden_devices()
         the_servers_own()
         checking()
+        allowing()
         teaching()
     finally:
         knot.terminate()

@@ -1,10 +1,10 @@
-//! Signing and the spam filter. `filter.py` is the client, with dkimpy and a Knot of its own.
+//! Signing and the spam filter. `filter.py` is the client, with dkimpy and a Knot and a relay of its own.
 
-use super::submission::closed_relay;
+use super::submission::relay_files;
 use crate::engine::mail_fixture::{config_folder, household, log, paper, serve, start};
 use crate::engine::{PATIENCE, TestEngine, name};
 use std::io::Write;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
 use thermidor_model::mail::dkim::DkimPublic;
 use thermidor_model::spec::{MailDnsSpec, MailSpec, RecipeSpec};
@@ -30,11 +30,17 @@ fn name_server_for(container: IpAddr) -> SocketAddr {
     socket.local_addr().unwrap()
 }
 
-async fn act(stage: &TestEngine, ip: IpAddr, names: SocketAddr, step: &str, key: Option<&DkimPublic>) {
-    let records = key.into_iter().flat_map(DkimPublic::records).flat_map(|txt| [txt.selector, txt.text]);
+async fn act(
+    stage: &TestEngine,
+    ip: IpAddr,
+    [names, relay]: [SocketAddr; 2],
+    step: &str,
+    key: Option<&DkimPublic>,
+) {
+    let records = key.into_iter().map(DkimPublic::record).flat_map(|txt| [txt.selector, txt.text]);
     let output = std::process::Command::new("/usr/bin/python3")
         .args(["-c", include_str!("filter.py")])
-        .args([ip.to_string(), names.ip().to_string(), names.port().to_string()])
+        .args([ip.to_string(), names.ip().to_string(), names.port().to_string(), relay.port().to_string()])
         .arg(stage.folder("knot"))
         .arg(step)
         .args(records)
@@ -68,13 +74,15 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
     config.files = files(&settings, None);
     let ip = serve(&stage, &config).await;
     let names = name_server_for(ip);
-    act(&stage, ip, names, "without-key", None).await;
+    let relay = TcpListener::bind((names.ip(), 0)).unwrap().local_addr().unwrap();
+    act(&stage, ip, [names, relay], "without-key", None).await;
 
     let (key, public) = SigningKey::from_output(&shell(&stage, MAKE_KEYS).await.unwrap(), "202601").unwrap();
     settings.features.spam_filter = true;
+    settings.features.junk.allow = ["club.net", "club.github.io", "strict.net"].map(String::from).into();
     settings.features.dns = Some(MailDnsSpec { resolver: Some(names.to_string()), ..Default::default() });
     config.files = files(&settings, Some(&key));
-    config.files.extend(closed_relay());
+    config.files.extend(relay_files(relay));
     config.files.insert("held-mailboxes".into(), "0 alpes\n".into());
     write_config(&config_folder(&stage), &config).unwrap();
     let rules = format!(
@@ -84,7 +92,7 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
     shell(&stage, &rules).await.unwrap();
     until_prints(&stage, "ls /run/filter/rspamd | grep -x controller", "controller").await;
     shell(&stage, WAY_TO_HELD_MAIL).await.unwrap();
-    act(&stage, ip, names, "with-names", Some(&public)).await;
+    act(&stage, ip, [names, relay], "with-names", Some(&public)).await;
     until_prints(&stage, "ls /srv/mail/filter/lessons", "").await;
     until_prints(&stage, COUNT_LESSONS, "2").await;
     assert_eq!(log(&stage).await.matches("has learned a message as ham").count(), 1);
@@ -99,7 +107,7 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
         .unwrap();
     let ip = start(&stage, 2).await;
     until_prints(&stage, COUNT_LESSONS, "2").await;
-    act(&stage, ip, names, "without-names", None).await;
+    act(&stage, ip, [names, relay], "without-names", None).await;
 
     config.files.clear();
     write_config(&config_folder(&stage), &config).unwrap();

@@ -20,14 +20,17 @@ const LATER: &str = "421 4.7.1";
 const TOO_MANY: &str = "554 5.7.1";
 const OUTDATED: &str = "421 4.7.0";
 
-/// The files of a relay at a closed port of the container, so that mail to other domains stays in the queue.
+/// The files of a relay for all mail to other domains.
+pub fn relay_files(at: SocketAddr) -> [(String, String); 3] {
+    let hop = format!("[{}]:{}", at.ip(), at.port());
+    let relays = format!("relay-1 all {hop} relay-1:{hop}\n");
+    [("sending", "on\n"), ("relays", relays.as_str()), ("relay-transport", "")]
+        .map(|(file, text)| (file.to_owned(), text.to_owned()))
+}
+
+/// A relay at a closed port of the container, so that mail to other domains stays in the queue.
 pub fn closed_relay() -> [(String, String); 3] {
-    [
-        ("sending", "on\n"),
-        ("relays", "relay-1 all [127.0.0.1]:9 relay-1:[127.0.0.1]:9\n"),
-        ("relay-transport", ""),
-    ]
-    .map(|(file, text)| (file.to_owned(), text.to_owned()))
+    relay_files(([127, 0, 0, 1], 9).into())
 }
 
 async fn log_in(ip: IpAddr, paper: &TestCertificate, login: &str) -> Sender {
