@@ -129,7 +129,7 @@ run({
     await shows(await read(paul, "A bill", bills), "All about A bill");
     await shows(await read(paul, "Picnic"), "All about Picnic");
     await (await read(paul, "Stromrechnung")).locator("a[href='mailto:contact@maison.lan']").first().waitFor();
-    await paul.fill("#mailsearchform", "body:Rechnung");
+    await paul.fill("#mailsearchform", "about Strömrechnung");
     await paul.press("#mailsearchform", "Enter");
     await shows(paul, "1 messages found");
     assert.deepEqual([await row(paul, "Stromrechnung").count(), await row(paul, "Picnic").count()], [1, 0]);

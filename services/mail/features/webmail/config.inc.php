@@ -46,6 +46,9 @@ $config = [
     // Roundcube's estimate leaves out the line ends of base64.
     'max_message_size' => (int) ($settings['message_max_bytes'] * 0.97),
     'archive_mbox' => 'Archive',
+    'search_mods' => ['*' => ['text' => 1]],
+    // Roundcube saves the fields with each search, so a former default would stay for everybody who has ever searched.
+    'dont_override' => ['search_mods'],
     'draft_autosave' => 60,
     'enable_spellcheck' => false,
 ];
