@@ -41,6 +41,7 @@ RUN ln -sf /run/thermidor/current/main.cf /run/thermidor/current/master.cf /etc/
  && /usr/share/thermidor/features/webmail/prepare \
  && mkdir -p /srv/mail /etc/thermidor
 RUN /usr/share/thermidor/features/filter/prepare
+RUN /usr/share/thermidor/features/search/prepare
 
 EXPOSE 25 465 587 993 4190 10025 10465 10587 10993 14190
 STOPSIGNAL SIGTERM

@@ -2,9 +2,10 @@
 
 search_index.py ACCOUNT PASSWORD
 
-The reference is `doveadm search`, which has no index and reads every message.
+Where accents and markup play no part, the reference is `doveadm search`, which has no index and reads every message.
 """
 
+import base64
 import http.client
 import imaplib
 import os
@@ -17,9 +18,12 @@ import ssl
 import subprocess
 import sys
 import time
+import zlib
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from threading import Thread
+from urllib.parse import urlencode
 
 import corpus
 import search
@@ -34,7 +38,7 @@ ODD = [
     b"Subject: only a heron",
     b"Content-Type: multipart/mixed; boundary=a\n\nheron\n--a\nContent-Type: image/png\n\nheron\n--a--\nheron\n",
     b"Content-Type: multipart/mixed; boundary*0=a; boundary*1=b\n\n--ab\n--ab\n\nheron, never closed",
-    b"Content-Type: multipart/digest; boundary=a\n\n--a\n\nSubject: heron\n\negret\n--a--\n",
+    b"Content-Type: multipart/digest; boundary=a\n\n--a\n\nKeywords: heron\n\negret\n--a--\n",
     b"Content-Type: multipart/mixed; boundary=a\n\n--a\nContent-Type: multipart/mixed; boundary=ab\n\n"
     b"--ab\n\negret\n--ab--\n--a\nContent-Type: message/rfc822\n\nContent-Transfer-Encoding: base64\n\naGVyb24=\n--a--\n",
     b"Content-Type: multipart/mixed; boundary=--=_a(b)\n\n----=_a(b)\n\nheron\n----=_a(b)--\n",
@@ -45,15 +49,16 @@ ODD = [
     b"Subject: =?utf-8?q?her?=\n =?latin1?b?b24g6Q==?=\n\n" + b"a long text\n" * 100_000 + b"egret heron\n",
 ]
 QUERIES = [
-    *(f"{key} {text}" for key in ("BODY", "TEXT", "SUBJECT") for text in ("heron", '"é"', '"a folded heron"')),
-    'BODY " heron"',
+    *(f"{key} {text}" for key in ("BODY", "TEXT", "SUBJECT") for text in ("heron", '"heron é"')),
+    'SUBJECT "a folded heron"',
+    'BODY "t heron"',
     "BODY id==x",
-    "BODY heron BODY e",
+    "BODY heron BODY g",
     "BODY egret NOT BODY a",
     'BODY "egret heron"',
     "NOT BODY heron",
     "BODY heron NOT TEXT egret",
-    "OR BODY egret NOT SUBJECT e",
+    "OR BODY egret NOT SUBJECT h",
     "UID 2:30 OR ( BODY heron BODY egret ) FROM shop.example",
     'FROM "Lee, Ann"',
     "TO example.org",
@@ -62,6 +67,14 @@ QUERIES = [
     'HEADER List-Id ""',
     "BODY heron HEADER List-Id birds",
     "OR BODY egret HEADER List-Id birds",
+]
+# A beginning, and a piece whose repetition could crash a parser, or take it hours.
+HOSTILE = [
+    *((search.HTML.encode(), piece) for piece in (b"<!--", b"<style>", b"<a b='", b"<a", b"<meta ", b"\xcc\x81\xcc\xa3")),
+    (search.HTML.encode() + b"&#", b"1"),
+    (b"Subject: ", b"=?utf-7?q?+?= "),
+    (b"Content-Type: text/plain; charset=euc-jp\n\n", b"\xff"),
+    (b"", b"Content-Type: message/rfc822\nContent-Transfer-Encoding: quoted-printable\n\n"),
 ]
 
 
@@ -92,6 +105,14 @@ def segments(folder: str) -> list[Path]:
     return sorted((INDEX / guid).glob("[0-9]*"))
 
 
+def put(folder: str, name: str, message: bytes, size: int = 0) -> None:
+    draft = MAILDIR / f".{folder}/tmp/{name}"
+    draft.write_bytes(message)
+    os.truncate(draft, size or len(message))
+    shutil.chown(draft, "vmail", "vmail")
+    draft.rename(MAILDIR / f".{folder}/cur/{name}:2,")
+
+
 def found(imap: imaplib.IMAP4, query: str) -> list[bytes]:
     status, answer = imap.uid("SEARCH", "CHARSET UTF-8", query.replace("( ", "(").replace(" )", ")").encode())
     assert status == "OK", (query, answer)
@@ -114,6 +135,79 @@ def odd_messages_and_queries(imap: imaplib.IMAP4) -> None:
     make_index()
     assert segments("Odd") and before == [found(imap, query) for query in QUERIES]
     compare(imap, "Odd", QUERIES)
+
+
+def as_people_read(imap: imaplib.IMAP4) -> None:
+    search.fill(imap, "Readable", search.readable_messages())
+    search.check_readable(imap)
+    for number in range(600):
+        put("Readable", f"filler{number}", b"\nfiller\n")
+    until("Dovecot has seen them", lambda: int(imap.select("Readable")[1][0]) == len(search.READABLE) + 600)
+    make_index()
+    search.check_readable(imap)
+
+    # An older image has had the volume. Its segment is replaced, whether or not a search meets it first.
+    for is_searched in False, True:
+        [segment] = segments("Readable")
+        sound = segment.read_bytes()
+        older = b"%08x" % zlib.crc32(sound[8 : sound.index(b"\n") + 1], 2)
+        (INDEX.parent.parent / "older").write_bytes(older + sound[8:])
+        (INDEX.parent.parent / "older").rename(segment)
+        assert not is_searched or found(imap, "BODY grusse") == [b"1"]
+        make_index()
+        assert not segment.read_bytes().startswith(older)
+
+
+def hostile_messages(imap: imaplib.IMAP4) -> None:
+    messages = [beginning + piece * (500_000 // len(piece)) for beginning, piece in HOSTILE]
+    search.fill(imap, "Hostile", ["\r\nhéron".encode(), *messages])
+    put("Hostile", "signs", b"Content-Transfer-Encoding: quoted-printable\n\n" + b"=" * 7_000_000)
+    for number in range(20):
+        put("Hostile", f"filler{number}", b"\nfiller\n")
+    until("Dovecot has seen them", lambda: int(imap.select("Hostile")[1][0]) == len(messages) + 22)
+    make_index()
+    assert found(imap, "TEXT heron") == [b"1"]
+
+
+def slow_reading(imap: imaplib.IMAP4) -> None:
+    """Dovecot waits for a search that takes longer than its time-out. Opening a pipe stands for a slow disk."""
+    search.fill(imap, "Slow", ["\r\nhéron".encode()] + [b"\r\negret"] * 6)
+    pipes = [file for file in MAILDIR.glob(".Slow/*/*") if b"egret" in file.read_bytes()]
+    for pipe in pipes:
+        pipe.unlink()
+        os.mkfifo(pipe, 0o644)
+
+    def release() -> None:
+        while pipes:
+            time.sleep(2)
+            for pipe in pipes:
+                # It fails for those that nobody waits for.
+                with suppress(OSError):
+                    os.close(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK))
+                    pipes.remove(pipe)
+                    break
+
+    Thread(target=release, daemon=True).start()
+    assert found(imap, "BODY heron") == [b"1"]
+
+
+def another_dovecot() -> None:
+    def status(**changes: str | list[str]) -> int:
+        scope = f"+box:{segments('Odd')[0].parent.name} +user:{ACCOUNT}"
+        asked = {"wt": "xml", "fl": "uid,score", "rows": "1", "sort": "uid asc", "q": "body:a", "fq": scope} | changes
+        login = base64.b64encode(Path("/run/search/login").read_bytes())
+        client = http.client.HTTPConnection(*ADDRESS)
+        client.request("GET", f"/select?{urlencode(asked, doseq=True)}", headers={"Authorization": b"Basic " + login})
+        return client.getresponse().status
+
+    assert status() in (102, 200)
+    assert status(fq=[]) == status(start="10") == status(q="body:a OR body:b AND body:c") == status(q='body:"a"') == 409
+
+    # The check of the image's build notices if Dovecot and the server no longer agree on the syntax.
+    server = Path(shutil.copytree(PROGRAMS, "/tmp/search")) / "solr_server.py"
+    server.write_text(server.read_text().replace("!lucene", "!other"))
+    check = subprocess.run(["python3", "-B", "/tmp/search/check_dovecot.py"], user="vmail", group="vmail", capture_output=True)
+    assert check.returncode == 1 and b"should find" in check.stderr, check
 
 
 def faults(imap: imaplib.IMAP4) -> None:
@@ -173,10 +267,9 @@ def faults(imap: imaplib.IMAP4) -> None:
 
 
 def too_large_to_read(imap: imaplib.IMAP4) -> None:
-    tags = b"Content-Type: text/html\r\n\r\nheron" + b"<a>xy" * 3_000_000
     search.fill(imap, "Large", [b"\r\negret\r\n"] * 30)
-    file = MAILDIR / ".Large/cur/large:2,"
-    subprocess.run(["tee", file], input=tags, stdout=subprocess.DEVNULL, user="vmail", group="vmail", check=True)
+    size = 520 << 20
+    put("Large", f"large,S={size},W={size}", b"Content-Type: text/html\r\n\r\nheron", size)
     until("Dovecot has seen it", lambda: imap.select("Large")[1] == [b"31"])
     make_index()
     [segment] = segments("Large")
@@ -207,6 +300,10 @@ def main() -> None:
     imap = log_in()
     search.check(imap, make_index)
     odd_messages_and_queries(imap)
+    as_people_read(imap)
+    hostile_messages(imap)
+    slow_reading(imap)
+    another_dovecot()
     too_large_to_read(imap)
     faults(imap)
     gives_way_to_mail(log_in())

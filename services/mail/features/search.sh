@@ -3,6 +3,11 @@
 
 search_configure() {
   [ ! -e "$fresh/no-search-index" ] || return 0
+  if ! sha256sum --check --status /usr/share/thermidor/features/search/checked-plugins; then
+    say "the search index does not work with this version of Dovecot, so each search reads the messages"
+    touch "$fresh/no-search-index"
+    return
+  fi
   [ -e /run/search/dovecot.conf ] || search_draw_password || return 1
   echo '!include /run/search/dovecot.conf' >> "$fresh/dovecot.conf"
 }
@@ -15,24 +20,8 @@ search_draw_password() (
   install -d -m 0755 /run/search && install -d -m 0700 -o vmail -g vmail /run/search/work || exit 1
   printf 'dovecot:%s' "$password" > /run/search/login || exit 1
   cat > /run/search/dovecot.conf <<END || exit 1
-protocol imap {
-  mail_plugins {
-    fts = yes
-    fts_solr = yes
-  }
-}
-fts solr {
-}
+!include /usr/share/thermidor/features/search/dovecot.conf
 fts_solr_url = http://dovecot:$password@127.0.0.1:20350/
-fts_search_read_fallback = yes
-fts_solr {
-  http_client_request_max_attempts = 1
-  http_client_request_timeout = 10s
-}
-# The plugin demands a language, and does not use it.
-language en {
-  default = yes
-}
 END
   chgrp vmail /run/search/login /run/search/dovecot.conf
 )

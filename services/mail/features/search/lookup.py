@@ -1,7 +1,7 @@
 """Searches a folder. Each message in its list of UIDs is either looked up in a sound segment or read."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -10,8 +10,10 @@ from mail_folder import Folder, Unanswerable, names_in
 from message_text import Texts, read_texts
 from segment import Damaged, Segment
 
-# Dovecot is quicker at reading more messages than this, unless it would have to read ten times as many.
-READ_MAX = 500
+# Dovecot reads faster, but compares letter by letter. It gets a search that has more messages to read than this, unless it
+# would have to read ten times as many. It checks the matches of `hdr` in any case, so there only the speed counts.
+READ_MAX, HDR_READ_MAX = 50_000, 500
+LISTINGS_MAX = 5
 
 
 class Term(NamedTuple):
@@ -61,17 +63,40 @@ def look_up(path: str | None, lines: bytes, query: Query) -> tuple[list[int], di
     return [], names_in(lines)
 
 
-def search(folder: Folder, query: Query, next_uid_min: int, ask_for_index: Callable[[], None]) -> list[int]:
+def read_all(folder: Folder, files: dict[bytes, bytes], fields: set[str]) -> Iterator[tuple[bytes, Texts]]:
+    """Follows the files that are renamed meanwhile, as each one is when its flags change."""
+    for _ in range(LISTINGS_MAX):
+        renamed = set()
+        for name, path in files.items():
+            try:
+                yield name, read_texts(path, fields)
+            except FileNotFoundError:
+                renamed.add(name)
+        if not (files := folder.files(renamed)):
+            return
+    raise Unanswerable("the folder keeps changing")
+
+
+def search(
+    folder: Folder, query: Query, next_uid_min: int, ask_for_index: Callable[[], None], keep_alive: Callable[[], None]
+) -> list[int]:
     found: list[int] = []
     unknown: dict[int, bytes] = {}
     for path, lines in folder.ranges(next_uid_min):
         matches, others = look_up(path, lines, query)
         found += matches
         unknown |= others
+        keep_alive()
     files = folder.files(set(unknown.values()))
     if len(files) >= UNINDEXED_MIN:
         ask_for_index()
-    if len(files) > READ_MAX and len(files) > sum(lines.count(b"\n") for _, lines in folder.ranges()) // 10:
+    fields = {field for term in query.terms for field in term.fields}
+    read_max = HDR_READ_MAX if fields == {"hdr"} else READ_MAX
+    if len(files) > read_max and len(files) > sum(lines.count(b"\n") for _, lines in folder.ranges()) // 10:
         raise Unanswerable("the folder is not indexed yet")
-    found += [uid for uid, name in unknown.items() if name in files and query.matches(read_texts(files[name]))]
-    return sorted(found)
+    matching = set()
+    for name, texts in read_all(folder, files, fields):
+        keep_alive()
+        if query.matches(texts):
+            matching.add(name)
+    return sorted(found + [uid for uid, name in unknown.items() if name in matching])

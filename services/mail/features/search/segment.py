@@ -22,7 +22,7 @@ from typing import BinaryIO
 from message_text import FIELDS, Texts
 
 # Seeds the first checksum. Raise it when the layout or a message's text changes, and every segment is made again.
-FORMAT = 2
+FORMAT = 3
 # These bound the memory for making a segment, and the work after a message is deleted.
 MESSAGES_MAX, WORDS_MAX, BYTES_MAX, TEXT_BYTES_MAX = 1000, 150_000, 16 << 20, 1 << 20
 # Reading a text costs about as much as looking up this many words.

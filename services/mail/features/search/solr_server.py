@@ -13,16 +13,17 @@ import time
 from contextlib import suppress
 from urllib.parse import parse_qsl
 
+from folding import bare_addresses, folded, unquoted
 from indexer import WORK, Round, limit_memory, spare_margins
 from lookup import Query, Term, search
 from mail_folder import BOXES, INDEX, Unanswerable, entries, folders
-from message_text import ADDRESS_FIELDS, FIELDS, folded, libc
+from message_text import ADDRESS_FIELDS, FIELDS, libc
 
 ADDRESS = ("127.0.0.1", 20350)
 WANTED = f"{WORK}/wanted"
 TICK_S, FIRST_ROUND_S, ROUND_S = 10, 60, 600
-# Dovecot gives a query up after 10 s, and an idle connection after 5 s.
-REQUEST_MAX_S = 60
+# Dovecot gives a query up after 10 s of silence, and an idle connection after 5 s.
+KEEP_ALIVE_S, REQUEST_MAX_S = 1, 240
 LINE_MAX, HEADERS_MAX = 1 << 20, 30
 # Told as the last indexed UID, so that Dovecot never waits for its own indexer. It reports expunges up to this UID
 # plus 100, which is 0 in 32 bits: so it never waits for those either.
@@ -31,6 +32,8 @@ PR_SET_PDEATHSIG = 1
 
 VALUE = r'(?:\\.|[^\\ ()"~])++'
 TERM = re.compile(rf"(-?)(?:\(hdr:{VALUE}~? OR body:({VALUE})~?\)|({'|'.join(FIELDS)}):({VALUE})~?)( AND | OR |\Z)")
+LAST_UID_QUERY = re.compile(rf"box:\w+ AND user:{VALUE}")
+PARAMETERS = {"wt", "fl", "rows", "sort", "q", "fq"}
 SCOPE = re.compile(rf"\+box:(\w+) \+user:({VALUE})")
 
 
@@ -39,20 +42,27 @@ def unescaped(value: str) -> str:
 
 
 def parse(text: str) -> Query:
-    terms, needs_all, at = [], True, 0
+    terms, operators, at = [], set(), 0
     while at < len(text):
         term = TERM.match(text, at)
-        if not term or re.search("[\r\n]", term[0]):
+        if not term:
             raise Unanswerable("the index can't answer such a search")
-        value = folded(unescaped(term[2] or term[4]).encode())
-        if term[3] in ADDRESS_FIELDS and re.search(rb'[<>",:;()\\]|\s\s', value):
-            raise Unanswerable("Dovecot has its own punctuation of addresses")
+        # A quoted passage may have been pasted.
+        first, line_break, rest = unescaped(term[2] or term[4]).partition("\n")
+        value = folded((unquoted(first) if first.lstrip(">").startswith(" ") else first) + line_break + unquoted(rest))
+        if term[3] in ADDRESS_FIELDS:
+            value = bare_addresses(value)
+        if not value.strip(b"> "):
+            raise Unanswerable("the index leaves these characters out")
         if term[3] == "hdr":
             # Dovecot checks these matches, and may unfold the header in another way.
-            value = max(value.split(), key=len, default=b":")
+            value = max(value.split(), key=len)
         terms.append(Term((term[3],) if term[3] else ("body", "hdr"), value, bool(term[1])))
-        needs_all, at = needs_all and term[5] != " OR ", term.end()
-    return Query(terms, needs_all)
+        operators.add(term[5])
+        at = term.end()
+    if "" not in operators or {" AND ", " OR "} <= operators:
+        raise Unanswerable("the query has an unknown form")
+    return Query(terms, " OR " not in operators)
 
 
 def ask_for_index() -> None:
@@ -62,10 +72,21 @@ def ask_for_index() -> None:
 class Connection(socketserver.StreamRequestHandler):
     disable_nagle_algorithm = True
     was_definite = False
+    silent_since = 0.0
+    server: "Server"
 
-    def select(self, asked: dict[str, str]) -> list[int]:
-        if "fq" not in asked:
+    def keep_alive(self) -> None:
+        if time.monotonic() > self.silent_since + KEEP_ALIVE_S:
+            self.wfile.write(b"HTTP/1.1 102 Processing\r\n\r\n")
+            self.silent_since = time.monotonic()
+
+    def select(self, parameters: list[tuple[str, str]]) -> list[int]:
+        asked, self.silent_since = dict(parameters), time.monotonic()
+        if "fq" not in asked and LAST_UID_QUERY.fullmatch(asked.get("q", "")):
             return [LAST_UID]
+        # Another version of Dovecot may ask in another way, and a guess could hide messages.
+        if set(asked) != PARAMETERS or len(asked) != len(parameters) or not asked["rows"].isdecimal():
+            raise Unanswerable("the query has an unknown form")
         query = parse(asked["q"].removeprefix("{!lucene q.op=AND}"))
         # For `BODY a HEADER List-Id b` Dovecot sends two queries, and would return every match of the first one.
         follows_definite, self.was_definite = self.was_definite, query.terms[0].fields != ("hdr",)
@@ -78,7 +99,7 @@ class Connection(socketserver.StreamRequestHandler):
         if len(found) != 1:
             raise Unanswerable("the folder can't be identified")
         # `rows` is the folder's next UID, but 100,000 at most. Dovecot accepts more rows than it has asked for.
-        return search(found[0], query, int(asked["rows"]), ask_for_index)
+        return search(found[0], query, int(asked["rows"]), ask_for_index, self.keep_alive)
 
     def answer(self, status: str, body: str = "") -> None:
         self.wfile.write(f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
@@ -90,11 +111,9 @@ class Connection(socketserver.StreamRequestHandler):
             if not (line := self.rfile.readline(1024).strip()):
                 break
             headers.add(line)
-        with open("/run/search/login", "rb") as file:
-            return b"Authorization: Basic " + binascii.b2a_base64(file.read(), newline=False) in headers
+        return b"Authorization: Basic " + binascii.b2a_base64(self.server.login, newline=False) in headers
 
     def handle(self) -> None:
-        assert isinstance(self.server, Server)
         self.server.begin_child()
         signal.alarm(REQUEST_MAX_S)
         with suppress(ConnectionError):
@@ -103,7 +122,7 @@ class Connection(socketserver.StreamRequestHandler):
                 if not self.is_dovecot():
                     return self.answer("403 Forbidden")
                 try:
-                    uids = self.select(dict(parse_qsl(request[1].decode())))
+                    uids = self.select(parse_qsl(request[1].decode()))
                 except Unanswerable as why:
                     self.answer(f"409 Searching without the index: {why}")
                 except MemoryError:
@@ -121,6 +140,10 @@ class Server(socketserver.ForkingTCPServer):
     indexer = 0
     round_at = time.monotonic() + FIRST_ROUND_S
     checked_at = time.monotonic()
+
+    def __init__(self, address: tuple[str, int], login: bytes) -> None:
+        super().__init__(address, Connection)
+        self.login = login
 
     def begin_child(self) -> None:
         self.socket.close()
@@ -156,4 +179,6 @@ class Server(socketserver.ForkingTCPServer):
 
 
 if __name__ == "__main__":
-    Server(ADDRESS, Connection).serve_forever(TICK_S)
+    with open("/run/search/login", "rb") as login_file:
+        server = Server(ADDRESS, login_file.read())
+    server.serve_forever(TICK_S)
