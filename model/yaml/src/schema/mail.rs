@@ -40,7 +40,7 @@ pub(super) struct MailSettings {
     dkim: Option<bool>,
     /// Whether incoming mail is checked for spam. Default: false.
     spam_filter: Option<bool>,
-    /// Addresses and domains whose mail is never spam, if it passes DMARC or comes through a trusted forwarder.
+    /// Addresses and domains whose mail is never spam, if it passes SPF or DKIM for that domain, or comes through a trusted forwarder.
     allow_senders: Option<OneOrMany<String>>,
     /// Addresses and domains whose mail is always spam.
     block_senders: Option<OneOrMany<String>>,
