@@ -29,4 +29,7 @@ pub struct SensorTest {
     pub ignored: Option<String>,
     /// What `status` says about the sensor.
     pub trouble: Option<String>,
+    /// Why the reading may be wrong, although it counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }

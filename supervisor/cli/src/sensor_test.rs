@@ -82,6 +82,7 @@ fn sensor_text(radiator: &RadiatorName, test: &SensorTest) -> String {
             "understood",
             Some(test.value.as_ref().map_or("nothing".to_owned(), |value| format!("{value}{field}"))),
         ),
+        ("warning", test.warning.clone()),
         ("problem", test.trouble.clone()),
     ];
     // A device's message must not steer the terminal.

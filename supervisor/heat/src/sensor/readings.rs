@@ -42,6 +42,8 @@ pub struct Readings {
     pub troubles: Vec<SensorTrouble>,
     /// The same about topics that have had no value yet, but have not failed: `stale` has not passed since their start.
     pub awaited: Vec<SensorTrouble>,
+    /// About values that are used all the same, so their sensors have not failed.
+    pub doubts: Vec<SensorTrouble>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -240,7 +242,8 @@ impl Sensors {
         let adds_fees = matches!(home.energy.price, Some(PriceSpec::Read { add, .. }) if add != 0.0);
         for (role, sensor) in &self.running {
             let (value, trouble) = sensor.latest();
-            let trouble = trouble.or_else(|| sensor.doubts().words(adds_fees));
+            let doubt = sensor.doubts().words(adds_fees).filter(|_| value.is_some());
+            readings.doubts.extend(doubt.map(|why| role.trouble(why)));
             let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.troubles };
             list.extend(trouble.map(|why| role.trouble(why.to_string())));
             values.extend(value.map(|value| (*role, value)));

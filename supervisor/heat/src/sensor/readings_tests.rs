@@ -238,13 +238,14 @@ async fn a_long_list_of_prices_is_asked_for_once_and_outlasts_stale() {
 }
 
 #[tokio::test]
-async fn a_doubtful_price_is_used_and_is_a_trouble_until_home_yaml_settles_it() {
+async fn a_doubtful_price_is_used_and_has_a_warning_until_home_yaml_settles_it() {
     let mut radiator = SensedRadiator::new(None);
     let untaxed = r#"{"price":0.25,"price_incl_vat":0.3}"#;
-    for (message, add, troubles) in [(untaxed, 0.0, 1), (untaxed, 0.25, 0), ("0.25 NOK/kWh", 0.5, 1)] {
+    for (message, add, doubts) in [(untaxed, 0.0, 1), (untaxed, 0.25, 0), ("0.25 NOK/kWh", 0.5, 1)] {
         radiator.home.energy.price = Some(PriceSpec::Read { from: command(&["echo", message]), add });
         let readings = radiator.until(|readings| readings.prices.at(0, 0) == Some(0.25 + add)).await;
-        assert_eq!(readings.troubles.len(), troubles, "{readings:?}");
+        let test = radiator.sensors.list(&readings, None).tests().remove(0);
+        assert_eq!((test.trouble, usize::from(test.warning.is_some())), (None, doubts), "{readings:?}");
     }
 }
 

@@ -54,6 +54,7 @@ impl SensorList {
             let ((source, heard), (value, _)) = (sensor.last_message(), sensor.latest());
             let place = heard.as_ref().map(|heard| heard.place.clone());
             let trouble = troubles().find(|trouble| trouble.sensor == role.key());
+            let doubt = self.readings.doubts.iter().find(|doubt| doubt.sensor == role.key());
             let read_c = self.readings.temperature_c.filter(|_| *role == SensorRole::Temperature);
             let doubted =
                 read_c.filter(|_| read_c != self.believed_c).map(|c| format!("{c:.1} °C is not believed"));
@@ -67,6 +68,7 @@ impl SensorList {
                 field: place.clone().and_then(Result::ok).filter(|place| !place.is_empty()),
                 ignored: place.and_then(Result::err).map(|flaw| flaw.to_string()).or(doubted),
                 trouble: trouble.map(|trouble| trouble.words.clone()),
+                warning: doubt.map(|doubt| doubt.words.clone()),
             }
         });
         let unstarted =

@@ -154,7 +154,7 @@ impl Thermostat {
             self.tracker.publish(&mut self.episodes, state, sightings);
         }
         Measurements {
-            awaited: readings.awaited.iter().map(|it| it.words.clone()).collect(),
+            awaited: readings.awaited.iter().chain(&readings.doubts).map(|it| it.words.clone()).collect(),
             sensor: self.room.as_ref().and_then(|room| room.spec.sensor.clone()),
             demand_w: decision.demand_w,
             temperature_c: decision.temperature_c,
