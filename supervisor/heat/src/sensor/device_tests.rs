@@ -381,13 +381,34 @@ fn a_homewizard_meter_is_negative_while_the_house_sells() {
 }
 
 #[test]
+fn kilowatts_and_milliwatts_are_converted_once() {
+    for (path, text, factor) in [
+        ("", r#"{"id":"sensor-power","value":1.2,"state":"1.200 kW"}"#, 1000.0),
+        ("grid_kW", r#"{"grid_kW":1.2}"#, 1000.0),
+        ("power_mw", r#"{"power_mw":1200000}"#, 0.001),
+    ] {
+        assert_eq!(number(&reader(Plug, path), text), 1200.0, "{text}");
+        for declared in [-1.0, -factor] {
+            let meter = PayloadReader { conversions: vec![(declared, 0.0)], ..reader(Power, path) };
+            assert_eq!(number(&meter, text), -1200.0, "{text}");
+        }
+    }
+}
+
+#[test]
 fn the_likely_field_comes_first_and_is_in_the_line_to_write() {
     let source = SensorSpec::Mqtt { topic: "salon".into(), path: String::new(), stale_s: 60 };
     let air = r#"{"atmp":21,"boot":6,"noxIndex":1,"pm01":2,"pm02":3,"pm10":4,"rco2":800,"rhum":45}"#;
     let meter = r#"{"any_power_fail_count":4,"power_l1_w":-678,"power_w":-678}"#;
-    for (quantity, text, path) in
-        [(Co2, air, "rco2"), (Humidity, air, "rhum"), (Temperature, air, "atmp"), (Power, meter, "power_w")]
-    {
+    for (quantity, text, path) in [
+        (Co2, air, "rco2"),
+        (Humidity, air, "rhum"),
+        (Temperature, air, "atmp"),
+        (Power, meter, "power_w"),
+        (Power, r#"{"FlowConsumptionGrid":true,"GridFeedIn_W":-33}"#, "GridFeedIn_W"),
+        (Power, r#"{"Power":{"Total_in":3460.1,"Power_curr":"1710"}}"#, "Power.Power_curr"),
+        (Power, r#"{"battery":{"instant_power":900},"site":{"instant_power":-21}}"#, "site.instant_power"),
+    ] {
         let why = said(&reader(quantity, ""), text).unwrap_err().with_line(&source, false).to_string();
         assert!(why.contains(&format!("but `{path}`")), "{why}");
         assert!(why.ends_with(&format!(r#"`mqtt: {{ topic: "salon", path: "{path}" }}`"#)), "{why}");
@@ -402,6 +423,8 @@ fn a_price_without_tax_or_in_crowns_is_read_with_the_doubt_until_a_factor_settle
         (untaxed, "`path: prices.invoicePrice`"),
         (r#"{"price":0.1,"price_incl_vat":0.12}"#, "`path: price_incl_vat`"),
         (peak, "crowns, not euros"),
+        (r#"{"price":4.5}"#, "probably cents"),
+        ("85 gr/kWh", "złoty, not euros"),
         ("70 HUF/kWh", "forints, not euros"),
     ] {
         let words = said(&reader(Price, ""), text).unwrap().doubts.words(false).unwrap();

@@ -99,6 +99,10 @@ impl PayloadReader {
             ("state", _) if entity.is_some() => entity_unit,
             (_, Quantity::Temperature) => thermometer::stated_unit(&chain, key, &self.topic),
             (_, Quantity::Price) => of_price.as_deref(),
+            // ESPHome: `"state": "1.2 kW"` beside `"value": 1.2`.
+            ("value", Quantity::Power | Quantity::Plug) => {
+                around("state").and_then(|text| text.rsplit(' ').next()).filter(|name| unit(name).is_some())
+            }
             _ => None,
         });
         let said =
@@ -157,6 +161,10 @@ impl PayloadReader {
         match self.quantity {
             Quantity::Temperature => thermometer::split_unit(key).1,
             Quantity::Price => prices::unit_of_key(key),
+            Quantity::Power | Quantity::Plug => {
+                let (_, end) = key.rsplit_once('_')?;
+                ["kW", "mW"].into_iter().find(|name| name.eq_ignore_ascii_case(end))
+            }
             _ => None,
         }
     }
@@ -284,7 +292,12 @@ fn usual_place(json: &Value, quantity: Quantity) -> Result<Vec<String>, Flaw> {
     let plain = ["value", "state"].into_iter().find(|key| json.get(*key).is_some());
     found.or(plain.map(|key| vec![key.to_owned()])).ok_or_else(|| {
         let mut all = leaves(json);
-        all.retain(|leaf| leaf.value.is_number() || quantity.likeness(&leaf.path()) > 1);
+        all.retain(|leaf| match leaf.value {
+            Value::Number(_) => true,
+            Value::String(text) if text.parse::<f64>().is_ok() => true,
+            Value::Bool(_) if !quantity.is_truth() => false,
+            _ => quantity.likeness(&leaf.path()) > 1,
+        });
         let paths = quantity.likeliest_first(all.iter().map(Leaf::path));
         let likely = paths.first().filter(|path| quantity.likeness(path) > 1).cloned();
         let has = if paths.is_empty() { String::new() } else { format!(", but {}", listed(paths)) };

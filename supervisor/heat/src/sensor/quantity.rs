@@ -53,9 +53,9 @@ const CENTI: Conversion = (0.01, 0.0);
 const KILO: Conversion = (1000.0, 0.0);
 
 /// The hundredths of currencies.
-const HUNDREDTHS: [&str; 16] = [
+const HUNDREDTHS: [&str; 17] = [
     "c", "ct", "cts", "cent", "cents", "¢", "€ct", "€c", "eurocent", "snt", "p", "pence", "öre", "øre",
-    "ore", "rp",
+    "ore", "rp", "gr",
 ];
 
 /// What a unit measures, if that is any of our quantities, and how it becomes ours. `None`: it is no known unit.
@@ -79,6 +79,7 @@ pub(super) fn unit(name: &str) -> Option<(Option<Quantity>, Conversion)> {
             ("%", _) => (Quantity::Humidity, SAME),
             ("w", _) => (Quantity::Power, SAME),
             ("kw", _) => (Quantity::Power, KILO),
+            ("mw", _) => (Quantity::Power, MILLI),
             ("wh" | "kwh", _) => return Some((None, SAME)),
             _ => return None,
         };
@@ -141,7 +142,7 @@ impl Quantity {
             Self::Power | Self::Plug => (
                 "power watt grid surplus leistung",
                 "grid total sum",
-                "l1 l2 l3 wh energy factor fail react appar average peak",
+                "l1 l2 l3 wh energy factor fail react appar average peak totalin totalout number batt solar load",
             ),
             Self::Price => {
                 ("pri preis total cost tarif grid allin", "invoice allin total", "exc sell feedin")
@@ -212,7 +213,7 @@ impl Quantity {
     fn without_unit(self, (factor, offset): Conversion) -> Conversion {
         let units: &[Conversion] = match self {
             Self::Temperature => &[FAHRENHEIT, KELVIN, MILLI],
-            Self::Power | Self::Plug => &[KILO],
+            Self::Power | Self::Plug => &[KILO, MILLI],
             _ => &[],
         };
         // A correction, or a tax, is a factor near 1; units are further apart.

@@ -6,12 +6,14 @@ use crate::sensor::quantity::SensorValue;
 
 /// The most that a kWh may cost, euros.
 const PRICE_MAX: f64 = 10.0;
+/// A kWh seldom costs more, euros.
+const USUAL_MAX: f64 = 1.0;
 
 /// A name, what shows it in a message, and very roughly how many make a euro. No price is converted by that.
 const CURRENCIES: [(&str, &str, f64); 8] = [
     ("crowns", "NOK SEK DKK nok_ sek_ dkk_ kr/ öre/ Öre/ øre/ Øre/", 10.0),
     ("crowns", "CZK czk Kč", 25.0),
-    ("złoty", "PLN pln zł", 4.0),
+    ("złoty", "PLN pln zł gr/kWh", 4.0),
     ("lei", "\"RON lei/", 5.0),
     ("forints", "HUF Ft/", 400.0),
     ("francs", "CHF chf Rp/ Rp./", 1.0),
@@ -34,12 +36,14 @@ pub(in crate::sensor) fn checked(
         SensorValue::Slots(slots) => slots.iter().map(|slot| slot.price).collect(),
         single => Vec::from_iter(single.number()),
     };
+    let is_unusual =
+        !is_euro(message) && 2 * prices.iter().filter(|price| **price > USUAL_MAX).count() > prices.len();
     match prices.into_iter().find(|price| price.is_nan() || price.abs() > PRICE_MAX * per_euro) {
         Some(price) => Err(Flaw::Garbage(format!(
             "{} {name} for a kWh is not plausible: add `factor: 0.001` if it is for a MWh, 0.01 if it is in cents, \
              or what its currency is worth in euros",
             (price * 1e3).round() / 1e3
         ))),
-        None => Ok(currency.map(|(name, ..)| name)),
+        None => Ok(currency.map(|(name, ..)| name).or(is_unusual.then_some("probably cents or crowns"))),
     }
 }
