@@ -29,6 +29,9 @@ pub struct CrawlRecord {
     network: String,
     /// By URL.
     crawls: BTreeMap<String, Crawl>,
+    /// The URL on which YaCy's viewer has just failed.
+    #[serde(skip)]
+    unviewed: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -173,6 +176,14 @@ impl CrawlRecord {
         self.crawls.get(&site.url).map(|crawl| crawl.handles.clone()).unwrap_or_default()
     }
 
+    /// The second failure in a row counts as the site's, or it would be loaded without end and hold up all others.
+    pub fn note_unviewed(&mut self, site: &CrawledSite, why: String, now: UnixMs) {
+        if self.unviewed.replace(site.url.clone()).is_some_and(|url| url == site.url) {
+            let (scope, handles) = (CrawlScope::below(&site.url), self.handles(site));
+            self.note_start(site, &site.url, scope, handles, Some(why), now);
+        }
+    }
+
     pub fn note_start(
         &mut self,
         site: &CrawledSite,
@@ -182,6 +193,7 @@ impl CrawlRecord {
         refusal: Option<String>,
         now: UnixMs,
     ) {
+        self.unviewed = None;
         let crawl = self.crawls.entry(site.url.clone()).or_default();
         (crawl.is_void, crawl.rejection) = (false, None);
         crawl.first_page = Some(CrawlScope::below(first_page));
@@ -305,6 +317,16 @@ mod tests {
             [70_000, 2 * FAILED_AGAIN_MS, WEEK_MS].map(|now| record.due(&sites, now)),
             [None, Some(&sites[1]), Some(&sites[0])]
         );
+    }
+
+    #[test]
+    fn a_site_on_which_the_viewer_keeps_failing_lets_the_next_one_go() {
+        let (sites, mut record) = (sites(), CrawlRecord::default());
+        for next in &sites {
+            record.note_unviewed(&sites[0], "500".into(), 0);
+            assert_eq!(record.due(&sites, 0), Some(next));
+        }
+        assert_eq!(record.due(&sites, FAILED_AGAIN_MS), Some(&sites[0]));
     }
 
     #[test]

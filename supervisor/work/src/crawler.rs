@@ -142,7 +142,9 @@ async fn start_site(
     before: &CrawlerStatus,
 ) -> Result<(), YacyError> {
     let now = unix_ms();
-    let CrawlEntrance { url, scope } = admin.entrance_of(site).await?;
+    let CrawlEntrance { url, scope } = admin.entrance_of(site).await.inspect_err(|why| {
+        record.note_unviewed(site, format!("YaCy can't show its first page: {why}"), now);
+    })?;
     let own = record.handles(site);
     for handle in &own {
         admin.end_crawl(handle).await?;
