@@ -70,7 +70,11 @@ fn yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
     let site = |site: &CrawledSite| {
         format!("{} (depth {}, every {})", site.url, site.depth, rounded_duration(site.every_ms))
     };
-    super::set(format!("{path}.sites"), &was.sites, &now.sites, site, "", out);
+    let (kept, gone): (Vec<CrawledSite>, Vec<CrawledSite>) =
+        was.sites.iter().cloned().partition(|old| now.sites.iter().any(|new| new.url == old.url));
+    let deleted = "its pages are deleted from the index, unless another site covers them";
+    super::set(format!("{path}.sites"), &gone, &[], site, deleted, out);
+    super::set(format!("{path}.sites"), &kept, &now.sites, site, "", out);
     for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(now)) {
         out.field(format!("{path}.{key}"), from, to, RESTARTS);
     }

@@ -295,7 +295,7 @@ radiators:
 services:
   web: { image: web, command: [run, it], healthcheck: { test: [CMD, look] }, place: { only: [salon] } }
   vault: { recipe: vault, settings: { lend: 1060g, friends: { alice: { lend: 1g } } }, volumes: [vault] }
-  search: { recipe: yacy, settings: { heap: 512m }, volumes: [index] }
+  search: { recipe: yacy, settings: { heap: 512m, sites: [{ url: \"http://a.org/\", every: 12h }] }, volumes: [index] }
 volumes: { vault: { size: 1024g }, index: }
 ";
     let new = "
@@ -313,6 +313,7 @@ volumes: { vault: { size: 1060g, on_degraded: stop }, index: }
 ~ radiators.salon.sensor: file /run/salon, valid for 10m -> a.b of http://s, valid for 5m
 ~ radiators.salon.comfort: 20 °C -> 20 °C, 17 °C at 22:00-06:00
 ~ services.search.settings.network: freeworld -> intranet  (the service restarts; the index of freeworld is kept, but no longer searched)
+- services.search.settings.sites: http://a.org/ (depth 3, every 12 h)  (its pages are deleted from the index, unless another site covers them)
 ~ services.search.settings.heap: 512 MiB -> 1 GiB  (the service restarts)
 ~ services.vault.settings.lend: 1060 GiB -> 1 TiB
 ~ services.vault.settings.friends.alice: lend 1 GiB -> lend 2 GiB, 22:00-06:00
