@@ -45,7 +45,7 @@ pub struct Measurements {
     /// `None`: home.yaml does not name this radiator.
     pub heat: Option<HeatReport>,
     pub troubles: Vec<String>,
-    /// Notices about sensors: a first reading is not overdue yet, or a price waits for home.yaml to confirm it.
+    /// Notices about sensors: a first reading is not overdue yet, or a value waits for home.yaml to confirm it.
     pub awaited: Vec<String>,
 }
 

@@ -381,6 +381,18 @@ fn a_homewizard_meter_is_negative_while_the_house_sells() {
 }
 
 #[test]
+fn the_temperature_of_a_plug_is_doubted_until_a_path_names_it() {
+    for (text, path) in [
+        (r#"{"state":"ON","power":900,"temperature":38}"#, "temperature"),
+        (r#"{"ANALOG":{"Temperature":41},"ENERGY":{"Power":900}}"#, "ANALOG.Temperature"),
+    ] {
+        let doubt = |path: &str| said(&reader(Temperature, path), text).unwrap().doubts.words(false);
+        assert!(doubt("").unwrap().ends_with(&format!("`path: {path}`")), "{text}");
+        assert_eq!(doubt(path), None);
+    }
+}
+
+#[test]
 fn kilowatts_and_milliwatts_are_converted_once() {
     for (path, text, factor) in [
         ("", r#"{"id":"sensor-power","value":1.2,"state":"1.200 kW"}"#, 1000.0),
@@ -405,6 +417,8 @@ fn the_likely_field_comes_first_and_is_in_the_line_to_write() {
         (Humidity, air, "rhum"),
         (Temperature, air, "atmp"),
         (Power, meter, "power_w"),
+        (Power, r#"{"power":{"value":1.2,"unit":"kW"}}"#, "power.value"),
+        (Price, r#"{"PriceNoTax":0.04,"PriceWithTax":0.05}"#, "PriceWithTax"),
         (Power, r#"{"FlowConsumptionGrid":true,"GridFeedIn_W":-33}"#, "GridFeedIn_W"),
         (Power, r#"{"Power":{"Total_in":3460.1,"Power_curr":"1710"}}"#, "Power.Power_curr"),
         (Power, r#"{"battery":{"instant_power":900},"site":{"instant_power":-21}}"#, "site.instant_power"),

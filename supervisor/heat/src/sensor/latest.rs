@@ -1,8 +1,8 @@
 //! A sensor's last good reading, until when it counts, and what has gone wrong since. Times are counted from the
 //! machine's start, so a reading also ages while it sleeps.
 
+use super::doubts::ReadingDoubts;
 use super::error::{Flaw, SensorError};
-use super::prices::PriceDoubts;
 use super::quantity::SensorValue;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(super) struct LatestReading {
     pub too_hot_c: Option<f64>,
     pub heard: Option<HeardMessage>,
     /// Of the last message that had a value.
-    pub doubts: PriceDoubts,
+    pub doubts: ReadingDoubts,
 }
 
 /// The last message, for `thermidor sensor test`.

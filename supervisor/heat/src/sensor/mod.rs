@@ -2,6 +2,7 @@
 //! words.
 
 mod counter_check;
+mod doubts;
 mod error;
 pub(crate) mod external;
 mod headers;

@@ -1,8 +1,8 @@
 //! Finds a value, its unit and its age in what a device says: a word, a number or JSON.
 
+use super::doubts::ReadingDoubts;
 use super::error::Flaw;
 use super::leaves::{Leaf, leaves, listed};
-use super::prices::PriceDoubts;
 use super::quantity::{Conversion, Quantity, SensorValue, unit};
 use super::{meter, prices, stamp, thermometer};
 use serde_json::Value;
@@ -29,7 +29,7 @@ pub(super) struct SaidValue {
     pub(super) age: Option<Duration>,
     /// Where in the JSON it was found, in backticks; empty: it is the whole answer.
     pub(super) place: String,
-    pub(super) doubts: PriceDoubts,
+    pub(super) doubts: ReadingDoubts,
 }
 
 impl PayloadReader {
@@ -51,7 +51,7 @@ impl PayloadReader {
                 value: self.signed(value, key, &Value::Null, false)?,
                 age: None,
                 place: String::new(),
-                doubts: PriceDoubts::default(),
+                doubts: ReadingDoubts::default(),
             });
         }
         let json: Value =
@@ -115,9 +115,12 @@ impl PayloadReader {
         };
         // A message with one field was made for this.
         let value = self.signed(value, key, json, is_ours && leaves(json).len() > 1)?;
-        let (place, mut doubts) = (format!("`{}`", steps.join(".")), PriceDoubts::default());
+        let (place, mut doubts) = (format!("`{}`", steps.join(".")), ReadingDoubts::default());
         if self.quantity == Quantity::Price && is_ours && entity.is_none() && self.conversions.is_empty() {
             doubts.tax = prices::tax_doubt(json, &steps.join("."), str::to_owned);
+        }
+        if self.quantity == Quantity::Temperature && is_ours && thermometer::may_be_in_plug(&chain, &steps) {
+            doubts.in_plug = Some(steps.join("."));
         }
         let age = chain.iter().rev().find_map(|object| stamp::age(object, now_ms));
         if entity.is_none() {

@@ -142,11 +142,13 @@ impl Quantity {
             Self::Power | Self::Plug => (
                 "power watt grid surplus leistung",
                 "grid total sum",
-                "l1 l2 l3 wh energy factor fail react appar average peak totalin totalout number batt solar load",
+                "l1 l2 l3 wh energy factor fail react appar average peak totalin totalout number unit batt solar load",
             ),
-            Self::Price => {
-                ("pri preis total cost tarif grid allin", "invoice allin total", "exc sell feedin")
-            }
+            Self::Price => (
+                "pri preis total cost tarif grid allin",
+                "invoice allin total",
+                "exc notax without sell feedin",
+            ),
             Self::Open => ("contact window open door", "contact", "count"),
             Self::Presence => ("occup presen motion", "occup", "time sensitiv"),
         };

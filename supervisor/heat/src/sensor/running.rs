@@ -1,11 +1,11 @@
 //! Reads a sensor in a task of its own. A sensor that hangs must not delay the radiator's reports: without them the home
 //! would start no service there, not even after a failure.
 
+use super::doubts::ReadingDoubts;
 use super::error::{Flaw, SensorError};
 use super::external::{self, ANSWER_MAX};
 use super::latest::{HeardMessage, LatestReading, since_boot};
 use super::payload::{PayloadReader, SaidValue};
-use super::prices::PriceDoubts;
 use super::quantity::{Conversion, Quantity, SensorValue};
 use super::sysfs;
 use crate::mqtt::{Broker, Link, Login, MESSAGE_MAX, Message};
@@ -143,7 +143,7 @@ impl RunningSensor {
         self.latest.borrow().too_hot_c
     }
 
-    pub(super) fn doubts(&self) -> PriceDoubts {
+    pub(super) fn doubts(&self) -> ReadingDoubts {
         self.latest.borrow().doubts.clone()
     }
 

@@ -89,6 +89,15 @@ fn is_own_heat(leaf: &Leaf<'_>) -> bool {
         || leaf.around.iter().zip(&leaf.steps).any(in_relay)
 }
 
+/// Some plugs correct such a temperature, or have a probe for it. `around` is what holds it.
+pub(super) fn may_be_in_plug(around: &[&Value], steps: &[String]) -> bool {
+    around.iter().zip(steps).any(|(object, key)| match key.as_str() {
+        "temperature" => object["power"].is_number(),
+        "ANALOG" => object["ENERGY"].is_object(),
+        _ => false,
+    })
+}
+
 /// The steps to the one temperature in an object; `None`: it has none.
 pub(super) fn place(json: &Value) -> Result<Option<Vec<String>>, Flaw> {
     let all = leaves(json).into_iter().filter(is_temperature);

@@ -7,6 +7,7 @@ mod shapes;
 mod tests;
 mod units;
 
+use super::doubts::ReadingDoubts;
 use super::error::Flaw;
 use super::leaves::{leaves, listed};
 use super::payload::SaidValue;
@@ -33,24 +34,6 @@ const REPEATS_MAX: usize = 4;
 
 /// The end, if there is one, and the price, by the start.
 type DatedPrices = BTreeMap<UnixMs, (Option<UnixMs>, f64)>;
-
-/// Why a price may not be what the household pays. It is used all the same, since it tells cheap hours from dear ones.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct PriceDoubts {
-    pub tax: Option<String>,
-    /// Its name, unless it is the euro.
-    pub currency: Option<&'static str>,
-}
-
-impl PriceDoubts {
-    /// `adds_fees`: home.yaml adds something to the price, so its author knows what it lacks.
-    pub(super) fn words(self, adds_fees: bool) -> Option<String> {
-        let currency = self.currency.map(|name| {
-            format!("the prices are {name}, not euros: add `factor:` with what one is worth in euros, or 1 to keep them")
-        });
-        self.tax.filter(|_| !adds_fees).or(currency)
-    }
-}
 
 pub(super) fn is_list(json: &Value) -> bool {
     shapes::entries(json).is_some()
@@ -94,7 +77,7 @@ pub(super) fn slots(
             slots.push(PriceSlot { from_ms, until_ms, price });
         }
     }
-    let (place, mut doubts) = (listed(places), PriceDoubts::default());
+    let (place, mut doubts) = (listed(places), ReadingDoubts::default());
     if let Some(list) = lists.first().filter(|_| field.is_empty() && declared.is_empty()) {
         let taken = EntryFields::of(list, field)?.price;
         doubts.tax = tax_doubt(&list.entries[0], &taken, |name| list.path_of(name));
