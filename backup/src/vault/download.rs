@@ -45,7 +45,10 @@ pub(crate) fn wanted(headers: &HeaderMap, size: u64) -> Result<ByteRange, Refusa
         (Some(from), Some(to)) if to >= from => Ok(ByteRange::Part(from, to.saturating_add(1).min(size))),
         (Some(from), None) if to.is_empty() => Ok(ByteRange::Part(from, size)),
         (None, Some(0)) if from.is_empty() => Err(Refusal::Range(size)),
-        (None, Some(last)) if from.is_empty() => Ok(ByteRange::Part(size.saturating_sub(last), size)),
+        // `Content-Range` can't describe the end of an empty file.
+        (None, Some(last)) if from.is_empty() && size > 0 => {
+            Ok(ByteRange::Part(size.saturating_sub(last), size))
+        }
         _ => Ok(ByteRange::All),
     }
 }
@@ -197,5 +200,7 @@ mod tests {
             assert_eq!(ask(none), Ok(ByteRange::All), "{none}");
         }
         assert_eq!(wanted(&HeaderMap::new(), 0).unwrap(), ByteRange::All);
+        let last_byte = HeaderMap::from_iter([(header::RANGE, header::HeaderValue::from_static("bytes=-1"))]);
+        assert_eq!(wanted(&last_byte, 0).unwrap(), ByteRange::All);
     }
 }
