@@ -61,12 +61,13 @@ impl ImapResponse {
         text.strip_prefix('*')?.strip_suffix("EXISTS")?.trim().parse().ok()
     }
 
-    /// The values after the `*`; `None`: quotes or brackets don't match.
-    pub fn values(self) -> Option<Vec<ImapValue>> {
+    /// The values after the `*`; `None`: quotes or brackets don't match, or they are more than `room`, which they use up.
+    pub fn values(self, room: &mut usize) -> Option<Vec<ImapValue>> {
         let mut literals = self.literals.into_iter();
         let mut bytes = self.text.into_iter().skip(1).peekable();
         let (mut outer, mut values) = (Vec::new(), Vec::new());
         while let Some(byte) = bytes.next() {
+            *room = room.checked_sub(usize::from(!matches!(byte, b' ' | b')')))?;
             match byte {
                 b' ' => {}
                 b'(' if outer.len() == DEPTH_MAX => return None,
@@ -119,7 +120,7 @@ mod tests {
 
     fn values(text: &str, literals: &[&str]) -> Option<Vec<ImapValue>> {
         let literals = literals.iter().map(|text| text.as_bytes().to_vec()).collect();
-        ImapResponse { text: text.into(), literals }.values()
+        ImapResponse { text: text.into(), literals }.values(&mut 1000)
     }
 
     #[test]

@@ -9,7 +9,7 @@ use rustls::pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -25,6 +25,8 @@ const SILENT_MAX: Duration = Duration::from_secs(180);
 const LINE_MAX: u64 = 16 << 20;
 const ANSWER_MAX: usize = MESSAGE_MAX + (32 << 20);
 const RESPONSES_MAX: usize = 100_000;
+/// In one answer: more than the UIDs that fit into a line. Each takes much more memory than its text.
+const VALUES_MAX: usize = 2_500_000;
 /// How much of a literal must pass within [`SILENT_MAX`].
 const PIECE: usize = 64 << 10;
 /// What servers say when the same command may work later.
@@ -77,7 +79,7 @@ pub struct ImapAnswer {
 impl ImapAnswer {
     /// The values that follow the word `kind` in each response of that kind.
     pub fn all(self, kind: &str) -> Result<Vec<Vec<ImapValue>>, ImapError> {
-        let mut found = Vec::new();
+        let (mut found, mut room) = (Vec::new(), VALUES_MAX);
         for response in self.responses {
             let start = String::from_utf8_lossy(&response.text[..response.text.len().min(200)]).into_owned();
             let mut words = start.split_whitespace().skip(1);
@@ -86,7 +88,7 @@ impl ImapAnswer {
                 continue;
             }
             let unreadable = || ImapError::Refused(format!("can't read the answer `{}`", printable(&start)));
-            let values = response.values().ok_or_else(unreadable)?;
+            let values = response.values(&mut room).ok_or_else(unreadable)?;
             found.push(values.into_iter().skip_while(|value| !value.is(kind)).skip(1).collect());
         }
         Ok(found)
@@ -155,7 +157,9 @@ impl ImapSession {
     }
 
     async fn read_greeting(&mut self, limit: Duration) -> Result<(), ImapError> {
-        let greeting = limited(limit, self.response(PIECE)).await.map_err(|e| self.broken(&e))?;
+        let mut room = PIECE;
+        let greeting = limited(limit, read_response(&mut self.stream, self.silent_max, &mut room)).await;
+        let greeting = greeting.map_err(|e| self.broken(&e))?;
         if !greeting.text.starts_with(b"* OK") {
             let said = printable(&String::from_utf8_lossy(&greeting.text));
             return Err(ImapError::Broken(format!("{} greets with `{said}`", self.name)));
@@ -229,9 +233,8 @@ impl ImapSession {
         self.send(tag.as_bytes(), command).await.map_err(|e| self.broken(&e))?;
         let (mut responses, mut room) = (Vec::new(), ANSWER_MAX);
         while responses.len() < RESPONSES_MAX {
-            let response = self.response(room).await.map_err(|e| self.broken(&e))?;
-            room = room
-                .saturating_sub(response.text.len() + response.literals.iter().map(Vec::len).sum::<usize>());
+            let response = read_response(&mut self.stream, self.silent_max, &mut room).await;
+            let response = response.map_err(|e| self.broken(&e))?;
             if let Some(done) = response.text.strip_prefix(tag.as_bytes()) {
                 let done = String::from_utf8_lossy(done).into_owned();
                 if done.get(..2).is_some_and(|word| word.eq_ignore_ascii_case("OK")) {
@@ -272,28 +275,34 @@ impl ImapSession {
         limited(self.silent_max, self.stream.write_all(end.as_bytes())).await?;
         limited(self.silent_max, self.stream.flush()).await
     }
+}
 
-    async fn response(&mut self, mut room: usize) -> io::Result<ImapResponse> {
-        let too_long = || io::Error::other("its answer is too long");
-        let mut response = ImapResponse::default();
-        loop {
-            let mut line = Vec::new();
-            limited(self.silent_max, (&mut self.stream).take(LINE_MAX).read_until(b'\n', &mut line)).await?;
-            if !line.ends_with(b"\n") {
-                let is_cut = line.len() as u64 == LINE_MAX;
-                return Err(if is_cut { too_long() } else { io::ErrorKind::UnexpectedEof.into() });
-            }
-            let line = line.trim_ascii_end();
-            room = room.checked_sub(line.len()).ok_or_else(too_long)?;
-            response.text.extend_from_slice(line);
-            let Some(length) = announced_literal(line) else { return Ok(response) };
-            room = room.checked_sub(length).ok_or_else(too_long)?;
-            let mut literal = vec![0; length];
-            for piece in literal.chunks_mut(PIECE) {
-                limited(self.silent_max, self.stream.read_exact(piece)).await?;
-            }
-            response.literals.push(literal);
+/// Reads a response with its literals, and takes their bytes from `room`.
+pub(super) async fn read_response(
+    stream: &mut (impl AsyncBufRead + Unpin),
+    silent_max: Duration,
+    room: &mut usize,
+) -> io::Result<ImapResponse> {
+    let too_long = || io::Error::other("its answer is too long");
+    let mut response = ImapResponse::default();
+    loop {
+        let mut line = Vec::new();
+        limited(silent_max, (&mut *stream).take(LINE_MAX).read_until(b'\n', &mut line)).await?;
+        if !line.ends_with(b"\n") {
+            let is_cut = line.len() as u64 == LINE_MAX;
+            return Err(if is_cut { too_long() } else { io::ErrorKind::UnexpectedEof.into() });
         }
+        let line = line.trim_ascii_end();
+        *room = room.checked_sub(line.len()).ok_or_else(too_long)?;
+        response.text.extend_from_slice(line);
+        let Some(length) = announced_literal(line) else { return Ok(response) };
+        // Even an empty literal takes memory.
+        *room = room.checked_sub(length.saturating_add(size_of::<Vec<u8>>())).ok_or_else(too_long)?;
+        let mut literal = vec![0; length];
+        for piece in literal.chunks_mut(PIECE) {
+            limited(silent_max, stream.read_exact(piece)).await?;
+        }
+        response.literals.push(literal);
     }
 }
 
@@ -331,4 +340,25 @@ async fn start_tls(tcp: TcpStream) -> io::Result<TcpStream> {
         return Err(io::Error::other("it offers no STARTTLS, and a password is not sent without"));
     }
     Ok(plain.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_values_of_all_responses_count_towards_one_limit() {
+        let text = format!("* SEARCH {}", "()".repeat(VALUES_MAX / 2));
+        let half = || ImapResponse { text: text.as_str().into(), literals: Vec::new() };
+        let is_read = |responses| ImapAnswer { responses, done: String::new() }.all("SEARCH").is_ok();
+        assert!(is_read(vec![half()]) && !is_read(vec![half(), half()]));
+    }
+
+    #[tokio::test]
+    async fn empty_literals_use_up_the_room_of_an_answer() {
+        let text = format!("* {}\r\n", "{0}\r\n".repeat(100));
+        for (mut room, fits) in [(1000, false), (10_000, true)] {
+            assert_eq!(read_response(&mut text.as_bytes(), SILENT_MAX, &mut room).await.is_ok(), fits);
+        }
+    }
 }

@@ -57,7 +57,8 @@ pub fn from_path<S: AsRef<str>>(path: &[S]) -> String {
     } else if first.starts_with('~') {
         first.replace_range(..1, "_");
     }
-    let mut name = parts.join("/");
+    // Each character takes at least a byte, and the loop would take hours to shorten a huge name.
+    let mut name: String = parts.join("/").chars().take(NAME_MAX).collect();
     while stored_length(&name) > NAME_MAX || name.ends_with('/') {
         name.pop();
     }
@@ -152,6 +153,7 @@ mod tests {
         }
         assert!(from_path(&["é".repeat(300)]).len() <= NAME_MAX);
         assert_eq!(from_path(&["a.".repeat(100)]), "a.".repeat(60));
+        assert_eq!(from_path(&["a".repeat(1 << 20)]), "a".repeat(NAME_MAX));
         assert_eq!(dotted("INBOX/example.org"), "INBOX.example_org");
     }
 }
