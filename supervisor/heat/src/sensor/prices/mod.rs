@@ -18,6 +18,7 @@ pub(super) use fields::tax_doubt;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 use shapes::PriceList;
+pub(super) use shapes::is_list;
 use std::collections::BTreeMap;
 use thermidor_model::heat::PriceSlot;
 use thermidor_model::name::UnixMs;
@@ -34,10 +35,6 @@ const REPEATS_MAX: usize = 4;
 
 /// The end, if there is one, and the price, by the start.
 type DatedPrices = BTreeMap<UnixMs, (Option<UnixMs>, f64)>;
-
-pub(super) fn is_list(json: &Value) -> bool {
-    shapes::entries(json).is_some()
-}
 
 /// The prices in the last of `chain` in the order of time, and where they were found; `None`: it has no list. `chain`
 /// begins with the whole message, and `steps` lead along it. `field` names the price in each entry, unless it is empty.

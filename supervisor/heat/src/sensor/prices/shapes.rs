@@ -7,6 +7,10 @@ use std::borrow::Cow;
 
 const DEPTH_MAX: usize = 12;
 
+/// The most values that are copied from columns into entries, in all lists of a message. A copy takes hundreds of times
+/// the memory of its text.
+const CELLS_MAX: usize = 50_000;
+
 pub(super) struct PriceList<'a> {
     pub steps: Vec<String>,
     /// What holds it, the outermost first.
@@ -24,25 +28,37 @@ impl PriceList<'_> {
 
 /// The lists in the last of `chain`, to which `steps` lead.
 pub(super) fn lists<'a>(chain: &[&'a Value], steps: &[String]) -> Vec<PriceList<'a>> {
+    let mut room = CELLS_MAX;
+    lists_within(chain, steps, &mut room)
+}
+
+pub(in crate::sensor) fn is_list(json: &Value) -> bool {
+    let mut room = CELLS_MAX;
+    entries(json, &mut room).is_some()
+}
+
+fn lists_within<'a>(chain: &[&'a Value], steps: &[String], room: &mut usize) -> Vec<PriceList<'a>> {
     let Some(json) = chain.last().filter(|_| steps.len() < DEPTH_MAX) else { return Vec::new() };
-    if let Some(entries) = entries(json) {
+    if let Some(entries) = entries(json, room) {
         return vec![PriceList { steps: steps.to_vec(), around: chain.to_vec(), entries }];
     }
     let inner = children(json).into_iter().filter(|(key, value)| {
         (value.is_object() || value.is_array()) && !has_any(&plain(key), "aggregate gas")
     });
-    inner.flat_map(|(key, value)| lists(&[chain, &[value]].concat(), &[steps, &[key]].concat())).collect()
+    inner
+        .flat_map(|(key, value)| lists_within(&[chain, &[value]].concat(), &[steps, &[key]].concat(), room))
+        .collect()
 }
 
-pub(super) fn entries(json: &Value) -> Option<Cow<'_, [Value]>> {
+fn entries<'a>(json: &'a Value, room: &mut usize) -> Option<Cow<'a, [Value]>> {
     match json {
         Value::Array(items) => {
             let first = children(items.first()?);
-            let holds_list = first.iter().any(|(_, value)| entries(value).is_some());
+            let holds_list = first.iter().any(|(_, value)| is_list(value));
             let has_start = first.iter().any(|(key, value)| key == "start" || is_time(value));
             (has_start && !holds_list).then_some(Cow::Borrowed(items))
         }
-        Value::Object(fields) => by_time(fields).or_else(|| side_by_side(fields)).map(Cow::Owned),
+        Value::Object(fields) => by_time(fields).or_else(|| side_by_side(fields, room)).map(Cow::Owned),
         _ => None,
     }
 }
@@ -60,11 +76,12 @@ fn by_time(fields: &Map<String, Value>) -> Option<Vec<Value>> {
 }
 
 /// `{ "time": [...], "price": [...] }`
-fn side_by_side(fields: &Map<String, Value>) -> Option<Vec<Value>> {
+fn side_by_side(fields: &Map<String, Value>, room: &mut usize) -> Option<Vec<Value>> {
     let columns = fields.iter().filter_map(|(key, value)| Some((key, value.as_array()?)));
     let (_, times) = columns.clone().find(|(_, column)| column.first().is_some_and(is_time))?;
     let columns: Vec<_> =
         columns.filter(|(key, column)| column.len() == times.len() && key.len() <= KEY_MAX).collect();
+    *room = room.checked_sub(columns.len() * times.len())?;
     let entry =
         |at: usize| columns.iter().map(|(key, column)| ((*key).clone(), column[at].clone())).collect();
     (columns.len() > 1).then(|| (0..times.len()).map(|at| Value::Object(entry(at))).collect())

@@ -109,3 +109,10 @@ fn a_factor_that_was_written_for_the_unit_does_not_convert_twice() {
         assert_eq!(read(shape, "", Some(factor)), expected(), "{shape}");
     }
 }
+
+#[test]
+fn the_columns_of_a_message_are_copied_up_to_a_limit() {
+    let table = serde_json::json!({ "time": vec![A_S; 20_000], "price": vec![1; 20_000] });
+    let message = serde_json::json!({ "a": table, "b": table });
+    assert_eq!(super::shapes::lists(&[&message], &[]).len(), 1);
+}
