@@ -50,9 +50,7 @@ impl Place {
         while !text.is_char_boundary(offset) {
             offset -= 1;
         }
-        let rest = &text[offset..];
-        let line_end = rest.find('\n').unwrap_or(rest.len());
-        let mut len = self.len.min(line_end);
+        let mut len = text[offset..].bytes().take(self.len).take_while(|byte| *byte != b'\n').count();
         while !text.is_char_boundary(offset + len) {
             len -= 1;
         }
@@ -130,11 +128,7 @@ impl fmt::Display for SpecErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, p) in self.problems.iter().enumerate() {
             let gap = if i == 0 { "" } else { "\n" };
-            let name = &self.sources[p.place.file].name;
-            write!(f, "{gap}{name}:{}:{}: {}", p.place.line, p.place.column, p.message)?;
-            if let Some(help) = &p.help {
-                write!(f, " ({help})")?;
-            }
+            write!(f, "{gap}{}", self.in_one_line(p))?;
         }
         Ok(())
     }
@@ -155,6 +149,12 @@ impl SpecErrors {
         Findings { problems, ..Findings::default() }.into_errors(file_name, text)
     }
 
+    fn in_one_line(&self, problem: &Problem) -> String {
+        let Place { file, line, column, .. } = problem.place;
+        let help = problem.help.as_ref().map(|help| format!(" ({help})")).unwrap_or_default();
+        format!("{}:{line}:{column}: {}{help}", self.sources[file].name, problem.message)
+    }
+
     /// Shows every error with its line, a caret and how to fix it; `colour` is for terminals.
     pub fn render(&self, colour: bool) -> String {
         let theme = if colour { GraphicalTheme::unicode() } else { GraphicalTheme::unicode_nocolor() };
@@ -168,14 +168,18 @@ impl SpecErrors {
             let file = &self.sources[problem.place.file];
             let source = NamedSource::new(&file.name, file.text.clone());
             let shown = Shown { problem, source: &source };
-            if handler.render_report(&mut out, &shown).is_err() {
-                out.push_str(&problem.message);
+            let is_wide = file.text.lines().any(|line| line.len() > SHOWN_LINE_MAX_BYTES);
+            if is_wide || handler.render_report(&mut out, &shown).is_err() {
+                out.push_str(&self.in_one_line(problem));
             }
             out.push('\n');
         }
         out
     }
 }
+
+/// A file with a longer line is not quoted: miette panics beyond column 65,535, and a tab takes four columns.
+const SHOWN_LINE_MAX_BYTES: usize = 16_000;
 
 struct Shown<'a> {
     problem: &'a Problem,

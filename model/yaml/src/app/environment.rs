@@ -5,6 +5,7 @@ use super::project::ComposeProject;
 use super::tree::{as_text, entries};
 use super::values::{close, needed_word, parsed, yes_or_no};
 use super::variables::{Variables, env_value, has_nul, read_env_text, without_secret};
+use super::yaml::text_weight;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items, text};
 use crate::yaml_tree::{Node, Value};
@@ -57,7 +58,8 @@ fn passed_on(
     for pair in all.iter_mut().filter(|pair| pair.value.is_none()) {
         let variables = &project.scope(pair.place).variables;
         findings.variables.note_passed_on(&pair.name, variables);
-        pair.value = variables.get(&pair.name).cloned();
+        let Some(value) = variables.get(&pair.name) else { continue };
+        pair.value = project.spend(text_weight(value), pair.place, findings).map(|()| value.clone());
     }
     all
 }
@@ -132,7 +134,8 @@ fn env_file(
     }
     let text = project.read(&file, item.place, findings)?;
     if !is_raw {
-        return Some(read_env_text(&file, &text, item.place, outer, earlier, findings));
+        let variables = read_env_text(&file, &text, item.place, outer, earlier, findings);
+        return project.counted(variables, item.place, findings);
     }
     if has_nul(&file, &text, item.place, findings) {
         return None;
@@ -143,5 +146,5 @@ fn env_file(
             Some((name, value)) => Some((name.to_string(), value.to_string())),
             None => Some((line.to_string(), outer.get(line)?.clone())),
         });
-    Some(variables.collect())
+    project.counted(variables.collect(), item.place, findings)
 }

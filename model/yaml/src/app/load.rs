@@ -142,7 +142,10 @@ fn read_all(
             }
             return None;
         };
-        documents.extend(yaml::documents(path, &text, &mut project.marks, findings)?);
+        for document in yaml::documents(path, &text, &mut project.marks, findings)? {
+            project.spend(yaml::measure(&document).0, *place, findings)?;
+            documents.push(document);
+        }
     }
     Some(documents)
 }
@@ -295,8 +298,8 @@ fn included(
         return None;
     };
     let folder = folder.map_or_else(|| parent(first), |folder| resolve(&scope.folder, &folder));
-    let variables =
-        with_env_files(project, for_other_file(&scope.variables), &folder, env_files, item.place, findings);
+    let inherited = project.counted(for_other_file(&scope.variables), item.place, findings)?;
+    let variables = with_env_files(project, inherited, &folder, env_files, item.place, findings);
     let documents = read_all(project, &files, findings)?;
     merged(project, documents, &Rc::new(FileScope { folder, variables }), item.place, chain + 1, findings)
 }
@@ -330,8 +333,8 @@ fn extend(
         None => (Some(services), Rc::clone(scope)),
         Some(file) => {
             let path = resolve(&scope.folder, file);
-            let inner =
-                Rc::new(FileScope { folder: parent(&path), variables: for_other_file(&scope.variables) });
+            let variables = project.counted(for_other_file(&scope.variables), place, findings)?;
+            let inner = Rc::new(FileScope { folder: parent(&path), variables });
             for mut document in read_all(project, &[(path, place)], findings)? {
                 prepare(project, &mut document, &inner, findings);
                 merge(&mut other_file, document, "", &project.marks);
@@ -344,6 +347,7 @@ fn extend(
         findings.error(place, format!("`extends`: {file} has no service `{name}`"));
         return None;
     };
+    project.spend(yaml::measure(base).0, place, findings)?;
     let mut base = base.clone();
     extend(project, &mut base, services, &scope, chain + 1, findings)?;
     let own = std::mem::replace(service, base);

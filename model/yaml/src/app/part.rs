@@ -78,7 +78,7 @@ pub(super) fn read(
         command: command(&mut fields, "command", findings),
         entrypoint: command(&mut fields, "entrypoint", findings),
         environment: environment::read(&mut fields, project, findings),
-        inner_ports: port_lines::exposed(&mut fields, findings),
+        inner_ports: port_lines::exposed(&mut fields, project, findings),
         healthcheck: health(&mut fields, findings),
         depends_on: dependencies(&mut fields, names, findings),
         stop_grace_s: stop_grace_s(&mut fields, findings),
@@ -93,7 +93,7 @@ pub(super) fn read(
     spec.network =
         networks::read(&key.text, &mut fields, project, names, &mut spec.options, networks, findings);
     let mut draft = PartDraft {
-        ports: port_lines::read(&mut fields, findings),
+        ports: port_lines::read(&mut fields, project, findings),
         mounts: mounts::read(&key.text, &mut fields, project, &mut spec.options.tmpfs, findings),
         spec,
         place: key.place,

@@ -1,5 +1,6 @@
 //! `ports:` and `expose:` of a part, as its Compose file has them.
 
+use super::project::ComposeProject;
 use super::tree::as_text;
 use super::values::{close, is_udp, needed_word, no_effect, pass_over, placed_words, port_range, word};
 use crate::diagnostics::{Findings, Place};
@@ -19,7 +20,11 @@ pub(super) struct FilePort {
 }
 
 /// Each port of a range by itself.
-pub(super) fn read(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<FilePort> {
+pub(super) fn read(
+    fields: &mut Fields<'_>,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> Vec<FilePort> {
     let path = fields.at("ports");
     let mut ports = Vec::new();
     for item in fields.take("ports").map(|node| items(node, &path, findings)).unwrap_or_default() {
@@ -27,6 +32,7 @@ pub(super) fn read(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<File
             continue;
         };
         match of_line(&line, item.place) {
+            Ok(more) if project.spend(more.len(), item.place, findings).is_none() => return Vec::new(),
             Ok(more) => ports.extend(more),
             Err(why) => {
                 findings
@@ -54,7 +60,10 @@ fn as_line(item: &Node, path: &str, findings: &mut Findings) -> Option<String> {
     Some(line.trim_end_matches('/').to_string())
 }
 
-fn of_line(line: &str, place: Place) -> Result<Vec<FilePort>, &'static str> {
+fn of_line(
+    line: &str,
+    place: Place,
+) -> Result<impl ExactSizeIterator<Item = FilePort> + use<>, &'static str> {
     let (numbers, protocol) = line.split_once('/').unwrap_or((line, "tcp"));
     let udp = is_udp(protocol).ok_or("only TCP and UDP are published")?;
     let mut pieces = numbers.rsplitn(3, ':').map(str::trim);
@@ -74,19 +83,24 @@ fn of_line(line: &str, place: Place) -> Result<Vec<FilePort>, &'static str> {
         return Err("the two ranges differ in length");
     }
     let first = *targets.start();
-    let one = |target: u16| {
+    let one = move |target: u16| {
         let published = published.as_ref().map(|published| published.start() + (target - first));
         FilePort { published, target, udp, ip, place }
     };
-    Ok(targets.map(one).collect())
+    Ok(targets.map(one))
 }
 
 /// The TCP ports of `expose:`.
-pub(super) fn exposed(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<u16> {
+pub(super) fn exposed(
+    fields: &mut Fields<'_>,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> Vec<u16> {
     let mut ports = Vec::new();
     for (line, place) in placed_words(fields, "expose", findings) {
         match of_line(&line, place) {
-            Ok(more) => ports.extend(more.iter().filter(|port| !port.udp).map(|port| port.target)),
+            Ok(more) if project.spend(more.len(), place, findings).is_none() => return Vec::new(),
+            Ok(more) => ports.extend(more.filter(|port| !port.udp).map(|port| port.target)),
             Err(why) => no_effect(place, &format!("expose: {line}"), why, findings),
         }
     }

@@ -2,13 +2,13 @@
 
 use super::tree::{empty_map, entries, get};
 use super::variables::{PROJECT_FOLDER, Variables, read_env_text};
-use super::yaml::YamlMarks;
+use super::yaml::{YamlMarks, text_weight};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::files::FileError;
 use crate::service::SpecInputs;
 use crate::yaml_tree::Node;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use thermidor_model::spec::app_paths::{
@@ -19,6 +19,9 @@ use thermidor_model::spec::nearest;
 /// The variable that tells the reader of home.yaml the absolute path of that file's folder. Without it an app's `host:`
 /// takes no relative path, and a relative and an absolute path are never the same.
 pub const HOME_FOLDER_VARIABLE: &str = "THERMIDOR_HOME_FOLDER";
+
+/// The most that a project's files and all copies of their values may weigh; see [`super::yaml::measure`].
+const WEIGHT_MAX: usize = 1_000_000;
 
 fn without_tilde(inputs: &SpecInputs<'_>, path: &str) -> String {
     match (path.strip_prefix('~'), inputs.env.get("HOME")) {
@@ -74,6 +77,7 @@ pub(super) struct ComposeProject<'a> {
     pub env_files_of_parts: RefCell<BTreeSet<String>>,
     /// The example of a `.env` that the project lacks.
     pub env_example: Option<String>,
+    weight: Cell<usize>,
 }
 
 impl<'a> ComposeProject<'a> {
@@ -90,7 +94,27 @@ impl<'a> ComposeProject<'a> {
             unset_in_sources: BTreeMap::new(),
             env_files_of_parts: RefCell::default(),
             env_example: None,
+            weight: Cell::new(0),
         }
+    }
+
+    /// Counts what a few words can make large, such as a file, an extended service or a range of ports.
+    pub fn spend(&self, weight: usize, place: Place, findings: &mut Findings) -> Option<()> {
+        self.weight.set(self.weight.get().saturating_add(weight));
+        if self.weight.get() > WEIGHT_MAX {
+            findings.error(
+                place,
+                "the project is too large, with its files, `extends` and ranges of ports written out",
+            );
+            return None;
+        }
+        Some(())
+    }
+
+    /// Spends the weight of these variables.
+    pub fn counted(&self, variables: Variables, place: Place, findings: &mut Findings) -> Option<Variables> {
+        let weight = variables.values().map(|value| text_weight(value)).sum();
+        self.spend(weight, place, findings).map(|()| variables)
     }
 
     pub fn scope(&self, place: Place) -> &FileScope {
@@ -138,7 +162,7 @@ impl<'a> ComposeProject<'a> {
     /// Reads a file that is named at `place`.
     pub fn read(&self, path: &str, place: Place, findings: &mut Findings) -> Option<String> {
         match self.text(path) {
-            Ok(text) => Some(text),
+            Ok(text) => self.spend(text_weight(&text), place, findings).map(|()| text),
             Err(why) => {
                 let why = why.to_string();
                 let why = why.split_once(&format!("{path}: ")).map_or(why.as_str(), |(_, reason)| reason);
@@ -162,7 +186,7 @@ impl<'a> ComposeProject<'a> {
         for (path, place) in files.iter().filter(|(path, _)| path != "/dev/null") {
             let Some(text) = self.read(path, *place, findings) else { continue };
             let own = read_env_text(path, &text, *place, outer, &all, findings);
-            all.extend(own);
+            all.extend(self.counted(own, *place, findings).unwrap_or_default());
         }
         all
     }

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Largest file after its aliases are expanded; see [`measure`].
 const WEIGHT_MAX: usize = 200_000;
 const DEPTH_MAX: usize = 48;
+/// A key is repeated in each error about its values. YAML has about the same limit for a key without `?`.
+const KEY_MAX_BYTES: usize = 1024;
 
 /// What the files say beyond their trees, by position.
 #[derive(Default)]
@@ -118,6 +120,7 @@ impl<'t> TreeBuilder<'t, '_> {
         };
         let built = (Node { place, value }, MergeTag::of(tag.as_deref()));
         if anchor != 0 {
+            self.spend(measure(&built.0).0, depth, place)?;
             self.anchors.insert(anchor, built.clone());
         }
         Some(built)
@@ -176,6 +179,10 @@ impl<'t> TreeBuilder<'t, '_> {
                 self.findings.error(name.place, message).help("put a value with { or [ between quotes");
                 return None;
             };
+            if text.len() > KEY_MAX_BYTES {
+                self.findings.error(name.place, format!("this key is longer than {KEY_MAX_BYTES} bytes"));
+                return None;
+            }
             let key = Key { place: name.place, text: text.to_string() };
             if text == "<<" {
                 self.merge_into(&mut merged, node, key.place);
@@ -210,19 +217,23 @@ impl<'t> TreeBuilder<'t, '_> {
 }
 
 /// The weight of a node, which is 1 for each value and each 64 bytes of text, and its height.
-fn measure(node: &Node) -> (usize, usize) {
+pub(super) fn measure(node: &Node) -> (usize, usize) {
     let add = |(weight, height): (usize, usize), (more, below): (usize, usize)| {
         (weight + more, height.max(below + 1))
     };
     match &node.value {
         Value::Null => (1, 0),
-        Value::Text(text) => (1 + text.len() / 64, 0),
+        Value::Text(text) => (text_weight(text), 0),
         Value::List(items) => items.iter().map(measure).fold((1, 0), add),
         Value::Map(entries) => {
             let keys: usize = entries.iter().map(|(key, _)| key.text.len() / 64).sum();
             entries.iter().map(|(_, node)| measure(node)).fold((1 + keys, 0), add)
         }
     }
+}
+
+pub(super) fn text_weight(text: &str) -> usize {
+    1 + text.len() / 64
 }
 
 /// How Compose prints a value without quotes that it takes for a number or a boolean.

@@ -3,6 +3,7 @@
 mod apps;
 mod apps_errors;
 mod apps_homelab;
+mod apps_limits;
 mod apps_loading;
 mod apps_mounts;
 mod apps_sharing;
