@@ -1,0 +1,59 @@
+//! An IMAP server's response, and the names, flags and dates made of its values.
+
+#![no_main]
+#![allow(dead_code, reason = "only the readers of the product's modules are called")]
+
+#[path = "../../../../services/src/mail_import/folder_name.rs"]
+mod folder_name;
+#[path = "../../../../services/src/imap"]
+mod imap {
+    pub mod answer;
+    mod authority;
+    mod folders;
+    mod session;
+    pub use {folders::ListedFolder, session::ImapAnswer};
+
+    pub async fn response(mut input: &[u8]) -> std::io::Result<answer::ImapResponse> {
+        session::read_response(&mut input, std::time::Duration::MAX, &mut 10_000).await
+    }
+}
+#[path = "../../../../services/src/mail_import/message.rs"]
+mod message;
+
+use imap::answer::ImapValue;
+use imap::{ImapAnswer, ListedFolder};
+use message::OldMessage;
+use std::hint::black_box;
+use thermidor_fuzz::{RUNTIME, literals, seed};
+
+libfuzzer_sys::fuzz_target!(init: seeds(), |input: &[u8]| {
+    for kind in ["LIST", "FETCH"] {
+        let Ok(response) = RUNTIME.block_on(imap::response(input)) else { return };
+        black_box((response.exists(), response.code("UIDVALIDITY")));
+        if let Ok(found) = (ImapAnswer { responses: vec![response], done: String::new() }).all(kind) {
+            found.iter().flatten().for_each(pass_on);
+        }
+    }
+});
+
+/// Whatever the value is taken for, it must not end a command to the home's own server.
+fn pass_on(value: &ImapValue) {
+    let text = value.text();
+    let folder = ListedFolder { name: text.clone(), separator: Some('.'), attributes: Vec::new() };
+    let (received, bytes) = (message::imap_date(&text), text.clone().into_bytes());
+    black_box((value.number("UID"), message::fingerprint(&bytes), message::left_behind("", &bytes, "")));
+    let message = OldMessage { flags: vec![text], received, bytes, ..OldMessage::default() };
+    for sent in [folder_name::from_listed(&folder, "INBOX."), message.arguments()] {
+        assert!(sent.bytes().all(|byte| (b' '..=b'~').contains(&byte)), "{sent:?}");
+    }
+    value.items().iter().for_each(pass_on);
+}
+
+fn seeds() {
+    for source in ["imap/answer", "imap/folders", "mail_import/folder_name", "mail_import/message"] {
+        for text in literals(&format!("services/src/{source}.rs")) {
+            seed(&[format!("{text}\r\n")]);
+            seed(&[format!("* 1 FETCH (UID 1 BODY[] {{{}}}\r\n{text})\r\n", text.len())]);
+        }
+    }
+}
