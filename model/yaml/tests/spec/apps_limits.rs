@@ -2,26 +2,31 @@
 
 use super::apps::{read, service};
 
-/// `$A` and the file `b` have half a MiB each.
+/// Empty if the file is accepted. `$A` and the file `b` have 64 KiB each.
 fn refusal(compose: &str) -> String {
-    let (env, other) = (format!("A=x\n{}", "A=$A$A\n".repeat(19)), "#".repeat(1 << 19));
-    let files = [("w/compose.yaml", compose), ("w/.env", &env), ("w/b", &other), ("w/empty", "")];
-    read("apps: { w: w }", &files).map(drop).unwrap_err().render(false)
+    let (env, other) = (format!("A=x\n{}", "A=$A$A\n".repeat(16)), "#".repeat(1 << 16));
+    let files =
+        [("w/compose.yaml", compose), ("w/.env", &env), ("w/b", &other), ("w/c", "C=$A"), ("w/empty", "")];
+    read("apps: { w: w }", &files).err().map(|errors| errors.render(false)).unwrap_or_default()
 }
 
 #[test]
 fn what_a_few_words_multiply_has_a_limit() {
-    let copies: String = (0..200).map(|n| format!("  s{n}: {{ extends: a }}\n")).collect();
+    let copies: String = (0..20).map(|n| format!("  s{n}: {{ extends: a }}\n")).collect();
+    // These ranges use up most of the budget in little time.
+    let ranges: String = (1..=15).map(|first| format!("{first}-65535/udp, ")).collect();
+    let ballast = format!("  z: {{ image: x, expose: [ {ranges} ] }}\n");
+    assert_eq!(refusal(&(service("") + &copies + &ballast)), "");
     for compose in [
-        service(&format!("ports: [ {} ]", "1-65535, ".repeat(20))),
-        service("expose: [ 1-65535/udp ]") + &copies,
+        service("ports: [ 1-65535 ]"),
+        service("expose: [ 1-65535/udp ]"),
         service("user: $A") + &copies,
         service("environment: [ A ]") + &copies,
-        service("env_file: .env") + &copies,
-        service("env_file: { path: b, format: raw }") + &copies,
-        format!("include: [ {} ]", "empty, ".repeat(200)),
+        service("env_file: c") + &copies,
+        service("env_file: b") + &copies,
+        format!("include: [ {} ]\n", "empty, ".repeat(20)) + &service(""),
     ] {
-        assert!(refusal(&compose).contains("the project is too large"), "{compose}");
+        assert!(refusal(&format!("{compose}{ballast}")).contains("the project is too large"), "{compose}");
     }
 }
 
