@@ -6,18 +6,22 @@ local ENCODED_MAX = 76
 local HEADER_MAX = 59900
 local DEPTH_MAX = 20
 local ENCODING = 'Content-Transfer-Encoding'
+local ESCAPES = {}
+for byte = 0, 255 do ESCAPES[string.char(byte)] = string.format('=%02X', byte) end
 
 -- Cuts each line of more than `max` bytes. `cut` gets so many and one more, and returns how many of them stay in the line,
 -- and what is put after them.
 local function wrap(text, max, cut)
   return (text:gsub('[^\r\n]+', function(line)
+    if #line <= max then return nil end
     local pieces, at = {}, 1
     while #line - at >= max do
       local length, joint = cut(line:sub(at, at + max))
       table.insert(pieces, line:sub(at, at + length - 1) .. joint)
       at = at + length
     end
-    return table.concat(pieces) .. line:sub(at)
+    table.insert(pieces, line:sub(at))
+    return table.concat(pieces)
   end))
 end
 
@@ -38,8 +42,7 @@ local function wrap_quoted(text)
 end
 
 local function quote(text)
-  local function escape(byte) return string.format('=%02X', byte:byte()) end
-  return (text:gsub('[^\r\n]+', function(line) return (line:gsub('[^ -<>-~]', escape):gsub(' $', escape)) end))
+  return (text:gsub('[^\r\n]+', function(line) return (line:gsub('[^ -<>-~]', ESCAPES):gsub(' $', ESCAPES)) end))
 end
 
 local function has_long_line(text)
@@ -49,50 +52,71 @@ local function has_long_line(text)
   return false
 end
 
--- The value of a header, and the other headers.
+-- The unfolded value of a header, and the other headers.
 local function take_header(head, name)
   local first, colon = ('\n' .. head:lower()):find('\n' .. name:lower() .. ':', 1, true)
   if not first then return '', head end
   local last = head:find('\n[^ \t]', first) or #head
-  return head:sub(colon, last), head:sub(1, first - 1) .. head:sub(last + 1)
+  return head:sub(colon, last):gsub('[\r\n]', ''), head:sub(1, first - 1) .. head:sub(last + 1)
+end
+
+local function first_word(value)
+  return value:lower():gsub('%([^()]*%)', ' '):match('[%w/-]+')
 end
 
 local function split(entity)
-  local gap = ('\r\n' .. entity):find('\r\n\r\n', 1, true)
-  if gap then return entity:sub(1, gap - 1), entity:sub(gap + 2) end
+  if entity:sub(1, 2) == '\r\n' then return '', entity:sub(3) end
+  local gap = entity:find('\r\n\r\n', 1, true)
+  if gap then return entity:sub(1, gap + 1), entity:sub(gap + 4) end
 end
 
 local shorten_part
 
-local function shorten_parts(body, boundary, depth)
+local function shorten_parts(body, boundary, depth, default_kind)
   local pieces, at, delimiter = {}, 1, '\n%-%-' .. boundary:gsub('%p', '%%%0') .. '%-?%-?[ \t]*\r\n'
   for first, after in ('\n' .. body .. '\r\n'):gmatch('()' .. delimiter .. '()') do
-    table.insert(pieces, shorten_part(body:sub(at, first - 1), depth) .. body:sub(first, after - 2))
+    table.insert(pieces, shorten_part(body:sub(at, first - 1), depth, default_kind))
+    table.insert(pieces, body:sub(first, after - 2))
     at = after - 1
   end
-  return table.concat(pieces) .. shorten_part(body:sub(at), depth)
+  -- A mail program may see parts where none was found here, and encoding them as one would ruin them all.
+  if at == 1 then return fold(body) end
+  table.insert(pieces, shorten_part(body:sub(at), depth, default_kind))
+  return table.concat(pieces)
 end
 
 -- Returns a body that decodes to the same bytes, and whether it has become quoted-printable for that.
-local function shorten_body(head, body, depth)
+local function shorten_body(head, body, depth, default_kind)
   if not has_long_line(body) then return body end
-  local kind, encoding = take_header(head, 'Content-Type'), take_header(head, ENCODING):lower():match('[%w-]+')
-  local value = kind:lower():match('^%s*multipart/.-[;%s]boundary%s*=%s*()')
-  if value then return shorten_parts(body, kind:match('^"(.-)"', value) or kind:match('^[^;%s]*', value), depth + 1) end
+  local content_type = take_header(head, 'Content-Type')
+  local kind, encoding = first_word(content_type) or default_kind or 'text/plain', first_word(take_header(head, ENCODING))
+  local value = kind:find('^multipart/') and content_type:lower():match('[;%s]boundary%s*=%s*()')
+  if value then
+    local boundary = content_type:match('^"(.-)"', value) or content_type:match('^[^;%s(]*', value)
+    return shorten_parts(body, boundary, depth + 1, kind == 'multipart/digest' and 'message/rfc822')
+  end
   if encoding == 'base64' then return wrap(body, ENCODED_MAX, function() return ENCODED_MAX, '\r\n' end) end
   if encoding == 'quoted-printable' then return wrap_quoted(body) end
-  if kind:lower():find('^%s*message/rfc822') then return shorten_part(body, depth + 1) end
-  if kind:lower():find('^%s*message/') or kind:lower():find('^%s*multipart/') then return fold(body) end
+  if kind == 'message/rfc822' or kind == 'message/global' then return shorten_part(body, depth + 1) end
+  if kind:find('^message/') or kind:find('^multipart/') then return fold(body) end
   return wrap_quoted(quote(body)), true
 end
 
-function shorten_part(part, depth)
+function shorten_part(part, depth, default_kind)
   if not has_long_line(part) then return part end
   local head, body = split(part)
   if not head or depth > DEPTH_MAX then return fold(part) end
-  local shortened, is_quoted = shorten_body(head, body, depth)
+  local shortened, is_quoted = shorten_body(head, body, depth, default_kind)
   if is_quoted then head = select(2, take_header(head, ENCODING)) .. ENCODING .. ': quoted-printable\r\n' end
   return fold(head) .. '\r\n' .. shortened
+end
+
+-- Returns whether it has become quoted-printable.
+local function replace_body(task)
+  local head, body = split(tostring(task:get_content()))
+  local shortened, is_quoted = shorten_body(head, body, 0)
+  if shortened ~= body then assert(task:set_message(head .. '\r\n' .. shortened), 'the new body is not taken') end
+  return is_quoted
 end
 
 -- These are not signed, and writing them again would bring back forged ones or reorder the trace.
@@ -104,10 +128,9 @@ end
 -- change too.
 return function(task, replaced)
   if has_long_line(task:get_content()) then
-    local head, body = split(tostring(task:get_content()))
-    local shortened, is_quoted = shorten_body(head, body, 0)
-    if shortened ~= body then assert(task:set_message(head .. '\r\n' .. shortened), 'the new body is not taken') end
-    if is_quoted then replaced[ENCODING], replaced['MIME-Version'] = { 'quoted-printable' }, { '1.0' } end
+    if replace_body(task) then replaced[ENCODING], replaced['MIME-Version'] = { 'quoted-printable' }, { '1.0' } end
+    -- An idle Rspamd would keep all the copies of a large message.
+    collectgarbage()
     local is_replaced = {}
     for name in pairs(replaced) do is_replaced[name:lower()] = true end
     task:headers_foreach(function(name, header)

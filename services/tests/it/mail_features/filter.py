@@ -5,6 +5,7 @@ filter.py SERVER OWN_ADDRESS DNS_PORT RELAY_PORT FOLDER STEP [SELECTOR TEXT]...
 
 import base64
 import email
+import email.policy
 import email.utils
 import imaplib
 import smtplib
@@ -219,7 +220,7 @@ def long_headers() -> None:
 
 def long_bodies() -> None:
     def contents(text: bytes) -> list[object]:
-        return [part.get_payload(decode=True) for part in email.message_from_bytes(text).walk()]
+        return [part.get_payload(decode=True) for part in email.message_from_bytes(text, policy=email.policy.SMTP).walk()]
 
     html = "Content-Transfer-Encoding: 8bit\r\nContent-Type: text/html; charset=utf-8\r\n\r\n" + '<p id="é">. ' * 9000
     parts = [
@@ -230,6 +231,9 @@ def long_bodies() -> None:
         "Content-Transfer-Encoding: quoted-printable\r\n\r\n" + "=C3=A9x" * 600 + "=\r\nend",
         f"Content-Type: message/rfc822\r\n\r\nSubject: {'word ' * 300}\r\n{html}",
         f"Content-Type: multipart/related; boundary=b+2\r\n\r\n--b+2\r\n{html}\r\n--b+2--",
+        f'Content-Type: multipart/related; boundary="b\r\n 3"\r\n\r\n--b 3\r\n{html}\r\n--b 3--',
+        f"Content-Type: multipart/digest; boundary=b4\r\n\r\n--b4\r\n\r\n{html}\r\n--b4--",
+        f"Content-Type: message/global\r\n\r\n{html}",
     ]
     mixed = 'Content-Type: multipart/mixed;\r\n Boundary="b+"\r\n' + "".join(f"\r\n--b+\r\n{part}" for part in parts)
     for rest in [*parts, mixed + "\r\n--b+--"]:
@@ -237,6 +241,9 @@ def long_bodies() -> None:
         assert contents(relay.passes(sent)) == contents(sent), rest[:200]
     assert submit(sent) == 250
     assert fetch("long-lines").endswith(sent.partition(b"\r\n\r\n")[2]), "mail within the home has changed"
+    for head in ["Content-Transfer-Encoding: (a scan) base64", "Content-Type: multipart/mixed; boundary=other"]:
+        got = relay.passes(f"From: marie@example.org\r\n{head}\r\n\r\n--b\r\n\r\n{'QUJD' * 600}\r\n".encode())
+        assert b"quoted-printable" not in got, got
 
 
 def hidden_devices() -> None:
