@@ -28,12 +28,14 @@ END
 }
 
 # A port on loopback at which opened mail comes in, for this home's addresses only. No limit refuses it any more.
+# Postfix would take it for local mail, and rewrite the addresses in its headers.
 holding_entrance() { # port
   cat <<END
 127.0.0.1:$1 inet n - n - - smtpd
     -o syslog_name=postfix/held
     -o cleanup_service_name=held-cleanup
     -o message_size_limit=0
+    -o local_header_rewrite_clients=
     -o smtpd_authorized_xclient_hosts=127.0.0.1
     -o smtpd_soft_error_limit=2000
     -o smtpd_hard_error_limit=2000

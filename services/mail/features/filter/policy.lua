@@ -7,7 +7,7 @@ local auth_results = require 'lua_auth_results'
 local shorten_lines = dofile('/usr/share/thermidor/features/filter/long_lines.lua')
 
 local CURRENT = '/run/thermidor/current/'
-local SUFFIXES = '/usr/share/publicsuffix/public_suffix_list.dat'
+local SUFFIXES = '/usr/share/thermidor/features/filter/all-suffixes'
 local PROBE = 'thermidor-probe'
 local SPAM_HEADERS = {
   'X-Spam', 'X-Spam-Flag', 'X-Spam-Level', 'X-Spam-Score', 'X-Spam-Status', 'X-Spam-Verified-Sender', 'X-Spamd-Result',

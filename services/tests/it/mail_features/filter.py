@@ -56,7 +56,7 @@ def start_knot():
         "*.dbl.spamhaus.org. A 127.255.255.254",
         txt("_dmarc.strict.net", "v=DMARC1; p=none; aspf=s"),
     ]
-    for domain in ["club.net", "lists.club.net", "otherclub.net", "other.github.io", "lists.strict.net"]:
+    for domain in ["club.net", "lists.club.net", "otherclub.net", "other.github.io", "other.xn--55qx5d.cn", "lists.strict.net"]:
         zone += [txt(domain, f"v=spf1 ip4:{BANK} -all"), txt(f"s._domainkey.{domain}", f"v=DKIM1; k=ed25519; p={bank_public}")]
     Path(folder, "zone").write_text("\n".join(zone) + "\n")
     Path(folder, "knot.conf").write_text(
@@ -286,6 +286,9 @@ def checking():
     for subject, sender in [("doubtful", "bot@example.com"), ("held", "other@example.com")]:
         assert hand_over(LISTED, sender, message(subject, sender)) == 250, subject
         assert "RBL_SPAMHAUS_XBL" in headers(fetch(subject), "X-Spam-Status")[0]
+    sent = signed_by("bank.example.com", message("untouched", "info@bank.example.com", "Cc: customers\r\n"))
+    assert hand_over(BANK, "info@bank.example.com", sent) == 250
+    assert fetch("untouched").endswith(sent), "held mail has changed"
     assert come_from(REFUSED_LOOKUP, "ann@example.com", message("unknown", "ann@example.com")) == 250
     find("unknown")
 
@@ -300,6 +303,7 @@ def allowing() -> None:
         (False, "club.net", BANK, "otherclub.net", "otherclub.net"),
         (False, "club.net", STRANGER, "example.net", "keyless.club.net"),
         (False, "club.github.io", BANK, "other.github.io", "other.github.io"),
+        (False, "club.xn--55qx5d.cn", BANK, "other.xn--55qx5d.cn", ""),
         (False, "strict.net", BANK, "lists.strict.net", ""),
     ]
     # The bad Reply-To gives the list a point to take away. Held mail is never greylisted.

@@ -79,7 +79,8 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
 
     let (key, public) = SigningKey::from_output(&shell(&stage, MAKE_KEYS).await.unwrap(), "202601").unwrap();
     settings.features.spam_filter = true;
-    settings.features.junk.allow = ["club.net", "club.github.io", "strict.net"].map(String::from).into();
+    settings.features.junk.allow =
+        ["club.net", "club.github.io", "club.xn--55qx5d.cn", "strict.net"].map(String::from).into();
     settings.features.dns = Some(MailDnsSpec { resolver: Some(names.to_string()), ..Default::default() });
     config.files = files(&settings, Some(&key));
     config.files.extend(relay_files(relay));
