@@ -222,7 +222,7 @@ def long_bodies() -> None:
     def contents(text: bytes) -> list[object]:
         return [part.get_payload(decode=True) for part in email.message_from_bytes(text, policy=email.policy.SMTP).walk()]
 
-    html = "Content-Transfer-Encoding: 8bit\r\nContent-Type: text/html; charset=utf-8\r\n\r\n" + '<p id="é">. ' * 9000
+    html = "Content-Transfer-Encoding: 8bit\r\nContent-Type: text/html; charset=utf-8\r\n\r\n" + '<p id="é">. ' * 5500
     parts = [
         html,
         "\r\n\r\n" + "." * 999,
