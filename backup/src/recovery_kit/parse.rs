@@ -142,25 +142,18 @@ pub(super) fn read_words(text: &str, form: &WordFormat) -> Result<Zeroizing<Vec<
     let mut numbers: Zeroizing<Vec<u16>> = Zeroizing::default();
     let mut checks = Vec::new();
     let mut count = 0;
-    let mut unknown = None;
     for token in text.split(|c: char| !(c.is_alphanumeric() || c == '#')).filter(|t| !t.is_empty()) {
         if let Some(check) = token.strip_prefix('#').and_then(|digits| digits.parse().ok()) {
             checks.push((count, check));
         } else if !token.bytes().all(|b| b.is_ascii_digit() || b == b'#') {
             count += 1;
-            match word_list::number(token) {
-                Some(number) => numbers.push(number),
-                None => {
-                    let word = token.chars().take(20).collect();
-                    let none = word_list::UnknownWord { word, ..word_list::UnknownWord::new(count, token) };
-                    unknown.get_or_insert(KitError::Unknown(none));
-                }
-            }
+            // An unknown word helps more than the count: it shows where a word too many is.
+            let Some(number) = word_list::number(token) else {
+                let word: String = token.chars().take(20).collect();
+                return Err(KitError::Unknown(word_list::UnknownWord::new(count, &word)));
+            };
+            numbers.push(number);
         }
-    }
-    // An unknown word helps more than the count: it shows where a word too many is.
-    if let Some(unknown) = unknown {
-        return Err(unknown);
     }
     if count != form.words {
         return Err(KitError::Count { what: form.what, words: form.words, given: count });
@@ -220,6 +213,13 @@ mod tests {
         let kit = Kit(Zeroizing::new([0x5a; 32]));
         let words = kit.words().unwrap().to_vec();
         (kit, words)
+    }
+
+    /// Suggestions for all its words would take hours.
+    #[test]
+    fn another_text_is_refused_at_its_first_unknown_word() {
+        let read = Kit::read(&"can read the hmme's backups ".repeat(500_000));
+        assert!(matches!(read, Err(KitError::Unknown(word)) if word.position == 3));
     }
 
     #[test]
