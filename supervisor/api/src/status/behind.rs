@@ -30,8 +30,9 @@ pub fn warning(state: &State, name: &VolumeName, volume: &Volume) -> Option<Prob
 pub fn without_place(state: &State, name: &VolumeName, volume: &Volume) -> Option<Problem> {
     let (home, service) = state.spec().zip(state.service_of_volume(name))?;
     let place = &home.services.get(service)?.place;
-    let (allowed, wanted) =
-        (home.radiators.keys().filter(|it| place.allows(it)).count(), volume.replicas_wanted);
+    // Copies that were made before `place:` changed stay, and a lower `replicas:` would delete them.
+    let allowed = home.radiators.keys().filter(|it| place.allows(it)).count().max(volume.replicas.len());
+    let wanted = volume.replicas_wanted;
     let text =
         format!("{name} can have only {allowed} of {wanted} copies, because of the `place:` of {service}");
     let hint = format!("give it `replicas: {allowed}` with `thermidor edit`");
@@ -56,6 +57,10 @@ mod tests {
         assert!(!told(&state).contains("copies"));
         let spec = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
         spec.place.never.insert("cave".parse().unwrap());
+        assert!(!told(&state).contains("copies"), "cave keeps the copy that it has");
+        let volume = state.volumes.get_mut(&box_volume()).unwrap();
+        volume.replicas.remove(&3);
+        volume.in_sync.remove(&3);
         assert!(
             told(&state)
                 .contains("box can have only 2 of 3 copies, because of the `place:` of mail: give it")

@@ -227,7 +227,7 @@ table! {
         "Copies catch up only while their service runs, so only `status --wide` and JSON list this.",
         "start its service. If you no longer need the data, run `thermidor volume rm {}`";
     CopiesWithoutPlace: "{} can't have all its copies", "{} ne peut pas avoir toutes ses copies", "{} kann nicht alle Kopien haben",
-        "Copies are kept only on radiators that may run the service.",
+        "New copies are made only on radiators that may run the service.",
         "lower its `replicas:` with `thermidor edit`";
     ReplicaShort: "A copy of {} can't be kept current", "Une copie de {} reste en retard", "Eine Kopie von {} ist nicht aktuell",
         "That radiator can't take the service over, or the volume can't grow.",
