@@ -74,9 +74,9 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<CrawledSite>
     }
     let given = text(url?, path, findings)?;
     let Some(url) = CrawledSite::url_of(given) else {
-        findings
-            .error(url?.place, format!("`{path}`: `{given}` is not the address of a web site"))
-            .help("write it as in `https://example.org/wiki/`, with a name in ASCII and without a login");
+        findings.error(url?.place, format!("`{path}`: `{given}` is not the address of a web site")).help(
+            "write it as in `https://example.org/wiki/`, with an ASCII name, `%20` for a space, and no login",
+        );
         return None;
     };
     Some(CrawledSite { url, depth: depth.unwrap_or(DEPTH), every_ms: every_ms.unwrap_or(EVERY_MS) })
