@@ -121,7 +121,9 @@ pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
 pub fn crawler_text(name: &str, report: CrawlerReport) -> String {
     let CrawlerReport { documents, queue, paused, is_senior } = report;
     let crawler = match paused {
-        Some(CrawlerPause::NoHeatWanted) => " Its crawler is paused until heat is wanted.",
+        Some(CrawlerPause::NoHeatWanted) => {
+            " Its crawler is paused until heat is wanted beyond what its radiator makes anyway."
+        }
         Some(CrawlerPause::LittleSpace) => " Its crawler is paused, because less than 4 GiB are free.",
         Some(CrawlerPause::InYacy) => {
             " Its crawler was paused in its own pages, or for lack of memory (`heap:`)."

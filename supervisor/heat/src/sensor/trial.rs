@@ -56,8 +56,11 @@ impl SensorList {
             let trouble = troubles().find(|trouble| trouble.sensor == role.key());
             let doubt = self.readings.doubts.iter().find(|doubt| doubt.sensor == role.key());
             let read_c = self.readings.temperature_c.filter(|_| *role == SensorRole::Temperature);
-            let doubted =
-                read_c.filter(|_| read_c != self.believed_c).map(|c| format!("{c:.1} °C is not believed"));
+            let doubted = read_c.filter(|_| read_c != self.believed_c).map(|c| {
+                format!(
+                    "{c:.1} °C is not believed: it is impossible, has jumped, or does not follow the heating"
+                )
+            });
             let value = if doubted.is_some() { self.believed_c.map(SensorValue::Number) } else { value };
             SensorTest {
                 key: key(role.key()),
