@@ -112,8 +112,9 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     // A fresh clone of old files has a new date, and no record.
     let clone = "mkdir clone; cd clone; thermidor home-yaml | sed 's/power: 24/power: 98/' >home.yaml";
     let add = "thermidor add greeter --name seventh --set TITLE=f --web none";
-    typed(bureau, &format!("{clone}; {add}; grep 'power: 98' replaced-*/home.yaml"), "y\n\ny\ny\n")?;
-    has(&["seventh:", "power: 24"])?;
+    let said = typed(bureau, &format!("{clone}; ! {add}; grep 'power: 98' home.yaml"), "n\n")?;
+    ensure!(said.contains("Set them aside"));
+    has(&["power: 24"])?;
     let generate = "mkdir made; cd made; thermidor home-yaml | sed 's/power: 24/power: 25/' >home.yaml";
     let add = "thermidor add greeter --name scripted --set TITLE=g --yes";
     ensure!(typed(bureau, &format!("{generate}; {add}"), "")?.contains("new to the home"));
