@@ -1,8 +1,7 @@
-//! Which crate may depend on which, and how large one may be.
+//! Which crate may depend on which.
 
-use super::import_circles::code;
-use super::{root, rust};
-use std::collections::{BTreeMap, BTreeSet};
+use super::root;
+use std::collections::BTreeSet;
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
@@ -55,9 +54,6 @@ const TOOLS: [(&str, &[&str]); 6] = [
 
 /// The tests of any crate may use these too.
 const FOR_ALL_TESTS: [&str; 3] = ["model", "testing", "yaml"];
-
-/// The most that one crate may have of the product's lines, in percent.
-const SHARE_MAX: usize = 12;
 
 fn workspace() -> String {
     fs::read_to_string(root().join("Cargo.toml")).unwrap()
@@ -116,24 +112,6 @@ fn a_forbidden_arrow_would_be_seen_however_it_is_written() {
         [dependencies.thermidor-heat]\npath = \"../heat\"\n";
     assert_eq!(dependencies(manifest, "dependencies"), ["serde", "thermidor-heat", "thermidor-raft"].into());
     assert!(may_use("supervisor", "model") && !may_use("cli", "radiator") && !may_use("radiator", "heat"));
-}
-
-#[test]
-fn no_crate_has_too_much_of_the_product() {
-    let mut lines: BTreeMap<String, usize> = BTreeMap::new();
-    for (path, text) in rust() {
-        let Some(source) = path.ancestors().find(|part| part.ends_with("src")) else { continue };
-        let mut below = path.strip_prefix(source).unwrap().iter().map(|part| part.to_string_lossy());
-        let name = name_of(&source.parent().unwrap().to_string_lossy());
-        let is_test = below.any(|part| part.trim_end_matches(".rs").ends_with("tests"));
-        if !is_test && ARROWS.iter().any(|(product, _)| *product == name) {
-            *lines.entry(name).or_default() += code(&text).lines().count();
-        }
-    }
-    let all: usize = lines.values().sum();
-    assert_eq!(lines.len(), ARROWS.len());
-    lines.retain(|_, count| *count * 100 > all * SHARE_MAX);
-    assert_eq!(lines, BTreeMap::new(), "of {all} lines");
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! Messages that name a command which deletes data. People do what a hint says, so it may name one only where nothing else
 //! helps.
 
-use super::import_circles::code;
-use super::rust;
+use super::{code, rust};
 use std::collections::BTreeSet;
 
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];

@@ -1,7 +1,6 @@
 //! A public function's error is a type, so that a caller can tell its cases apart without reading a sentence.
 
-use super::import_circles::code;
-use super::rust;
+use super::{code, rust};
 
 /// The text of each `pub fn` from its name to its body, without white space.
 fn public_signatures(text: &str) -> Vec<String> {

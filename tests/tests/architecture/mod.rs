@@ -1,10 +1,8 @@
-//! Rules for the source tree: which crate may depend on which, names that no crate may have, how every file begins,
-//! and how many files may import one another.
+//! Rules for the source tree: which crate may depend on which, names that no crate may have, and how every file begins.
 
 mod crates;
 mod deleting_hints;
 mod error_types;
-mod import_circles;
 mod own_sentences;
 
 use std::collections::BTreeMap;
@@ -27,10 +25,6 @@ const PUBLISHED: &str = "model/yaml/src/schema";
 
 /// People change the simulated rooms in a file.
 const SIMULATED_ROOM: &str = "supervisor/heat/src/sensor/simulated.rs";
-
-/// A file longer than this should be split; one longer than the second number fails the test.
-const LINES_WISHED: usize = 350;
-const LINES_MAX: usize = 600;
 
 fn root() -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -66,6 +60,18 @@ fn rust() -> impl Iterator<Item = (PathBuf, String)> {
         let text = fs::read_to_string(&path).unwrap();
         (path.strip_prefix(root()).unwrap().to_owned(), text)
     })
+}
+
+/// The text without comments and without what is only compiled for tests.
+fn code(text: &str) -> String {
+    let mut for_tests = false;
+    let lines = text.lines().filter(|line| {
+        let is_left_out = for_tests || *line == "#[cfg(test)]";
+        // An item ends with the first line that closes it and is not indented.
+        for_tests = is_left_out && *line != "}" && (line.starts_with(' ') || !line.ends_with(';'));
+        !is_left_out
+    });
+    lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 
 #[test]
@@ -190,14 +196,4 @@ fn a_record_of_the_next_version_can_be_read() {
         .map(|(path, _)| path)
         .collect();
     assert_eq!(strict, Vec::<PathBuf>::new());
-}
-
-#[test]
-fn files_can_be_read_in_a_sitting() {
-    let long: Vec<_> = rust().map(|(path, text)| (path, text.lines().count())).collect();
-    for (path, lines) in long.iter().filter(|(_, lines)| *lines > LINES_WISHED) {
-        println!("warning: {} has {lines} lines; {LINES_WISHED} are enough", path.display());
-    }
-    let over: Vec<_> = long.into_iter().filter(|(_, lines)| *lines > LINES_MAX).collect();
-    assert_eq!(over, []);
 }

@@ -1,8 +1,7 @@
 //! The program does not read its own English, and decides nothing from the list of events. Otherwise rewording a message,
 //! or a feature with many events, would change what it does.
 
-use super::import_circles::code;
-use super::rust;
+use super::{code, rust};
 
 /// The one module that may do both.
 const SENTENCES: &str = "model/src/sentences/";
