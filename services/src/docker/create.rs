@@ -164,7 +164,7 @@ impl Engine {
             host.network_mode = network_mode;
         }
         if plan.wants_holder() {
-            self.give_holder(&self.container(&plan.service), &mut body, &[]).await?;
+            self.give_holder(&plan.service, &self.container(&plan.service), &mut body, &[]).await?;
         }
         let options = CreateContainerOptionsBuilder::default().name(name).build();
         let made =

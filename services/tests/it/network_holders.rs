@@ -38,7 +38,7 @@ async fn end(stage: &TestEngine) {
 }
 
 async fn stand_by(engine: &Engine) {
-    engine.allow_network_holders(true);
+    engine.allow_network_holders([plan().service]);
     assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
     engine.tend_network_holders(|_| true, || false).await.unwrap();
 }
@@ -109,9 +109,9 @@ async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
     let stage = TestEngine::set().await;
     let (engine, notes) = (&stage.engine, name("notes"));
     let plan = ContainerSpec { read_only_root: false, ..plan() };
-    engine.allow_network_holders(false);
+    engine.allow_network_holders([]);
     assert_eq!(engine.prepare(&plan).await, Readiness::Ready);
-    engine.allow_network_holders(true);
+    engine.allow_network_holders([name("notes")]);
     engine.outdate_for_holder(&plan).await.unwrap();
     assert!(!engine.is_current(&found(&stage).await, &plan).await);
 
@@ -128,7 +128,7 @@ async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
 async fn the_holders_of_standbys_wait_while_the_engine_is_busy() {
     let stage = TestEngine::set().await;
     let engine = &stage.engine;
-    engine.allow_network_holders(true);
+    engine.allow_network_holders([plan().service]);
     assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
     for is_busy in [true, false] {
         engine.tend_network_holders(|_| true, || is_busy).await.unwrap();
@@ -143,7 +143,7 @@ async fn a_holder_that_has_restarted_without_an_answer_serves_one_start() {
     let stage = TestEngine::set().await;
     let notes = name("notes");
     let engine = stage.behind_proxy(|request| request.contains("/restart").then(String::new)).await;
-    engine.allow_network_holders(true);
+    engine.allow_network_holders([plan().service]);
     assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
 
     // The holder is stopped in the first epoch, and used in the second.

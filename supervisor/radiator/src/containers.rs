@@ -164,7 +164,7 @@ impl Containers {
     pub async fn prepare(&self, service: &ServiceName) -> anyhow::Result<()> {
         let began = Instant::now();
         let mut state = self.node.state();
-        self.engine.allow_network_holders(network_holders::are_wanted(&state.borrow_and_update()));
+        self.engine.allow_network_holders(network_holders::chosen(&state.borrow_and_update()));
         let plans = self.specs.all_plans();
         let ready = match Planned::of(&plans, service) {
             Some(Ok(plan)) => {
@@ -242,7 +242,7 @@ impl Containers {
             }
         };
         let state = self.node.state().borrow();
-        self.engine.allow_network_holders(network_holders::are_wanted(&state));
+        self.engine.allow_network_holders(network_holders::chosen(&state));
         let mut awaiting = BTreeSet::new();
         let mut current = BTreeSet::new();
         let mut stand_ins = BTreeSet::new();

@@ -191,7 +191,8 @@ impl Engine {
             .skip(1)
             .map(|it| (it.network.clone(), it.settings(new.further_name(it))))
             .collect();
-        let has_holder = gets_holder(new.plan, part) && self.give_holder(&name, &mut body, &further).await?;
+        let has_holder =
+            gets_holder(new.plan, part) && self.give_holder(service, &name, &mut body, &further).await?;
         let mut body = serde_json::to_value(body)
             .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
         body["Image"] = json!(image.name);

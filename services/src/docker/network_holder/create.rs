@@ -10,7 +10,7 @@ use bollard::models::{
 use bollard::query_parameters::{CreateContainerOptionsBuilder, CreateImageOptionsBuilder};
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::atomic::Ordering;
+use thermidor_model::ServiceName;
 
 /// An image without files, so nothing is downloaded. The radiator's own `sleep` runs in it.
 const IMAGE: &str = "thermidor/network-holder:1";
@@ -33,11 +33,12 @@ impl Engine {
     /// match. Returns false and changes nothing if it gets none. An earlier container of that name must not be running.
     pub(in crate::docker) async fn give_holder(
         &self,
+        service: &ServiceName,
         container: &str,
         body: &mut ContainerCreateBody,
         further: &[(String, EndpointSettings)],
     ) -> Result<bool, EngineError> {
-        let Some(name) = self.holder_name(container).await? else { return Ok(false) };
+        let Some(name) = self.holder_name(service, container).await? else { return Ok(false) };
         let mut joining = body.clone();
         let holder = take_network(&mut joining, &self.config.home, self.config.cgroup_parent.clone());
         let id = match self.create_holder(&name, holder, further).await {
@@ -62,7 +63,7 @@ impl Engine {
             && let Some(found) = self.inspect_alone(&name).await?
             && found.label(LABEL_HOLDER).is_none()
             && (plan.read_only_root || found.started_at().is_none())
-            && self.holder_name(&name).await?.is_some()
+            && self.holder_name(&plan.service, &name).await?.is_some()
         {
             self.holders.to_change.lock().insert(found.last_run());
         }
@@ -70,9 +71,13 @@ impl Engine {
     }
 
     /// `None`: that container can't have a holder here.
-    async fn holder_name(&self, container: &str) -> Result<Option<String>, EngineError> {
+    async fn holder_name(
+        &self,
+        service: &ServiceName,
+        container: &str,
+    ) -> Result<Option<String>, EngineError> {
         let name = container.replacen('.', "-network.", 1);
-        let is_allowed = self.config.has_network_holders && self.holders.are_allowed.load(Ordering::Relaxed);
+        let is_allowed = self.config.has_network_holders && self.holders.allowed.lock().contains(service);
         if !is_allowed || self.is_trial || self.holders.failed.lock().contains(&name) {
             return Ok(None);
         }

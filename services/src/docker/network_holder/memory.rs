@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::fs;
-use std::sync::atomic::AtomicBool;
+use thermidor_model::ServiceName;
 
 /// Docker takes a container's name servers from one of these files, when the holder starts.
 const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
@@ -16,7 +16,7 @@ pub(super) fn resolver_files() -> ResolverFiles {
 
 #[derive(Default)]
 pub(in crate::docker) struct HolderMemory {
-    pub(super) are_allowed: AtomicBool,
+    pub(super) allowed: Mutex<HashSet<ServiceName>>,
     /// By id: those that this process has started and no container has joined since.
     pub(super) unused: Mutex<HashMap<String, ResolverFiles>>,
     /// By id: those whose restart was not answered and may still happen, with the time of the start before it.

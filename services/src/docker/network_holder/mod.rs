@@ -10,7 +10,6 @@ use super::{Engine, EngineError, LABEL_NETWORK};
 use memory::resolver_files;
 use std::collections::HashSet;
 use std::fs;
-use std::sync::atomic::Ordering;
 use thermidor_model::ServiceName;
 use tokio::sync::OwnedMutexGuard;
 
@@ -20,9 +19,9 @@ const LABEL_HOLDER_OF: &str = "thermidor.network-holder";
 pub(super) const LABEL_HOLDER: &str = "thermidor.held-by";
 
 impl Engine {
-    /// Whether containers that are created from now on may get a holder.
-    pub fn allow_network_holders(&self, are_allowed: bool) {
-        self.holders.are_allowed.store(are_allowed, Ordering::Relaxed);
+    /// Sets the services whose containers may get a holder when they are created.
+    pub fn allow_network_holders(&self, services: impl IntoIterator<Item = ServiceName>) {
+        *self.holders.allowed.lock() = services.into_iter().collect();
     }
 
     /// Whether a container has to stop, or to be created again, because of its holder.

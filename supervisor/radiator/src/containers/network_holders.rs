@@ -12,10 +12,21 @@ use tracing::{debug, warn};
 /// How long holders wait after containers have changed: more starts may follow, for which clients wait.
 const AFTER_CHANGE: Duration = Duration::from_secs(5);
 
-/// A single radiator has no failovers. After a rollback, an older version would not find the container's address.
-pub(super) fn are_wanted(state: &State) -> bool {
-    state.has(Feature::Safeguards)
-        && state.members.values().filter(|member| member.role == Role::Radiator).count() > 1
+/// A holder doubles the engine's work when a whole home starts, so only this many services get one.
+const SERVICES_MAX: usize = 8;
+
+/// The services that may have holders: recipes such as mail first, and then those with volumes.
+pub(super) fn chosen(state: &State) -> Vec<ServiceName> {
+    // A single radiator has no failovers. After a rollback, an older version would not find the container's address.
+    let radiators = state.members.values().filter(|member| member.role == Role::Radiator).count();
+    let spec = state.spec().filter(|_| radiators > 1 && state.has(Feature::Safeguards));
+    let mut services = Vec::from_iter(spec.iter().flat_map(|spec| &spec.services));
+    services.retain(|(_, service)| match &service.app {
+        Some(app) => app.parts.values().any(|part| !part.depends_on.is_empty()),
+        None => service.recipe.is_some() || !service.ports.is_empty(),
+    });
+    services.sort_by_key(|(_, service)| (service.recipe.is_none(), service.volumes.is_empty()));
+    services.into_iter().take(SERVICES_MAX).map(|(name, _)| name.clone()).collect()
 }
 
 /// Runs for as long as the daemon lives.
@@ -61,4 +72,26 @@ async fn tend(containers: &Containers) -> Result<(), EngineError> {
         }
     }
     containers.engine.tend_network_holders(is_standby, is_busy).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::spec::{PortSpec, ServiceSpec};
+    use thermidor_model::testing::home_with_mail_dns;
+
+    #[test]
+    fn a_large_home_has_holders_for_mail_and_a_few_more() {
+        let mut state = home_with_mail_dns(None);
+        state.feature_level = thermidor_model::FEATURE_LEVEL;
+        let services = &mut state.declared.as_mut().unwrap().spec.services;
+        let mail = services[&"mail".parse::<ServiceName>().unwrap()].clone();
+        for number in 1..100 {
+            let ports = vec![PortSpec { published: number, target: 80, proxy_protocol: false }];
+            let plain = ServiceSpec { recipe: None, ports, ..mail.clone() };
+            services.insert(format!("a{number}").parse().unwrap(), plain);
+        }
+        let chosen = chosen(&state);
+        assert_eq!((chosen.len(), chosen[0].as_str()), (SERVICES_MAX, "mail"));
+    }
 }
