@@ -62,6 +62,9 @@ pub struct Crawl {
     /// When it was last started or found under way, if since YaCy's start.
     #[serde(skip)]
     busy_ms: Option<UnixMs>,
+    /// When the index was last asked for the crawl's result.
+    #[serde(skip)]
+    reviewed_ms: Option<UnixMs>,
 }
 
 /// What the index has of a site.
@@ -102,6 +105,12 @@ impl Crawl {
         self.documents.is_some() || self.is_quiet_for(QUIET_MS, now)
     }
 
+    /// Late pages become ever less likely, so the backoff is a quarter of the time since the crawl's end.
+    fn is_review_due(&self, now: UnixMs) -> bool {
+        let ended_ms = self.busy_ms.unwrap_or(self.started_ms);
+        self.reviewed_ms.is_none_or(|last| last.abs_diff(now) >= last.abs_diff(ended_ms) / 4)
+    }
+
     fn is_due(&self, site: &CrawledSite, now: UnixMs) -> bool {
         let again_ms = if self.failure.is_some() { FAILED_AGAIN_MS } else { EMPTY_AGAIN_MS };
         let every_ms = if self.is_empty() { again_ms.min(site.every_ms) } else { site.every_ms };
@@ -120,7 +129,7 @@ impl CrawlRecord {
     }
 
     /// Notes which crawls were lost with a queue. Returns those to ask the index about: the young, those that have just
-    /// ended, and the empty, whose pages may come late.
+    /// ended, and now and then the empty, whose pages may come late.
     pub fn look<'a>(
         &mut self,
         sites: &'a [CrawledSite],
@@ -138,7 +147,9 @@ impl CrawlRecord {
                 crawl.is_void = crawl.busy_ms.is_none();
             }
             let is_young = crawl.started_ms.abs_diff(now) < STARTING_MS;
-            if crawl.is_empty() || (crawl.is_running() && (is_young || crawl.has_ended(now))) {
+            if (crawl.is_empty() && crawl.is_review_due(now))
+                || (crawl.is_running() && (is_young || crawl.has_ended(now)))
+            {
                 open.push((site, crawl.clone()));
             }
         }
@@ -160,6 +171,7 @@ impl CrawlRecord {
         now: UnixMs,
     ) -> Option<UnwantedPages> {
         let crawl = self.crawls.get_mut(&site.url)?;
+        crawl.reviewed_ms = Some(now);
         crawl.failure = crawl.failure.take().or(found.failure).filter(|_| found.documents == 0);
         if found.documents > 0 || crawl.failure.is_some() || crawl.is_quiet_for(INDEXING_MS, now) {
             (crawl.documents, crawl.has_pages) = (Some(found.documents), found.has_pages);
@@ -195,7 +207,7 @@ impl CrawlRecord {
     ) {
         self.unviewed = None;
         let crawl = self.crawls.entry(site.url.clone()).or_default();
-        (crawl.is_void, crawl.rejection) = (false, None);
+        (crawl.is_void, crawl.rejection, crawl.reviewed_ms) = (false, None, None);
         crawl.first_page = Some(CrawlScope::below(first_page));
         crawl.has_pages |= crawl.scope.is_none() && crawl.documents.is_some_and(|count| count > 0);
         crawl.scopes.insert(scope.clone());
@@ -340,6 +352,20 @@ mod tests {
         }
         start(&mut record, &sites[0], WEEK_MS);
         assert_eq!(record.note_end(&sites, &sites[0], pages(8), WEEK_MS).unwrap().loaded_before_ms, Some(0));
+    }
+
+    #[test]
+    fn the_index_is_asked_ever_less_often_about_a_site_that_stays_empty() {
+        let (sites, mut record) = ([site("https://a.org/")], CrawlRecord::default());
+        start(&mut record, &sites[0], 0);
+        let mut reviews = 0;
+        for now in (INDEXING_MS..EMPTY_AGAIN_MS).step_by(10_000) {
+            for (site, _) in record.look(&sites, &with_queue(0), now) {
+                record.note_end(&sites, site, pages(0), now);
+                reviews += 1;
+            }
+        }
+        assert!((20..40).contains(&reviews), "{reviews}");
     }
 
     #[test]
