@@ -217,7 +217,7 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
     let grace = match spec.zip(pid) {
         Some((spec, pid)) => {
-            crate::yacy_stop::ask_first(containers, service, spec, pid).await.unwrap_or(grace)
+            (containers.hooks.before_stop)(containers, service, spec, pid).await.unwrap_or(grace)
         }
         None => grace,
     };

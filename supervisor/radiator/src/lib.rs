@@ -73,4 +73,3 @@ pub mod web_config;
 
 pub use thermostat_dial::Measured;
 pub mod restart_events;
-mod yacy_stop;

@@ -68,7 +68,7 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
         let is_told =
             state.open_problem(&Problem::id_of(&ProblemCode::PortClosed, &service.into())).is_some();
         let health = found.probes.get(service);
-        // YaCy opens its port while it rebuilds its index, and an app's parts start in turn.
+        // A service may open its port long before it answers, and an app's parts start in turn.
         let is_starting = health.is_some_and(|health| !health.has_answered())
             || found.apps.decisions().get(service).is_some_and(|app| app.healthy().is_none());
         let mut ports = BTreeMap::<Option<&PartName>, BTreeSet<u16>>::new();

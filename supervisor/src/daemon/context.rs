@@ -24,11 +24,23 @@ use thermidor_radiator::image_handover::ImageHandover;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::lease_page::GuardLeasePage;
 use thermidor_radiator::observed::{AppRuns, SharedObserved};
+use thermidor_radiator::service_hooks::ServiceHooks;
 use thermidor_radiator::user_commands::CommandSessions;
 use thermidor_radiator::volumes::Volumes;
 use thermidor_radiator::web_config;
 use thermidor_raft::Node;
 use thermidor_services::docker::{Engine, EngineConfig};
+use thermidor_work::yacy_stop;
+
+const HOOKS: ServiceHooks = ServiceHooks {
+    around_start: |paths, shared, state, service, start| {
+        Box::pin(restores::start_covered(paths, shared, state, service, start))
+    },
+    before_stop: |containers, service, spec, pid| {
+        Box::pin(yacy_stop::ask_first(containers, service, spec, pid))
+    },
+    before_detach: |paths, volume| Box::pin(restores::uncover_volume(paths, volume)),
+};
 
 /// How a daemon runs.
 #[derive(Debug, Clone)]
@@ -120,7 +132,7 @@ impl Context {
             guard: GuardConnection::new(paths.run.clone(), shared.clone()),
             page: Arc::new(GuardLeasePage::new(paths.lease_page())),
             shared: shared.clone(),
-            hooks: restores::HOOKS,
+            hooks: HOOKS,
         };
         let mail = mail_configs.clone();
         let backups = Backups {

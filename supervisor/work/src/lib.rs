@@ -13,6 +13,7 @@ mod lending;
 mod parts;
 mod sandbox;
 mod work_disk;
+pub mod yacy_stop;
 
 pub use parts::WorkParts;
 use thermidor_heat::shared::Lane;

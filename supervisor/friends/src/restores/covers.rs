@@ -11,7 +11,6 @@ use thermidor_fence::PausedCgroup;
 use thermidor_host::paths::Paths;
 use thermidor_model::{ServiceName, State, VolumeName};
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_radiator::service_hooks::ServiceHooks;
 use thermidor_services::docker::cgroup_of;
 use thermidor_volume::folder_cover;
 use tokio::sync::OwnedMutexGuard;
@@ -24,13 +23,6 @@ const REPEATS_MAX: u32 = 3;
 
 /// While this is held the service does not start. It counts the starts that have covered something.
 type NoStart = OwnedMutexGuard<u64>;
-
-pub const HOOKS: ServiceHooks = ServiceHooks {
-    around_start: |paths, shared, state, service, start| {
-        Box::pin(start_covered(paths, shared, state, service, start))
-    },
-    before_detach: |paths, volume| Box::pin(uncover_volume(paths, volume)),
-};
 
 /// Starts a service's container, on files that are not half moved and with the folders of its restore covered.
 pub async fn start_covered(

@@ -17,7 +17,7 @@ mod stages;
 mod to_folder;
 
 pub use commands::{resolve_request, validate_request};
-pub use covers::HOOKS;
+pub use covers::{start_covered, uncover_volume};
 pub use daemon_parts::Restores;
 pub use progress::{ShowProgress, answer};
 pub use to_folder::to_folder;

@@ -509,7 +509,7 @@ async fn no_service_starts_on_files_that_are_half_moved() {
         anyhow::bail!("it was started")
     };
     let (state, service) = (home.state(), mail());
-    let started = (HOOKS.around_start)(&home.paths, &home.restores.shared, &state, &service, Box::pin(start));
+    let started = start_covered(&home.paths, &home.restores.shared, &state, &service, start);
     assert_eq!(started.await.unwrap_err().to_string(), "it was started");
     assert_eq!(home.read(&format!("{BEFORE}/b")).as_deref(), Some("b of before"));
 }

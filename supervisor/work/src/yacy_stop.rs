@@ -1,12 +1,12 @@
 //! Stops YaCy by its own request: after a signal it gives itself only 30 s, and may lose its queue.
 
-use crate::command_support::propose_command;
-use crate::containers::Containers;
 use std::path::Path;
 use std::time::Duration;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, ServiceName};
+use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::containers::Containers;
 use thermidor_services::recipe::{self, yacy};
 use thermidor_services::yacy_admin::YacyAdmin;
 use tokio::time::{Instant, sleep, timeout};
