@@ -47,7 +47,7 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     let due = decision(containers, service, epoch).filter(|(decided, _)| !decided.start.is_empty());
     let Some((mut decided, is_first)) = due else { return Ok(()) };
     if is_first {
-        containers.shared.lock().stopping.remove(service);
+        containers.shared.lock().services.edit(service).is_stopping = false;
     }
     if running_parts(containers, service).is_empty() {
         app_files::deliver(containers, service).await?;
@@ -60,10 +60,10 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     networks::before_start(containers).await;
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
-    containers.shared.lock().note_start(service);
+    containers.shared.lock().services.edit(service).start.note_request();
     decided.start.iter().for_each(|part| part_gates::close(containers, service, part));
     let started = join_all(decided.start.iter().map(|part| start_part(containers, plan, part, epoch))).await;
-    containers.shared.lock().note_start_returned(service);
+    containers.shared.lock().services.edit(service).start.note_return();
     containers.refresh().await;
     containers.follow_apps();
     app_files::watch_jobs(containers, service, &decided.start);
@@ -116,7 +116,7 @@ pub fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> 
         && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
         && state.blocked_by_restore(service).or(state.blocked_by_update(service)).is_none()
         && state.awaited_folder_text(service).is_none()
-        && !containers.shared.lock().stopped_for_backup.contains(service)
+        && !containers.shared.lock().services.of(service).is_stopped_for_backup()
 }
 
 /// Tells the guard where the app's control group is. If all that was started has ended already, the guard goes on
@@ -166,8 +166,8 @@ pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u
 
 fn note_stop(containers: &Containers, service: &ServiceName) {
     let mut found = containers.shared.lock();
-    found.stopping.insert(service.clone());
-    *found.app_stops.entry(service.clone()).or_default() += 1;
+    found.services.edit(service).is_stopping = true;
+    found.services.edit(service).stop_count += 1;
     found.apps.note(service, AppRun::note_stop);
 }
 

@@ -178,11 +178,11 @@ impl Containers {
                 // An older container may start meanwhile.
                 let is_current = self.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
                 if !is_current && !self.has_stand_in(service) {
-                    let meanwhile = self.shared.lock().readiness_during_try(service, &image);
+                    let meanwhile = self.shared.lock().services.edit(service).readiness_during_try(&image);
                     self.note_readiness(service, meanwhile);
                 }
                 let ready = plan.prepare(self).await;
-                self.shared.lock().note_try(service, &image, &ready);
+                self.shared.lock().services.edit(service).note_try(&image, &ready);
                 ready
             }
             Some(Err(why)) => readiness_without_plan(why),
@@ -213,11 +213,11 @@ impl Containers {
     }
 
     fn has_stand_in(&self, service: &ServiceName) -> bool {
-        self.shared.lock().stand_ins.contains(service)
+        self.shared.lock().services.of(service).has_stand_in
     }
 
     fn note_readiness(&self, service: &ServiceName, ready: Readiness) {
-        let before = self.shared.lock().readiness.insert(service.clone(), ready.clone());
+        let before = self.shared.lock().services.edit(service).readiness.replace(ready.clone());
         if before.as_ref() != Some(&ready) {
             debug!(%service, ?ready, "readiness");
             self.shared.report_now.notify_one();
@@ -293,31 +293,34 @@ impl Containers {
         let mut found = self.shared.lock();
         found.keep_later_starts(&mut seen, asked);
         found.keep_early_ends(&mut seen);
-        for (service, ready) in &seen {
-            match Planned::of(&plans, service) {
-                Some(Err(why)) => found.readiness.insert(service.clone(), readiness_without_plan(why)),
-                _ if ready.current || stand_ins.contains(service) => {
-                    found.readiness.insert(service.clone(), Readiness::Ready)
-                }
-                _ => None,
+        for (service, container) in &seen {
+            let readiness = match Planned::of(&plans, service) {
+                Some(Err(why)) => readiness_without_plan(why),
+                _ if container.current || stand_ins.contains(service) => Readiness::Ready,
+                _ => continue,
             };
+            found.services.edit(service).readiness = Some(readiness);
         }
-        found.readiness.extend(lacking);
-        found.stand_ins = stand_ins;
+        for (service, readiness) in lacking {
+            found.services.edit(&service).readiness = Some(readiness);
+        }
+        for (service, record) in found.services.iter_mut() {
+            record.has_stand_in = stand_ins.contains(service);
+        }
         found.image_identities = identities;
-        let told = |s: &BTreeMap<ServiceName, ObservedContainer>| {
-            let told = |(n, s): (&ServiceName, &ObservedContainer)| {
+        let summary = |s: &BTreeMap<ServiceName, ObservedContainer>| {
+            let summary = |(n, s): (&ServiceName, &ObservedContainer)| {
                 let is = (s.current, s.awaits_image);
                 (n.clone(), s.found.running, s.found.epoch, is, s.ip, s.found.parts.clone())
             };
-            s.iter().map(told).collect::<Vec<_>>()
+            s.iter().map(summary).collect::<Vec<_>>()
         };
-        let news = told(&found.containers) != told(&seen)
-            || found.engine_trouble.is_some()
-            || found.parts_to_replace != to_replace;
-        found.matched_revisions =
+        let matched =
             current.into_iter().filter(|it| !to_replace.contains_key(it)).map(|it| (it, revision)).collect();
-        found.parts_to_replace = to_replace;
+        found.services.replace(|it| &mut it.matched_revision, matched);
+        let has_other_parts = found.services.replace(|it| &mut it.parts_to_replace, to_replace);
+        let news =
+            has_other_parts || summary(&found.containers) != summary(&seen) || found.engine_trouble.is_some();
         found.apps.note_list_time(asked.elapsed());
         found.update_containers(seen, Instant::now());
         drop(found);

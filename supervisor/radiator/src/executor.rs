@@ -162,23 +162,23 @@ async fn start(
     began: Instant,
 ) -> anyhow::Result<()> {
     networks::before_start(containers).await;
-    containers.shared.lock().stopping.remove(service);
+    containers.shared.lock().services.edit(service).is_stopping = false;
     // Registered before the start: if the lease ends from now on, the guard kills what the start produces.
     containers
         .register_container(service, epoch)
         .await
         .context("registering the container with the guard")?;
-    containers.shared.lock().note_start(service);
+    containers.shared.lock().services.edit(service).start.note_request();
     let started =
         containers.engine.start_leased(service, epoch, || containers.has_lease(service, epoch)).await;
-    containers.shared.lock().note_start_returned(service);
+    containers.shared.lock().services.edit(service).start.note_return();
     match &started {
         Ok(started) => containers.note_started(started).await,
         Err(_) => containers.refresh().await,
     }
     if let Err(refused @ EngineError::Refused { .. }) = &started {
         let mut found = containers.shared.lock();
-        found.note_failed_start(service, epoch, refused.to_string(), Instant::now());
+        found.services.edit(service).note_crash(epoch, refused.to_string(), Instant::now());
     }
     started.context("starting the container")?;
     tracing::info!(%service, epoch, ms = elapsed_ms(began), "started its container");
@@ -211,7 +211,7 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     let state = containers.node.state().borrow();
     let spec = state.spec().and_then(|s| s.services.get(service));
     let grace = Duration::from_secs(spec.map_or(10, |s| s.stop_grace_s));
-    containers.shared.lock().stopping.insert(service.clone());
+    containers.shared.lock().services.edit(service).is_stopping = true;
     tracing::info!(%service, epoch, "stopping, within {} s", grace.as_secs());
     // Asked before the first signal: a program that is ending may have no handler any more.
     let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
@@ -271,7 +271,7 @@ async fn stop_without_engine(pid: u32, grace: Duration) -> anyhow::Result<()> {
 }
 
 async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
-    containers.shared.lock().stopping.insert(service.clone());
+    containers.shared.lock().services.edit(service).is_stopping = true;
     let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
     // Through the control group first: the engine may hang, and a process that writes must not wait for it.
     if let Some(pid) = pid {

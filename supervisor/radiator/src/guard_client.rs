@@ -252,8 +252,7 @@ fn note(shared: &SharedObserved, status: StatusReply) {
         .filter_map(|l| Some((l.name.parse().ok()?, l.epoch)))
         .collect();
     let mut found = shared.lock();
-    let news = found.fenced != fenced;
-    found.fenced = fenced;
+    let news = found.services.replace(|it| &mut it.fenced, fenced);
     found.guard_trouble =
         status.troubles.iter().find(|it| status.address_trouble.as_ref() != Some(it)).cloned();
     found.address_trouble = status.address_trouble;

@@ -37,8 +37,7 @@ pub async fn run(containers: Containers) {
         if with_known {
             mounts.end_round(&containers);
         }
-        let before = std::mem::replace(&mut containers.shared.lock().host_folders, for_leader.clone());
-        if before != for_leader {
+        if containers.shared.lock().services.replace(|it| &mut it.host_folders, for_leader) {
             containers.shared.report_now.notify_one();
         }
         tick(EVERY).await;

@@ -31,7 +31,7 @@ impl MountWatch {
         app: &ServiceName,
         looks: Option<&BTreeMap<String, Option<FolderLook>>>,
     ) {
-        if containers.shared.lock().stopping.contains(app) {
+        if containers.shared.lock().services.of(app).is_stopping {
             return;
         }
         let problem = |text| Problem::new(ProblemCode::DeviceMissing, text).about(app);
@@ -56,11 +56,11 @@ impl MountWatch {
         });
         if could_start && let Some((path, policy)) = replaced_mount(containers, state, app, &mounts) {
             let why = format!("{app} still has an earlier mount of {path}");
-            let is_paused = containers.shared.lock().paused_for_backup.contains(app);
+            let is_paused = containers.shared.lock().services.of(app).is_paused();
             if policy != Restart::No && !is_paused {
                 restart(&containers.node, &containers.shared, state, app.clone(), &why).await;
             }
-            if !containers.shared.lock().to_restart.contains(app) {
+            if !containers.shared.lock().services.of(app).needs_restart {
                 self.problems.push(problem(why).advise(": ", format!("run `thermidor restart {app}`")));
             }
         }

@@ -27,7 +27,7 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
         return;
     }
     let (containers, gate, turn) = (containers.clone(), (service.clone(), part.clone()), rand::random());
-    containers.shared.lock().closed_gates.insert(gate.clone(), turn);
+    containers.shared.lock().services.edit(service).closed_gates.insert(part.clone(), turn);
     tokio::spawn(async move {
         let ((service, part), mut awaited) = (&gate, BTreeMap::new());
         let waiting = async {
@@ -56,7 +56,7 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
         if tokio::time::timeout(slowness::stretched_less(CLOSED_MAX), waiting).await.is_err() {
             tracing::info!(%service, "clients reach {part} now, although nothing listens at {awaited:?}");
         }
-        containers.shared.lock().closed_gates.retain(|_, latest| *latest != turn);
+        containers.shared.lock().services.edit(service).closed_gates.retain(|_, latest| *latest != turn);
         containers.shared.containers_changed.send_modify(|changes| *changes += 1);
     });
 }
@@ -90,7 +90,7 @@ fn is_starting(containers: &Containers, name: &ServiceName, app: &AppSpec) -> bo
     });
     let found = containers.shared.lock();
     !is_held_back
-        && !found.has_failed_to_prepare(name)
+        && found.services.of(name).failed_preparation.is_none()
         && !found.has_run_for(name, slowness::stretched_less(CLOSED_MAX))
 }
 

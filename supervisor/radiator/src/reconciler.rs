@@ -169,16 +169,21 @@ fn next_steps(
 ) -> (BTreeMap<ServiceName, Step>, Option<Instant>) {
     let mut found = shared.lock();
     for (name, service) in &state.services {
-        found.reset_backoff(name, service.epoch);
+        found.services.edit(name).reset_backoff(service.epoch);
     }
     let actual = found.actual(leases, now);
     let mut steps = reconcile(state, node, &actual);
     // A one-off command starts outside of these steps, and is not listed yet.
     steps.retain(|service, step| {
-        !(matches!(step, Step::Detach { force: false, .. }) && found.is_start_asked(service))
+        !(matches!(step, Step::Detach { force: false, .. })
+            && found.services.of(service).start.is_request_open())
     });
-    // If a service has nothing left to do, the trouble of its last step is over.
-    found.step_troubles.retain(|service, _| !matches!(steps.get(service), None | Some(Step::Rest(_))));
+    // If a service has nothing left to do, the error of its last step is over.
+    for (service, record) in found.services.iter_mut() {
+        if matches!(steps.get(service), None | Some(Step::Rest(_))) {
+            record.step_error = None;
+        }
+    }
     (steps, found.next_retry(now))
 }
 
@@ -201,18 +206,13 @@ fn under_way(service: &ServiceName, step: Step) -> Option<Step> {
 /// Stores why a step failed for the report, and logs each reason once.
 fn note_step(shared: &SharedObserved, service: &ServiceName, step: &Step, failed: Option<&anyhow::Error>) {
     let mut found = shared.lock();
-    match failed {
-        None => {
-            found.step_troubles.remove(service);
-        }
-        Some(why) => {
-            let text = format!("{why:#}");
-            if found.step_troubles.get(service) != Some(&text) {
-                warn!(%service, ?step, "{text}");
-            }
-            found.step_troubles.insert(service.clone(), text);
-        }
+    let (record, error) = (found.services.edit(service), failed.map(|why| format!("{why:#}")));
+    if let Some(text) = &error
+        && error != record.step_error
+    {
+        warn!(%service, ?step, "{text}");
     }
+    record.step_error = error;
 }
 
 #[cfg(test)]

@@ -114,12 +114,14 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
             .filter(|s| found.containers.get(*s).is_some_and(|seen| seen.awaits_image))
             .cloned()
             .collect(),
-        retried_images: found.retried_images.clone(),
+        retried_images: found
+            .services
+            .names_where(|it| it.failed_preparation.as_ref().is_some_and(|it| it.is_retrying)),
         image_age_days: image_age::days(found, unix_ms()),
-        host_folders: found.host_folders.clone(),
+        host_folders: found.services.select(|it| it.host_folders.clone()),
         instances: declared().filter_map(|s| Some((s.clone(), instance(s)?))).collect(),
         replicas: found.replicas.clone(),
-        probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),
+        probes: found.services.select(|it| it.probe.as_ref()?.report(at)),
         missing_guard: found.missing_guard.clone(),
         shutdown_ms: found.shutdown_began.map(|began| began.elapsed().as_millis() as u64),
         address_trouble: found.address_trouble.clone(),

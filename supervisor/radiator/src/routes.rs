@@ -61,7 +61,7 @@ async fn write_tables(
         parts.add_to(&mut table, &home, node.id(), |service, part| {
             let found = shared.lock();
             let is_closed =
-                part.is_some_and(|part| found.closed_gates.contains_key(&(service.clone(), part.clone())));
+                part.is_some_and(|part| found.services.of(service).closed_gates.contains_key(part));
             RunningPart::of(&found, service, part).filter(|_| !is_closed)
         });
         // Clients that have waited for the web server must arrive with their own addresses.

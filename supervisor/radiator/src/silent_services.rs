@@ -43,8 +43,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
         {
             let mut found = shared.lock();
             found.set_problems(ProblemCode::PortClosed, closed);
-            if found.silences != silences {
-                found.silences = silences;
+            if found.services.replace(|it| &mut it.silence, silences) {
                 shared.report_now.notify_one();
             }
         }
@@ -60,14 +59,14 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
     let mut all = Vec::new();
     for (service, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
         let is_here = state.services.get(service).is_some_and(|placed| placed.active == Some(me));
-        let is_held = found.stopping.contains(service) || found.paused_for_backup.contains(service);
+        let record = found.services.of(service);
         // A vault listens only once the home has a friend, and its probe is frequent.
-        if !is_here || is_held || matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
+        if !is_here || record.is_held() || matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
             continue;
         }
         let is_told =
             state.open_problem(&Problem::id_of(&ProblemCode::PortClosed, &service.into())).is_some();
-        let health = found.probes.get(service);
+        let health = record.probe.as_ref();
         // A service may open its port long before it answers, and an app's parts start in turn.
         let is_starting = health.is_some_and(|health| !health.has_answered())
             || found.apps.decisions().get(service).is_some_and(|app| app.healthy().is_none());
@@ -128,11 +127,11 @@ pub(crate) async fn restart(
     why: &str,
 ) {
     let key = restart_key(state, &service, unix_ms());
-    let Some(key) = key.filter(|_| !shared.lock().to_restart.contains(&service)) else { return };
+    let Some(key) = key.filter(|_| !shared.lock().services.of(&service).needs_restart) else { return };
     let text = format!("{why}, so {} restarts it", state.name_of(node.id()));
     warn!("{text}");
     if tell(node, Weight::Mail, key, text).await {
-        shared.lock().to_restart.insert(service);
+        shared.lock().services.edit(&service).needs_restart = true;
         shared.wake.notify_one();
     }
 }

@@ -70,8 +70,9 @@ pub async fn run(parts: &WorkParts) {
             }
         }
         let mut found = parts.shared.lock();
-        found.crawlers =
+        let reports =
             known.iter().filter_map(|(name, steering)| Some((name.clone(), steering.report?))).collect();
+        found.services.replace(|it| &mut it.crawler, reports);
         found.set_problems(
             ProblemCode::Crawler,
             known.iter().flat_map(|(name, it)| it.problems(name)).collect(),
@@ -84,8 +85,8 @@ fn running<'a>(parts: &WorkParts, state: &'a State) -> Vec<RunningYacy<'a>> {
     let found = parts.shared.lock();
     let of = |(name, spec): (&'a ServiceName, &'a ServiceSpec)| {
         let Some(RecipeSpec::Yacy(settings)) = &spec.recipe else { return None };
-        let is_held = found.stopping.contains(name) || found.paused_for_backup.contains(name);
-        found.probes.get(name).filter(|health| health.healthy() == Some(true) && !is_held)?;
+        let record = found.services.of(name);
+        record.probe.as_ref().filter(|health| health.healthy() == Some(true) && !record.is_held())?;
         let (pid, address) =
             (found.containers.get(name)?.found.pid?, (found.backend(name)?, yacy::http_port(spec)).into());
         let may_crawl = spec.heat == HeatClass::Steady || *crawls.get(name)?;

@@ -14,7 +14,7 @@ use thermidor_model::backup::BackupMode;
 use thermidor_model::state::{Phase, State};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_radiator::member_call::{Acknowledged, MemberCall, call};
-use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::observed::{BackupHold, SharedObserved};
 use thermidor_radiator::volumes::write_back;
 use thermidor_raft::Node;
 use thermidor_services::docker::cgroup_of;
@@ -198,7 +198,7 @@ impl Holds {
             Some(pid) if mode == BackupMode::Paused => {
                 let cgroup = cgroup_of(pid)?;
                 let marker = PauseMarker::write(&self.paths.pause_markers(), cgroup.folder())?;
-                self.shared.lock().paused_for_backup.insert(service.clone());
+                self.shared.lock().services.edit(service).backup_hold = Some(BackupHold::Paused);
                 *pause = Some((PausedCgroup::begin(cgroup.folder(), limit + WRITE_OUT_MAX).await?, marker));
             }
             // One that does not run must not start meanwhile.
@@ -210,7 +210,7 @@ impl Holds {
 
     async fn stop(&self, service: &ServiceName) -> anyhow::Result<()> {
         let mut changes = self.shared.containers_changed.subscribe();
-        self.shared.lock().stopped_for_backup.insert(service.clone());
+        self.shared.lock().services.edit(service).backup_hold = Some(BackupHold::Stopped);
         self.shared.wake.notify_one();
         let within = stop_max(&self.node.state().borrow(), service);
         let stopped = async {
@@ -230,8 +230,7 @@ impl Holds {
             Some((pause, _marker)) => pause.end().await,
             None => Ok(!self.runs(service)),
         };
-        self.shared.lock().stopped_for_backup.remove(service);
-        self.shared.lock().paused_for_backup.remove(service);
+        self.shared.lock().services.edit(service).backup_hold = None;
         self.shared.wake.notify_one();
         lasted.unwrap_or_else(|e| {
             tracing::error!(%service, "can't end the pause for its backup: {e}");

@@ -28,7 +28,7 @@ impl Restores {
                 let no_start = self.no_start(state, service).await?;
                 if is_still() {
                     // No epoch is 0: the next version does not inherit the crashes of this one.
-                    self.shared.lock().reset_backoff(service, 0);
+                    self.shared.lock().services.edit(service).reset_backoff(0);
                     return Ok(no_start);
                 }
             }

@@ -200,14 +200,15 @@ impl HeatSources {
         let containers = found.containers.iter().filter(|(_, container)| container.found.running);
         let running = containers.filter_map(|(name, container)| {
             let here = state.services.get(name).filter(|service| service.active == Some(self.node.id()));
-            let health = found.probes.get(name).filter(|health| health.is_about(&container.found));
+            let health =
+                found.services.of(name).probe.as_ref().filter(|health| health.is_about(&container.found));
             Some(RunningService {
                 name: name.clone(),
                 pid: container.found.pid?,
                 // During a start a probe that fails has no verdict.
                 healthy: health.map(|health| health.healthy() == Some(true)),
                 // A stop for a backup or for a new container leaves the phase as it is.
-                stopping: found.stopping.contains(name)
+                stopping: found.services.of(name).is_stopping
                     || here.is_none_or(|service| service.phase != Phase::Run),
             })
         });

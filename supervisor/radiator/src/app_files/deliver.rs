@@ -18,7 +18,7 @@ use thermidor_model::{NodeId, ServiceName, State};
 
 /// Brings the files in an app's volume up to its declaration. None of its parts may run.
 pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Result<()> {
-    let session = containers.shared.lock().copy_sessions.entry(name.clone()).or_default().clone();
+    let session = containers.shared.copy_lock(name);
     let mut session = session.lock_owned().await;
     let state = containers.node.state().borrow();
     let app = containers.specs.sealed.app(&state, name);

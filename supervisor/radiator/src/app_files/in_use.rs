@@ -18,7 +18,7 @@ pub(super) async fn answer(
     if matches!(order, LiveOrder::ImageVolumes) {
         return image_volumes(containers, app).await;
     }
-    let session = shared.lock().copy_sessions.entry(app.clone()).or_default().clone();
+    let session = shared.copy_lock(app);
     let session = session.lock_owned().await;
     let writes = order.writes();
     let epoch_now = || {

@@ -73,7 +73,7 @@ async fn carry_out(
     bytes: Bytes,
 ) -> CopyAnswer {
     let CopyRequest { app, session: number, order } = request;
-    let session = shared.lock().copy_sessions.entry(app.clone()).or_default().clone();
+    let session = shared.copy_lock(&app);
     let mut session = session.lock_owned().await;
     let (begins, finishes) = (matches!(order, CopyOrder::Begin), matches!(order, CopyOrder::Finish { .. }));
     // The state here may lack the declaration that was applied a moment ago.

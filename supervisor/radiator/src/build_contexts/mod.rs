@@ -212,7 +212,7 @@ impl BuildContexts {
             let used = states.borrow_and_update().used_context_files();
             let missing = self.get_all(&used).await;
             let pause = if missing.is_empty() { CHECK_EVERY } else { ASK_AGAIN };
-            shared.lock().missing_contexts = missing;
+            shared.lock().services.replace(|it| &mut it.missing_context, missing);
             let others_are_used = states.wait_for(|state| state.used_context_files() != used);
             let waited = timeout(pause, others_are_used).await.map(|changed| changed.is_ok());
             match waited {

@@ -147,7 +147,7 @@ impl Containers {
         }
         self.store_trial(service, next).await;
         if is_back != was_back {
-            self.shared.lock().forget_ends(service);
+            self.shared.lock().services.edit(service).forget_crashes();
             let text = match self.image_problem(plan) {
                 Some(problem) => problem.to_string(),
                 None => format!("{service} fails with its previous image too, so it takes the new one again"),
@@ -175,7 +175,7 @@ impl Containers {
         let Some(since) = since else {
             watched.insert(service.clone(), (found.id.clone(), now));
             // They may be those of another image.
-            observed.forget_ends(service);
+            observed.services.edit(service).forget_crashes();
             return None;
         };
         let instance = observed.instance(service, now)?;

@@ -38,7 +38,7 @@ impl Containers {
         }
         match plan.has_images(&self.engine).await {
             Ok(true) => Readiness::Ready,
-            Ok(false) => self.shared.lock().readiness_without_image(service, &plan.images()),
+            Ok(false) => self.shared.lock().services.edit(service).readiness_without_image(&plan.images()),
             Err(e) => Readiness::Preparing(e.to_string()),
         }
     }
@@ -81,7 +81,7 @@ impl Containers {
             Ok(has) => has,
             Err(e) => {
                 tracing::debug!(service = %found.service, "can't inspect its container: {e}");
-                self.shared.lock().stand_ins.contains(&found.service)
+                self.has_stand_in(&found.service)
             }
         }
     }

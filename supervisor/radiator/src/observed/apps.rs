@@ -166,9 +166,10 @@ impl Observed {
                 let mut next =
                     run.filter(|_| !begins_again).unwrap_or_else(|| AppRun::begin(service.epoch, &seen));
                 next.observe(app, &seen, self.apps.has_gap, now_ms);
-                self.parts_to_replace
-                    .get(name)
-                    .into_iter()
+                self.services
+                    .of(name)
+                    .parts_to_replace
+                    .iter()
                     .flatten()
                     .for_each(|part| next.note_replacement(part));
                 run = Some(next);

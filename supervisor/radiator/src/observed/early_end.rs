@@ -9,16 +9,20 @@ impl Observed {
     pub fn note_early_end(&mut self, service: &ServiceName) {
         self.set_ended(service);
         if let Some(known) = self.containers.get(service) {
-            self.early_ends.insert(service.clone(), known.found.started_at.clone());
+            self.services.edit(service).early_end = Some(known.found.started_at.clone());
         }
     }
 
     /// Corrects a list in which such containers are still running.
     pub fn keep_early_ends(&mut self, listed: &mut BTreeMap<ServiceName, ObservedContainer>) {
-        self.early_ends.retain(|service, started_at| {
-            let same_run = listed.get_mut(service).filter(|it| it.found.started_at == *started_at);
-            same_run.is_some_and(|it| std::mem::take(&mut it.found.running))
-        });
+        for (service, record) in self.services.iter_mut() {
+            let Some(started_at) = &record.early_end else { continue };
+            match listed.get_mut(service).filter(|it| it.found.running && it.found.started_at == *started_at)
+            {
+                Some(same_run) => same_run.found.running = false,
+                None => record.early_end = None,
+            }
+        }
     }
 }
 

@@ -9,8 +9,10 @@ use thermidor_model::{NodeId, ServiceName, State};
 impl Observed {
     /// The folders of each app that runs, or may since the engine last listed it.
     pub(super) fn used_folders(&self) -> impl Iterator<Item = (&ServiceName, &BTreeSet<ServiceName>)> {
-        let running =
-            self.containers.iter().filter(|(app, seen)| seen.found.running || self.starting.contains(*app));
+        let running = self
+            .containers
+            .iter()
+            .filter(|(app, seen)| seen.found.running || self.services.of(app).start.may_run_unlisted());
         running.map(|(app, seen)| (app, &seen.found.folders)).filter(|(_, folders)| !folders.is_empty())
     }
 
@@ -41,7 +43,7 @@ impl Observed {
             ended_count: 0,
             ended_by_itself: false,
             serving: Serving::default(),
-            detail: self.step_troubles.get(folder).cloned().unwrap_or_default(),
+            detail: self.services.of(folder).step_error.clone().unwrap_or_default(),
             parts: BTreeMap::new(),
         })
     }

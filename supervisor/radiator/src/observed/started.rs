@@ -18,9 +18,9 @@ impl Observed {
             return false;
         }
         (known.found, known.ip) = (started.clone(), started.address);
-        self.ended_by_itself.remove(service);
-        self.starting.remove(service);
-        self.seen_started.insert(service.clone(), now);
+        let record = self.services.edit(service);
+        (record.ended_by_itself, record.seen_started) = (false, Some(now));
+        record.start.stop_waiting();
         true
     }
 
@@ -30,9 +30,12 @@ impl Observed {
         listed: &mut BTreeMap<ServiceName, ObservedContainer>,
         asked: Instant,
     ) {
-        self.seen_started.retain(|service, _| self.containers.contains_key(service));
-        for (service, known) in &self.containers {
-            if self.seen_started.get(service).is_some_and(|at| *at >= asked) {
+        for (service, record) in self.services.iter_mut() {
+            let Some(known) = self.containers.get(service) else {
+                record.seen_started = None;
+                continue;
+            };
+            if record.seen_started.is_some_and(|at| at >= asked) {
                 listed.insert(service.clone(), known.clone());
             }
         }

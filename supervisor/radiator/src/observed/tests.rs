@@ -1,5 +1,6 @@
 //! Containers that end, and an engine that goes away.
 
+use super::service::BACKOFF_FIRST;
 use super::*;
 
 pub(super) fn service() -> ServiceName {
@@ -49,7 +50,7 @@ fn a_container_that_ends_between_two_checks_is_noticed_and_pauses_longer_each_ti
     assert_eq!(ended_count(&found, now), 2);
     assert_eq!(found.instance(&service(), now).unwrap().detail, "ended with code 3");
     let resting = |after: Duration| !found.actual(BTreeMap::new(), now + after).resting.is_empty();
-    assert!(resting(REST_FIRST) && !resting(REST_FIRST * 2));
+    assert!(resting(BACKOFF_FIRST) && !resting(BACKOFF_FIRST * 2));
 }
 
 #[test]
@@ -58,7 +59,7 @@ fn an_end_by_itself_is_told_from_a_stop_a_failed_start_and_the_end_of_the_engine
     let by_itself =
         |found: &Observed| found.actual(BTreeMap::new(), now).ended_by_itself.contains(&service());
     found.update_containers(seen(false, None), now);
-    found.note_failed_start(&service(), 4, "Docker refused to start lamp".into(), now);
+    found.services.edit(&service()).note_crash(4, "Docker refused to start lamp".into(), now);
     assert!(!by_itself(&found), "it has not run");
     for _ in 0..2 {
         found.update_containers(seen(false, Some("08:00")), now);
@@ -69,7 +70,7 @@ fn an_end_by_itself_is_told_from_a_stop_a_failed_start_and_the_end_of_the_engine
     found.update_containers(seen(false, Some("08:01")), now);
     assert!(!by_itself(&found), "the engine has ended it");
     found.update_containers(seen(true, Some("08:02")), now);
-    found.stopping.insert(service());
+    found.services.edit(&service()).is_stopping = true;
     found.update_containers(seen(false, Some("08:02")), now);
     assert!(!by_itself(&found), "it was stopped");
 }
@@ -79,7 +80,7 @@ fn a_failed_start_counts_as_an_end_and_is_retried_after_a_pause() {
     let (mut found, now) = (Observed::default(), Instant::now());
     found.update_containers(seen(false, None), now);
     for _ in 0..2 {
-        found.note_failed_start(&service(), 4, "Docker refused to start lamp".into(), now);
+        found.services.edit(&service()).note_crash(4, "Docker refused to start lamp".into(), now);
     }
     let instance = found.instance(&service(), now).unwrap();
     assert_eq!((instance.ended_count, instance.detail.as_str()), (2, "Docker refused to start lamp"));
@@ -88,22 +89,22 @@ fn a_failed_start_counts_as_an_end_and_is_retried_after_a_pause() {
 
 #[test]
 fn a_failed_try_is_told_during_the_next_one_with_the_same_image() {
-    let mut found = Observed::default();
-    let first = found.readiness_during_try(&service(), "lamp:1");
-    found.note_try(&service(), "lamp:1", &Readiness::Failed("no such package".into()));
-    found.note_try(&service(), "lamp:1", &Readiness::Preparing("Docker is busy".into()));
+    let mut record = ServiceRecord::default();
+    let first = record.readiness_during_try("lamp:1");
+    record.note_try("lamp:1", &Readiness::Failed("no such package".into()));
+    record.note_try("lamp:1", &Readiness::Preparing("Docker is busy".into()));
     let again = "its image is being downloaded or built again (the last try failed: no such package)";
-    assert_eq!(found.readiness_during_try(&service(), "lamp:1"), Readiness::Preparing(again.into()));
-    assert!(found.retried_images.contains(&service()));
-    assert_eq!(found.readiness_during_try(&service(), "lamp:2"), first, "home.yaml was corrected");
-    found.note_try(&service(), "lamp:1", &Readiness::Ready);
-    assert_eq!(found.readiness_during_try(&service(), "lamp:1"), first);
+    assert_eq!(record.readiness_during_try("lamp:1"), Readiness::Preparing(again.into()));
+    assert!(record.failed_preparation.as_ref().unwrap().is_retrying);
+    assert_eq!(record.readiness_during_try("lamp:2"), first, "home.yaml was corrected");
+    record.note_try("lamp:1", &Readiness::Ready);
+    assert_eq!(record.readiness_during_try("lamp:1"), first);
 }
 
 #[test]
 fn containers_that_ended_with_their_engine_are_noticed_and_fail_over_later() {
     let (mut found, now) = (Observed::default(), Instant::now());
-    found.readiness.insert(service(), Readiness::Ready);
+    found.services.edit(&service()).readiness = Some(Readiness::Ready);
     found.update_containers(seen(true, Some("08:00")), now);
     let runs = |found: &Observed| found.instance(&service(), now).unwrap().running;
     assert!(found.note_engine_failure("Docker is gone".into(), now, |_| true));
@@ -115,7 +116,7 @@ fn containers_that_ended_with_their_engine_are_noticed_and_fail_over_later() {
     assert!(matches!(found.readiness(&service(), now + ENGINE_AWAY_MAX), Readiness::Failed(_)));
     assert_eq!(found.engine_away_ms(now + ENGINE_AWAY_MAX), 10_000);
 
-    found.note_start(&service());
+    found.services.edit(&service()).start.note_request();
     assert_eq!(found.instance(&service(), now), None, "the engine may have started it before it went away");
 
     found.update_containers(seen(false, Some("08:00")), now);
@@ -140,11 +141,11 @@ fn containers_only_wait_while_none_runs_or_is_to_run_and_the_engine_answers() {
 #[test]
 fn a_slow_start_is_no_reason_to_start_elsewhere() {
     let (mut found, now) = (Observed::default(), Instant::now());
-    found.note_start(&service());
+    found.services.edit(&service()).start.note_request();
     found.update_containers(seen(false, None), now);
     found.note_engine_failure("Docker did not answer".into(), now, |_| false);
     assert_eq!(found.instance(&service(), now + ENGINE_AWAY_MAX), None, "it may run at any moment");
-    found.note_start_returned(&service());
+    found.services.edit(&service()).start.note_return();
     found.update_containers(seen(false, None), now);
     found.note_engine_failure("Docker is gone".into(), now, |_| false);
     assert!(!found.instance(&service(), now).unwrap().running);
@@ -154,7 +155,7 @@ fn a_slow_start_is_no_reason_to_start_elsewhere() {
 fn a_container_that_was_stopped_without_its_engine_stays_ended() {
     let (mut found, now) = (Observed::default(), Instant::now());
     found.update_containers(seen(true, Some("08:00")), now);
-    found.stopping.insert(service());
+    found.services.edit(&service()).is_stopping = true;
     found.set_ended(&service());
     found.note_engine_failure("Docker is gone".into(), now, |_| true);
     assert!(!found.actual(BTreeMap::new(), now).containers[&service()].running);
@@ -168,7 +169,45 @@ fn one_that_is_stopped_on_purpose_or_was_found_ended_has_not_died() {
     found.update_containers(seen(false, Some("08:00")), now);
     assert_eq!(ended_count(&found, now), 0, "it ended before this daemon looked");
     found.update_containers(seen(true, Some("08:01")), now);
-    found.stopping.insert(service());
+    found.services.edit(&service()).is_stopping = true;
     found.update_containers(seen(false, Some("08:01")), now);
     assert_eq!(ended_count(&found, now), 0);
+}
+
+#[test]
+fn a_start_stays_open_when_the_home_gives_up_on_the_engine_and_is_awaited_again_after_a_list() {
+    let (mut found, now) = (Observed::default(), Instant::now());
+    let later = now + Duration::from_millis(ENGINE_AWAY_MAX_MS);
+    found.update_containers(seen(false, None), now);
+    found.services.edit(&service()).start.note_request();
+    for (at, expected) in [(now, StartState::Requested), (later, StartState::Overdue)] {
+        found.note_engine_failure("Docker did not answer".into(), at, |_| false);
+        assert_eq!(found.services.of(&service()).start, expected);
+    }
+    assert!(found.instance(&service(), later).is_some());
+    found.update_containers(seen(false, None), later);
+    assert_eq!(found.services.of(&service()).start, StartState::Requested);
+}
+
+#[test]
+fn a_restart_ends_with_the_run_and_a_stop_outlasts_the_container() {
+    let (mut found, now) = (Observed::default(), Instant::now());
+    found.update_containers(seen(true, Some("08:00")), now);
+    let record = found.services.edit(&service());
+    (record.needs_restart, record.is_stopping) = (true, true);
+    for (listed, needs_restart) in [(seen(true, Some("08:00")), true), (BTreeMap::new(), false)] {
+        found.update_containers(listed, now);
+        let record = found.services.of(&service());
+        assert_eq!((record.needs_restart, record.is_stopping), (needs_restart, true));
+    }
+}
+
+#[test]
+fn replacing_a_field_clears_it_for_the_services_that_are_left_out() {
+    let mut records = ServiceRecords::default();
+    for (epoch, is_new) in [(Some(4), true), (Some(4), false), (None, true), (None, false)] {
+        let fenced = epoch.into_iter().map(|epoch: u64| (service(), epoch)).collect();
+        assert_eq!(records.replace(|it| &mut it.fenced, fenced), is_new);
+        assert_eq!(records.of(&service()).fenced, epoch);
+    }
 }

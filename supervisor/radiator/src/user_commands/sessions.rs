@@ -165,8 +165,8 @@ impl CommandSessions {
         Ok(StreamMessage::Started)
     }
 
-    fn stops(&self, app: &ServiceName) -> Option<u64> {
-        self.containers.shared.lock().app_stops.get(app).copied()
+    fn stops(&self, app: &ServiceName) -> u64 {
+        self.containers.shared.lock().services.of(app).stop_count
     }
 
     /// Queues the output, and returns the last message.
@@ -176,7 +176,7 @@ impl CommandSessions {
         output: BoxStream<'static, Result<CommandOutput, EngineError>>,
         printed: &mpsc::Sender<StreamMessage>,
         service: &ServiceName,
-        stops_before: Option<u64>,
+        stops_before: u64,
     ) -> anyhow::Result<StreamMessage> {
         let mut output = output.ready_chunks(PIECES_MAX);
         while let Some(pieces) = output.next().await {

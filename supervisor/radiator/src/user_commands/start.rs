@@ -105,7 +105,7 @@ fn awaited(
     let found = containers.shared.lock();
     let is_ready = found.devices.get(app.as_str()) == Some(&Device::Attached(volume.epoch))
         && found.containers.get(app).is_some_and(|seen| seen.current)
-        && !found.paused_for_backup.contains(app)
+        && !found.services.of(app).is_paused()
         && !volume.stops_its_service()
         && !state.awaits_snapshot(app);
     if !may_run || !is_ready {
@@ -157,11 +157,11 @@ async fn one_off(
     shared_folders::before_start(containers, app).await?;
     networks::before_start(containers).await;
     containers.register_container(app, epoch).await.context("registering the app with the guard")?;
-    containers.shared.lock().note_start(app);
+    containers.shared.lock().services.edit(app).start.note_request();
     let may_run = || may_run(containers, app, epoch);
     let started = containers.engine.start_one_off(plan, part, &order.command, epoch, may_run).await;
     containers.refresh().await;
-    containers.shared.lock().note_start_returned(app);
+    containers.shared.lock().services.edit(app).start.note_return();
     let registered = app_steps::register_group(containers, app, epoch).await;
     let attached = started?;
     if registered.is_err() {

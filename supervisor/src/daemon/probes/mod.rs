@@ -194,12 +194,14 @@ impl Probes {
                 (mine && seen.found.running).then(|| (name.clone(), seen.found.clone(), rhythm))
             })
             .collect();
-        found.probes.retain(|name, health| running.iter().any(|(n, f, _)| n == name && health.is_about(f)));
+        for (name, record) in found.services.iter_mut() {
+            record.probe.take_if(|health| !running.iter().any(|(n, f, _)| n == name && health.is_about(f)));
+        }
         let mut due = Vec::new();
         for (name, instance, rhythm) in running {
-            let is_paused = found.paused_for_backup.contains(&name);
-            let health = found.probes.entry(name.clone());
-            let health = health.or_insert_with(|| Health::new(&instance, rhythm, now));
+            let is_paused = found.services.of(&name).is_paused();
+            let health =
+                found.services.edit(&name).probe.get_or_insert_with(|| Health::new(&instance, rhythm, now));
             health.set_schedule(rhythm, now);
             if health.is_due(now) && !is_paused {
                 due.push((name, instance));
@@ -210,11 +212,13 @@ impl Probes {
 
     fn note_probe(&self, service: &ServiceName, of: &docker::ContainerStatus, probed: Probed) {
         let mut found = self.shared.lock();
-        if found.paused_for_backup.contains(service) {
+        if found.services.of(service).is_paused() {
             return;
         }
         // A different instance runs by now: the result says nothing about it.
-        let Some(health) = found.probes.get_mut(service).filter(|h| h.is_about(of)) else { return };
+        let Some(health) = found.services.edit(service).probe.as_mut().filter(|h| h.is_about(of)) else {
+            return;
+        };
         let before = health.healthy();
         match (before, &probed.healthy) {
             (Some(true), Some(true)) => debug!(%service, "{probed}"),
@@ -306,7 +310,7 @@ impl Probes {
                 Some((name.clone(), h.healthy()?, h.last_error().unwrap_or_default()))
             };
             // An app has no probe: its parts' states are its health.
-            let apps = found.apps.decisions().iter().filter(|(name, _)| !found.stopping.contains(*name));
+            let apps = found.apps.decisions().iter().filter(|(name, _)| !found.services.of(name).is_stopping);
             // One that keeps crashing runs for a moment after each start.
             let is_steady = |name: &ServiceName| {
                 found.instance(name, Instant::now()).is_some_and(|it| {
@@ -317,7 +321,7 @@ impl Probes {
             };
             let apps = apps.filter(|(name, app)| app.healthy() != Some(true) || is_steady(name));
             let apps = apps.filter_map(|(name, app)| Some((name.clone(), app.healthy()?, app.detail())));
-            found.probes.iter().filter_map(known).chain(apps).collect()
+            found.services.select(|it| it.probe.clone()).iter().filter_map(known).chain(apps).collect()
         };
         let here = state.name_of(self.node.id());
         let sighting = |(service, healthy, trouble): (ServiceName, bool, String)| {

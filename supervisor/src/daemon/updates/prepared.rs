@@ -62,7 +62,7 @@ impl Updates {
             if !awaits_data && self.is_prepared(service).await {
                 return StageResult::Done;
             }
-            let readiness = self.containers.shared.lock().readiness.get(service).cloned();
+            let readiness = self.containers.shared.lock().services.of(service).readiness.clone();
             if let Some(Readiness::Failed(why)) = readiness.filter(|_| update.rolls_back())
                 && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs() >= update.wish.timeout_s
             {
@@ -81,7 +81,7 @@ impl Updates {
             return None;
         }
         let here = state.name_of(self.containers.node.id());
-        let readiness = self.containers.shared.lock().readiness.get(service).cloned();
+        let readiness = self.containers.shared.lock().services.of(service).readiness.clone();
         Some(match readiness {
             Some(Readiness::Failed(why)) => format!("{here} is not ready for {service}: {why}"),
             _ => format!("{here} gets the images that the project ran"),

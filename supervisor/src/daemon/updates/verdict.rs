@@ -148,14 +148,14 @@ impl Updates {
         let seen = observed.containers.get(service).filter(|seen| seen.current && !seen.awaits_image);
         let instance = observed.instance(service, Instant::now()).filter(|instance| instance.epoch == epoch);
         let (Some(seen), Some(instance)) = (seen, instance) else {
-            let why = observed.step_troubles.get(service);
+            let why = observed.services.of(service).step_error.as_ref();
             return Err(Wellness::Unwell(why.map_or("it has not started", String::as_str).to_owned()));
         };
         let is_well = if seen.found.parts.is_empty() {
             let is_job =
                 state.spec().and_then(|spec| spec.services.get(service)).is_some_and(|spec| !spec.restart);
             let has_completed = is_job && instance.ended_by_itself && seen.found.exit_code == Some(0);
-            let passes = !observed.probes.contains_key(service) || instance.healthy == Some(true);
+            let passes = observed.services.of(service).probe.is_none() || instance.healthy == Some(true);
             has_completed || (instance.running && passes && seen.found.healthy != Some(false))
         } else {
             instance.healthy == Some(true)

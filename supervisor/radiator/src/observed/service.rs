@@ -1,0 +1,260 @@
+//! The record of a service's life on this radiator.
+
+use crate::probe_health::Health;
+use crate::silence::NoAnswer;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_model::ServiceName;
+use thermidor_model::folder_look::FolderLook;
+use thermidor_model::spec::PartName;
+use thermidor_model::telemetry::{CrawlerReport, Readiness};
+use tokio::sync::Mutex;
+
+/// The first and the longest backoff before a container that has ended is started again.
+pub(super) const BACKOFF_FIRST: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// How long a container must run before its earlier crashes are forgotten.
+pub(super) const STEADY: Duration = Duration::from_secs(60);
+
+/// The volume's epoch and the number of the copy that may write to it.
+pub type CopySession = Option<(u64, u64)>;
+
+/// How far the last request to start a service has come.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum StartState {
+    /// No request is open, and the listed container shows what runs.
+    #[default]
+    Settled,
+    /// The engine has not answered the request yet.
+    Requested,
+    /// The request has returned, but the engine has not listed its containers since.
+    Returned,
+    /// The request is still open, but the home no longer waits for its outcome.
+    Overdue,
+}
+
+impl StartState {
+    pub fn is_request_open(self) -> bool {
+        matches!(self, Self::Requested | Self::Overdue)
+    }
+
+    /// Whether the service may run although the last list does not show that.
+    pub(super) fn may_run_unlisted(self) -> bool {
+        matches!(self, Self::Requested | Self::Returned)
+    }
+
+    pub fn note_request(&mut self) {
+        *self = Self::Requested;
+    }
+
+    /// The request was answered, or has timed out.
+    pub fn note_return(&mut self) {
+        *self = if self.may_run_unlisted() { Self::Returned } else { Self::Settled };
+    }
+
+    /// A list settles no open request, because it may be from before the engine began that start.
+    pub(super) fn note_list(&mut self) {
+        *self = if self.is_request_open() { Self::Requested } else { Self::Settled };
+    }
+
+    pub(super) fn stop_waiting(&mut self) {
+        *self = if self.is_request_open() { Self::Overdue } else { Self::Settled };
+    }
+}
+
+/// What a backup does to a service while it captures the service's volumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackupHold {
+    Paused,
+    Stopped,
+}
+
+/// How often and why a service has ended here without being stopped.
+#[derive(Debug)]
+pub(super) struct CrashHistory {
+    pub epoch: u64,
+    pub count: u32,
+    pub backoff_until: Instant,
+    pub last: Instant,
+    pub detail: String,
+}
+
+/// The last attempt to prepare a service has failed with this image.
+#[derive(Debug)]
+pub struct FailedPreparation {
+    image: String,
+    why: String,
+    /// Another attempt with the same image is under way.
+    pub is_retrying: bool,
+}
+
+/// What this daemon knows of a service, an app or a shared folder, apart from what the engine lists.
+#[derive(Debug, Default)]
+pub struct ServiceRecord {
+    /// Whether the service could start here, as last checked.
+    pub readiness: Option<Readiness>,
+    pub failed_preparation: Option<FailedPreparation>,
+    /// Why this radiator does not get the service's build context.
+    pub missing_context: Option<String>,
+    /// What is in those folders of an app that the home does not know yet.
+    pub host_folders: Option<BTreeMap<String, Option<FolderLook>>>,
+    /// An older container may start until the new image has arrived.
+    pub has_stand_in: bool,
+    /// These parts get a new container while their app keeps running, and counts as current.
+    pub parts_to_replace: Option<BTreeSet<PartName>>,
+    /// The revision of home.yaml that the containers matched in the last list.
+    pub matched_revision: Option<u64>,
+
+    pub start: StartState,
+    /// When the engine's answer to a start was last stored.
+    pub(super) seen_started: Option<Instant>,
+    /// When the container was first seen, or seen to start or stop.
+    pub(super) changed_at: Option<Instant>,
+    /// The clients of these parts have to wait. A random number identifies each part's start.
+    pub closed_gates: BTreeMap<PartName, u64>,
+    /// Why the reconciler's last step has failed.
+    pub step_error: Option<String>,
+
+    pub probe: Option<Health>,
+    pub silence: Option<NoAnswer>,
+    pub crawler: Option<CrawlerReport>,
+
+    pub backup_hold: Option<BackupHold>,
+    /// The epoch that the guard has fenced.
+    pub fenced: Option<u64>,
+    /// The service is to be stopped and started again. This holds until its present run ends.
+    pub needs_restart: bool,
+    /// The daemon has begun to stop or kill the service. This holds until it starts the service again.
+    pub is_stopping: bool,
+    /// How often an app was stopped or killed here.
+    pub stop_count: u64,
+    /// The start time of a container whose end the engine has not listed yet.
+    pub(super) early_end: Option<Option<String>>,
+    /// The container has ended by itself, and was not started or replaced since.
+    pub(super) ended_by_itself: bool,
+    pub(super) crashes: Option<CrashHistory>,
+
+    /// The number counts the starts that have covered the folders of a restore.
+    pub(super) start_lock: Arc<Mutex<u64>>,
+    pub(super) copy_lock: Arc<Mutex<CopySession>>,
+}
+
+impl ServiceRecord {
+    pub fn is_paused(&self) -> bool {
+        self.backup_hold == Some(BackupHold::Paused)
+    }
+
+    pub fn is_stopped_for_backup(&self) -> bool {
+        self.backup_hold == Some(BackupHold::Stopped)
+    }
+
+    /// Whether the daemon itself keeps the service from answering.
+    pub fn is_held(&self) -> bool {
+        self.is_stopping || self.is_paused()
+    }
+
+    /// Notes how an attempt to prepare the service with this image has ended.
+    pub fn note_try(&mut self, image: &str, ready: &Readiness) {
+        self.failed_preparation = match ready {
+            Readiness::Ready => None,
+            Readiness::Preparing(_) => self
+                .failed_preparation
+                .take()
+                .map(|failed| FailedPreparation { is_retrying: false, ..failed }),
+            Readiness::Failed(why) => {
+                Some(FailedPreparation { image: image.to_owned(), why: why.clone(), is_retrying: false })
+            }
+        };
+    }
+
+    /// The readiness while the next attempt is under way. A build may take minutes to fail again in the same way.
+    pub fn readiness_during_try(&mut self, image: &str) -> Readiness {
+        let what = "its image is being downloaded or built";
+        if let Some(failed) = &mut self.failed_preparation {
+            failed.is_retrying = failed.image == image;
+            if failed.is_retrying {
+                return Readiness::Preparing(format!("{what} again (the last try failed: {})", failed.why));
+            }
+        }
+        Readiness::Preparing(what.to_owned())
+    }
+
+    /// The readiness while this image is missing. After one failed attempt it stays failed, also during the next ones.
+    pub fn readiness_without_image(&mut self, image: &str) -> Readiness {
+        match &self.failed_preparation {
+            Some(failed) if failed.image == image => Readiness::Failed(failed.why.clone()),
+            _ => self.readiness_during_try(image),
+        }
+    }
+
+    /// The container has ended unasked, or the engine can't start it. The backoff grows, and in the end the service moves.
+    pub fn note_crash(&mut self, epoch: u64, detail: String, now: Instant) {
+        let known =
+            self.crashes.take().filter(|it| it.epoch == epoch && now.duration_since(it.last) < STEADY * 5);
+        let count = known.map_or(1, |it| it.count + 1);
+        let backoff = BACKOFF_FIRST.saturating_mul(1 << count.min(10).saturating_sub(1)).min(BACKOFF_MAX);
+        self.crashes = Some(CrashHistory { epoch, count, backoff_until: now + backoff, last: now, detail });
+    }
+
+    /// Forgets the crashes of another epoch: the service was placed again.
+    pub fn reset_backoff(&mut self, epoch: u64) {
+        self.crashes.take_if(|it| it.epoch != epoch);
+    }
+
+    pub fn forget_crashes(&mut self) {
+        self.crashes = None;
+    }
+
+    /// When the service may start again, if it has to wait.
+    pub(super) fn backoff_end(&self, now: Instant) -> Option<Instant> {
+        self.crashes.as_ref().map(|it| it.backoff_until).filter(|until| *until > now)
+    }
+}
+
+/// The records of all services. None is ever removed, because a task may hold one of its locks.
+#[derive(Debug, Default)]
+pub struct ServiceRecords {
+    by_name: BTreeMap<ServiceName, ServiceRecord>,
+    blank: ServiceRecord,
+}
+
+impl ServiceRecords {
+    /// A service of which nothing is known has a blank record.
+    pub fn of(&self, name: &ServiceName) -> &ServiceRecord {
+        self.by_name.get(name).unwrap_or(&self.blank)
+    }
+
+    pub fn edit(&mut self, name: &ServiceName) -> &mut ServiceRecord {
+        self.by_name.entry(name.clone()).or_default()
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&ServiceName, &mut ServiceRecord)> {
+        self.by_name.iter_mut()
+    }
+
+    pub fn names_where(&self, holds: impl Fn(&ServiceRecord) -> bool) -> BTreeSet<ServiceName> {
+        self.by_name.iter().filter(|(_, record)| holds(record)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns a value of each service that has one.
+    pub fn select<T>(&self, value: impl Fn(&ServiceRecord) -> Option<T>) -> BTreeMap<ServiceName, T> {
+        self.by_name.iter().filter_map(|(name, record)| value(record).map(|it| (name.clone(), it))).collect()
+    }
+
+    /// Sets a field of the given services, and clears it for all others. Returns whether anything has changed.
+    pub fn replace<T: PartialEq>(
+        &mut self,
+        field: fn(&mut ServiceRecord) -> &mut Option<T>,
+        values: BTreeMap<ServiceName, T>,
+    ) -> bool {
+        let taken =
+            self.iter_mut().filter_map(|(name, record)| field(record).take().map(|it| (name.clone(), it)));
+        let has_changed = taken.collect::<BTreeMap<_, _>>() != values;
+        for (name, value) in values {
+            *field(self.edit(&name)) = Some(value);
+        }
+        has_changed
+    }
+}
