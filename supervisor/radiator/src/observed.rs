@@ -1,28 +1,24 @@
 //! The observed state of this radiator: several tasks write it, the reconciler reads it.
 
 mod apps;
-mod early_end;
 mod folders;
+mod lifecycle;
+mod report;
 mod service;
 mod started;
 
 pub use apps::{AppRuns, seen_parts, uptime_ms};
 pub use service::{BackupHold, CopySession, FailedPreparation, ServiceRecord, ServiceRecords, StartState};
 
-use super::probe_health::Health;
-use super::silence::NoAnswer;
 use parking_lot::{Mutex, MutexGuard};
-use service::STEADY;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_ingress::LeavingAddress;
 use thermidor_model::reconcile::{Actual, Container, Device};
-use thermidor_model::telemetry::{
-    ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport, Serving,
-};
-use thermidor_model::{NodeId, Problem, ProblemCode, ProblemSubject, ServiceName, State, VolumeName};
+use thermidor_model::telemetry::{ENGINE_RESTART_MAX_MS, MissingGuard, Readiness, ReplicaReport};
+use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State, VolumeName};
 use thermidor_services::docker;
 use tokio::sync::{Notify, watch};
 
@@ -141,81 +137,6 @@ impl SharedObserved {
 }
 
 impl Observed {
-    /// Stores what the engine lists, and notes which containers have ended without being stopped.
-    pub fn update_containers(&mut self, seen: BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
-        // The ends of parts are counted in their app's run.
-        for (service, before) in self.containers.iter().filter(|(_, before)| before.found.parts.is_empty()) {
-            let (record, after) = (self.services.edit(service), seen.get(service).map(|a| &a.found));
-            if after.is_none_or(|a| a.running || a.epoch != before.found.epoch) {
-                record.ended_by_itself = false;
-            }
-            if has_ended(&before.found, after) && !record.is_stopping {
-                // An engine that was away may have ended it, in stopping or in starting.
-                if after.is_some() && self.engine_away_since.is_none() {
-                    record.ended_by_itself = true;
-                }
-                let detail = after.map_or("its container was removed".into(), last_words);
-                let epoch = after.map_or(before.found.epoch, |a| a.epoch);
-                record.note_crash(epoch, detail, now);
-            }
-        }
-        for (service, record) in self.services.iter_mut() {
-            let both = self.containers.get(service).zip(seen.get(service));
-            if !both
-                .is_some_and(|(before, after)| after.found.running && before.found.epoch == after.found.epoch)
-            {
-                (record.needs_restart, record.silence) = (false, None);
-            }
-            let run = |it: &ObservedContainer| (it.found.running, it.found.started_at.clone());
-            if both.is_none_or(|(before, after)| run(before) != run(after)) {
-                record.changed_at = None;
-            }
-            record.start.note_list();
-        }
-        for service in seen.keys() {
-            self.services.edit(service).changed_at.get_or_insert(now);
-        }
-        self.containers = seen;
-        self.engine_trouble = None;
-        self.engine_away_since = None;
-    }
-
-    /// The engine does not answer. `lives` returns whether a container's first process still runs. Returns whether
-    /// anything is new.
-    pub fn note_engine_failure(
-        &mut self,
-        why: String,
-        now: Instant,
-        lives: impl Fn(&docker::ContainerStatus) -> bool,
-    ) -> bool {
-        self.engine_away_since.get_or_insert(now);
-        self.apps.note_gap();
-        if self.engine_away_ms(now) >= ENGINE_AWAY_MAX_MS {
-            // A start that the engine has not begun by now is no reason to wait for it.
-            for (name, record) in self.services.iter_mut() {
-                if record.start.may_run_unlisted()
-                    && self.containers.get(name).is_some_and(|c| !lives(&c.found))
-                {
-                    record.start.stop_waiting();
-                }
-            }
-        }
-        let mut news = self.engine_trouble.replace(why).is_none();
-        for container in self.containers.values_mut().filter(|c| c.found.running) {
-            container.found.running = lives(&container.found);
-            news |= !container.found.running;
-            container.found.parts.values_mut().for_each(|part| part.running = part.running && lives(part));
-        }
-        news
-    }
-
-    /// A container was ended without the engine, which may not report that for long.
-    pub fn set_ended(&mut self, service: &ServiceName) {
-        if let Some(container) = self.containers.get_mut(service) {
-            container.found.running = false;
-        }
-    }
-
     /// How long the engine has not answered, ms; 0: it answers.
     pub fn engine_away_ms(&self, now: Instant) -> u64 {
         self.engine_away_since.map_or(0, |since| now.duration_since(since).as_millis() as u64)
@@ -297,119 +218,6 @@ impl Observed {
     /// The address at which the ingress reaches a service that runs here.
     pub fn backend(&self, service: &ServiceName) -> Option<std::net::IpAddr> {
         self.containers.get(service).filter(|s| s.found.running).and_then(|s| s.ip)
-    }
-
-    /// A service's instance for the report.
-    pub fn instance(&self, service: &ServiceName, now: Instant) -> Option<Instance> {
-        let mut instance = self.instance_by_engine_and_probe(service, now)?;
-        let record = self.services.of(service);
-        let unchanged = record.changed_at.map(|at| now.duration_since(at)).unwrap_or_default();
-        instance.serving = Serving {
-            revision: Some(record.matched_revision.unwrap_or(0)),
-            awaits_answer: record.probe.as_ref().is_some_and(Health::is_awaited),
-            held_for_backup: record.backup_hold.is_some(),
-            has_succeeded: self
-                .containers
-                .get(service)
-                .is_some_and(|seen| !seen.found.running && seen.found.exit_code == Some(0)),
-            unchanged_ms: unchanged.as_millis() as u64,
-            crawler: record.crawler,
-        };
-        match record.silence.as_ref().filter(|_| instance.running && instance.healthy != Some(false)) {
-            None => {}
-            Some(NoAnswer::SinceStart(_)) if !instance.detail.is_empty() => {
-                instance.serving.awaits_answer = true
-            }
-            Some(NoAnswer::SinceStart(why)) => {
-                (instance.serving.awaits_answer, instance.detail) = (true, why.clone())
-            }
-            Some(NoAnswer::Fallen(why)) => (instance.healthy, instance.detail) = (Some(false), why.clone()),
-        }
-        Some(instance)
-    }
-
-    fn instance_by_engine_and_probe(&self, service: &ServiceName, now: Instant) -> Option<Instance> {
-        let record = self.services.of(service);
-        if self.engine_away_since.is_some() && record.start.may_run_unlisted() {
-            return None;
-        }
-        let seen = self.containers.get(service)?;
-        let step_error = record.step_error.as_ref();
-        if let Some(instance) = self.apps.instance(&seen.found, step_error) {
-            return Some(instance);
-        }
-        let ends = record.crashes.as_ref().filter(|e| e.epoch == seen.found.epoch || !seen.found.running);
-        let steady = ends.is_some_and(|e| seen.found.running && now.duration_since(e.last) > STEADY);
-        let health = record.probe.as_ref().filter(|h| seen.found.running && h.is_about(&seen.found));
-        let detail =
-            ends.map(|e| e.detail.clone()).or(health.and_then(Health::last_error)).or(step_error.cloned());
-        Some(Instance {
-            epoch: seen.found.epoch,
-            running: seen.found.running,
-            healthy: health.and_then(Health::healthy),
-            ended_count: ends.filter(|_| !steady).map_or(0, |e| e.count),
-            ended_by_itself: record.ended_by_itself,
-            serving: Default::default(),
-            detail: detail.unwrap_or_default(),
-            parts: BTreeMap::new(),
-        })
-    }
-
-    /// Replaces what a feature reports of this radiator under one code.
-    pub fn set_troubles(&mut self, code: ProblemCode, texts: impl IntoIterator<Item = String>) {
-        let problems = texts.into_iter().map(|text| Problem::new(code.clone(), text)).collect();
-        self.set_problems(code, problems);
-    }
-
-    /// The same for problems that may have a subject of their own.
-    pub fn set_problems(&mut self, code: ProblemCode, problems: Vec<Problem>) {
-        self.feature_problems.insert(code, problems);
-    }
-
-    /// Everything that is wrong on this radiator, which is the subject of what has no other.
-    pub fn problems(&self, radiator: &ProblemSubject) -> Vec<Problem> {
-        let own = |code: ProblemCode, texts: &[String]| -> Vec<Problem> {
-            texts.iter().map(|text| Problem::new(code.clone(), text).about(radiator.clone())).collect()
-        };
-        let mut all = own(ProblemCode::Engine, self.engine_trouble.as_slice());
-        all.extend(own(ProblemCode::Guard, self.guard_trouble.as_slice()));
-        all.extend(own(ProblemCode::Ingress, self.ingress_trouble.as_slice()));
-        all.extend(self.space_trouble.clone().map(|problem| problem.about(radiator.clone())));
-        all.extend(self.full_volumes.iter().cloned());
-        all.extend(own(ProblemCode::Network, &self.network_troubles));
-        all.extend(self.short.iter().map(|(volume, why)| {
-            Problem::new(ProblemCode::ReplicaShort, format!("volume {volume}: {why}")).about(volume)
-        }));
-        let step_errors = self.services.select(|it| it.step_error.clone());
-        let missing_contexts = self.services.select(|it| it.missing_context.clone());
-        let others = missing_contexts.iter().filter(|(name, why)| step_errors.get(*name) != Some(*why));
-        all.extend(step_errors.iter().chain(others).map(|(service, why)| {
-            Problem::new(ProblemCode::StepFailed, format!("{service}: {why}")).about(service)
-        }));
-        all.extend(self.feature_problems.values().flatten().cloned().map(|problem| match problem.subject {
-            ProblemSubject::Home => problem.about(radiator.clone()),
-            _ => problem,
-        }));
-        all
-    }
-}
-
-/// Whether it ended between two observations, even if it also started between them.
-fn has_ended(before: &docker::ContainerStatus, after: Option<&docker::ContainerStatus>) -> bool {
-    match after {
-        None => before.running,
-        Some(after) => {
-            let started_since = after.started_at.is_some() && after.started_at != before.started_at;
-            !after.running && (before.running || started_since)
-        }
-    }
-}
-
-fn last_words(found: &docker::ContainerStatus) -> String {
-    match (found.oom, found.exit_code) {
-        (true, _) => "ran out of memory: raise mem_limit".into(),
-        (_, Some(code)) => format!("ended with code {code}"),
-        (_, None) => "ended".into(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::service::BACKOFF_FIRST;
 use super::*;
+use thermidor_model::telemetry::ENGINE_AWAY_MAX_MS;
 
 pub(super) fn service() -> ServiceName {
     ServiceName::new("lamp").unwrap()

@@ -1,0 +1,143 @@
+//! Updates the services' records when the engine lists its containers or fails, and when a container ends.
+
+use super::{Observed, ObservedContainer};
+use std::collections::BTreeMap;
+use std::time::Instant;
+use thermidor_model::ServiceName;
+use thermidor_model::telemetry::ENGINE_AWAY_MAX_MS;
+use thermidor_services::docker;
+
+impl Observed {
+    /// Stores what the engine lists, and notes which containers have ended without being stopped.
+    pub fn update_containers(&mut self, seen: BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
+        // The ends of parts are counted in their app's run.
+        for (service, before) in self.containers.iter().filter(|(_, before)| before.found.parts.is_empty()) {
+            let (record, after) = (self.services.edit(service), seen.get(service).map(|a| &a.found));
+            if after.is_none_or(|a| a.running || a.epoch != before.found.epoch) {
+                record.ended_by_itself = false;
+            }
+            if has_ended(&before.found, after) && !record.is_stopping {
+                // An engine that was away may have ended it, in stopping or in starting.
+                if after.is_some() && self.engine_away_since.is_none() {
+                    record.ended_by_itself = true;
+                }
+                let detail = after.map_or("its container was removed".into(), last_words);
+                let epoch = after.map_or(before.found.epoch, |a| a.epoch);
+                record.note_crash(epoch, detail, now);
+            }
+        }
+        for (service, record) in self.services.iter_mut() {
+            let both = self.containers.get(service).zip(seen.get(service));
+            let runs_on = both.is_some_and(|(before, after)| {
+                after.found.running && before.found.epoch == after.found.epoch
+            });
+            if !runs_on {
+                (record.needs_restart, record.silence) = (false, None);
+            }
+            let run = |it: &ObservedContainer| (it.found.running, it.found.started_at.clone());
+            if both.is_none_or(|(before, after)| run(before) != run(after)) {
+                record.changed_at = None;
+            }
+            record.start.note_list();
+        }
+        for service in seen.keys() {
+            self.services.edit(service).changed_at.get_or_insert(now);
+        }
+        self.containers = seen;
+        self.engine_trouble = None;
+        self.engine_away_since = None;
+    }
+
+    /// The engine does not answer. `lives` returns whether a container's first process still runs. Returns whether
+    /// anything is new.
+    pub fn note_engine_failure(
+        &mut self,
+        why: String,
+        now: Instant,
+        lives: impl Fn(&docker::ContainerStatus) -> bool,
+    ) -> bool {
+        self.engine_away_since.get_or_insert(now);
+        self.apps.note_gap();
+        if self.engine_away_ms(now) >= ENGINE_AWAY_MAX_MS {
+            // A start that the engine has not begun by now is no reason to wait for it.
+            for (name, record) in self.services.iter_mut() {
+                if record.start.may_run_unlisted()
+                    && self.containers.get(name).is_some_and(|c| !lives(&c.found))
+                {
+                    record.start.stop_waiting();
+                }
+            }
+        }
+        let mut news = self.engine_trouble.replace(why).is_none();
+        for container in self.containers.values_mut().filter(|c| c.found.running) {
+            container.found.running = lives(&container.found);
+            news |= !container.found.running;
+            container.found.parts.values_mut().for_each(|part| part.running = part.running && lives(part));
+        }
+        news
+    }
+
+    /// A container was ended without the engine, which may not report that for long.
+    pub fn set_ended(&mut self, service: &ServiceName) {
+        if let Some(container) = self.containers.get_mut(service) {
+            container.found.running = false;
+        }
+    }
+
+    /// The container's control group is empty. A move does not wait until the engine has cleaned up and says so too.
+    pub fn note_early_end(&mut self, service: &ServiceName) {
+        self.set_ended(service);
+        if let Some(known) = self.containers.get(service) {
+            self.services.edit(service).early_end = Some(known.found.started_at.clone());
+        }
+    }
+
+    /// Corrects a list in which such containers are still running.
+    pub fn keep_early_ends(&mut self, listed: &mut BTreeMap<ServiceName, ObservedContainer>) {
+        for (service, record) in self.services.iter_mut() {
+            let Some(started_at) = &record.early_end else { continue };
+            match listed.get_mut(service).filter(|it| it.found.running && it.found.started_at == *started_at)
+            {
+                Some(same_run) => same_run.found.running = false,
+                None => record.early_end = None,
+            }
+        }
+    }
+}
+
+/// Whether a container ended between two observations, even if it also started between them.
+fn has_ended(before: &docker::ContainerStatus, after: Option<&docker::ContainerStatus>) -> bool {
+    match after {
+        None => before.running,
+        Some(after) => {
+            let started_since = after.started_at.is_some() && after.started_at != before.started_at;
+            !after.running && (before.running || started_since)
+        }
+    }
+}
+
+fn last_words(found: &docker::ContainerStatus) -> String {
+    match (found.oom, found.exit_code) {
+        (true, _) => "ran out of memory: raise mem_limit".into(),
+        (_, Some(code)) => format!("ended with code {code}"),
+        (_, None) => "ended".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{seen, service};
+    use super::*;
+
+    #[test]
+    fn a_late_list_does_not_revive_a_container_but_a_new_start_does() {
+        let mut found = Observed::default();
+        found.update_containers(seen(true, Some("08:00")), Instant::now());
+        found.note_early_end(&service());
+        for (started_at, is_running) in [("08:00", false), ("08:00", false), ("09:00", true)] {
+            let mut listed = seen(true, Some(started_at));
+            found.keep_early_ends(&mut listed);
+            assert_eq!(listed[&service()].found.running, is_running, "{started_at}");
+        }
+    }
+}
