@@ -1,7 +1,8 @@
 //! Whether a service could start again here if it stopped now: with its new image, or with its old container in place of
 //! that.
 
-use super::{Containers, Planned, readiness_without_plan};
+use super::Containers;
+use super::planned::{Planned, readiness_without_plan};
 use std::time::Instant;
 use thermidor_model::spec::RecipeSpec;
 use thermidor_model::state::Role;

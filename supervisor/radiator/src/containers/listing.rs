@@ -1,0 +1,131 @@
+//! Lists the engine's containers, and compares each with its plan.
+
+use super::planned::{Planned, readiness_without_plan};
+use super::{Containers, network_holders};
+use crate::observed::ObservedContainer;
+use crate::shared_listing::ListingEnd;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+use thermidor_model::ServiceName;
+use thermidor_model::telemetry::Readiness;
+use thermidor_services::docker::{ContainerStatus, EngineError};
+use tracing::debug;
+
+impl Containers {
+    /// Asks the engine which containers there are.
+    pub async fn refresh(&self) {
+        self.listing.request(self.list()).await;
+    }
+
+    async fn list(&self) -> ListingEnd {
+        let revision = self.node.state().borrow().declared.as_ref().map_or(0, |declared| declared.revision);
+        let plans = self.specs.all_plans();
+        let asked = Instant::now();
+        let listed = match self.engine.list().await {
+            Ok(listed) => listed,
+            Err(e) => {
+                self.note_engine_failure(&e);
+                let is_slow = matches!(e, EngineError::Slow { .. });
+                return if is_slow { ListingEnd::TimedOut } else { ListingEnd::Answered };
+            }
+        };
+        let state = self.node.state().borrow();
+        self.engine.allow_network_holders(network_holders::chosen(&state));
+        let mut awaiting = BTreeSet::new();
+        let mut current = BTreeSet::new();
+        let mut stand_ins = BTreeSet::new();
+        let mut lacking = BTreeMap::new();
+        let mut to_replace = BTreeMap::new();
+        for found in &listed {
+            let Some(Ok(plan)) = Planned::of(&plans, &found.service) else { continue };
+            let mut is_current = plan.is_current(&self.engine, found).await;
+            if !is_current && let Some(parts) = plan.parts_to_replace(&self.engine, found).await {
+                to_replace.insert(found.service.clone(), parts);
+                is_current = true;
+            }
+            let stands_in = !is_current && self.may_stand_in(&state, plan, found).await;
+            if !is_current && (found.running || stands_in) {
+                // What runs is not stopped for an image of which the engine says nothing.
+                if !plan.has_images(&self.engine).await.is_ok_and(|there| there) {
+                    awaiting.insert(found.service.clone());
+                    stand_ins.extend(stands_in.then(|| found.service.clone()));
+                    is_current = stands_in && !found.running;
+                } else {
+                    // The image may have arrived between the two questions, and be the one that runs.
+                    is_current = plan.is_current(&self.engine, found).await;
+                }
+            }
+            if found.running
+                && let Some(lack) = plan.lack(&self.engine).await
+            {
+                lacking.insert(found.service.clone(), Readiness::Failed(lack));
+            }
+            if is_current {
+                current.insert(found.service.clone());
+            }
+        }
+        let identities = self.image_identities(&listed).await;
+        let mut seen: BTreeMap<ServiceName, ObservedContainer> = listed
+            .into_iter()
+            .map(|found| {
+                let current = match Planned::of(&plans, &found.service) {
+                    Some(Ok(_)) => current.contains(&found.service),
+                    // The container cannot be configured (a secret is missing): that must not stop one that runs.
+                    Some(Err(_)) => found.running,
+                    None => false,
+                };
+                let (ip, awaits_image) = (found.address, awaiting.contains(&found.service));
+                (found.service.clone(), ObservedContainer { found, current, awaits_image, ip })
+            })
+            .collect();
+        let mut found = self.shared.lock();
+        found.keep_later_starts(&mut seen, asked);
+        found.keep_early_ends(&mut seen);
+        for (service, container) in &seen {
+            let readiness = match Planned::of(&plans, service) {
+                Some(Err(why)) => readiness_without_plan(why),
+                _ if container.current || stand_ins.contains(service) => Readiness::Ready,
+                _ => continue,
+            };
+            found.services.edit(service).readiness = Some(readiness);
+        }
+        for (service, readiness) in lacking {
+            found.services.edit(&service).readiness = Some(readiness);
+        }
+        for (service, record) in found.services.iter_mut() {
+            record.has_stand_in = stand_ins.contains(service);
+        }
+        found.image_identities = identities;
+        let summary = |s: &BTreeMap<ServiceName, ObservedContainer>| {
+            let summary = |(n, s): (&ServiceName, &ObservedContainer)| {
+                let is = (s.current, s.awaits_image);
+                (n.clone(), s.found.running, s.found.epoch, is, s.ip, s.found.parts.clone())
+            };
+            s.iter().map(summary).collect::<Vec<_>>()
+        };
+        let matched =
+            current.into_iter().filter(|it| !to_replace.contains_key(it)).map(|it| (it, revision)).collect();
+        found.services.replace(|it| &mut it.matched_revision, matched);
+        let has_other_parts = found.services.replace(|it| &mut it.parts_to_replace, to_replace);
+        let news =
+            has_other_parts || summary(&found.containers) != summary(&seen) || found.engine_trouble.is_some();
+        found.apps.note_list_time(asked.elapsed());
+        found.update_containers(seen, Instant::now());
+        drop(found);
+        if news {
+            self.announce_change();
+        }
+        ListingEnd::Answered
+    }
+
+    async fn image_identities(&self, listed: &[ContainerStatus]) -> BTreeMap<String, String> {
+        let mut identities = BTreeMap::new();
+        for found in listed.iter().filter(|found| found.parts.is_empty()) {
+            match self.engine.image_identity(&found.image).await {
+                Ok(identity) => identities.extend(identity.map(|identity| (found.image.clone(), identity))),
+                Err(e) => debug!(service = %found.service, "only the id of its image is compared: {e}"),
+            }
+        }
+        identities
+    }
+}

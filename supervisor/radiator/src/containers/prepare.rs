@@ -1,0 +1,104 @@
+//! Prepares a service's containers, and notes whether the service is ready to start.
+
+use super::planned::{Planned, readiness_without_plan};
+use super::{Containers, LOOK_EVERY, network_holders};
+use anyhow::bail;
+use std::time::{Duration, Instant};
+use thermidor_model::ServiceName;
+use thermidor_model::telemetry::Readiness;
+use tracing::debug;
+
+/// How long after a failure the image is requested again.
+const IMAGE_AGAIN: Duration = Duration::from_secs(10);
+
+/// How soon the engine is asked again when it did not answer or was busy.
+const ENGINE_AGAIN: Duration = Duration::from_millis(500);
+
+impl Planned<'_> {
+    async fn prepare(self, containers: &Containers) -> Readiness {
+        let Containers { engine, shared, .. } = containers;
+        match self {
+            Self::Service(plan) => match containers.remember_previous_image(plan).await {
+                Ok(()) => engine.prepare_locked(plan, || shared.no_start(&plan.service)).await,
+                Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
+                Err(e) => Readiness::Failed(e.to_string()),
+            },
+            Self::App(plan) => {
+                let lock_volumes = async {
+                    let mut held = vec![shared.no_start(&plan.service).await];
+                    for folder in plan.shared_folders() {
+                        held.push(shared.no_start(folder).await);
+                    }
+                    held
+                };
+                engine.prepare_app_locked(plan, lock_volumes).await
+            }
+        }
+    }
+}
+
+impl Containers {
+    /// Gets the image and creates the container.
+    pub async fn prepare(&self, service: &ServiceName) -> anyhow::Result<()> {
+        let began = Instant::now();
+        let mut state = self.node.state();
+        self.engine.allow_network_holders(network_holders::chosen(&state.borrow_and_update()));
+        let plans = self.specs.all_plans();
+        let ready = match Planned::of(&plans, service) {
+            Some(Ok(plan)) => {
+                // No trouble of this radiator: the leader says so if none has what the app needs.
+                if let Some(lack) = plan.lack(&self.engine).await {
+                    self.note_readiness(service, Readiness::Failed(lack));
+                    tokio::time::sleep(LOOK_EVERY).await;
+                    return Ok(());
+                }
+                let image = plan.images();
+                // An older container may start meanwhile.
+                let is_current = self.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
+                if !is_current && !self.has_stand_in(service) {
+                    let meanwhile = self.shared.lock().services.edit(service).readiness_during_try(&image);
+                    self.note_readiness(service, meanwhile);
+                }
+                let ready = plan.prepare(self).await;
+                self.shared.lock().services.edit(service).note_try(&image, &ready);
+                ready
+            }
+            Some(Err(why)) => readiness_without_plan(why),
+            None => Readiness::Failed("it is not declared in home.yaml".into()),
+        };
+        if self.has_stand_in(service) {
+            // It may have been replaced by now.
+            self.refresh().await;
+        }
+        if !self.has_stand_in(service) {
+            self.note_readiness(service, ready.clone());
+            self.refresh().await;
+        }
+        if let Readiness::Preparing(_) = ready {
+            tokio::time::sleep(ENGINE_AGAIN).await;
+        }
+        if let Readiness::Failed(why) = ready {
+            // A build begins again each time.
+            let pause = IMAGE_AGAIN.max(4 * began.elapsed());
+            // A correction of home.yaml ends the wait, also one that came during the build.
+            tokio::select! {
+                _ = tokio::time::sleep(pause) => {}
+                _ = state.changed() => {}
+            }
+            bail!("{why}");
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_stand_in(&self, service: &ServiceName) -> bool {
+        self.shared.lock().services.of(service).has_stand_in
+    }
+
+    fn note_readiness(&self, service: &ServiceName, ready: Readiness) {
+        let before = self.shared.lock().services.edit(service).readiness.replace(ready.clone());
+        if before.as_ref() != Some(&ready) {
+            debug!(%service, ?ready, "readiness");
+            self.shared.report_now.notify_one();
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Registers containers with the guard. While the engine is away, the guard's registry shows what still runs.
+
+use super::{Containers, KILL_MAX};
+use crate::observed::ObservedContainer;
+use anyhow::Context as _;
+use std::collections::BTreeMap;
+use thermidor_host::clock::boottime_ns;
+use thermidor_host::slowness;
+use thermidor_machine::guard::FenceRegistry;
+use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::{ContainerStatus, cgroup_of};
+use tracing::{info, warn};
+
+impl Containers {
+    /// Registers the container with the guard before it starts in this epoch.
+    pub async fn register_container(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+        let id = self.shared.lock().containers.get(service).map(|s| s.found.id.clone());
+        self.guard.register_container(service, epoch, id.context("the service has no container here")?).await
+    }
+
+    pub fn has_lease(&self, service: &ServiceName, epoch: u64) -> bool {
+        self.page.held(service.as_str(), boottime_ns()).is_some_and(|held| held.epoch == epoch)
+    }
+
+    /// Registers the running container's control group with the guard: what to kill when the lease of this epoch ends.
+    pub async fn register_cgroup(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+        let pid = {
+            let found = self.shared.lock();
+            found
+                .containers
+                .get(service)
+                .filter(|s| s.found.running && s.found.epoch == epoch)
+                .and_then(|s| s.found.pid)
+        };
+        let pid = pid.context("the container ended right after its start")?;
+        let cgroup = cgroup_of(pid).with_context(|| format!("control group of process {pid}"))?;
+        self.guard.register_cgroup(service, epoch, cgroup.folder().to_path_buf(), Some(pid)).await
+    }
+
+    /// Registers containers from before this daemon's start with the guard again.
+    pub(super) async fn adopt(&self) {
+        self.refresh().await;
+        let running: Vec<(ServiceName, u64)> = {
+            let found = self.shared.lock();
+            found
+                .containers
+                .iter()
+                .filter(|(_, s)| s.found.running)
+                .map(|(n, s)| (n.clone(), s.found.epoch))
+                .collect()
+        };
+        for (service, epoch) in running {
+            match self.register_cgroup(&service, epoch).await {
+                Ok(()) => info!(%service, epoch, "the service kept running while the daemon was down"),
+                Err(e) => {
+                    warn!(%service, epoch, "the service still runs, but the guard refuses it: {e:#}");
+                }
+            }
+        }
+    }
+
+    /// Kills what the guard would kill for a service.
+    pub async fn kill_registered(&self, service: &ServiceName) -> anyhow::Result<()> {
+        let (run_dir, name) = (self.paths.run.clone(), service.clone());
+        let ended = tokio::task::spawn_blocking(move || {
+            let registry = FenceRegistry::read(&run_dir)?;
+            let registered = registry.services.get(&name);
+            anyhow::Ok(
+                registered
+                    .map_or(Ok(()), |registered| registered.place.kill(slowness::stretched(KILL_MAX)))?,
+            )
+        });
+        ended.await?
+    }
+
+    /// Whether what runs here under that name is an app. home.yaml may say otherwise by now.
+    pub fn runs_as_app(&self, service: &ServiceName) -> bool {
+        let state = self.node.state().borrow();
+        self.shared.lock().containers.get(service).is_some_and(|seen| is_app(&state, &seen.found))
+    }
+
+    /// Whether a container or an app still runs, or may. The kernel knows that while the engine is away.
+    pub(super) fn lives(&self, state: &State, found: &ContainerStatus) -> bool {
+        let group = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
+        let mut pids = found.pid.into_iter().chain(found.parts.values().filter_map(|part| part.pid));
+        if pids.any(|pid| group(pid).is_ok_and(|path| path.contains(&found.id))) {
+            return true;
+        }
+        if !is_app(state, found) {
+            return false;
+        }
+        // It may have parts that were never listed.
+        let Ok(registry) = FenceRegistry::read(&self.paths.run) else { return true };
+        registry.services.get(&found.service).is_some_and(|known| !known.place.is_empty().unwrap_or(false))
+    }
+
+    /// What runs of the services that are active here, as the guard knows it: a daemon that starts while the engine is
+    /// away has never listed a container.
+    pub(super) fn registered_containers(&self) -> BTreeMap<ServiceName, ObservedContainer> {
+        let Ok(registry) = FenceRegistry::read(&self.paths.run) else { return BTreeMap::new() };
+        let state = self.node.state().borrow();
+        let active = state.services.iter().filter(|(_, service)| service.active == Some(self.node.id()));
+        let container = |service: &ServiceName| {
+            let known = registry.services.get(service);
+            // The last folder of its control group names it, as its id does.
+            let id = known.and_then(|known| known.place.cgroup()?.file_name()?.to_str());
+            let found = ContainerStatus {
+                service: service.clone(),
+                id: id.unwrap_or_default().to_owned(),
+                epoch: known.map_or(0, |known| known.epoch),
+                plan_hash: String::new(),
+                image: String::new(),
+                image_version: String::new(),
+                running: known.is_some_and(|known| !known.place.is_empty().unwrap_or(false)),
+                pid: known.and_then(|known| known.pid),
+                exit_code: None,
+                oom: false,
+                started_at: None,
+                healthy: None,
+                address: None,
+                error: String::new(),
+                folders: state
+                    .declared_app(service)
+                    .into_iter()
+                    .flat_map(|app| app.shared_folders())
+                    .cloned()
+                    .collect(),
+                is_cut_off: false,
+                unkept: vec![],
+                addresses: vec![],
+                parts: Default::default(),
+            };
+            ObservedContainer { found, current: true, awaits_image: false, ip: None }
+        };
+        active.map(|(service, _)| (service.clone(), container(service))).collect()
+    }
+}
+
+/// Whether this is an app as a whole. What is known only from the guard has neither parts nor an image.
+fn is_app(state: &State, found: &ContainerStatus) -> bool {
+    let declared = || state.spec()?.services.get(&found.service)?.app.as_ref();
+    !found.parts.is_empty() || (found.image.is_empty() && declared().is_some())
+}
