@@ -1,20 +1,21 @@
 //! `recover`: recreates the home on a bare machine, from the recovery kit and a backup.
 
+mod paper;
 mod places;
 mod search;
 mod shares;
 
+pub(crate) use paper::read_paper;
 pub(crate) use places::connect_to_place;
 
 use crate::arguments::{listen_address, refused};
 use crate::output::print_line;
 use crate::place_login::PlaceLogin;
 use crate::restore::mail_devices;
-use crate::text_file;
 use clap::Args;
 use search::{ExportSearch, FoundExport};
 use std::cell::Cell;
-use std::io::{IsTerminal, Read};
+use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use thermidor_api::CommandError;
@@ -28,9 +29,6 @@ use thermidor_model::spec::VolumeDriver;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 use thermidor_model::{RadiatorName, State};
 use thermidor_raft::{ExportedKeys, RecoverOptions};
-
-/// Longest text that is read, bytes: more than twice what all pages of a split need.
-const PAPER_MAX: u64 = 256 << 10;
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
@@ -80,7 +78,7 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
     let addresses: Vec<_> = args.from.iter().map(|it| place_address(it)).collect::<Result<_, _>>()?;
     let paper = match &args.kit {
         Some(kit) => EnteredKit::read(&read_paper(kit)?).map_err(refused)?,
-        None => shares::read_kit(&args.share, typed)?,
+        None => shares::read_kit(&args.share, paper::typed)?,
     };
     if addresses.is_empty() && args.friend.is_empty() && paper.friends.is_empty() {
         return Err(refused("no address of a place or friend that keeps the backups is known")
@@ -184,36 +182,6 @@ pub(crate) fn place_address(given: &str) -> Result<PlaceAddress, CommandError> {
 fn move_contexts_to_files(paths: &Paths, state: &mut State) {
     let files = ContextFiles::of(paths);
     state.contexts.retain(|hash, bytes| files.write(hash, &bytes[..]).is_err());
-}
-
-/// Reads the page or the words.
-pub(crate) fn read_paper(from: &Path) -> Result<String, CommandError> {
-    if from == Path::new("-") {
-        return typed("Type the 24 words, then an empty line:").map(|(text, _)| text);
-    }
-    let read = std::fs::File::open(from).and_then(|file| text_file::read_all(file.take(PAPER_MAX)));
-    read.map_err(|e| refused(format!("can't read {}: {e}", from.display())))
-}
-
-/// Reads from the terminal until an empty line, or all of standard input if that is no terminal. The flag tells whether
-/// the user can be asked again.
-fn typed(prompt: &str) -> Result<(String, bool), CommandError> {
-    let mut text = String::new();
-    let stdin = std::io::stdin();
-    if !stdin.is_terminal() {
-        text = text_file::read_all(stdin.lock().take(PAPER_MAX)).map_err(refused)?;
-        return Ok((text, false));
-    }
-    eprintln!("{prompt}");
-    for line in stdin.lines() {
-        let line = line.map_err(refused)?;
-        if line.trim().is_empty() && !text.is_empty() {
-            return Ok((text, true));
-        }
-        text.push_str(&line);
-        text.push('\n');
-    }
-    Ok((text, false))
 }
 
 /// The report for the user: what was recovered, and what to do next.
