@@ -104,12 +104,8 @@ mod tests {
             let spec = NotifySpec { from: from.map(String::from), ..spec() };
             let smtp =
                 SmtpSpec { host: "smtp.example".into(), user: user.map(String::from), ..server_at(465) };
-            let digest = Digest {
-                headline: Default::default(),
-                up_to: 1,
-                subject: "gone".into(),
-                body: "cave left\n".into(),
-            };
+            let digest =
+                Digest { up_to: 1, subject: "gone".into(), body: "cave left\n".into(), ..Digest::default() };
             let mail = message(&spec, &smtp, &digest, "maison", 1).unwrap();
             mail.envelope().from().unwrap().to_string()
         };
@@ -150,10 +146,10 @@ mod tests {
             heard.join("\n")
         });
         let digest = Digest {
-            headline: Default::default(),
             up_to: 7,
             subject: "[maison] gone".into(),
             body: "mail failed over\n".into(),
+            ..Digest::default()
         };
         let mail = message(&spec(), &server_at(port), &digest, "maison", 1).unwrap();
         send(&server_at(port), None, mail.clone()).await.unwrap();

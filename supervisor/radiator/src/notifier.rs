@@ -1,11 +1,12 @@
 //! Sends notifications: the home's events, by one member, and what a radiator has to say without a majority.
 
+use crate::command_support::tell;
 use crate::home_keys::open_named;
 use crate::http_notifications::Endpoint;
 use crate::leader::Leader;
 use crate::mail_notifications;
 use crate::observed::SharedObserved;
-use crate::outbox::{self, Digest};
+use crate::outbox::{self, Digest, SentFailures};
 use anyhow::{anyhow, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use thermidor_api::notify::{Channel, ChannelTest};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl};
-use thermidor_model::state::Role;
+use thermidor_model::state::{Role, Weight};
 use thermidor_model::{Command, NodeId, ProblemCode, State};
 use thermidor_raft::Node;
 use tokio::time::Instant;
@@ -110,6 +111,7 @@ pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
     let mut backlogs = Backlogs::default();
     // A leader without a majority can send, but can't record that.
     let (mut sent_up_to, mut revision) = (None, None);
+    let mut sent_failures = SentFailures::new();
     loop {
         tick(LOOK_EVERY).await;
         let state = node.state().borrow();
@@ -118,12 +120,16 @@ pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
         if std::mem::replace(&mut revision, applied) != applied {
             backlogs.0.values_mut().for_each(|backlog| backlog.retry_at = Instant::now());
         }
+        for note in outbox::late_notes(&state, &mut sent_failures) {
+            tell(&node, Weight::Mail, note.key, note.text).await;
+        }
         backlogs.retry(&node, &state).await;
         match outbox::due_mail(&state, unix_ms()) {
             Some(digest) if speaks_for_home(&node, &leader).await => {
                 let is_sent = digest.body.is_empty() || sent_up_to == Some(digest.up_to);
                 if is_sent || backlogs.deliver(&node, &state, &digest).await {
                     sent_up_to = Some(digest.up_to);
+                    sent_failures.extend(digest.failures);
                     let told = Command::Notified { up_to: digest.up_to };
                     if let Err(e) = node.propose(told, within(Duration::from_secs(5))).await {
                         warn!("can't record that a notification was sent, so it may be sent again: {e}");

@@ -1,7 +1,7 @@
 //! Chooses the events that are sent, and puts them into one message. The home's event list is the outbox: Raft stores which
 //! events were sent, so a new leader continues where the old one stopped.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_api::verdict::titles;
 use thermidor_model::backup::Subject;
 use thermidor_model::name::UnixMs;
@@ -20,7 +20,7 @@ const GATHER_MS: u64 = 5_000;
 const CAUSE_SOUGHT_MS: u64 = 15_000;
 
 /// One mail to send.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Digest {
     /// Number of the last event that it covers.
     pub up_to: u64,
@@ -28,7 +28,11 @@ pub struct Digest {
     /// Empty if every event was a repetition: then nothing is sent.
     pub body: String,
     pub headline: Headline,
+    pub failures: SentFailures,
 }
+
+/// The numbers of `sick/` and `volume/` failures, by the keys under which the tracker would take them over.
+pub type SentFailures = BTreeMap<String, u64>;
 
 /// That of the most urgent event of a message.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,7 +100,8 @@ impl Digest {
     /// The mail about something that the home can't record. Its time makes the Message-ID unique.
     pub fn unrecorded(home: &str, code: Option<ProblemCode>, text: &str, now_ms: UnixMs) -> Self {
         let headline = code.map(|code| Headline::of_problem(&code, None, false)).unwrap_or_default();
-        Self { headline, up_to: now_ms, subject: format!("[{home}] {text}"), body: format!("{text}\n") }
+        let (subject, body) = (format!("[{home}] {text}"), format!("{text}\n"));
+        Self { headline, up_to: now_ms, subject, body, failures: SentFailures::new() }
     }
 }
 
@@ -158,6 +163,19 @@ pub(crate) fn is_folded(state: &State, event: &Event) -> bool {
     }
 }
 
+/// Returns the tracker's notes that were recorded too late to hold their failures back. Each must be sent after all, or it
+/// would suppress the all-clear. Forgets the failures that have ended, and those that the tracker has sent.
+pub(crate) fn late_notes(state: &State, sent: &mut SentFailures) -> Vec<Event> {
+    sent.retain(|key, number| match state.open_event(key) {
+        Some(open) => open.weight == Weight::Note,
+        None => {
+            let mut later = state.events.iter().filter(|it| it.number > *number && is_sent(it));
+            !later.any(|it| is_all_clear(it) && stand_in_key(&it.key).as_ref() == Some(key))
+        }
+    });
+    sent.keys().filter_map(|key| state.open_event(key)).cloned().collect()
+}
+
 fn says_the_same(event: &Event, other: &Event) -> bool {
     event.key == other.key
         && match topic(event) {
@@ -208,7 +226,9 @@ pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
     };
     let body = lines.iter().rev().map(|e| format!("{}\n", e.text)).collect();
     let headline = lines.iter().map(|event| Headline::of(event)).max().unwrap_or_default();
-    Some(Digest { up_to: fresh.last().map_or(first.number, |e| e.number), subject, body, headline })
+    let failures = lines.iter().filter(|event| !is_all_clear(event));
+    let failures = failures.filter_map(|event| stand_in_of(event).zip(Some(event.number))).collect();
+    Some(Digest { up_to: fresh.last().map_or(first.number, |e| e.number), subject, body, headline, failures })
 }
 
 /// Topics whose events say how something is now.

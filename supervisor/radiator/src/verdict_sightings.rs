@@ -261,7 +261,7 @@ fn has_failing_backup(state: &State, key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outbox::{due_mail, last_word};
+    use crate::outbox::{SentFailures, due_mail, last_word, late_notes};
     use crate::problem_tracker::Episodes;
     use thermidor_api::verdict::Level;
     use thermidor_model::spec::{RecipeSpec, ServiceSpec};
@@ -276,6 +276,7 @@ mod tests {
         now: UnixMs,
         /// The lines of all messages.
         sent: Vec<String>,
+        failures: SentFailures,
     }
 
     impl Watched {
@@ -291,6 +292,7 @@ mod tests {
                 began: std::time::Instant::now(),
                 now: HOUR_MS,
                 sent: Vec::new(),
+                failures: SentFailures::new(),
             }
         }
 
@@ -324,7 +326,11 @@ mod tests {
                     texts.push(self.state.events.back().unwrap().text.clone());
                 }
                 assert!(last_word(&self.state, self.now).is_none());
+                for note in late_notes(&self.state, &mut self.failures) {
+                    self.tell(Weight::Mail, &note.key, &note.text);
+                }
                 if let Some(digest) = due_mail(&self.state, self.now) {
+                    self.failures.extend(digest.failures);
                     self.state.notified = digest.up_to;
                     self.sent.extend(digest.body.lines().map(str::to_owned));
                 }
@@ -451,6 +457,24 @@ mod tests {
             watched.sent[2..],
             ["it is sick", "solved after 9 min: it is sick", "it is sick again", "it is well again"]
         );
+    }
+
+    #[test]
+    fn a_failure_that_was_sent_gets_its_all_clear_although_a_late_note_takes_it_over() {
+        // A note that has waited for a majority bears the time at which it was proposed.
+        for proposed_after_ms in [10_000, 60_000] {
+            let mut watched = Watched::new();
+            watched.home.services.clear();
+            watched.tell(Weight::Mail, "sick/mail", "it is sick");
+            let (at_ms, key) = (watched.now + proposed_after_ms, stand_in_key("sick/mail").unwrap());
+            watched.pass(1, false);
+            let command = Command::Tell { weight: Weight::Note, key, text: "it suffers".into() };
+            watched.state.apply(&Proposal { at_ms, command });
+            watched.tell(Weight::Mail, "well/mail", "it is well");
+            watched.pass(5, false);
+            assert_eq!((watched.sent.len(), watched.failures.len()), (3, 0), "{:?}", watched.sent);
+            assert!(watched.sent[2].starts_with("solved"), "{:?}", watched.sent);
+        }
     }
 
     #[test]
