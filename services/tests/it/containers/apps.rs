@@ -108,7 +108,7 @@ fn looks_for_db() -> String {
 #[tokio::test]
 async fn parts_with_network_holders_keep_their_networks_and_names() {
     let stage = set().await;
-    stage.engine.allow_network_holders([]);
+    stage.engine.allow_network_holders([name("diary")]);
     let mut app = app(&[("db", FOREVER), ("web", looks_for_db().as_str())]);
     app.networks.insert("rear".into(), AppNetwork::default());
     let container_name = format!("{}-db-1", stage.config.home);

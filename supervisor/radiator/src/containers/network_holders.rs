@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn a_large_home_has_holders_for_mail_and_a_few_more() {
         let mut state = home_with_mail_dns(None);
-        state.feature_level = thermidor_model::FEATURE_LEVEL;
+        state.feature_level = thermidor_model::state::FEATURE_LEVEL;
         let services = &mut state.declared.as_mut().unwrap().spec.services;
         let mail = services[&"mail".parse::<ServiceName>().unwrap()].clone();
         for number in 1..100 {
