@@ -5,6 +5,7 @@ use thermidor_api::CommandError;
 use thermidor_host::paths::HOME_PORT;
 use thermidor_model::RadiatorName;
 use thermidor_model::name::HomeName;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Parses a home's name for clap.
 pub(crate) fn home_name(text: &str) -> Result<HomeName, String> {
@@ -30,6 +31,23 @@ pub(crate) fn member_address(text: &str) -> Result<MemberAddress, String> {
 pub fn runtime() -> Result<tokio::runtime::Runtime, CommandError> {
     tokio::runtime::Runtime::new()
         .map_err(|e| CommandError::new(format!("can't start the async runtime: {e}")))
+}
+
+/// From now on Ctrl-C, SIGTERM and the end of the terminal complete the returned future instead of ending the process.
+pub(crate) fn until_signal(
+    runtime: &tokio::runtime::Runtime,
+) -> std::io::Result<impl Future<Output = ()> + use<>> {
+    let _within = runtime.enter();
+    let mut all =
+        [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?];
+    Ok(async move {
+        let [interrupt, terminate, hangup] = &mut all;
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            _ = hangup.recv() => {}
+        }
+    })
 }
 
 /// The address to listen on. If none is given, the one that this machine uses towards other networks.

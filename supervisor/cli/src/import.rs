@@ -1,7 +1,7 @@
 //! `thermidor import`: moves the data of a Compose project from Docker into its app. The project is stopped only for the
 //! last difference, and its data is only read.
 
-use super::arguments::refused;
+use super::arguments::{refused, until_signal};
 use super::compose_project::ProjectEngine;
 use super::data_copy::{CopyConnection, say, warn_of_kept, warn_of_skipped};
 use super::update::send_order;
@@ -28,7 +28,6 @@ use thermidor_model::spec::{AppSpec, nearest};
 use thermidor_model::update::UpdateOrder;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::compose_project::ProjectContainer;
-use tokio::signal::unix::{SignalKind, signal};
 
 /// After a first pass that took so long, a second one is made while the project still runs.
 const LONG_PASS: Duration = Duration::from_secs(60);
@@ -257,14 +256,11 @@ struct DockerContainers<'a> {
 impl DockerContainers<'_> {
     /// From now on Ctrl-C, or the end of the terminal, lets the command start the containers again before it ends.
     fn cancel_at_signals(&self, is_cancelled: &Arc<AtomicBool>) -> anyhow::Result<()> {
-        let _within = self.engine.runtime.enter();
-        for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
-            let (mut signals, is_cancelled) = (signal(kind)?, is_cancelled.clone());
-            self.engine.runtime.spawn(async move {
-                signals.recv().await;
-                is_cancelled.store(true, Ordering::SeqCst);
-            });
-        }
+        let (interrupted, is_cancelled) = (until_signal(&self.engine.runtime)?, is_cancelled.clone());
+        self.engine.runtime.spawn(async move {
+            interrupted.await;
+            is_cancelled.store(true, Ordering::SeqCst);
+        });
         Ok(())
     }
 }

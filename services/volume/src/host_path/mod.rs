@@ -4,9 +4,11 @@
 //!
 //! Operations that hang when the server is gone run in child processes with a time limit.
 
+mod copy;
 mod inspection;
 mod timed_command;
 
+pub use copy::copy_folder;
 pub use inspection::look_at;
 
 use serde::{Deserialize, Serialize};

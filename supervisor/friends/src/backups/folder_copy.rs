@@ -1,14 +1,13 @@
 //! Copies volumes that are folders while their service is paused or stopped, so that it need not wait for the upload.
 //! Where the file system has reflinks, that takes a moment and no space.
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 use thermidor_backup::restore::free_for_test_restore;
 use thermidor_host::durable_file::{make_dir, remove_dir_if_there};
 use thermidor_model::VolumeName;
-use tokio::process::Command;
+use thermidor_volume::host_path::copy_folder;
 
 /// How long the copies of a service may take together.
 pub(super) const COPY_MAX: Duration = Duration::from_secs(600);
@@ -39,20 +38,6 @@ pub(super) async fn copy_all(folders: &mut [(VolumeName, PathBuf)], to: &Path) -
         }
         *folder = copy;
     }
-    Ok(())
-}
-
-/// With owners, permissions, times, extended attributes, hard links and holes. A file that is already there with
-/// the same time stays. Ends when it is dropped.
-pub(crate) async fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let mut command = Command::new("cp");
-    command
-        .args(["--archive", "--update", "--reflink=auto", "--no-target-directory", "--"])
-        .arg(from.join("."))
-        .arg(to);
-    let done = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output().await?;
-    let words = String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success(), "{}", words.lines().next().unwrap_or("cp failed"));
     Ok(())
 }
 

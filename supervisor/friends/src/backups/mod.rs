@@ -24,7 +24,6 @@ pub(super) use challenges::challenge_file;
 pub use changes::start_change;
 pub(super) use commands::running;
 pub use commands::{BackupRequest, answer, list, start_backups};
-pub(super) use folder_copy::copy_folder;
 pub use holds::{HoldRequest, Holds};
 pub use problems::backup_statuses;
 pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};

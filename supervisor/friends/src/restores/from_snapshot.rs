@@ -2,12 +2,12 @@
 
 use super::daemon_parts::Restores;
 use super::stages::{Place, SETTLED, places};
-use crate::backups::copy_folder;
 use std::path::PathBuf;
 use std::sync::Arc;
 use thermidor_backup::restore;
 use thermidor_model::restore::RestoreStage;
 use thermidor_model::{ServiceName, State, VolumeName};
+use thermidor_volume::host_path::copy_folder;
 use tokio::sync::OwnedMutexGuard;
 
 impl Restores {
