@@ -24,4 +24,4 @@ pub use form::FormField;
 pub use host_access::MediaChoice;
 pub use project::{AppChoices, NewProject};
 pub use store::{DEFAULT_STORE, Store};
-pub use yaml_text::quoted;
+pub use yaml_text::{append, quoted};

@@ -19,7 +19,7 @@ pub fn quoted(text: &str) -> String {
 }
 
 /// Appends a value to a text that ends with its key or its dash.
-pub(crate) fn append(value: &Value, depth: usize, out: &mut String) {
+pub fn append(value: &Value, depth: usize, out: &mut String) {
     let margin = "  ".repeat(depth);
     match value {
         Value::Object(entries) if !entries.is_empty() => {

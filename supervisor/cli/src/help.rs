@@ -24,7 +24,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
         "Mail and apps",
         &[
             "mail", "ps", "start", "stop", "restart", "move", "explain", "exec", "run", "cp", "update",
-            "import", "web", "service", "volume",
+            "import", "export", "web", "service", "volume",
         ],
     ),
     ("Useful work", &["job", "search"]),

@@ -23,6 +23,7 @@ mod earlier_home;
 mod edit;
 mod energy;
 mod exec;
+mod export;
 mod failed_volume;
 mod file_check;
 mod friends;
@@ -190,6 +191,10 @@ enum CliCommand {
     },
     /// Move the data of a Compose project here into its app.
     Import(import::ImportArgs),
+    /// Write an app out as a Compose project, or mail as Maildirs.
+    ///
+    /// The project has the current data, the secrets and the exact image versions. Nothing in the home changes.
+    Export(export::ExportArgs),
     /// Copy files into an app or out of it.
     ///
     /// It works on any radiator, and also while the app is stopped. Folders are copied with all that is in them.
@@ -458,6 +463,7 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
         CliCommand::Notify { verb } => notify::main(paths, verb),
         CliCommand::Cp(args) => cp::main(paths, &args),
         CliCommand::Import(args) => import::main(paths, &args),
+        CliCommand::Export(args) => export::main(paths, &args),
         CliCommand::Update(args) => update::main(paths, &args),
         CliCommand::HomeYaml(args) => home_yaml::main(paths, &args),
         CliCommand::Schema => output::print_json(&thermidor_yaml::schema()),

@@ -7,7 +7,7 @@ use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{RadiatorName, SnapshotName, VolumeName};
 
-fn ask(
+pub fn ask(
     paths: &Paths,
     volume: &VolumeName,
     on: Option<RadiatorName>,

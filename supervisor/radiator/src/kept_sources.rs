@@ -1,5 +1,6 @@
 //! The source files of the last `apply`, and of those before it to which an update may go back.
 
+use crate::export::RemovedProjects;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use thermidor_api::sources::{SOURCES_MAX_BYTES, SourceFiles};
@@ -13,6 +14,8 @@ pub struct KeptSources {
     last: AppliedFiles,
     /// The most needed first, each with its text of home.yaml. The last one's text is in the state.
     earlier: Vec<(AppliedFiles, String)>,
+    #[serde(default)]
+    pub removed: RemovedProjects,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -28,7 +31,11 @@ fn hash_of(declaration: &HomeSpec) -> String {
 
 impl KeptSources {
     pub fn new(opened: &HomeSpec, sources: SourceFiles) -> Self {
-        Self { last: AppliedFiles { declaration: hash_of(opened), sources }, earlier: Vec::new() }
+        Self {
+            last: AppliedFiles { declaration: hash_of(opened), sources },
+            earlier: Vec::new(),
+            removed: RemovedProjects::new(),
+        }
     }
 
     /// Keeps what was there before too, as far as it fits, and above all the files of the declaration that is in force.

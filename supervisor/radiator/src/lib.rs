@@ -17,6 +17,7 @@ pub mod containers;
 pub mod disk_space;
 pub mod engine_disk;
 pub mod executor;
+pub mod export;
 mod fill_rate;
 pub mod firewall_watch;
 pub mod guard_client;

@@ -1,6 +1,7 @@
 //! Seals the variables and the source files of a declaration before it goes into the home's log, and opens them for
 //! this radiator's containers and commands. What is opened here must never be proposed.
 
+use super::export::RemovedProjects;
 use super::home_keys;
 use super::kept_sources::KeptSources;
 use anyhow::Context as _;
@@ -56,6 +57,7 @@ impl SealedDeclaration {
         text: &mut String,
         spec: &mut HomeSpec,
         sources: Option<&SourceFiles>,
+        removed: &RemovedProjects,
     ) -> Result<BTreeMap<String, Sealed>, CommandError> {
         if !state.seals_declarations() {
             return Ok(BTreeMap::new());
@@ -67,6 +69,9 @@ impl SealedDeclaration {
             let key = home_keys::derive(&self.node, "placeholders of a declaration")?;
             let (earlier, held) = (self.values(state), self.held_by_updates(state, spec));
             let mut kept = sources.map(|sources| KeptSources::new(spec, sources.clone()));
+            if let Some(kept) = &mut kept {
+                kept.removed.clone_from(removed);
+            }
             let mut values = SealedValues::take(spec, &key);
             if let Some(public) = without_variables(text) {
                 values.take_text(text, &public, &key);
@@ -149,6 +154,10 @@ impl SealedDeclaration {
 
     fn kept(&self, state: &State) -> anyhow::Result<Option<KeptSources>> {
         state.secrets.get(SOURCES_SECRET).map(|sealed| self.open(SOURCES_SECRET, sealed)).transpose()
+    }
+
+    pub(crate) fn removed_projects(&self, state: &State) -> anyhow::Result<RemovedProjects> {
+        Ok(self.kept(state)?.map(|kept| kept.removed).unwrap_or_default())
     }
 
     /// The stored declaration with the values of its placeholders, as far as this member can open them.
@@ -274,9 +283,11 @@ mod tests {
         let Command::Declare { text, spec, sealed, .. } = &mut again else { unreachable!() };
         let upgrading =
             State { feature_level: Feature::Safeguards.level() - 1, ..State::clone(&home.state()) };
-        assert!(specs.sealed.seal(&upgrading, text, spec, Some(&sources)).unwrap().is_empty());
+        assert!(
+            specs.sealed.seal(&upgrading, text, spec, Some(&sources), &BTreeMap::new()).unwrap().is_empty()
+        );
         assert_eq!(**spec, declared());
-        *sealed = specs.sealed.seal(&home.state(), text, spec, Some(&sources)).unwrap();
+        *sealed = specs.sealed.seal(&home.state(), text, spec, Some(&sources), &BTreeMap::new()).unwrap();
         home.apply(again).await;
         assert!(!is_in_clear());
         assert_eq!(hashes(), before);
@@ -291,7 +302,7 @@ mod tests {
         let sealing = SealedDeclaration::new(home.node.clone());
         let (notes, mut first) = ("notes".parse().unwrap(), declare(&home.state(), declared()));
         let Command::Declare { text, spec, sealed, .. } = &mut first else { unreachable!() };
-        *sealed = sealing.seal(&home.state(), text, spec, None).unwrap();
+        *sealed = sealing.seal(&home.state(), text, spec, None, &BTreeMap::new()).unwrap();
         home.apply(first).await;
         let mut state = State::clone(&home.state());
         state.services.get_mut::<ServiceName>(&notes).unwrap().epoch = 1;
@@ -301,7 +312,8 @@ mod tests {
             let mut next = declared();
             let service = next.services.get_mut(&notes).unwrap();
             (service.image, service.command) = (Some(image.into()), Some(vec!["other".into()]));
-            let secrets = sealing.seal(&state, &mut String::new(), &mut next, None).unwrap();
+            let secrets =
+                sealing.seal(&state, &mut String::new(), &mut next, None, &BTreeMap::new()).unwrap();
             SealedDeclaration::new(home.node.clone()).service(&State { secrets, ..state.clone() }, &former)
         };
         assert_eq!(after_applying("n:2").unwrap(), declared().services[&notes]);
@@ -325,7 +337,9 @@ mod tests {
         };
         state.updates.insert(wiki.clone(), going_back);
         let mut again = declared();
-        SealedDeclaration::new(home.node.clone()).seal(&state, &mut String::new(), &mut again, None).unwrap();
+        SealedDeclaration::new(home.node.clone())
+            .seal(&state, &mut String::new(), &mut again, None, &BTreeMap::new())
+            .unwrap();
         assert_eq!(again.services[&wiki], declared().services[&wiki]);
         assert_ne!(again, declared(), "the other service is sealed");
     }

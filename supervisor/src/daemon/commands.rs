@@ -98,6 +98,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Energy { month, reply } => reply.with(energy_report::report(node, &state, month).await),
         Request::State(reply) => reply.with(context.containers.specs.sealed.opened_state(&state)),
         Request::Sources(reply) => reply.with(context.containers.specs.sealed.sources(&state)?),
+        Request::Export { service, reply } => {
+            reply.with(context.containers.specs.export_plan(&state, &service).await?)
+        }
         Request::Secrets(reply) => reply.with(state.secret_names().map(ToString::to_string).collect()),
         Request::WebAuthority(reply) => reply.with(web_config::root_pem(node, &state)?),
         Request::MailAccounts { service, reply } => reply.with(mail_accounts(&state, &service)?),
@@ -177,8 +180,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::Apply { revision_was, mut text, mut spec, keep_overrides, mut contexts, sources, reply } => {
             fit_to_older_members(&mut spec, &state)?;
-            let sealed = &context.containers.specs.sealed;
-            let sealed = sealed.seal(&state, &mut text, &mut spec, sources.as_deref())?;
+            let specs = &context.containers.specs;
+            let removed = specs.removed_after(&state, &spec);
+            let sealed = specs.sealed.seal(&state, &mut text, &mut spec, sources.as_deref(), &removed)?;
             if state.has_context_files() {
                 context.build_contexts.distribute(&state, &spec, std::mem::take(&mut contexts)).await?;
             }

@@ -13,6 +13,7 @@ fn a_device_misses_no_message_when_mail_goes_back_in_time() {
     let mut home = form("rewind", &["salon"]).unwrap();
     let device = Device(home.lab.radiator("chalet").unwrap().dir().join("device"));
     let words = back_up(&home, &device).unwrap();
+    export(&home, &device).unwrap();
     restore(&home, &device).unwrap();
     rescue(&home, &device).unwrap();
     recover(&mut home, &device, &words).unwrap();
@@ -90,6 +91,19 @@ fn back_up(home: &Home, device: &Device) -> Result<String> {
     wait_for_backup(home, "salon", "mail")?;
     wait_for_backup(home, "salon", "home-itself")?;
     Ok(words)
+}
+
+/// Python's own reader of Maildirs opens an export.
+fn export(home: &Home, device: &Device) -> Result<()> {
+    let folder = home.lab.radiator("salon")?.dir().join("export").display().to_string();
+    let said = said_by(home, &["export", "mail", &folder])?;
+    ensure!(said.contains("lacks its later writes") && said.contains("ACCOUNT/Maildir"), "{said}");
+    let read = r#"import mailbox, sys; print(*sorted(m["Subject"] for m in mailbox.Maildir(sys.argv[1])))"#;
+    let account = USER.split('@').next().unwrap_or(USER);
+    let subjects =
+        device.run(home, &format!("python3 -c '{read}' '{folder}/data/mail/boxes/{account}/Maildir'"))?;
+    ensure!(subjects == "deleted kept", "{subjects}");
+    Ok(())
 }
 
 fn restore(home: &Home, device: &Device) -> Result<()> {

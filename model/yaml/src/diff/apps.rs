@@ -67,7 +67,14 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
         }
     }
     for (name, app) in removed {
-        out.remove(format!("apps.{name}"), format!("from {}", app.folder), "it stops; its volume is kept");
+        let mut consequence = "it stops; its volume is kept".to_owned();
+        if state.settled_contents(name).values().any(|arrival| arrival.is_copied_once()) {
+            consequence += &format!(
+                ". Its old folder and Docker volumes are out of date: `thermidor export {name} FOLDER` writes \
+                 the current data"
+            );
+        }
+        out.remove(format!("apps.{name}"), format!("from {}", app.folder), consequence);
     }
 }
 
@@ -331,6 +338,16 @@ mod tests {
         let command = declare(&state, home_with_app("wiki", wiki()));
         done(&mut state, command);
         difference(state.spec(), new, &state)
+    }
+
+    #[test]
+    fn removing_an_imported_app_warns_of_its_old_folder() {
+        let mut state = joined(1);
+        let command = declare(&state, home_with_app("wiki", wiki()));
+        done(&mut state, command);
+        state.volumes.get_mut("wiki").unwrap().settled.insert("unnamed".into(), Arrival::CopiedOnce);
+        let shown = difference(state.spec(), &home_spec(1), &state).to_string();
+        assert!(shown.contains("are out of date: `thermidor export wiki FOLDER`"), "{shown}");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Where an app's containers have volumes without a name. Those that an image declares are in no Compose file.
 
+use crate::docker::container_spec::with_digest;
 use crate::docker::lifecycle::planned_mounts;
 use crate::docker::{Engine, EngineError};
 use std::collections::BTreeMap;
@@ -8,6 +9,18 @@ use thermidor_model::app_data::{UNNAMED, is_within};
 use thermidor_model::spec::PartName;
 
 impl Engine {
+    /// The paths that an image declares as volumes; `None`: it is not on this machine.
+    pub async fn volumes_of_image(&self, image: &str) -> Result<Option<Vec<String>>, EngineError> {
+        // Not every engine takes a tag beside a digest.
+        let name =
+            image.split_once('@').map_or_else(|| image.to_owned(), |(_, digest)| with_digest(image, digest));
+        let Some((_, found)) = self.find_image(&name).await? else { return Ok(None) };
+        let facts = self.image_facts(&found.id).await?;
+        Ok(Some(
+            facts.config["Volumes"].as_object().into_iter().flatten().map(|(path, _)| path.clone()).collect(),
+        ))
+    }
+
     /// For each part with a container here: paths in that container, and their places in the app's volume.
     pub async fn unnamed_volumes(
         &self,

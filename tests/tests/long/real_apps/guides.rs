@@ -85,10 +85,10 @@ const CREATE_DATABASE: &str = r#"echo "FLUSH PRIVILEGES;
     mariadb-install-db --user=mysql --skip-test-db --skip-name-resolve --innodb-log-file-size=8M
     mariadbd --user=mysql --innodb-log-file-size=8M --bootstrap < /tmp/more.sql"#;
 
-const WORDPRESS: Guide = Guide {
+pub const WORDPRESS: Guide = Guide {
     app: "blog",
     port: 8080,
-    keys: "",
+    keys: "environment: { MOTTO: 'secret:motto' }",
     image: "debian/wordpress",
     prepare: &[&["stop", "blog"], &["run", "blog/db", "sh", "-ec", CREATE_DATABASE], &["start", "blog"]],
     install: r#"curl "$URL/wp-admin/install.php?step=2" -d weblog_title=Blog -d user_name=anne -d admin_password=warm \

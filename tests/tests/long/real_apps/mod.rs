@@ -1,6 +1,7 @@
 //! Radicale, DokuWiki and WordPress from Debian's packages, from their installation to a restore.
 
 mod guides;
+mod moving_out;
 
 use anyhow::{Context, Result, ensure};
 use guides::{GUIDES, Guide};
@@ -29,6 +30,7 @@ fn three_real_apps_live_from_their_installation_to_a_restore() -> Result<()> {
     home.form_with(&["--slow=3"])?;
     let projects = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/long/real_apps/apps");
     output(Command::new("cp").args(["-r", projects]).arg(in_projects(&home, "")?))?;
+    home.set_secret("motto", moving_out::MOTTO)?;
     apply(&home, "")?;
     for step in [install, edit_a_setting, export, move_under_requests] {
         for guide in &GUIDES {
@@ -48,7 +50,8 @@ fn three_real_apps_live_from_their_installation_to_a_restore() -> Result<()> {
     GUIDES
         .iter()
         .zip(&notes)
-        .try_for_each(|(guide, notes)| restore(&homes.home, guide, notes).context(guide.app))
+        .try_for_each(|(guide, notes)| restore(&homes.home, guide, notes).context(guide.app))?;
+    moving_out::move_out(&homes.home, &notes[2])
 }
 
 fn images() -> Vec<Image> {

@@ -8,6 +8,7 @@ services:
       - ./config:/etc/wordpress
   db:
     image: debian/mariadb:12
+    environment: { MOTTO: "${MOTTO}" }
     restart: always
     volumes:
       - db:/var/lib/mysql

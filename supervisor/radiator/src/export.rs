@@ -1,0 +1,271 @@
+//! The daemon's share of `thermidor export`: it says where a service's data is, and what runs on it.
+
+use crate::container_specs::ContainerSpecs;
+use anyhow::{Context as _, ensure};
+use std::collections::BTreeMap;
+use thermidor_api::CommandError;
+use thermidor_api::export::{ExportPlan, ExportSource};
+use thermidor_api::sources::SOURCES_MAX_BYTES;
+use thermidor_model::restore::RestoreStage;
+use thermidor_model::spec::{
+    AppPort, AppSpec, EngineOptions, EnvValue, HomeSpec, MountSource, PartMount, PartNetwork, PartSpec,
+    Restart, ServiceSpec, VolumeDriver,
+};
+use thermidor_model::state::Volume;
+use thermidor_model::{RadiatorName, ServiceName, State, VolumeName};
+use thermidor_services::docker::{ContainerSpec, ImageSource};
+use thermidor_volume::host_path::Folder;
+use tracing::warn;
+
+/// The [`ExportPlan::project`] of each service that has left home.yaml and still has a volume.
+pub type RemovedProjects = BTreeMap<ServiceName, AppSpec>;
+
+impl ContainerSpecs {
+    pub async fn export_plan(&self, state: &State, name: &ServiceName) -> Result<ExportPlan, CommandError> {
+        if !state.services.contains_key(name) && state.volumes_of(name).next().is_none() {
+            return Err(state.unknown_service(name).into());
+        }
+        self.plan_export(state, name)
+            .await
+            .map_err(|e| CommandError::new(format!("can't export {name}: {e:#}")))
+    }
+
+    async fn plan_export(&self, state: &State, name: &ServiceName) -> anyhow::Result<ExportPlan> {
+        let declared = state.spec().and_then(|home| home.services.get(name));
+        let project = match declared {
+            Some(spec) => self.project(name, spec)?,
+            None => self.sealed.removed_projects(state)?.remove(name),
+        };
+        let mut warnings = Vec::new();
+        match (declared, &project) {
+            (Some(_), _) if !state.overrides.stopped.contains(name) => warnings.push(format!(
+                "{name} is not stopped, so the export lacks its later writes. To move it out for good, run \
+                 `thermidor stop {name}` and export it again"
+            )),
+            (None, None) => warnings.push(format!(
+                "the home has kept only the data of {name}, so the export has no Compose file, secrets or image \
+                 versions. If it was an app, put it back into home.yaml and export it again"
+            )),
+            _ => {}
+        }
+        for site in declared.iter().filter(|_| project.is_some()).flat_map(|spec| &spec.web) {
+            let part = site.part.as_deref().unwrap_or(name.as_str());
+            warnings.push(format!(
+                "the site {} is left out: it leads to port {} of {part}",
+                site.name, site.port
+            ));
+        }
+        let mut owners = project.as_ref().map(AppSpec::shared_folders).unwrap_or_default();
+        owners.insert(name);
+        let mut volumes = BTreeMap::new();
+        for owner in owners {
+            let is_restored = state.restores.get(owner).is_none_or(|it| it.stage == RestoreStage::Swapped);
+            ensure!(is_restored, "{owner} is being restored: wait until that is done");
+            ensure!(!state.awaits_first_data(owner), "{owner} still waits for its data");
+            if owner != name && !state.volumes.contains_key(owner.as_str()) {
+                warnings.push(format!("the shared folder {owner} is left out, because it was deleted"));
+            }
+            for (volume, record) in state.volumes_of(owner) {
+                volumes.insert(volume.clone(), self.source(state, volume, record).await?);
+            }
+        }
+        let radiator = RadiatorName::new(state.name_of(self.node.id()))?;
+        Ok(ExportPlan { radiator, volumes, project, warnings })
+    }
+
+    async fn source(
+        &self,
+        state: &State,
+        name: &VolumeName,
+        volume: &Volume,
+    ) -> anyhow::Result<ExportSource> {
+        ensure!(volume.epoch > 0, "volume {name} has never been used");
+        ensure!(
+            volume.in_sync.contains(&self.node.id()) || matches!(volume.driver, VolumeDriver::Shared { .. }),
+            "this radiator has no up-to-date copy of volume {name}: run this on {}",
+            Vec::from_iter(volume.in_sync.iter().map(|node| state.name_of(*node))).join(" or ")
+        );
+        if !volume.driver.is_folder() {
+            return Ok(ExportSource::Snapshot);
+        }
+        ensure!(
+            volume.active.is_none(),
+            "volume {name} is in use, and only replicated volumes have snapshots: run `thermidor stop {}` first",
+            volume.service
+        );
+        let home = state.home.clone().context("this home is not created yet")?;
+        let folder = Folder::new(self.paths.volume(name.as_str()), home, name.clone(), &volume.driver);
+        folder.check(false).await?.usable?;
+        Ok(ExportSource::Folder { path: folder.path(), epoch: volume.epoch })
+    }
+
+    /// Those that the home keeps once `new` is declared. No failure here may keep a person from applying it.
+    pub fn removed_after(&self, state: &State, new: &HomeSpec) -> RemovedProjects {
+        let is_kept =
+            |name: &ServiceName| !new.services.contains_key(name) && state.volumes_of(name).next().is_some();
+        let earlier = self.sealed.removed_projects(state);
+        let mut all = earlier
+            .inspect_err(|e| warn!("can't open the projects of removed apps: {e:#}"))
+            .unwrap_or_default();
+        all.retain(|name, _| is_kept(name));
+        for (name, spec) in
+            state.spec().into_iter().flat_map(|home| &home.services).filter(|(name, _)| is_kept(name))
+        {
+            let fitting = self.project(name, spec).and_then(|project| {
+                ensure!(
+                    serde_json::to_vec(&(&all, &project))?.len() <= SOURCES_MAX_BYTES / 2,
+                    "it does not fit"
+                );
+                Ok(project)
+            });
+            match fitting {
+                Ok(project) => all.extend(project.map(|project| (name.clone(), project))),
+                Err(e) => warn!(service = %name, "can't keep its project for an export: {e:#}"),
+            }
+        }
+        all
+    }
+
+    /// A recipe has none, because its container needs the daemon. Nor has a shared folder.
+    fn project(&self, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<Option<AppSpec>> {
+        if spec.recipe.is_some() || spec.app.as_ref().is_some_and(|app| app.is_folder) {
+            return Ok(None);
+        }
+        let Some(app) = &spec.app else {
+            let container = planned(&self.plans(), name)?;
+            let part = as_it_runs(service_as_part(spec, &container), container);
+            return Ok(Some(AppSpec { parts: [(name.to_string(), part)].into(), ..AppSpec::default() }));
+        };
+        let plan = planned(&self.app_plans(), name)?;
+        let mut project = AppSpec { contents: BTreeMap::new(), ..AppSpec::clone(app) };
+        for (all, plans) in [(&mut project.parts, plan.parts), (&mut project.on_demand, plan.on_demand)] {
+            for (part_name, mut part) in plans {
+                for mount in &mut part.spec.mounts {
+                    if let MountSource::Volume { at, .. } = &mut mount.source {
+                        *at = format!("{name}/{at}");
+                    }
+                }
+                all.insert(part_name, as_it_runs(part.spec, part.container));
+            }
+        }
+        Ok(Some(project))
+    }
+}
+
+fn planned<T: Clone>(
+    plans: &BTreeMap<ServiceName, Result<T, String>>,
+    name: &ServiceName,
+) -> anyhow::Result<T> {
+    plans.get(name).context("it has just been removed")?.clone().map_err(anyhow::Error::msg)
+}
+
+fn as_it_runs(mut part: PartSpec, container: ContainerSpec) -> PartSpec {
+    part.image = Some(match &container.image {
+        // The tag tells a person what to update to.
+        ImageSource::Pull { reference, version: Some(digest), .. } if !reference.contains('@') => {
+            format!("{reference}@{digest}")
+        }
+        image => image.reference(),
+    });
+    part.environment =
+        container.environment.into_iter().map(|(name, value)| (name, EnvValue::Plain(value))).collect();
+    // Some programs, such as RabbitMQ, find their data by the host's name.
+    if matches!(part.network, PartNetwork::Joined(_)) && part.options.uts.is_none() {
+        part.options.hostname = Some(container.hostname);
+    }
+    part
+}
+
+/// What may be sealed in `spec` comes from `container`.
+fn service_as_part(spec: &ServiceSpec, container: &ContainerSpec) -> PartSpec {
+    let ports =
+        spec.ports.iter().map(|it| AppPort { published: it.published, target: it.target, udp: false });
+    let mounts = spec.volumes.iter().map(|mount| {
+        let at = format!("{}/{}", mount.volume, mount.subpath.as_deref().unwrap_or_default());
+        PartMount {
+            source: MountSource::Volume { at, seed: true },
+            path: mount.path.clone(),
+            read_only: mount.read_only,
+        }
+    });
+    PartSpec {
+        command: container.command.clone(),
+        entrypoint: container.entrypoint.clone(),
+        healthcheck: container.healthcheck.clone(),
+        ports: ports.collect(),
+        mounts: mounts.collect(),
+        restart: if spec.restart { Restart::Always } else { Restart::No },
+        network: PartNetwork::Joined(BTreeMap::new()),
+        stop_grace_s: spec.stop_grace_s,
+        options: EngineOptions {
+            user: spec.user.clone(),
+            working_dir: spec.working_dir.clone(),
+            init: spec.init,
+            memory_max_bytes: spec.memory_max_bytes,
+            cpus_max: spec.cpus_max,
+            ..EngineOptions::default()
+        },
+        ..PartSpec::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::build_contexts::BuildContexts;
+    use std::sync::Arc;
+    use thermidor_model::testing::declare;
+    use thermidor_testing::small_home::SmallHome;
+
+    const HOME: &str = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\n";
+    const NOTES: &str = "services: { notes: { image: 'n:1', environment: { PW: warm }, volumes: [ 'text:/text' ] } }\n\
+                         volumes: { text: { size: 1g } }";
+
+    fn parsed(more: &str) -> HomeSpec {
+        let text = format!("{HOME}{more}");
+        thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files).unwrap().0
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_service_is_exported_from_a_current_copy_also_after_its_removal() {
+        let (home, notes) = (SmallHome::new().await, ServiceName::new("notes").unwrap());
+        let contexts = BuildContexts::new(home.node.clone(), &home.paths);
+        let specs = ContainerSpecs::new(
+            home.node.clone(),
+            home.paths.clone(),
+            contexts,
+            Arc::new(|_, _, _, _| Ok(())),
+        );
+        home.apply(declare(&home.state(), parsed(NOTES))).await;
+        let (mut state, me) = (State::clone(&home.state()), home.node.id());
+        for (holder, driver, why) in [
+            (me + 1, VolumeDriver::Replicated, "no up-to-date copy"),
+            (me, VolumeDriver::Local, "stop notes"),
+        ] {
+            let volume = state.volumes.get_mut("text").unwrap();
+            (volume.epoch, volume.active, volume.in_sync, volume.driver) =
+                (1, Some(holder), [holder].into(), driver);
+            assert!(specs.export_plan(&state, &notes).await.is_err_and(|e| e.text.contains(why)), "{why}");
+        }
+        state.volumes.get_mut("text").unwrap().driver = VolumeDriver::Replicated;
+        let project = specs.export_plan(&state, &notes).await.unwrap().project.unwrap();
+        assert_eq!(project.parts["notes"].environment["PW"], EnvValue::Plain("warm".into()));
+        assert_eq!(
+            project.parts["notes"].mounts[0].source,
+            MountSource::Volume { at: "text/".into(), seed: true }
+        );
+
+        let mut without = parsed("");
+        let removed = specs.removed_after(&state, &without);
+        state.declared.as_mut().unwrap().spec = without.clone();
+        let by_earlier_version = specs.export_plan(&state, &notes).await.unwrap();
+        assert!(by_earlier_version.warnings[0].contains("only the data"));
+        state.secrets = specs
+            .sealed
+            .seal(&state, &mut String::new(), &mut without, Some(&Default::default()), &removed)
+            .unwrap();
+        assert_eq!(specs.export_plan(&state, &notes).await.unwrap().project, Some(project));
+        state.volumes.clear();
+        assert!(specs.removed_after(&state, &without).is_empty());
+    }
+}
