@@ -5,7 +5,7 @@ use crate::Feature;
 use crate::command::{Outcome, Refusal};
 use crate::name::UnixMs;
 use crate::page::{PageChange, PageLogin, PageRole};
-use crate::state::{State, Weight};
+use crate::state::{Role, State, Weight};
 
 impl State {
     /// The port on which the radiators serve the page; `None`: nobody has asked for it, or home.yaml closes it.
@@ -14,6 +14,29 @@ impl State {
             Some(page) => (!page.is_closed).then_some(page.port),
             None => self.page.was_opened.then_some(crate::spec::PAGE_PORT),
         }
+    }
+
+    /// `HOME.local`
+    pub fn local_name(&self) -> String {
+        format!("{}.local", self.home.as_ref().map_or("thermidor", |home| home.as_str()))
+    }
+
+    /// The names that are meant for the page: `HOME.local`, then those of `page.names`.
+    pub fn page_names(&self) -> impl Iterator<Item = String> {
+        let declared =
+            self.spec().and_then(|spec| spec.page.as_ref()).into_iter().flat_map(|page| &page.names);
+        std::iter::once(self.local_name()).chain(declared.cloned())
+    }
+
+    /// The page answers at these too, because a radiator usually has its machine's name.
+    pub fn machine_names(&self) -> impl Iterator<Item = String> {
+        let radiators = self.members.values().filter(|member| member.role == Role::Radiator);
+        radiators.flat_map(|it| [it.name.to_string(), format!("{}.local", it.name)])
+    }
+
+    /// A browser sends the page's login to every port of such a host, so an app there would get it.
+    pub fn is_page_host(&self, host: &str) -> bool {
+        self.page_names().chain(self.machine_names()).any(|name| name == host)
     }
 
     pub(super) fn change_page(&mut self, at: UnixMs, change: &PageChange) -> Applied {

@@ -143,8 +143,13 @@ fn text(report: &WebReport) -> Result<String, CommandError> {
     if own.is_empty() {
         return Ok(lines.join("\n"));
     }
-    lines.push("\nIn the DNS of the LAN, usually the router's:".into());
-    lines.extend(own.iter().map(|site| format!("  {}  {kind}  {ip}", site.name)));
+    // The radiators answer for NAME.local themselves, but many devices ask them for no longer name.
+    let needs_record = |name: &str| name.strip_suffix(".local").is_none_or(|rest| rest.contains('.'));
+    let unknown = Vec::from_iter(own.iter().filter(|site| needs_record(&site.name)));
+    if !unknown.is_empty() {
+        lines.push("\nIn the DNS of the LAN, usually the router's:".into());
+        lines.extend(unknown.iter().map(|site| format!("  {}  {kind}  {ip}", site.name)));
+    }
     if let Some(root) = &report.root {
         lines.push(format!("\nDevices trust these names once they have the certificate \"{}\".", root.name));
         lines.push(format!("SHA-256: {}", root.fingerprint));
@@ -185,7 +190,7 @@ mod tests {
             https_port: Some(443),
             gateway: None,
             router_forwards: false,
-            sites: vec![site("notes.example.org", false), site("notes.lan", true)],
+            sites: vec![site("notes.example.org", false), site("notes.lan", true), site("notes.local", true)],
             root: Some(RootReport {
                 name: "Thermidor maison".into(),
                 fingerprint: "AB CD".into(),
@@ -198,6 +203,7 @@ mod tests {
             words,
             "https://notes.example.org (notes): it has no certificate; see `thermidor status`
 https://notes.lan (notes): it has no certificate; see `thermidor status`
+https://notes.local (notes): it has no certificate; see `thermidor status`
 
 In the public DNS:
   notes.example.org  A  your public address

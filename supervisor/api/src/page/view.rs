@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::backup_days::DAYS_SHOWN;
 use thermidor_model::name::UnixMs;
+use thermidor_model::spec::web_types::published;
 use thermidor_model::spec::{ComfortSpec, HomeSpec, PageSpec, RecipeSpec, ServiceSpec, WEB_HTTPS};
 use thermidor_model::{ServiceName, State};
 
@@ -54,8 +55,12 @@ pub enum AppKind {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AppFacts {
     pub kind: AppKind,
-    /// Where a browser opens it.
+    /// Where a browser opens it. That is never a host of the page, because cookies ignore ports.
     pub url: Option<String>,
+    /// Its published ports, such as `8081` and `53/udp`. They are on the page's addresses, so they get no link.
+    pub ports: Vec<String>,
+    /// It is a project under `apps:`.
+    pub is_project: bool,
     pub is_backed_up: bool,
 }
 
@@ -198,10 +203,13 @@ fn backup_rows(state: &State, now_ms: UnixMs) -> Vec<BackupRow> {
 impl AppFacts {
     pub fn of_home(state: &State) -> BTreeMap<String, Self> {
         let Some(home) = state.spec() else { return BTreeMap::new() };
-        home.services.iter().map(|(name, service)| (name.to_string(), Self::of(home, service))).collect()
+        home.services
+            .iter()
+            .map(|(name, service)| (name.to_string(), Self::of(state, home, service)))
+            .collect()
     }
 
-    fn of(home: &HomeSpec, service: &ServiceSpec) -> Self {
+    fn of(state: &State, home: &HomeSpec, service: &ServiceSpec) -> Self {
         let kind = match &service.recipe {
             Some(RecipeSpec::Mail(_)) => AppKind::Mail,
             Some(RecipeSpec::Yacy(_)) => AppKind::Search,
@@ -214,8 +222,37 @@ impl AppFacts {
         let url = service
             .web
             .iter()
+            .filter(|site| !state.is_page_host(&site.name))
             .min_by_key(|site| site.path.len())
             .map(|site| format!("https://{}{port}{}/", site.name, site.path));
-        Self { kind, url, is_backed_up: service.backup.is_some() }
+        let ports = published(service)
+            .into_iter()
+            .map(|(_, it)| format!("{}{}", it.published, if it.udp { "/udp" } else { "" }));
+        let is_project = service.app.as_ref().is_some_and(|app| !app.is_folder);
+        Self { kind, url, ports: ports.collect(), is_project, is_backed_up: service.backup.is_some() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::spec::WebSite;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn no_link_leads_to_an_app_on_a_host_of_the_page() {
+        let mut state = serving_home(3, 1);
+        let own = state.local_name();
+        let mut url = |name: &str| {
+            let home = &mut state.declared.as_mut().unwrap().spec;
+            home.page = Some(PageSpec { names: ["home.lan".into()].into(), ..PageSpec::default() });
+            home.services.get_mut(&mail()).unwrap().web =
+                vec![WebSite { name: name.into(), ..WebSite::default() }];
+            AppFacts::of_home(&state).remove("mail").unwrap().url
+        };
+        assert_eq!(url("notes.local").as_deref(), Some("https://notes.local/"));
+        for host in [own.as_str(), "home.lan", "salon", "salon.local"] {
+            assert_eq!(url(host), None, "{host}");
+        }
     }
 }

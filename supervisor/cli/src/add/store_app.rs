@@ -50,13 +50,19 @@ pub fn free_name(
     Err(CommandError::new(format!("{obstacle}; nothing was changed")).with_hint(other))
 }
 
+/// The host name that a person is offered. It needs no entry in the router's DNS, and is never one of the page's.
+pub fn local_site(name: &ServiceName, state: &State) -> String {
+    let usual = format!("{name}.local");
+    if state.is_page_host(&usual) { format!("{name}-app.local") } else { usual }
+}
+
 /// The host name for an answer, which may be empty or `none`.
-pub fn site_of(given: &str, name: &ServiceName, entry: &StoreEntry) -> Result<Option<String>, CommandError> {
+pub fn site_of(given: &str, default: &str, entry: &StoreEntry) -> Result<Option<String>, CommandError> {
     match given {
         "none" => Ok(None),
-        "" => Ok(entry.offer.has_site.then(|| format!("{name}.lan"))),
+        "" => Ok(entry.offer.has_site.then(|| default.to_owned())),
         _ => thermidor_yaml::host_name(given).map(Some).ok_or_else(|| {
-            CommandError::new(format!("`{given}` is not a host name: write it as in {name}.lan, or `none`"))
+            CommandError::new(format!("`{given}` is not a host name: write it as in {default}, or `none`"))
         }),
     }
 }

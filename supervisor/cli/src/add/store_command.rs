@@ -2,7 +2,7 @@
 
 use super::floating_address::AddressFlag;
 use super::home_file::HomeFile;
-use super::store_app::{NewApp, choices, free_name, print_origin, site_of};
+use super::store_app::{NewApp, choices, free_name, local_site, print_origin, site_of};
 use super::stores::Stores;
 use crate::apply::{self, Consent};
 use crate::arguments::refused;
@@ -37,7 +37,7 @@ pub struct StoreFlags {
     /// Name of the app and of its folder; the store's name if omitted. For a backup, the name of the new place.
     #[arg(long)]
     pub name: Option<String>,
-    /// Host name of the app, or `none` to publish its port; NAME.lan by default.
+    /// Host name of the app, or `none` to publish its port; NAME.local by default, and NAME.lan in a script or with `--yes`.
     #[arg(long, value_name = "HOST")]
     web: Option<String>,
     /// Answer one of the app's questions; may be repeated.
@@ -115,8 +115,10 @@ impl StoreFlags {
         print_origin(&entry);
         let may_ask = stdin().is_terminal() && !consent.yes;
         let given = self.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(""));
-        let site = answer("add", &format!("Host name, or `none` [{name}.lan]"), "--web", given, |given| {
-            site_of(given, &name, &entry).map_err(|error| error.text)
+        // Scripts rely on the name that they have always got.
+        let default = if may_ask { local_site(&name, &state) } else { format!("{name}.lan") };
+        let site = answer("add", &format!("Host name, or `none` [{default}]"), "--web", given, |given| {
+            site_of(given, &default, &entry).map_err(|error| error.text)
         })?;
         let answers = self.answers(&entry, may_ask)?;
         let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;

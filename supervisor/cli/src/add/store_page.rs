@@ -1,7 +1,7 @@
 //! "Add an app" of the web page. It reads only the stores of home.yaml, and adds nothing that needs consent.
 
 use super::home_file::HomeFile;
-use super::store_app::{NewApp, choices, free_name, print_origin, site_of};
+use super::store_app::{NewApp, choices, free_name, local_site, print_origin, site_of};
 use super::stores::Stores;
 use crate::apply::{self, Proposal};
 use crate::arguments::refused;
@@ -78,7 +78,13 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     let home_file = HomeFile::of(&file, &state)?;
     let (old, _) = apply::validate(&file, &home_file.text)?;
     let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)?;
-    let site = site_of(&order.web, &name, &entry)?;
+    let site = site_of(&order.web, &local_site(&name, &state), &entry)?;
+    if let Some(host) = site.as_ref().filter(|host| state.is_page_host(host)) {
+        return Err(CommandError::new(format!(
+            "{host} is a name of this page, so the app would get your login"
+        ))
+        .with_hint("choose another host name"));
+    }
     let media = shared_media(&order.media, &old)?;
     let choices = AppChoices { media, ..choices(name, site, order.answers, &old, &state)? };
     let mut app = NewApp::of(paths, &entry, choices, (&home_file.text, &old), &state)?;

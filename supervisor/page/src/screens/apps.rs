@@ -13,6 +13,9 @@ use thermidor_api::status::ServiceLine;
 use thermidor_api::verdict::{Condition, copies};
 use thermidor_model::ServiceName;
 
+/// An app may publish a range of thousands.
+const PORTS_MAX: usize = 12;
+
 fn state(scene: &Scene<'_>, line: &ServiceLine) -> Markup {
     let condition = Condition::of(scene.home, line);
     let (class, word) = match Health::from(condition) {
@@ -79,7 +82,8 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Markup {
     let Some(line) = scene.home.services.iter().find(|line| line.name == name.as_str()) else {
         return html! {};
     };
-    let url = scene.view.apps.get(&line.name).and_then(|app| app.url.as_ref());
+    let declared = scene.view.apps.get(&line.name);
+    let url = declared.and_then(|app| app.url.as_ref());
     html! {
         h1 { (scene.title(&line.name)) " " (state(scene, line)) }
         (no_changes(scene))
@@ -90,6 +94,8 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Markup {
                 @if !line.reason.is_empty() { p { (sentence(&line.reason)) } }
                 (facts([
                     ("Radiator", line.active.as_ref().map(|active| format!("{}, since {}", scene.title(active), scene.when(Some(line.since_ms))))),
+                    ("Address", url.cloned()),
+                    ("Published ports", declared.and_then(|app| ports(&app.ports))),
                     ("Power", line.power_w.map(|watts| format!("~{watts:.0} W"))),
                     ("Last message", Some(line.detail.clone()).filter(|detail| !detail.is_empty())),
                     ("Update", scene.home.updates.iter().find(|it| it.service == line.name).map(|update| update.text.clone())),
@@ -108,6 +114,11 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Markup {
         }
         #second .column { (actions(scene, name, line)) (volumes(scene, line)) }
     }
+}
+
+fn ports(all: &[String]) -> Option<String> {
+    let first = all.chunks(PORTS_MAX).next()?.join(", ");
+    Some(if all.len() > PORTS_MAX { format!("{first} and {} more", all.len() - PORTS_MAX) } else { first })
 }
 
 fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Markup {

@@ -18,7 +18,7 @@ pub fn fingerprint(order: &AppOrder) -> String {
     blake3::hash(serde_json::json!(order).to_string().as_bytes()).to_hex().to_string()
 }
 
-fn framed(view: &HomeView, title: &str, locale: &Locale, content: Markup) -> Markup {
+pub(super) fn framed(view: &HomeView, title: &str, locale: &Locale, content: Markup) -> Markup {
     let main = frame::main(&locale.in_english(), html! { h1 { (title) } .wide { (content) } });
     frame::document(title, &view.status.home, locale, frame::header(view, Word::Apps, None, locale), main)
 }
@@ -83,7 +83,7 @@ fn media_field(offer: &StoreOffer, order: &AppOrder) -> Markup {
     }
 }
 
-fn output(report: &DeedReport) -> Markup {
+pub(super) fn output(report: &DeedReport) -> Markup {
     html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
 }
 
@@ -104,8 +104,8 @@ pub fn form(
                 label { "Name in this home" input name="name" value=(order.name) placeholder=(id) autocomplete="off" autocapitalize="none"; }
                 @if offer.has_site {
                     label {
-                        "Host name" input name="web" value=(order.web) placeholder={ (id) ".lan" } autocapitalize="none";
-                        span { "A name that ends in .lan answers only at home. A public name answers everybody." }
+                        "Host name" input name="web" value=(order.web) placeholder={ (id) ".local" } autocapitalize="none";
+                        span { "A name that ends in .local answers only at home, and needs no setting in the router. A public name answers everybody." }
                     }
                 }
                 @if offer.has_media { (media_field(offer, order)) }

@@ -67,11 +67,10 @@ async fn follow_port(parts: &PageParts) {
     loop {
         let now = wanted(&applied.borrow_and_update(), &parts.logins);
         report(parts, None);
+        let has_page = matches!(now, Some((_, None)));
         let serving = async {
             match &now {
-                Some((port, None)) => {
-                    tokio::join!(keep_serving(parts, *port), local_name::run(&parts.watch.node));
-                }
+                Some((port, None)) => keep_serving(parts, *port).await,
                 Some((port, Some(user))) => {
                     report(parts, Some(format!("{user} has port {port}; {OTHER_PORT}")))
                 }
@@ -83,6 +82,7 @@ async fn follow_port(parts: &PageParts) {
             changed = applied.wait_for(|state| wanted(state, &parts.logins) != now) => if changed.is_err() { return },
             _ = local.changed(), if now.is_none() => {}
             () = serving => {}
+            () = local_name::run(&parts.watch.node, has_page) => {}
         }
     }
 }

@@ -31,10 +31,6 @@ pub(super) struct Site {
     certified: Mutex<Option<(CertifiedFor, Option<SiteCertificates>)>>,
 }
 
-pub(super) fn local_name(state: &State) -> String {
-    format!("{}.local", state.home.as_ref().map_or("thermidor", |home| home.as_str()))
-}
-
 impl Site {
     fn key(&self) -> anyhow::Result<&KeyPair> {
         self.key
@@ -54,13 +50,9 @@ impl Site {
 
     pub fn facts(&self, node: &Node, logins: &Logins) -> Result<SiteFacts, CommandError> {
         let state = node.state().borrow();
-        let radiators = || state.members.values().filter(|member| member.role == Role::Radiator);
-        let declared =
-            state.spec().and_then(|spec| spec.page.as_ref()).into_iter().flat_map(|page| &page.names);
-        let mut names = Vec::from_iter([local_name(&state)].into_iter().chain(declared.cloned()));
-        let signed = names.iter().filter(|name| is_lan_name(name)).cloned().collect();
-        // A radiator usually has its machine's name.
-        names.extend(radiators().flat_map(|it| [it.name.to_string(), format!("{}.local", it.name)]));
+        let radiators = state.members.values().filter(|member| member.role == Role::Radiator);
+        let signed = state.page_names().filter(|name| is_lan_name(name)).collect();
+        let names = state.page_names().chain(state.machine_names()).collect();
         let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
         let prefixes = thermidor_network::lan_prefixes()
             .map_err(|why| CommandError::new(format!("can't read this machine's addresses: {why}")))?;
@@ -68,7 +60,7 @@ impl Site {
             home: state.home.as_ref().map(ToString::to_string).unwrap_or_default(),
             port: logins.port(&state).unwrap_or(PAGE_PORT),
             names,
-            addresses: floating.into_iter().chain(radiators().map(|member| member.address.ip())).collect(),
+            addresses: floating.into_iter().chain(radiators.map(|member| member.address.ip())).collect(),
             lan_prefixes: prefixes.into_iter().collect(),
             tls: self.certificates(node, &state, signed),
         })

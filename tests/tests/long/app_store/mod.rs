@@ -103,7 +103,7 @@ fn add_on_page(home: &Home) -> Result<()> {
     let button = &plan.split_once(r#"name="apply" value=""#).with_context(|| plan.clone())?.1[..64];
     ensure!(send("greeter", "Other", button)?.contains("The plan"), "other answers get their own plan");
     println!("{}", send("greeter", "Deux", button)?);
-    wait_for_site(home, "second.lan", "/", "Deux marie:sesame2 /")?;
+    wait_for_site(home, "second.local", "/", "Deux marie:sesame2 /")?;
     ensure!(!home.run_here(&["events", "-n", "200"])?.contains("sesame"));
     Ok(())
 }
@@ -130,15 +130,15 @@ fn apps_of_a_store_run_share_a_name_by_paths_and_trust_the_home() -> Result<()> 
     ensure!(home.run_here(&["apply", &file.to_string_lossy(), "--dry-run"])?.contains("nothing changes"));
 
     let paths = "[ { name: greeter.lan, path: /two, strip_path: true, port: 8000 }, \
-        { name: greeter.lan, path: /two/whole, port: 8000 }, { name: second.lan, path: /only, port: 8000 } ]";
-    home.apply(&fs::read_to_string(&file)?.replace("{ name: second.lan, part: main, port: 8000 }", paths))?;
+        { name: greeter.lan, path: /two/whole, port: 8000 }, { name: second.local, path: /only, port: 8000 } ]";
+    home.apply(&fs::read_to_string(&file)?.replace("{ name: second.local, part: main, port: 8000 }", paths))?;
     for (host, path, wanted) in [
         ("greeter.lan", "/two/a%20b?c", "Deux marie:sesame2 /a%20b?c"),
         ("greeter.lan", "/two", "Deux marie:sesame2 /"),
         ("greeter.lan", "/two/whole/a", "Deux marie:sesame2 /two/whole/a"),
         ("greeter.lan", "/twofold", "Un $é marie:sesame1 /twofold"),
-        ("second.lan", "/only/", "Deux marie:sesame2 /only/"),
-        ("second.lan", "/", "This home has no site of that name."),
+        ("second.local", "/only/", "Deux marie:sesame2 /only/"),
+        ("second.local", "/", "This home has no site of that name."),
     ] {
         wait_for_site(&home, host, path, wanted)?;
     }
