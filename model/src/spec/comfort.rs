@@ -37,6 +37,11 @@ pub struct ComfortSpan {
 pub struct Weekdays(u8);
 
 impl Weekdays {
+    /// Monday is 0.
+    pub fn of(days: impl IntoIterator<Item = u16>) -> Self {
+        Self(days.into_iter().fold(0, |bits, day| bits | 1 << (day % 7)))
+    }
+
     /// Reads `sat`, `mon-fri`, `Monday, Wednesday`, `weekdays` or `weekend`.
     pub fn parse(text: &str) -> Option<Self> {
         let day = |word: &str| {
@@ -57,7 +62,7 @@ impl Weekdays {
     }
 
     /// Monday is 0.
-    fn has(self, day: u16) -> bool {
+    pub fn has(self, day: u16) -> bool {
         self.0 & 1 << (day % 7) != 0
     }
 }
@@ -85,6 +90,12 @@ impl ComfortSpan {
         let begun = minute_of_week + WEEK_MINUTES - self.from_minute;
         let length = (self.until_minute + DAY_MINUTES - self.from_minute - 1) % DAY_MINUTES + 1;
         begun % DAY_MINUTES < length && self.days.is_none_or(|days| days.has(begun / DAY_MINUTES))
+    }
+
+    /// Whether both hold at some time, and neither comes before the other.
+    pub fn clashes_with(&self, other: &Self) -> bool {
+        self.rank() == other.rank()
+            && (0..WEEK_MINUTES).any(|minute| self.holds(minute) && other.holds(minute))
     }
 
     /// As home.yaml has it: `mon-fri 08:00-17:00`.

@@ -4,7 +4,7 @@ use super::diagnostics::{Findings, Place};
 use super::fields::Fields;
 use super::yaml_tree::Node;
 use thermidor_model::spec::units::span_minutes;
-use thermidor_model::spec::{ComfortSpan, WEEK_MINUTES, Weekdays};
+use thermidor_model::spec::{ComfortSpan, Weekdays};
 
 const HOW: &str = "write it as in `\"22:00-06:00\": 17`, `\"mon-fri 08:00-17:00\": 17` or `weekend: 21`; it may pass midnight";
 
@@ -25,11 +25,7 @@ pub(super) fn read(
             continue;
         };
         let span = ComfortSpan { from_minute, until_minute, target_c, days };
-        let overlaps = |other: &ComfortSpan| {
-            other.rank() == span.rank()
-                && (0..WEEK_MINUTES).any(|minute| span.holds(minute) && other.holds(minute))
-        };
-        if let Some((other, place)) = spans.iter().find(|(other, _)| overlaps(other)) {
+        if let Some((other, place)) = spans.iter().find(|(other, _)| span.clashes_with(other)) {
             findings
                 .error(key.place, format!("`{path}`: {} overlaps {}", span.text(), other.text()))
                 .also(*place, format!("{} is {} °C here", other.text(), other.target_c))

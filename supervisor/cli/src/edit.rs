@@ -12,8 +12,10 @@ use std::path::Path;
 use std::process::Command;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
-use thermidor_model::State;
-use thermidor_yaml::{Change, EditRefusal, Kind, edited_on_page};
+use thermidor_model::spec::ComfortSpec;
+use thermidor_model::state::Declared;
+use thermidor_model::{Problem, ProblemCode, RadiatorName, ServiceName, State};
+use thermidor_yaml::{Change, EditRefusal, Kind, edited_on_page, with_comfort, without_app};
 
 const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
 
@@ -109,30 +111,68 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     Err(error.with_hint(format!("your text is in {} until this machine restarts", path.display())))
 }
 
-/// Shows the plan for a text from the web page, or applies it. It is read beside the files that the home keeps, so nothing
-/// that has changed on this machine since gets in with it.
+fn elsewhere(text: &str) -> CommandError {
+    CommandError::new(text).with_hint("run `thermidor edit` on a radiator")
+}
+
+/// Shows the plan for a text from the web page's editor, or applies it.
 pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> Result<(), CommandError> {
+    change_for_page(paths, is_final, takes_something_away, |declared| {
+        if declared.revision != revision {
+            return Err(CommandError::new(STALE).with_hint("copy your changes, and open the editor again"));
+        }
+        edited_on_page(&declared.text, typed).map_err(|why| match why {
+            EditRefusal::Unreadable { .. } => CommandError::new(why.to_string()),
+            _ => elsewhere(&why.to_string()),
+        })
+    })
+}
+
+pub fn set_schedule(
+    paths: &Paths,
+    radiator: &RadiatorName,
+    comfort: &ComfortSpec,
+) -> Result<(), CommandError> {
+    change_for_page(paths, true, takes_something_away, |declared| {
+        with_comfort(&declared.text, radiator.as_str(), comfort)
+            .ok_or_else(|| elsewhere(&format!("{radiator} has no `comfort:` of its own in home.yaml")))
+    })
+}
+
+/// A shared folder is refused, because the mounts of other apps would change with it.
+pub fn remove_app(paths: &Paths, name: &ServiceName, is_final: bool) -> Result<(), CommandError> {
+    let loses_data = |change: &Change| change.loses;
+    change_for_page(paths, is_final, loses_data, |declared| {
+        let app = declared.spec.services.get(name).and_then(|service| service.app.as_ref());
+        if app.is_none_or(|app| app.is_folder) {
+            return Err(Problem::new(ProblemCode::UnknownName, format!("the home has no app {name}")).into());
+        }
+        without_app(&declared.text, name.as_str())
+            .ok_or_else(|| elsewhere(&format!("other lines of home.yaml depend on those of {name}")))
+    })
+}
+
+/// Shows the plan for the text that `new_text` makes, or applies it. It is read beside the files that the home keeps, so
+/// nothing that has changed on this machine since gets in with it.
+fn change_for_page(
+    paths: &Paths,
+    is_final: bool,
+    is_refused: impl Fn(&Change) -> bool,
+    new_text: impl FnOnce(&Declared) -> Result<String, CommandError>,
+) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
-    let elsewhere = |text: &str| CommandError::new(text).with_hint("run `thermidor edit` on a radiator");
-    let stale = || CommandError::new(STALE).with_hint("copy your changes, and open the editor again");
-    if declared.revision != revision {
-        return Err(stale());
-    }
-    let text = edited_on_page(&declared.text, typed).map_err(|why| match why {
-        EditRefusal::Unreadable { .. } => CommandError::new(why.to_string()),
-        _ => elsewhere(&why.to_string()),
-    })?;
+    let text = new_text(declared)?;
     let of_home = HomeCopy::of(paths, &state)?;
     let (_scratch, file) = of_home.enter("run `thermidor edit` on a radiator")?;
     apply::without_excerpts(&file, &text)?;
     let own = if is_final { of_home.own_file()? } else { None };
     let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
     let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
-    if proposal.revision() != revision {
-        return Err(stale());
+    if proposal.revision() != declared.revision {
+        return Err(CommandError::new(STALE).with_hint("try again"));
     }
-    if let Some(change) = proposal.difference.changes.iter().find(|change| takes_something_away(change)) {
+    if let Some(change) = proposal.difference.changes.iter().find(|change| is_refused(change)) {
         return Err(elsewhere(&format!("the page may not make this change: {change}")));
     }
     proposal.keep_folder();

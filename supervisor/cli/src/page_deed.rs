@@ -19,6 +19,8 @@ pub fn main(
     rustix::process::setpriority_process(None, 0).map_err(refused)?;
     let done = match serde_json::from_reader(std::io::BufReader::new(&channel)).map_err(refused)? {
         Deed::Edit { revision, text, apply } => edit::from_page(paths, revision, &text, apply),
+        Deed::SetSchedule { radiator, comfort } => edit::set_schedule(paths, &radiator, &comfort),
+        Deed::RemoveApp { service, apply } => edit::remove_app(paths, &service, apply),
         Deed::SearchStores { text } => store_page::search(paths, &text),
         Deed::ShowOffer { id } => store_page::offer(paths, &id),
         Deed::AddApp { order, apply } => store_page::add(paths, *order, apply),

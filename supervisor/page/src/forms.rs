@@ -23,7 +23,7 @@ type Visited = Extension<Arc<Visit>>;
 /// The script sends this header, and shows the answer within the screen.
 const IN_PLACE: &str = "x-in-place";
 
-fn incomplete(why: impl std::fmt::Display) -> CommandError {
+pub fn incomplete(why: impl std::fmt::Display) -> CommandError {
     Problem::new(ProblemCode::Usage, format!("the form is not filled in as it should be: {why}")).into()
 }
 

@@ -5,7 +5,11 @@ use super::Right;
 use crate::store::AppOrder;
 use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Mode;
+use thermidor_model::spec::ComfortSpec;
 use thermidor_model::{RadiatorName, ServiceName};
+
+/// The most spans of a schedule that is set on the page.
+pub const SPANS_MAX: usize = 42;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
@@ -18,6 +22,11 @@ pub enum Deed {
     },
     FollowSchedule {
         radiator: RadiatorName,
+    },
+    /// Writes the target and the schedule into home.yaml.
+    SetSchedule {
+        radiator: RadiatorName,
+        comfort: ComfortSpec,
     },
     SetMode {
         mode: Mode,
@@ -102,6 +111,11 @@ pub enum Deed {
         order: Box<AppOrder>,
         apply: bool,
     },
+    /// Its volume is kept. Without `apply` the plan is only shown.
+    RemoveApp {
+        service: ServiceName,
+        apply: bool,
+    },
     /// `text` is what a person has made of a [`YamlDraft`](super::YamlDraft). Without `apply` the plan is only shown.
     Edit {
         revision: u64,
@@ -129,7 +143,10 @@ impl Deed {
     pub fn needs(&self) -> Right {
         match self {
             Self::SetMode { mode: Mode::Summer, .. } => Right::Manage,
-            Self::Target { .. } | Self::FollowSchedule { .. } | Self::SetMode { .. } => Right::Heat,
+            Self::Target { .. }
+            | Self::FollowSchedule { .. }
+            | Self::SetSchedule { .. }
+            | Self::SetMode { .. } => Right::Heat,
             _ => Right::Manage,
         }
     }
@@ -147,6 +164,7 @@ impl Deed {
                 | Self::SearchStores { .. }
                 | Self::ShowOffer { .. }
                 | Self::AddApp { apply: false, .. }
+                | Self::RemoveApp { apply: false, .. }
                 | Self::Edit { apply: false, .. }
         )
     }
@@ -209,7 +227,9 @@ impl Deed {
                 (option, last) = ((!order.name.is_empty()).then_some(("name", &order.name)), Some(&order.id));
                 "add".to_owned()
             }
-            Self::Edit { .. } => "edit --keep-overrides".to_owned(),
+            Self::Edit { .. } | Self::SetSchedule { .. } | Self::RemoveApp { .. } => {
+                "edit --keep-overrides".to_owned()
+            }
         };
         let mut words: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
         match option {

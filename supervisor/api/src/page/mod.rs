@@ -120,7 +120,7 @@ pub enum Right {
     Look,
     /// Events, backups and metrics.
     Inspect,
-    /// A room's target, and the mode.
+    /// A room's target and schedule, and the mode.
     Heat,
     /// One's own mailbox.
     Mail,

@@ -148,6 +148,9 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Markup 
             } @else {
                 (action(scene, "Update", &Deed::Update { service: service() }))
             }
+            @if scene.home.quorum && scene.view.apps.get(&line.name).is_some_and(|app| app.is_project) {
+                .action { a.button href={ "/apps/" (name) "/remove" } { "Remove" } code { "thermidor edit" } }
+            }
         }
     }
 }

@@ -43,6 +43,10 @@ fn mode(scene: &Scene<'_>) -> Mode {
     scene.home.mode.map_or(Mode::Home, |set| set.mode)
 }
 
+pub(super) fn may_set(scene: &Scene<'_>, line: &RadiatorLine) -> bool {
+    scene.is_admin() || (scene.view.viewer.has(Right::Heat) && line.heats != RadiatorUse::Water)
+}
+
 /// `None` if nothing there could follow a target.
 pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting> {
     let (view, is_tank) = (scene.view, line.heats == RadiatorUse::Water);
@@ -74,7 +78,7 @@ pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting>
         is_held: plan.held_c.is_some(),
         has_steps: next_step.is_some(),
         overruled_by: MODES.into_iter().find(overrules).map(|(_, word)| word),
-        is_allowed: scene.is_admin() || (view.viewer.has(Right::Heat) && !is_tank),
+        is_allowed: may_set(scene, line),
         ends,
     })
 }

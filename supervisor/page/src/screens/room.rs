@@ -35,7 +35,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
                     None => {}
                 }
             }
-            @if let Some(comfort) = plan.and_then(|plan| plan.comfort.as_ref()) { (schedule(scene, comfort)) }
+            @if let Some(comfort) = plan.and_then(|plan| plan.comfort.as_ref()) { (schedule(scene, line, comfort)) }
         }
         #second .column {
             @if scene.is_admin() {
@@ -83,7 +83,7 @@ fn change(scene: &Scene<'_>, name: &RadiatorName, setting: &Setting) -> Markup {
 }
 
 /// Days with the same steps share a row.
-fn schedule(scene: &Scene<'_>, comfort: &ComfortSpec) -> Markup {
+fn schedule(scene: &Scene<'_>, line: &RadiatorLine, comfort: &ComfortSpec) -> Markup {
     let steps_of = |day: u16| {
         let mut steps = Vec::from_iter(
             (0..DAY_MINUTES).map(|minute| (minute, comfort.target_at(day * DAY_MINUTES + minute))),
@@ -94,7 +94,10 @@ fn schedule(scene: &Scene<'_>, comfort: &ComfortSpec) -> Markup {
     let days = Vec::from_iter((0..7).map(steps_of));
     html! {
         section #schedule .card {
-            .top { h2 { (scene.say(Word::Schedule)) } @if scene.is_admin() { a href="/edit" lang="en" { "Edit home.yaml" } } }
+            .top {
+                h2 { (scene.say(Word::Schedule)) }
+                @if scene.home.quorum && house::may_set(scene, line) { a href={ "/rooms/" (line.name) "/schedule" } { (scene.say(Word::ChangeSchedule)) } }
+            }
             dl.facts.week {
                 @for alike in days.chunk_by(|day, next| day.1 == next.1) {
                     @let (first, steps) = &alike[0];

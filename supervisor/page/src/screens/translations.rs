@@ -152,6 +152,16 @@ words! {
     BackToSchedule: "Back to schedule", "Revenir au programme", "Zurück zum Zeitplan";
     ModeComesFirst: "The mode “{}” sets this room’s target now.", "Le mode « {} » fixe la consigne de cette pièce.", "Der Modus „{}“ bestimmt gerade den Sollwert.";
     Schedule: "The week’s schedule", "Programme de la semaine", "Zeitplan der Woche";
+    ChangeSchedule: "Change the schedule", "Modifier le programme", "Zeitplan ändern";
+    UsualTarget: "Usual target", "Consigne habituelle", "Üblicher Sollwert";
+    HowPeriodsWork: "A period has a target of its own. From 00:00 to 00:00 is the whole day. To remove a period, clear its target.", "Une plage a sa propre consigne. De 00:00 à 00:00, elle dure toute la journée. Pour la supprimer, effacez sa consigne.", "Ein Zeitraum hat einen eigenen Sollwert. Von 00:00 bis 00:00 gilt er den ganzen Tag. Um ihn zu entfernen, lösche seinen Sollwert.";
+    PeriodNumber: "Period {}", "Plage {}", "Zeitraum {}";
+    NewPeriod: "New period", "Nouvelle plage", "Neuer Zeitraum";
+    PeriodFrom: "From", "Début", "Von";
+    PeriodTo: "To", "Fin", "Bis";
+    PeriodHasNoDay: "Choose at least one day for period {}.", "Choisissez au moins un jour pour la plage {}.", "Wähle mindestens einen Tag für Zeitraum {}.";
+    PeriodsOverlap: "Periods {} and {} overlap. Let one end where the other begins.", "Les plages {} et {} se chevauchent. Faites finir l’une là où l’autre commence.", "Die Zeiträume {} und {} überschneiden sich. Lass den einen enden, wo der andere beginnt.";
+    SaveSchedule: "Save", "Enregistrer", "Speichern";
     Air: "Air", "Air", "Luft";
     Humidity: "Humidity", "Humidité", "Luftfeuchte";
     Window: "Window", "Fenêtre", "Fenster";

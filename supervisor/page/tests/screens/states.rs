@@ -408,6 +408,12 @@ impl StoredHome {
                 pages.push((name, screens::page(&screen, &view, &extras, &site, &locale)));
             }
         }
+        let comfort = view.rooms.get("salon").and_then(|plan| plan.comfort.as_ref());
+        if let Some(comfort) = comfort.filter(|_| view.viewer.has(Right::Heat)) {
+            let fault = screens::schedule::ScheduleFault::Overlap(1, 2);
+            let form = screens::schedule::page(&view, "salon", comfort, Some(&fault), &locale);
+            pages.push(("/rooms/salon/schedule".into(), form));
+        }
         if is_admin {
             let draft = YamlDraft { revision: u64::from(!self.yaml.is_empty()), text: self.yaml.clone() };
             let output = self.text("salon: target 20 → 21");
@@ -421,6 +427,10 @@ impl StoredHome {
             };
             let invited = outcome::of_invitation(&self.link().person, &made, &locale);
             pages.push(("/edit".into(), editor::page(&view, &draft, Some((&plan, false)), &locale)));
+            pages.push((
+                "/apps/wiki/remove".into(),
+                screens::removal::page(&view, "wiki", &plan, false, &locale),
+            ));
             let app =
                 StoreApp { id: "notes".into(), title: self.text("Notes"), summary: self.text("Keeps notes") };
             let asked = StoreQuestion {

@@ -7,10 +7,10 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_api::page::deed::{Deed, DeedReport};
+use thermidor_api::page::deed::{Deed, DeedReport, SPANS_MAX};
 use thermidor_api::page::{Right, Viewer};
 use thermidor_host::paths::Paths;
-use thermidor_model::spec::Heats;
+use thermidor_model::spec::{ComfortSpec, Heats};
 use thermidor_model::state::Weight;
 use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_radiator::command_support::tell;
@@ -45,7 +45,12 @@ fn permitted(state: &State, viewer: &Viewer, mut deed: Deed) -> Result<Deed, Com
     let refused = |text: String| {
         Err(Problem::new(ProblemCode::NotAllowed, text).with_hint("ask the home's admin").into())
     };
-    let (Deed::Target { radiator, .. } | Deed::FollowSchedule { radiator }) = &deed else { return Ok(deed) };
+    let (Deed::Target { radiator, .. }
+    | Deed::FollowSchedule { radiator }
+    | Deed::SetSchedule { radiator, .. }) = &deed
+    else {
+        return Ok(deed);
+    };
     let found = state
         .spec()
         .and_then(|home| Some((home.page.clone().unwrap_or_default(), home.radiators.get(radiator)?)));
@@ -54,17 +59,32 @@ fn permitted(state: &State, viewer: &Viewer, mut deed: Deed) -> Result<Deed, Com
     if is_limited && room.heats != Heats::Room {
         return refused(format!("{radiator} heats water, which only an admin may set"));
     }
-    if let Deed::Target { celsius, until, .. } = &mut deed {
-        let (lowest, highest) = page.family_range_c;
-        if is_limited && !(lowest..=highest).contains(celsius) {
-            return refused(format!("the family may set {lowest} to {highest} °C"));
+    let targets_c = match &deed {
+        Deed::Target { celsius, .. } => vec![*celsius],
+        Deed::SetSchedule { comfort, .. } if comfort.schedule.len() > SPANS_MAX => {
+            return refused(format!("a schedule may have {SPANS_MAX} periods on the page"));
         }
+        Deed::SetSchedule { comfort, .. } => new_targets_c(comfort, room.comfort.as_ref()),
+        _ => Vec::new(),
+    };
+    let (lowest, highest) = page.family_range_c;
+    if is_limited && targets_c.iter().any(|celsius| !(lowest..=highest).contains(celsius)) {
+        return refused(format!("the family may set {lowest} to {highest} °C"));
+    }
+    if let Deed::Target { until, .. } = &mut deed {
         let has_steps = room.comfort.as_ref().is_some_and(|comfort| comfort.next_step_in(0).is_some());
         if until.as_deref().is_none_or(|until| until == "next") {
             *until = Some(if has_steps { "next" } else { UNSCHEDULED }.to_owned());
         }
     }
     Ok(deed)
+}
+
+/// What an admin has set outside the family's range may stay as it is.
+fn new_targets_c(new: &ComfortSpec, old: Option<&ComfortSpec>) -> Vec<f64> {
+    let spans = new.schedule.iter().filter(|span| old.is_none_or(|old| !old.schedule.contains(span)));
+    let usual = old.is_none_or(|old| old.target_c != new.target_c).then_some(new.target_c);
+    spans.map(|span| span.target_c).chain(usual).collect()
 }
 
 pub(super) async fn run(
@@ -143,7 +163,7 @@ async fn execute(
 mod tests {
     use super::*;
     use thermidor_model::page::PageRole;
-    use thermidor_model::spec::{ComfortSpan, ComfortSpec};
+    use thermidor_model::spec::ComfortSpan;
     use thermidor_model::testing::home_of;
 
     /// The salon has a schedule, the bureau is a tank, the cave has a constant target.
@@ -173,5 +193,24 @@ mod tests {
             assert!(command(PageRole::Admin, false, radiator, celsius).is_err());
             assert!(command(PageRole::Admin, true, radiator, celsius).is_ok());
         }
+    }
+
+    #[test]
+    fn the_familys_schedule_stays_in_its_range_but_for_what_an_admin_has_set() {
+        let comfort = |target_c, from_minute, night_c| ComfortSpec {
+            target_c,
+            schedule: vec![ComfortSpan { from_minute, until_minute: 360, target_c: night_c, days: None }],
+        };
+        let mut state = home_of(3);
+        let radiators = &mut state.declared.as_mut().unwrap().spec.radiators;
+        radiators.get_mut("salon").unwrap().comfort = Some(comfort(20.0, 1320, 12.0));
+        radiators.get_mut("bureau").unwrap().heats = Heats::Water { tank_l: 200.0 };
+        let viewer = Viewer { person: "marie".into(), role: PageRole::Family, is_secure: false };
+        let may = |room: &str, comfort| {
+            permitted(&state, &viewer, Deed::SetSchedule { radiator: room.parse().unwrap(), comfort }).is_ok()
+        };
+        assert!(may("salon", comfort(21.0, 1320, 12.0)) && may("salon", comfort(20.0, 600, 16.0)));
+        assert!(!may("salon", comfort(25.0, 1320, 12.0)) && !may("salon", comfort(20.0, 600, 12.0)));
+        assert!(!may("bureau", comfort(21.0, 1320, 20.0)));
     }
 }
