@@ -7,9 +7,9 @@ use crate::show;
 use clap::Args;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
-use thermidor_api::states::{RadiatorState, RadiatorUse};
+use thermidor_api::states::RadiatorUse;
 use thermidor_api::status::{HomeStatus, RadiatorLine, VolumeLine};
-use thermidor_api::verdict::is_unreachable;
+use thermidor_api::verdict::{failover_warning, is_unreachable, not_off_yet};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
@@ -39,13 +39,8 @@ pub fn off(
 ) -> Result<(), CommandError> {
     let until_ms = until.map(moment_ms).transpose()?;
     let home = show::home(paths)?;
-    if power_off && ends_failover(&home, radiator.as_str()) {
-        let advice = match home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it)) {
-            Some(witness) => format!("Failover returns once the witness {} answers", witness.name),
-            None => "To keep failover, add a witness: run `thermidor invite --witness` for a router or a Raspberry Pi"
-                .to_owned(),
-        };
-        eprintln!("warning: there is no failover while {radiator} has no power. {advice}");
+    if power_off && let Some(warning) = failover_warning(&home, radiator.as_str()) {
+        eprintln!("warning: {warning}");
         if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("Switch {radiator} off anyway?"))? {
             return Err(CommandError::new("nothing was changed"));
         }
@@ -61,12 +56,8 @@ pub fn off(
         |line: &&thermidor_api::status::ServiceLine| line.active.as_deref() == Some(radiator.as_str());
     let moving: Vec<String> = home.services.iter().filter(is_here).map(|line| line.name.clone()).collect();
     wait.until(paths, &format!("{radiator} is going off{going}."), |home| {
-        let votes =
-            power_off && home.radiators.iter().any(|line| line.name == radiator.as_str() && line.votes);
-        match (home.services.iter().find(is_here), outcome::all_run(home, &moving)) {
-            (Some(line), _) => Progress::Waiting(format!("{} is leaving {radiator}", line.name)),
-            _ if !home.quorum => Progress::Waiting("the home has no leader".to_owned()),
-            _ if votes => Progress::Waiting(format!("{radiator} is giving up its vote")),
+        match (not_off_yet(home, radiator.as_str(), power_off), outcome::all_run(home, &moving)) {
+            (Some(why), _) => Progress::Waiting(why),
             (_, Progress::Done(moved)) if moved.is_empty() => {
                 Progress::Done(format!("{radiator} is off: {gone}"))
             }
@@ -78,15 +69,6 @@ pub fn off(
         eprintln!("It counts as on again from {}.", local_time(until_ms));
     }
     Ok(())
-}
-
-/// Whether fewer than three members would be left to vote.
-fn ends_failover(home: &HomeStatus, radiator: &str) -> bool {
-    let has_power = |line: &&RadiatorLine| {
-        !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected) && !is_unreachable(line)
-    };
-    let on: Vec<_> = home.radiators.iter().filter(has_power).collect();
-    home.quorum && on.len() <= 3 && on.iter().any(|line| line.name == radiator)
 }
 
 pub fn on(paths: &Paths, radiator: RadiatorName, wait: Wait) -> Result<(), CommandError> {

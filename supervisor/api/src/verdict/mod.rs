@@ -13,6 +13,7 @@ mod wording;
 pub use crate::verdict_type::{Level, Plugs, Verdict};
 pub use condition::{Condition, copies, is_unreachable};
 pub use merged::merged_problems;
+pub use plugs::{failover_warning, not_off_yet};
 pub use wording::titles;
 
 use crate::format::listed;

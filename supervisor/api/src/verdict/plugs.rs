@@ -1,8 +1,8 @@
-//! Which plug may be pulled while one radiator has the only vote.
+//! Which plug may be pulled, and when.
 
 use super::{Plugs, is_unreachable};
 use crate::format::listed;
-use crate::states::RadiatorState;
+use crate::states::{RadiatorState, RadiatorUse};
 use crate::status::{HomeStatus, RadiatorLine};
 use thermidor_model::spec::OnDegraded;
 use thermidor_model::state::Volume;
@@ -52,6 +52,34 @@ impl Plugs {
         };
         let spare = (!self.spare.is_empty()).then(|| format!(" You can switch {} off.", listed(&self.spare)));
         format!("Keep {} on{why}.{}", listed(&self.keep_on), spare.unwrap_or_default())
+    }
+}
+
+/// What to know before a radiator is unplugged, if fewer than three members would be left to vote.
+pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
+    let has_power = |line: &&RadiatorLine| {
+        !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected) && !is_unreachable(line)
+    };
+    let on: Vec<_> = home.radiators.iter().filter(has_power).collect();
+    let advice = match home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it))
+    {
+        Some(witness) => format!("Failover returns once the witness {} answers", witness.name),
+        None => {
+            "To keep failover, add a witness: run `thermidor invite --witness` for a router or a Raspberry Pi"
+                .to_owned()
+        }
+    };
+    (home.quorum && on.len() <= 3 && on.iter().any(|line| line.name == radiator))
+        .then(|| format!("there is no failover while {radiator} has no power. {advice}"))
+}
+
+/// What a radiator still waits for after `off`.
+pub fn not_off_yet(home: &HomeStatus, radiator: &str, power_off: bool) -> Option<String> {
+    let votes = power_off && home.radiators.iter().any(|line| line.name == radiator && line.votes);
+    match home.services.iter().find(|line| line.active.as_deref() == Some(radiator)) {
+        Some(line) => Some(format!("{} is leaving {radiator}", line.name)),
+        None if !home.quorum => Some("the home has no leader".to_owned()),
+        None => votes.then(|| format!("{radiator} is giving up its vote")),
     }
 }
 

@@ -211,6 +211,21 @@ fn modes(scene: &Scene<'_>) -> Markup {
     }
 }
 
+fn holiday(scene: &Scene<'_>) -> Markup {
+    let tomorrow = scene.locale.local(scene.view.now_ms).date().saturating_add(jiff::Span::new().days(1));
+    html! {
+        details #holiday .card {
+            summary { (scene.say(Word::HolidayUntil)) }
+            form.fields method="post" action="/do" {
+                (deed_field(&Deed::SetMode { mode: Mode::Holiday, until: None }))
+                label { (scene.say(Word::DayOfReturn)) input type="date" name="until" min=(tomorrow) required; }
+                p.soft { (scene.say(Word::WarmOnReturn)) }
+                button.first disabled[!scene.home.quorum] { (scene.say(Word::GoOnHoliday)) }
+            }
+        }
+    }
+}
+
 fn trees() -> Markup {
     html! { @for side in ["west", "east"] { svg.trees.(side) viewBox="0 0 84 150" aria-hidden="true" { use href="#i-firs" {} } } }
 }
@@ -254,5 +269,6 @@ pub(super) fn house(scene: &Scene<'_>) -> Markup {
             }
             .ground { @if has_targets { (modes(scene)) } }
         }
+        @if has_targets && scene.view.viewer.has(Right::Heat) { (holiday(scene)) }
     }
 }

@@ -13,6 +13,7 @@ mod house;
 mod locale;
 mod mail;
 pub mod outcome;
+mod power;
 mod problems;
 pub mod removal;
 mod room;

@@ -5,10 +5,9 @@ use super::scene::Scene;
 use super::span::ChartSpan;
 use super::translations::Word;
 use super::widgets::{action, deed_field, facts, no_changes, unavailable};
-use super::{charts, problems};
+use super::{charts, power, problems};
 use maud::{Markup, html};
 use thermidor_api::page::deed::Deed;
-use thermidor_api::states::RadiatorState;
 use thermidor_api::status::RadiatorLine;
 use thermidor_model::heat::Air;
 use thermidor_model::spec::{ComfortSpec, DAY_MINUTES};
@@ -48,6 +47,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
             @if scene.is_admin() {
                 @if !plan.is_some_and(|plan| plan.has_sensor) { (how_to_add_a_sensor(name)) }
                 (radiator(scene, name, line))
+                (power::card(scene, name, line))
             }
         }
     }
@@ -163,10 +163,6 @@ fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Mark
             ]))
             (action(scene, "Test the sensors", &Deed::TestSensors { radiator: radiator() }))
             (action(scene, if is_heat_off { "Switch the heat on" } else { "Switch the heat off" }, &Deed::SetHeat { radiator: radiator(), on: is_heat_off }))
-            @match line.state {
-                RadiatorState::Off | RadiatorState::PoweredOff => (action(scene, "Switch it on", &Deed::On { radiator: radiator() })),
-                _ => (action(scene, "Switch it off", &Deed::Off { radiator: radiator(), power_off: false })),
-            }
         }
     }
 }

@@ -83,6 +83,10 @@ words! {
     Away: "Away", "Absent", "Abwesend";
     Holiday: "Holiday", "Vacances", "Urlaub";
     Summer: "Summer", "Été", "Sommer";
+    HolidayUntil: "Holiday until a date", "Vacances jusqu’à une date", "Urlaub bis zu einem Datum";
+    DayOfReturn: "Day of your return", "Jour de votre retour", "Tag der Rückkehr";
+    WarmOnReturn: "From now on the rooms are only kept from freezing. They are heated again in time for that day.", "Dès maintenant, les pièces seront seulement maintenues hors gel. Elles seront réchauffées à temps pour ce jour-là.", "Ab sofort werden die Räume nur frostfrei gehalten. Rechtzeitig zu diesem Tag werden sie wieder geheizt.";
+    GoOnHoliday: "Go on holiday", "Partir en vacances", "Urlaub beginnen";
     OnlyFrost: "The rooms are then only kept from freezing, until somebody chooses “At home”.", "Les pièces seront seulement maintenues hors gel, jusqu’à ce que quelqu’un choisisse « Présent ».", "Die Räume werden dann nur frostfrei gehalten, bis jemand „Zu Hause“ wählt.";
     Cooler: "{}: cooler", "{} : moins chaud", "{}: kühler";
     Warmer: "{}: warmer", "{} : plus chaud", "{}: wärmer";
