@@ -139,11 +139,11 @@ fn tried(line: &BackupLine) -> String {
     }
 }
 
-/// How many random ranges of the stored backups the friend was asked for, and how many it still had.
+/// Whether the friend still had the random ranges of the stored backups that it was asked for.
 fn asked(line: &BackupLine) -> String {
     match (line.kept_ranges, line.asked_ranges) {
         (_, 0) => "-".into(),
-        (kept, ranges) if kept == ranges => format!("{ranges}, all kept"),
+        (kept, ranges) if kept == ranges => "all kept".into(),
         (kept, ranges) => format!("{kept} of {ranges} kept"),
     }
 }

@@ -45,12 +45,9 @@ fn volume_text(volume: &VolumeSpec) -> String {
         return format!("a folder, {}", volume.driver);
     }
     let replicas = if volume.replicas == 1 { "replica" } else { "replicas" };
-    format!(
-        "{}, {} {replicas}, durability {}",
-        size_text(volume.size_bytes),
-        volume.replicas,
-        volume.durability
-    )
+    let text = format!("{}, {} {replicas}", size_text(volume.size_bytes), volume.replicas);
+    let is_usual = volume.durability == volume.replicas.min(2);
+    if is_usual { text } else { format!("{text}, durability {}", volume.durability) }
 }
 
 fn volume_fields(name: &VolumeName, was: &VolumeSpec, now: &VolumeSpec, out: &mut Difference) {

@@ -69,8 +69,8 @@ fn each_change_is_one_line_with_its_consequence() {
 ~ volumes.notes.size: 5 GiB -> 8 GiB  (it grows)
 ~ volumes.notes.replicas: 2 -> 3  (its data is copied)
 ~ volumes.notes.durability: 2 -> 1
-+ volumes.index: 10 GiB, 3 replicas, durability 2
-- volumes.old: 1 GiB, 2 replicas, durability 2  (kept until `thermidor volume rm old`)
++ volumes.index: 10 GiB, 3 replicas
+- volumes.old: 1 GiB, 2 replicas  (kept until `thermidor volume rm old`)
 + notify: a@b.c through s.c:465
 - target of salon: 21 by command, 20 in YAML  (cleared; --keep-overrides keeps it)
 ";
@@ -239,8 +239,8 @@ fn the_difference_warns_that_a_replaced_volume_starts_empty() {
     let expected = "\
 - services.mail.volumes: mail:/srv/mail  (the service restarts; its data is kept until `thermidor volume rm mail`)
 + services.mail.volumes: post:/srv/mail  (the service restarts; it starts empty: the data in volume mail stays there)
-+ volumes.post: 1 GiB, 1 replica, durability 1
-- volumes.mail: 1 GiB, 1 replica, durability 1  (kept until `thermidor volume rm mail`)
++ volumes.post: 1 GiB, 1 replica
+- volumes.mail: 1 GiB, 1 replica  (kept until `thermidor volume rm mail`)
 ";
     assert_eq!(shown, expected);
 }

@@ -20,6 +20,8 @@ pub struct HomeView {
     pub here: String,
     pub status: HomeStatus,
     pub settings: PageSpec,
+    /// Whether home.yaml has `mqtt:`.
+    pub has_broker: bool,
     /// Of each radiator in home.yaml.
     pub rooms: BTreeMap<String, RoomPlan>,
     /// Of each service and app in home.yaml.
@@ -166,6 +168,7 @@ impl HomeView {
             here,
             status,
             settings: spec.and_then(|spec| spec.page.clone()).unwrap_or_default(),
+            has_broker: spec.is_some_and(|spec| spec.heating.mqtt.is_some()),
             rooms: rooms.collect(),
             apps: AppFacts::of_home(state),
             certificates_end_ms: certificates.collect(),

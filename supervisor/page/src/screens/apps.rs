@@ -8,9 +8,9 @@ use maud::{Markup, html};
 use thermidor_api::format::bytes;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::{AppKind, Health};
-use thermidor_api::states::{RadiatorUse, UpdateState};
+use thermidor_api::states::{RadiatorState, RadiatorUse, UpdateState};
 use thermidor_api::status::ServiceLine;
-use thermidor_api::verdict::{Condition, copies};
+use thermidor_api::verdict::{Condition, copies, is_unreachable};
 use thermidor_model::ServiceName;
 
 /// An app may publish a range of thousands.
@@ -124,7 +124,10 @@ fn ports(all: &[String]) -> Option<String> {
 fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Markup {
     let service = || name.clone();
     let is_elsewhere = |it: &&thermidor_api::status::RadiatorLine| {
-        it.heats != RadiatorUse::Witness && it.address.is_some() && Some(&it.name) != line.active.as_ref()
+        it.heats != RadiatorUse::Witness
+            && it.state == RadiatorState::On
+            && !is_unreachable(it)
+            && Some(&it.name) != line.active.as_ref()
     };
     let others = Vec::from_iter(scene.home.radiators.iter().filter(is_elsewhere));
     let update = scene.home.updates.iter().find(|update| update.service == line.name);

@@ -45,7 +45,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
             @if let Some(setting) = house::setting(scene, line).filter(|it| it.is_allowed) { (change(scene, name, &setting)) }
             @if let Some(heat) = line.heat.as_ref().filter(|heat| heat.air != Air::default()) { (air(scene, heat.air)) }
             @if scene.is_admin() {
-                @if !plan.is_some_and(|plan| plan.has_sensor) { (how_to_add_a_sensor(name)) }
+                @if !plan.is_some_and(|plan| plan.has_sensor) { (how_to_add_a_sensor(name, scene.view.has_broker)) }
                 (radiator(scene, name, line))
                 (power::card(scene, name, line))
             }
@@ -131,14 +131,14 @@ fn air(scene: &Scene<'_>, air: Air) -> Markup {
     }
 }
 
-fn how_to_add_a_sensor(name: &RadiatorName) -> Markup {
+fn how_to_add_a_sensor(name: &RadiatorName, has_broker: bool) -> Markup {
     html! {
         section #sensor .card lang="en" {
             h2 { "Add a sensor" }
             p { "With a thermometer and a target, the home runs its apps where heat is wanted. For one that reports by MQTT, add this to home.yaml:" }
-            pre tabindex="0" { "radiators:\n  " (name) ":\n    sensor: { mqtt: zigbee2mqtt/" (name) " }\n    comfort: { target: 20 }" }
+            pre tabindex="0" { @if !has_broker { "mqtt: broker.lan # your broker\n" } "radiators:\n  " (name) ":\n    sensor: { mqtt: zigbee2mqtt/" (name) " }\n    comfort: { target: 20 }" }
             p.soft { "The broker under " code { "mqtt:" } ", and sensors that need a URL or a command, are set with " code { "thermidor edit" } "." }
-            .do { a.button.first href="/edit" { "Edit home.yaml" } }
+            @if has_broker { .do { a.button.first href="/edit" { "Edit home.yaml" } } }
         }
     }
 }

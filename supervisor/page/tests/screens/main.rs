@@ -187,6 +187,23 @@ fn without_a_majority_nothing_can_be_changed_and_the_page_says_why() {
     }
 }
 
+fn admins_screen(name: &str, path: &str) -> String {
+    pages(Some(name), &[Some(Admin)], &[English]).into_iter().find(|page| page.path == path).unwrap().html
+}
+
+#[test]
+fn move_offers_no_silent_radiator() {
+    let html = admins_screen("lived-in", "/apps/mail");
+    assert!(html.contains("id=\"to-") && !html.contains("id=\"to-bureau"), "{html}");
+}
+
+#[test]
+fn the_first_sensor_comes_with_its_broker_which_the_editor_would_refuse() {
+    let html = admins_screen("new", "/rooms/salon");
+    let card = between(&html, "id=\"sensor\"", "</section>").next().unwrap();
+    assert!(card.contains("mqtt: broker.lan") && !card.contains("/edit"), "{card}");
+}
+
 #[test]
 fn a_new_home_shows_its_watts_and_the_next_steps() {
     for home in ["undeclared", "new"] {
