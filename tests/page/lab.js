@@ -78,7 +78,7 @@ async function run(steps) {
   let code = 0;
   try {
     const floating = await ask("address", "floating");
-    browser = await launch(`--host-resolver-rules=MAP maison.local ${floating}, MAP *.maison.lan ${floating}`);
+    browser = await launch(`--host-resolver-rules=MAP *.local ${floating}, MAP *.maison.lan ${floating}`);
     for (const [name, step] of Object.entries(steps)) {
       console.error(`${process.uptime().toFixed(0).padStart(4)} s  ${name}`);
       await step();

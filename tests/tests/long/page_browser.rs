@@ -68,6 +68,18 @@ fn heated_home(test: &str, more_services: &str) -> Result<Home> {
     Ok(home)
 }
 
+/// Puts an app into the home's store.
+fn offer_notes(home: &Home) -> Result<()> {
+    let compose = json!({ "x-runtipi": {}, "services": { "main": {
+        "image": "thermidor/record:1", "command": "perl /app/echo.pl", "init": true,
+        "ports": ["8081:8000"], "volumes": ["${APP_DATA_DIR}/data/app:/app"],
+        "x-runtipi": { "is_main": true, "internal_port": 8000 },
+    } } });
+    write_project_file(home, "store/apps/notes/config.json", r#"{ "name": "Notes" }"#)?;
+    write_project_file(home, "store/apps/notes/docker-compose.yml", &compose.to_string())?;
+    write_project_file(home, "store/apps/notes/data/app/echo.pl", include_str!("../../page/echo.pl"))
+}
+
 fn cut_power_of(home: &Home, service: &str) -> Result<()> {
     let status = home.wait(120, "replicas in sync", |status| {
         status.runs_on(service).is_some() && ROOMS.iter().all(|(name, _)| status.in_sync(name))
@@ -83,8 +95,10 @@ fn answer(home: &Home, request: &str) -> Result<String> {
             Ok(output(&mut home.lab.radiator(radiator)?.thermidor_command(arguments, 60)?)?)
         }
         ["address", "floating"] => Ok(home.lab.floating().to_string()),
+        ["address", "client"] => Ok(thermidor_lab::switch::address(thermidor_lab::CLIENT).to_string()),
         ["address", radiator] => Ok(home.lab.radiator(radiator)?.address().to_string()),
         ["power-off", radiator] => Ok(home.lab.radiator(radiator)?.power_off().map(|()| String::new())?),
+        ["power-on", radiator] => Ok(home.lab.radiator(radiator)?.power_on().map(|()| String::new())?),
         ["curl", radiator, ref arguments @ ..] => Ok(home.lab.radiator(radiator)?.run("curl", arguments)?),
         ["set-secret", name, value] => home.set_secret(name, value).map(|()| String::new()),
         ["fail-over", service] => cut_power_of(home, service).map(|()| String::new()),
@@ -96,6 +110,7 @@ fn run_script(home: &Home, name: &str) {
     let mut node = home.lab.client("node");
     node.arg(format!("{}/page/{name}.js", env!("CARGO_MANIFEST_DIR")));
     node.env("NODE_PATH", pinned_program("node_modules").unwrap());
+    node.env("PICTURES", concat!(env!("CARGO_TARGET_TMPDIR"), "/page"));
     let mut node =
         node.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap();
     let mut answers = node.stdin.take().unwrap();
@@ -114,6 +129,8 @@ fn run_script(home: &Home, name: &str) {
 fn a_family_and_its_admin_use_the_page_and_it_outlives_radiators() {
     let home = heated_home("page-use", "").unwrap();
     run_script(&home, "daily");
+    offer_notes(&home).unwrap();
+    run_script(&home, "household");
     run_script(&home, "faults");
 }
 
