@@ -23,15 +23,6 @@ impl Place {
     /// The first character of the file.
     pub const START: Place = Place { file: 0, line: 1, column: 1, offset: 0, len: 0 };
 
-    /// A position as the parser reports it. For a syntax error it knows only line and column.
-    pub(super) fn of(location: &serde_saphyr::Location, text: &str) -> Self {
-        let number = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
-        let (line, column) = (number(location.line()).max(1), number(location.column()).max(1));
-        let span = location.span();
-        let len = number(span.byte_len().unwrap_or(0));
-        Self::in_file(0, text, (line, column), span.byte_offset().map(number), len)
-    }
-
     /// Line and column are counted from 1.
     pub(super) fn in_file(
         file: usize,

@@ -1,9 +1,8 @@
 //! A Compose file as plain data, for a caller that rewrites it. No other file is read.
 
-use super::yaml::{YamlMarks, documents};
 use crate::diagnostics::{Findings, SpecErrors};
 use crate::interpolate::{InterpolationError, TOO_LARGE, escape_lone_dollars, expand};
-use crate::yaml_tree::{Node, Value};
+use crate::yaml_tree::{Node, Value, YamlMarks, documents};
 use std::collections::BTreeMap;
 
 /// The file's first document, with its aliases resolved. Every single value is a string.

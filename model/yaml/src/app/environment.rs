@@ -5,10 +5,9 @@ use super::project::ComposeProject;
 use super::tree::{as_text, entries};
 use super::values::{close, needed_word, parsed, yes_or_no};
 use super::variables::{Variables, env_value, has_nul, read_env_text, without_secret};
-use super::yaml::text_weight;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items, text};
-use crate::yaml_tree::{Node, Value};
+use crate::yaml_tree::{Node, Value, text_weight};
 use std::collections::BTreeMap;
 use thermidor_model::spec::EnvValue;
 

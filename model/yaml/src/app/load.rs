@@ -6,11 +6,10 @@ use super::project::{ComposeProject, FileScope};
 use super::tree::{as_text, empty_map, entries, get, get_mut, remove, retain, services_mut};
 use super::values::{close, needed_word, placed_words, word};
 use super::variables::{Variables, for_other_file, interpolate, of_process, refuse_secrets, unset_in_source};
-use super::yaml;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items};
 use crate::service::SpecInputs;
-use crate::yaml_tree::{Node, Value};
+use crate::yaml_tree::{self, Node, Value};
 use std::rc::Rc;
 use thermidor_model::spec::app_paths::{parent, resolve};
 
@@ -142,8 +141,8 @@ fn read_all(
             }
             return None;
         };
-        for document in yaml::documents(path, &text, &mut project.marks, findings)? {
-            project.spend(yaml::measure(&document).0, *place, findings)?;
+        for document in yaml_tree::documents(path, &text, &mut project.marks, findings)? {
+            project.spend(yaml_tree::measure(&document).0, *place, findings)?;
             documents.push(document);
         }
     }
@@ -347,7 +346,7 @@ fn extend(
         findings.error(place, format!("`extends`: {file} has no service `{name}`"));
         return None;
     };
-    project.spend(yaml::measure(base).0, place, findings)?;
+    project.spend(yaml_tree::measure(base).0, place, findings)?;
     let mut base = base.clone();
     extend(project, &mut base, services, &scope, chain + 1, findings)?;
     let own = std::mem::replace(service, base);

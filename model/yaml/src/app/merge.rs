@@ -3,10 +3,9 @@
 //! Lists are joined. Where their items must be unique, as mounts are by their target, the later one wins when they are read.
 
 use super::tree::{entries_mut, get_mut, retain};
-use super::yaml::YamlMarks;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{join, text};
-use crate::yaml_tree::{Key, Node, Value};
+use crate::yaml_tree::{Key, Node, Value, YamlMarks};
 
 pub(super) const SERVICE: &str = "services.*";
 

@@ -32,7 +32,6 @@ mod shared_networks;
 mod tree;
 mod values;
 mod variables;
-mod yaml;
 
 pub(super) use checks::{check, drop_taken_loopback_ports};
 

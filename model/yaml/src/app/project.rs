@@ -2,12 +2,11 @@
 
 use super::tree::{empty_map, entries, get};
 use super::variables::{PROJECT_FOLDER, Variables, read_env_text};
-use super::yaml::{YamlMarks, text_weight};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::files::FileError;
 use crate::service::SpecInputs;
-use crate::yaml_tree::Node;
+use crate::yaml_tree::{Node, YamlMarks, text_weight};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -20,7 +19,7 @@ use thermidor_model::spec::nearest;
 /// takes no relative path, and a relative and an absolute path are never the same.
 pub const HOME_FOLDER_VARIABLE: &str = "THERMIDOR_HOME_FOLDER";
 
-/// The most that a project's files and all copies of their values may weigh; see [`super::yaml::measure`].
+/// The most that a project's files and all copies of their values may weigh; see [`crate::yaml_tree::measure`].
 const WEIGHT_MAX: usize = 1_000_000;
 
 fn without_tilde(inputs: &SpecInputs<'_>, path: &str) -> String {

@@ -3,7 +3,7 @@
 
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items, text, unknown};
-use crate::yaml_tree::Value;
+use crate::yaml_tree::{Value, whole_number};
 use std::ops::RangeInclusive;
 use thermidor_model::spec::size_bytes;
 use thermidor_model::spec::units::duration_ms;
@@ -154,19 +154,6 @@ pub(super) fn external(fields: &mut Fields<'_>, findings: &mut Findings) -> (boo
     let name = word(&mut older_form, "name", findings).or(name);
     close(older_form, "name", findings);
     (true, name)
-}
-
-/// A whole number of Compose's YAML, where a leading 0 means octal.
-pub(super) fn whole_number(given: &str) -> Option<i64> {
-    let (sign, digits) = match given.strip_prefix('-') {
-        Some(digits) => (-1, digits),
-        None => (1, given.strip_prefix('+').unwrap_or(given)),
-    };
-    let prefixes = [("0x", 16), ("0X", 16), ("0o", 8), ("0b", 2), ("0", 8)];
-    let prefixed =
-        prefixes.into_iter().find_map(|(prefix, radix)| Some((digits.strip_prefix(prefix)?, radix)));
-    let (digits, radix) = prefixed.filter(|_| digits != "0").unwrap_or((digits, 10));
-    i64::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with(['+', '-'])).map(|n| sign * n)
 }
 
 pub(super) fn integer<T: TryFrom<i64>>(

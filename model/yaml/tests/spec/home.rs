@@ -208,6 +208,41 @@ fn numbers_in_an_environment_stay_as_written() {
 }
 
 #[test]
+fn tags_and_pasted_documents_keep_their_meaning() {
+    for (written, meant) in [
+        ("!!binary aGk=", "hi"),
+        ("!!str null", "null"),
+        ("! null", "null"),
+        ("!!int 0x10", "0x10"),
+        ("!!int '0x10'", "16"),
+        ("!reset a", "a"),
+        ("*earlier", "b"),
+        ("|\n        last line", "last line\n"),
+    ] {
+        let spec = good(&format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\n\
+             x-odd: {{ a: &earlier b, a: c, [d]: e, '<<': f }}\n---\n\
+             services:\n  web:\n    image: x\n    environment:\n      A: {written}"
+        ));
+        assert_eq!(spec.services["web"].environment["A"], EnvValue::Plain(meant.into()), "{written}");
+    }
+}
+
+#[test]
+fn aliases_nodes_and_depth_are_limited() {
+    let copies =
+        |items: usize, aliases: usize| format!("[&a [{}], {}]", "x,".repeat(items), "*a,".repeat(aliases));
+    let nested = |depth: usize| format!("{}x{}", "[".repeat(depth), "]".repeat(depth));
+    for (within, beyond) in
+        [(copies(1, 1000), copies(1, 1001)), (copies(999, 98), copies(999, 99)), (nested(47), nested(48))]
+    {
+        good(&format!("home: maison\nx-a: {within}\n"));
+        let errors = read(&format!("home: maison\nx-a: {beyond}\n")).unwrap_err();
+        assert!(errors.to_string().contains("too large or too deep"), "{errors}");
+    }
+}
+
+#[test]
 fn yaml_anchors_and_merge_keys_work() {
     let text = "home: maison\nx-room: &room { heats: room, power: 250 }\nradiators:\n  salon: *room\n  bureau: { <<: *room, power: 120 }\n";
     let (spec, notices) = read(text).unwrap_or_else(|e| panic!("{}", e.render(false)));

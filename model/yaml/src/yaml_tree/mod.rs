@@ -1,0 +1,131 @@
+//! YAML as a tree in which every key and value has its position, so that all errors can be reported at once, duplicate
+//! keys included.
+
+mod builder;
+mod scalars;
+
+pub(super) use builder::{YamlMarks, measure, text_weight};
+pub(super) use scalars::whole_number;
+
+use super::diagnostics::{Findings, Place};
+use builder::{Dialect, TreeBuilder};
+
+/// Largest `home.yaml`, bytes: it is sent through the Raft log.
+pub const TEXT_MAX_BYTES: usize = 1 << 20;
+
+/// A value and its position.
+#[derive(Debug, Clone)]
+pub(super) struct Node {
+    pub place: Place,
+    pub value: Value,
+}
+
+impl Node {
+    /// Position of the key at a dotted path, if it has a value.
+    pub fn key_at(&self, path: &str) -> Option<Place> {
+        let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+        let (key, node) = entries(self).iter().find(|(key, _)| key.text == first)?;
+        if rest.is_empty() {
+            (!matches!(node.value, Value::Null)).then_some(key.place)
+        } else {
+            node.key_at(rest)
+        }
+    }
+}
+
+/// A key and its position.
+#[derive(Debug, Clone)]
+pub(super) struct Key {
+    pub place: Place,
+    pub text: String,
+}
+
+/// Numbers and booleans stay text as written, because `1.10` is not `1.1`.
+#[derive(Debug, Clone)]
+pub(super) enum Value {
+    Null,
+    Text(String),
+    List(Vec<Node>),
+    Map(Vec<(Key, Node)>),
+}
+
+impl Value {
+    /// The type, for messages.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Value::Null => "nothing",
+            Value::Text(_) => "a single value",
+            Value::List(_) => "a list",
+            Value::Map(_) => "a mapping",
+        }
+    }
+}
+
+/// What is no mapping has none.
+pub(super) fn entries(node: &Node) -> &[(Key, Node)] {
+    match &node.value {
+        Value::Map(entries) => entries,
+        _ => &[],
+    }
+}
+
+pub(super) fn get<'n>(node: &'n Node, name: &str) -> Option<&'n Node> {
+    entries(node).iter().find(|(key, _)| key.text == name).map(|(_, node)| node)
+}
+
+/// Position of the value at a path, or of its nearest parent that exists.
+pub(super) fn place_of(text: &str, path: &[&str]) -> Place {
+    let Some(root) = parse(text, &mut Findings::default()) else { return Place::START };
+    let mut node = &root;
+    let mut place = Place::START;
+    for part in path {
+        let Some(value) = get(node, part) else { break };
+        (node, place) = (value, value.place);
+    }
+    place
+}
+
+/// Parses a home.yaml. A syntax error or an exceeded limit becomes one error.
+pub(super) fn parse(text: &str, findings: &mut Findings) -> Option<Node> {
+    let mut builder = TreeBuilder::new(text, 0, Dialect::Home, findings)?;
+    let root = builder.document()?.unwrap_or(Node { place: Place::START, value: Value::Null });
+    let (second, place) = builder.event()?;
+    if !second.is_node() {
+        return Some(root);
+    }
+    let joined: String = text.split_inclusive('\n').map(without_document_marker).collect();
+    if joined != text {
+        return parse(&joined, findings);
+    }
+    findings.error(place, "a second YAML document begins here").help("home.yaml is one document");
+    None
+}
+
+/// Text that was pasted often begins with `---`. Spaces in its place keep all positions.
+fn without_document_marker(line: &str) -> String {
+    let is_marker = line.split('#').next().is_some_and(|start| start.trim_end() == "---");
+    if is_marker { line.replacen("---", "   ", 1) } else { line.to_string() }
+}
+
+/// The documents of a Compose file that are not empty.
+pub(super) fn documents(
+    path: &str,
+    text: &str,
+    marks: &mut YamlMarks,
+    findings: &mut Findings,
+) -> Option<Vec<Node>> {
+    let text = text.trim_start_matches('\u{feff}');
+    let file = findings.add_file(path, text);
+    let mut builder = TreeBuilder::new(text, file, Dialect::Compose(marks), findings)?;
+    let mut documents = Vec::new();
+    while let Some(root) = builder.document()? {
+        documents.push(root);
+    }
+    documents.retain(|root| !matches!(root.value, Value::Null));
+    if let Some(root) = documents.iter().find(|root| !matches!(root.value, Value::Map(_))) {
+        let message = format!("a Compose file is a mapping, not {}", root.value.kind());
+        findings.error(root.place, message).help("it begins with `services:`");
+        return None;
+    }
+    Some(documents)
+}
