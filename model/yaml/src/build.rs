@@ -1,7 +1,8 @@
 //! `build:`: a folder beside home.yaml, its Dockerfile and arguments.
 
+use super::compose_syntax::named_values;
 use super::diagnostics::Findings;
-use super::fields::{Fields, items, non_empty_text, text};
+use super::fields::{Fields, non_empty_text, text};
 use super::yaml_tree::{Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::spec::BuildSpec;
@@ -88,24 +89,13 @@ fn folder(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
 
 fn build_args(node: &Node, path: &str, findings: &mut Findings) -> BTreeMap<String, String> {
     let mut args = BTreeMap::new();
-    if let Value::Map(_) = node.value {
-        let Some(mut fields) = Fields::of(node, node.place, path, findings) else { return args };
-        for (key, value) in fields.take_all() {
-            if let Some(value) = text(value, &format!("{path}.{}", key.text), findings) {
-                args.insert(key.text.clone(), value.to_string());
-            }
-        }
-        return args;
-    }
-    for item in items(node, path, findings) {
-        match text(item, path, findings).map(|t| (t, t.split_once('='))) {
-            Some((_, Some((name, value)))) => drop(args.insert(name.to_string(), value.to_string())),
-            Some((given, None)) => {
-                findings
-                    .error(item.place, format!("`{path}`: `{given}` has no value"))
-                    .help("write NAME=value");
-            }
-            None => {}
+    for (name, given) in named_values(node, path, findings) {
+        if matches!(given.value, Value::Null) {
+            findings
+                .error(name.place, format!("`{path}`: `{}` has no value", name.text))
+                .help("write NAME=value");
+        } else if let Some(value) = text(&given, &format!("{path}.{}", name.text), findings) {
+            args.insert(name.text, value.to_string());
         }
     }
     args

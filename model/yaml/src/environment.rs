@@ -1,11 +1,12 @@
 //! `environment:` and `env_file:`, merged as in Compose.
 
+use super::compose_syntax::{WrittenEnvFile, named_values};
 use super::diagnostics::{Findings, Place};
 use super::env_file::parse_env_file_after;
-use super::fields::{Fields, items, non_empty_text, text};
+use super::fields::{Fields, items, text};
 use super::secret_reference::secret_name;
 use super::service::SpecInputs;
-use super::yaml_tree::{Node, Value};
+use super::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::spec::EnvValue;
 
@@ -33,69 +34,33 @@ fn environment(
     let mut merged = BTreeMap::new();
     let Some(node) = fields.take("environment") else { return merged };
     let path = fields.at("environment");
-    match &node.value {
-        Value::Map(_) => {
-            let Some(mut own) = Fields::of(node, node.place, &path, findings) else { return merged };
-            for (key, value) in own.take_all() {
-                let given = match &value.value {
-                    Value::Null => None,
-                    _ => match text(value, &format!("{path}.{}", key.text), findings) {
-                        Some(given) => Some(given),
-                        None => continue,
-                    },
-                };
-                put(&key.text, given, key.place, value.place, outside, &mut merged, findings);
-            }
+    let mut seen: BTreeMap<String, Place> = BTreeMap::new();
+    for (Key { place, text: name }, given) in named_values(node, &path, findings) {
+        if let Some(first) = seen.insert(name.clone(), place) {
+            findings
+                .error(place, format!("`{path}` sets `{name}` twice"))
+                .also(first, "first here")
+                .help("keep one of them");
         }
-        _ => {
-            let mut seen: BTreeMap<String, Place> = BTreeMap::new();
-            for item in items(node, &path, findings) {
-                let Some(line) = text(item, &path, findings) else { continue };
-                let (name, given) = match line.split_once('=') {
-                    Some((name, value)) => (name, Some(value)),
-                    None => (line, None),
-                };
-                if let Some(first) = seen.insert(name.to_string(), item.place) {
-                    findings
-                        .error(item.place, format!("`{path}` sets `{name}` twice"))
-                        .also(first, "first here")
-                        .help("keep one of them");
-                }
-                put(name, given, item.place, item.place, outside, &mut merged, findings);
+        let shape = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
+        if name.is_empty() || !name.chars().all(shape) {
+            findings
+                .error(place, format!("`{name}` is not a valid variable name"))
+                .help("write NAME: value, or \"NAME=value\" in a list");
+        } else if matches!(given.value, Value::Null) {
+            // As in Compose, a name without a value passes the variable on if it is set.
+            findings.variables.note_passed_on(&name, outside.env);
+            match outside.env.get(&name) {
+                Some(value) => drop(merged.insert(name, EnvValue::Plain(value.clone()))),
+                None => findings.notice(place, format!("`{name}` is not set here: left out")),
             }
+        } else if let Some(written) = text(&given, &format!("{path}.{name}"), findings)
+            && let Some(value) = value(&name, written, given.place, findings)
+        {
+            merged.insert(name, value);
         }
     }
     merged
-}
-
-fn put(
-    name: &str,
-    given: Option<&str>,
-    place: Place,
-    value_place: Place,
-    outside: &SpecInputs<'_>,
-    merged: &mut BTreeMap<String, EnvValue>,
-    findings: &mut Findings,
-) {
-    let shape = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
-    if name.is_empty() || !name.chars().all(shape) {
-        findings
-            .error(place, format!("`{name}` is not a valid variable name"))
-            .help("write NAME: value, or \"NAME=value\" in a list");
-        return;
-    }
-    let Some(given) = given else {
-        // As in Compose, a name without a value passes the variable on if it is set.
-        findings.variables.note_passed_on(name, outside.env);
-        match outside.env.get(name) {
-            Some(value) => drop(merged.insert(name.to_string(), EnvValue::Plain(value.clone()))),
-            None => findings.notice(place, format!("`{name}` is not set here: left out")),
-        }
-        return;
-    };
-    if let Some(value) = value(name, given, value_place, findings) {
-        merged.insert(name.to_string(), value);
-    }
 }
 
 fn value(name: &str, given: &str, place: Place, findings: &mut Findings) -> Option<EnvValue> {
@@ -135,26 +100,18 @@ fn env_files(
     let one = std::slice::from_ref(node);
     let list = if matches!(node.value, Value::Map(_)) { one } else { items(node, path, findings) };
     for item in list {
-        let (file, place, required) = match &item.value {
-            Value::Map(_) => {
-                let Some(mut own) = Fields::of(item, item.place, path, findings) else { continue };
-                let required = own.take("required").and_then(|n| super::fields::boolean(n, path, findings));
-                let file = own.need("path", "service.env", findings);
-                if let Some((key, _)) = own.take_entry("format") {
-                    findings
-                        .error(key.place, "`env_file.format` is refused")
-                        .help("the format is Compose's .env");
-                }
-                own.finish(&["path", "required"], findings);
-                let Some(file) = file else { continue };
-                (non_empty_text(file, path, findings), file.place, required.unwrap_or(true))
-            }
-            _ => (non_empty_text(item, path, findings), item.place, true),
-        };
-        let Some(file) = file else { continue };
+        let Some(written) = WrittenEnvFile::read(item, path, findings) else { continue };
+        let (file, place) = (written.file.as_str(), written.place);
+        if written.is_raw {
+            findings.error(item.place, "`env_file.format` is refused").help("the format is Compose's .env");
+        }
+        if file.trim().is_empty() {
+            findings.error(place, format!("`{path}` is empty"));
+            continue;
+        }
         let content = match (outside.files)(file) {
             Ok(content) => content,
-            Err(why) if required => {
+            Err(why) if written.is_required => {
                 findings.error(place, format!("`{path}`: {file} can't be read: {why}"));
                 continue;
             }

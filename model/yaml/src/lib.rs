@@ -12,6 +12,7 @@ mod certificate_file;
 mod changed_keys;
 mod comfort;
 mod compose;
+mod compose_syntax;
 mod cross_checks;
 mod day_spans;
 mod diagnostics;

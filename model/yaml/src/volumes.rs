@@ -1,6 +1,7 @@
 //! A service's mounts and the top-level `volumes:`.
 
 use super::compose;
+use super::compose_syntax::{WrittenMount, subpath};
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, boolean, items, name, one_of, size, text, unknown, whole};
 use super::recipe::Defaults;
@@ -26,11 +27,7 @@ pub(super) fn read_mounts(
     let path = format!("{service}.volumes");
     let mut mounts: Vec<(MountSpec, Place)> = Vec::new();
     for item in items(node, &path, findings) {
-        let mount = match &item.value {
-            Value::Map(_) => long(item, &path, recipe_path, findings),
-            _ => text(item, &path, findings).and_then(|t| short(t, item.place, &path, recipe_path, findings)),
-        };
-        let Some(mount) = mount else { continue };
+        let Some(mount) = read_mount(item, &path, recipe_path, findings) else { continue };
         if let Some((_, first)) = mounts.iter().find(|(m, _)| m.path == mount.path) {
             findings
                 .error(item.place, format!("`{path}` mounts two volumes at {}", mount.path))
@@ -74,42 +71,68 @@ pub(super) fn check_recipe_data(
     }
 }
 
-fn short(
-    given: &str,
-    place: Place,
+/// A service mounts only named volumes.
+fn read_mount(
+    item: &Node,
     path: &str,
     recipe_path: Option<&str>,
     findings: &mut Findings,
 ) -> Option<MountSpec> {
-    let mut parts = given.splitn(3, ':');
-    let source = parts.next().unwrap_or("");
-    let target = parts.next();
-    let mode = parts.next();
-    if source.starts_with(['/', '.', '~']) {
-        match target {
-            Some(_) => bind(source, place, path, findings),
-            None => {
-                findings.error(place, format!("`{path}`: the volume in `{given}` has no name")).help(
-                    format!("give it one: `\"data:{given}\"`, and declare it under the top-level `volumes:`"),
-                );
-            }
+    let place = item.place;
+    let WrittenMount { kind, source, target, options, mut fields } =
+        WrittenMount::read(item, path, |_| true, "write `VOLUME:/path` or `VOLUME:/path:ro`", findings)?;
+    let read_only = fields.read("read_only", boolean, findings).unwrap_or(false);
+    let subpath = volume_options(&mut fields, recipe_path.is_some(), findings);
+    if let Some((key, _)) = fields.take_entry("consistency") {
+        findings.notice(key.place, "`consistency` is ignored: no other service uses the volume");
+    }
+    // Their `type` is refused below, with a hint.
+    for refused_by_type in ["bind", "tmpfs"] {
+        fields.take(refused_by_type);
+    }
+    fields.finish(&["type", "source", "target", "read_only", "volume"], findings);
+
+    let mut refuse = |what: String, help: &str| {
+        findings.error(place, format!("`{path}`: {what}")).help(help);
+        None
+    };
+    if kind == "bind" {
+        return refuse(
+            format!("`{source}` is a folder of one machine (a bind mount)"),
+            instead_of_bind(&source),
+        );
+    }
+    if kind != "volume" {
+        let help = "write `type: volume`; only volumes survive a move anyway";
+        return refuse(format!("type `{kind}` is refused"), help);
+    }
+    let is_name_alone = matches!(item.value, Value::Text(_)) && !target.starts_with(['/', '.', '~']);
+    let (source, target) = match (source.as_str(), recipe_path) {
+        ("", Some(recipe_path)) if is_name_alone => (target.as_str(), recipe_path),
+        ("", None) if is_name_alone => {
+            let help = format!("write `\"{target}:/path/in/the/container\"`");
+            return refuse(format!("`{target}` has no path in the container"), &help);
         }
-        return None;
+        ("", _) => {
+            let help =
+                format!("give it one: `\"data:{target}\"`, and declare it under the top-level `volumes:`");
+            return refuse(format!("the volume in `{target}` has no name"), &help);
+        }
+        (source, _) => (source, target.as_str()),
+    };
+    let clean = target.trim_end_matches('/');
+    if !clean.starts_with('/') || clean.split('/').any(|part| part == ".." || part == ".") {
+        let help = "write an absolute path below `/`, as in `/data`";
+        return refuse(format!("`{target}` is not a valid path for a volume"), help);
     }
     let volume = name::<VolumeName>(source, place, findings)?;
-    let Some(target) = target.or(recipe_path) else {
-        findings
-            .error(place, format!("`{path}`: `{given}` has no path in the container"))
-            .help(format!("write `\"{given}:/path/in/the/container\"`"));
-        return None;
-    };
-    let read_only = mount_mode(mode, place, path, findings)?;
-    mount_at(volume, target, read_only, place, path, findings)
+    let read_only = mount_mode(&options, place, path, findings)? || read_only;
+    Some(MountSpec { volume, path: clean.to_string(), read_only, subpath })
 }
 
-fn mount_mode(mode: Option<&str>, place: Place, path: &str, findings: &mut Findings) -> Option<bool> {
+fn mount_mode(options: &[&str], place: Place, path: &str, findings: &mut Findings) -> Option<bool> {
     let mut read_only = false;
-    for option in mode.unwrap_or("rw").split(',') {
+    for &option in options {
         match option {
             "rw" => {}
             "ro" => read_only = true,
@@ -127,121 +150,37 @@ fn mount_mode(mode: Option<&str>, place: Place, path: &str, findings: &mut Findi
     Some(read_only)
 }
 
-fn mount_at(
-    volume: VolumeName,
-    target: &str,
-    read_only: bool,
-    place: Place,
-    path: &str,
-    findings: &mut Findings,
-) -> Option<MountSpec> {
-    let clean = target.trim_end_matches('/');
-    let inside = clean.starts_with('/') && !clean.split('/').any(|part| part == ".." || part == ".");
-    if !inside {
-        findings
-            .error(place, format!("`{path}`: `{target}` is not a valid path for a volume"))
-            .help("write an absolute path below `/`, as in `/data`");
-        return None;
-    }
-    Some(MountSpec { volume, path: clean.to_string(), read_only, subpath: None })
-}
-
-fn bind(source: &str, place: Place, path: &str, findings: &mut Findings) {
-    let help = if source.ends_with(".sock") {
+fn instead_of_bind(source: &str) -> &'static str {
+    if source.ends_with(".sock") {
         "a service must not control the radiator it runs on: remove this mount"
     } else if source.starts_with("/etc/localtime") || source.starts_with("/etc/timezone") {
         "set the time zone with `environment: { TZ: Europe/Paris }`"
     } else {
         "name the Compose file under `apps:`, where its folders and files move with it; a service has only named volumes"
-    };
-    findings
-        .error(place, format!("`{path}`: `{source}` is a folder of one machine (a bind mount)"))
-        .help(help);
+    }
 }
 
-fn long(node: &Node, path: &str, recipe_path: Option<&str>, findings: &mut Findings) -> Option<MountSpec> {
-    let mut fields = Fields::of(node, node.place, path, findings)?;
-    let kind = fields.take("type").and_then(|n| text(n, path, findings)).unwrap_or("volume");
-    let source = fields.take("source");
-    let target = fields.need("target", "/data", findings);
-    let read_only = fields.take("read_only").and_then(|n| boolean(n, path, findings)).unwrap_or(false);
-    let subpath = match fields.take_entry("volume") {
-        Some((key, node)) => {
-            subpath(node, key.place, &format!("{path}.volume"), recipe_path.is_some(), findings)
-        }
-        None => Some(None),
-    };
-    if let Some((key, _)) = fields.take_entry("consistency") {
-        findings.notice(key.place, "`consistency` is ignored: no other service uses the volume");
+/// Takes the `volume:` of a long mount, and returns its `subpath`, which alone has an effect.
+fn volume_options(mount: &mut Fields<'_>, has_recipe: bool, findings: &mut Findings) -> Option<String> {
+    let (key, node) = mount.take_entry("volume")?;
+    let mut fields = Fields::of(node, key.place, &mount.at("volume"), findings)?;
+    if has_recipe && let Some((key, _)) = fields.take_entry("subpath") {
+        findings.notice(key.place, "`subpath` is ignored: the recipe uses the whole volume");
     }
-    // Their `type` is refused below, with a hint.
-    for refused_by_type in ["bind", "tmpfs"] {
-        fields.take(refused_by_type);
-    }
-    fields.finish(&["type", "source", "target", "read_only", "volume"], findings);
-    let target = target?;
-    let target_text = text(target, path, findings)?;
-    match kind {
-        "volume" => {}
-        "bind" => {
-            let source_text = source.and_then(|n| text(n, path, findings)).unwrap_or("");
-            bind(source_text, node.place, path, findings);
-            return None;
-        }
-        other => {
-            findings
-                .error(node.place, format!("`{path}`: type `{other}` is refused"))
-                .help("write `type: volume`; only volumes survive a move anyway");
-            return None;
-        }
-    }
-    let Some(source) = source else {
-        findings
-            .error(node.place, format!("`{path}`: the volume has no name"))
-            .help("write `source: data`, and declare it under the top-level `volumes:`");
-        return None;
-    };
-    let volume = name::<VolumeName>(text(source, path, findings)?, source.place, findings)?;
-    let mount = mount_at(volume, target_text, read_only, target.place, path, findings)?;
-    Some(MountSpec { subpath: subpath?, ..mount })
-}
-
-/// Reads the options of a long mount, of which only `subpath` has an effect. The outer `None`: it is wrong.
-fn subpath(
-    node: &Node,
-    place: Place,
-    path: &str,
-    has_recipe: bool,
-    findings: &mut Findings,
-) -> Option<Option<String>> {
-    let mut fields = Fields::of(node, place, path, findings)?;
-    let entry = fields.take_entry("subpath");
+    let below = subpath(&mut fields, false, findings);
     for (key, _) in fields.take_all() {
         let why = match key.text.as_str() {
             "nocopy" => "an empty volume is filled from the image",
             "labels" => "labels are not passed on",
             extension if extension.starts_with("x-") => "only `subpath` has an effect",
             _ => {
-                unknown(key, path, &["subpath", "nocopy", "labels"], findings);
+                unknown(key, &fields.path, &["subpath", "nocopy", "labels"], findings);
                 continue;
             }
         };
         findings.notice(key.place, format!("`{}` is ignored: {why}", key.text));
     }
-    let Some((key, node)) = entry else { return Some(None) };
-    if has_recipe {
-        findings.notice(key.place, "`subpath` is ignored: the recipe uses the whole volume");
-        return Some(None);
-    }
-    let given = text(node, &fields.at("subpath"), findings)?;
-    let parts: Vec<&str> = given.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
-    if given.starts_with('/') || parts.contains(&"..") {
-        findings
-            .error(node.place, format!("`{}`: `{given}` is not a folder in the volume", fields.at("subpath")))
-            .help("write its path from the volume's root, as in `uploads/photos`");
-        return None;
-    }
-    Some(Some(parts.join("/")).filter(|below| !below.is_empty()))
+    below
 }
 
 const VOLUME_KEYS: &[&str] =

@@ -2,9 +2,9 @@
 
 use super::merge::list_to_map;
 use super::project::ComposeProject;
-use super::tree::{as_text, entries};
-use super::values::{close, needed_word, parsed, yes_or_no};
+use super::tree::entries;
 use super::variables::{Variables, env_value, has_nul, read_env_text, without_secret};
+use crate::compose_syntax::WrittenEnvFile;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items, text};
 use crate::yaml_tree::{Node, Value, text_weight};
@@ -113,19 +113,8 @@ fn env_file(
     project: &ComposeProject<'_>,
     findings: &mut Findings,
 ) -> Option<Variables> {
-    let (written, is_required, is_raw) = match as_text(item) {
-        Some(written) => (written.to_string(), true, false),
-        None => {
-            let mut fields = Fields::of(item, item.place, path, findings)?;
-            let written = needed_word(&mut fields, "path", findings);
-            let is_required = yes_or_no(&mut fields, "required", findings).unwrap_or(true);
-            let raw =
-                parsed(&mut fields, "format", "`raw`", |given| (given == "raw").then_some(()), findings);
-            close(fields, "path required format", findings);
-            (written?.0, is_required, raw.is_some())
-        }
-    };
-    let file = project.path(&written, item.place);
+    let WrittenEnvFile { file, is_required, is_raw, .. } = WrittenEnvFile::read(item, path, findings)?;
+    let file = project.path(&file, item.place);
     project.env_files_of_parts.borrow_mut().insert(project.whole(&file));
     if !is_required && !project.has_file(&file) {
         findings.variables.note_missing_file(&file);

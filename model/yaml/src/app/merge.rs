@@ -3,6 +3,7 @@
 //! Lists are joined. Where their items must be unique, as mounts are by their target, the later one wins when they are read.
 
 use super::tree::{entries_mut, get_mut, retain};
+use crate::compose_syntax::named_values;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{join, text};
 use crate::yaml_tree::{Key, Node, Value, YamlMarks};
@@ -91,25 +92,15 @@ fn single(key: &str, value: Value, place: Place) -> Value {
 
 /// Makes a mapping of a list of `NAME=value` and `NAME`.
 pub(super) fn list_to_map(node: &mut Node, path: &str, findings: &mut Findings) {
-    let lines = match &node.value {
-        Value::List(lines) => lines.as_slice(),
-        Value::Text(_) => std::slice::from_ref(&*node),
-        Value::Null | Value::Map(_) => return,
-    };
+    if matches!(node.value, Value::Null | Value::Map(_)) {
+        return;
+    }
     let mut entries: Vec<(Key, Node)> = Vec::new();
-    for item in lines {
-        let place = item.place;
-        if matches!(item.value, Value::Map(_)) {
-            findings
-                .error(place, format!("an item of `{path}` must be a single value, not a mapping"))
-                .help("write `- NAME=value`, between quotes if it contains `: `");
+    for (key, Node { place, value }) in named_values(node, path, findings) {
+        let name = key.text.as_str();
+        if name.is_empty() && matches!(value, Value::Null) {
             continue;
         }
-        let Some(line) = text(item, path, findings).filter(|line| !line.is_empty()) else { continue };
-        let (name, value) = match line.split_once('=') {
-            Some((name, value)) => (name, Value::Text(value.to_string())),
-            None => (line, Value::Null),
-        };
         if let Some(secret) = name.split('\0').nth(1) {
             findings.error(place, format!("`secret:{secret}` can't be a name in `{path}`"));
             continue;
@@ -120,7 +111,7 @@ pub(super) fn list_to_map(node: &mut Node, path: &str, findings: &mut Findings) 
                 findings.sum_up(place, "given twice, and the last counts: %", name);
             }
         }
-        entries.push((Key { place, text: name.to_string() }, Node { place, value }));
+        entries.push((key, Node { place, value }));
     }
     node.value = Value::Map(entries);
 }

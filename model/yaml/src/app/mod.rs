@@ -30,7 +30,7 @@ mod resources;
 mod shared_folders;
 mod shared_networks;
 mod tree;
-mod values;
+pub(crate) mod values;
 mod variables;
 
 pub(super) use checks::{check, drop_taken_loopback_ports};

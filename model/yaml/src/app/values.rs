@@ -28,7 +28,7 @@ pub(super) fn children<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Fi
 }
 
 /// Reports all keys that are left as unknown, except extensions. `known` has the others, with spaces between them.
-pub(super) fn close(mut fields: Fields<'_>, known: &str, findings: &mut Findings) {
+pub(crate) fn close(mut fields: Fields<'_>, known: &str, findings: &mut Findings) {
     let known: Vec<&str> = known.split_whitespace().collect();
     for (key, _) in fields.take_all().into_iter().filter(|(key, _)| !key.text.starts_with("x-")) {
         unknown(key, &fields.path, &known, findings);
@@ -55,7 +55,7 @@ pub(super) fn refuse(fields: &mut Fields<'_>, keys: &str, instead: &str, finding
     }
 }
 
-pub(super) fn placed_word(
+pub(crate) fn placed_word(
     fields: &mut Fields<'_>,
     key: &str,
     findings: &mut Findings,
@@ -65,12 +65,12 @@ pub(super) fn placed_word(
     (!given.is_empty()).then(|| (given.to_string(), node.place))
 }
 
-pub(super) fn word(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<String> {
+pub(crate) fn word(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<String> {
     placed_word(fields, key, findings).map(|(given, _)| given)
 }
 
 /// The same for a key that must be there.
-pub(super) fn needed_word(
+pub(crate) fn needed_word(
     fields: &mut Fields<'_>,
     key: &str,
     findings: &mut Findings,
@@ -107,7 +107,7 @@ pub(super) fn words(fields: &mut Fields<'_>, key: &str, findings: &mut Findings)
 }
 
 /// A value that `read` understands. `expected` is for the error.
-pub(super) fn parsed<T>(
+pub(crate) fn parsed<T>(
     fields: &mut Fields<'_>,
     key: &str,
     expected: &str,
@@ -130,7 +130,7 @@ fn truth(given: &str) -> Option<bool> {
     }
 }
 
-pub(super) fn yes_or_no(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<bool> {
+pub(crate) fn yes_or_no(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<bool> {
     parsed(fields, key, "true or false", truth, findings)
 }
 
@@ -189,14 +189,14 @@ pub(super) fn duration(fields: &mut Fields<'_>, key: &str, findings: &mut Findin
 }
 
 /// `80`, or `8000-8010`.
-pub(super) fn port_range(given: &str) -> Option<RangeInclusive<u16>> {
+pub(crate) fn port_range(given: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = given.split_once('-').unwrap_or((given, given));
     let (first, last) = (first.trim().parse::<u16>().ok()?, last.trim().parse::<u16>().ok()?);
     (first > 0 && first <= last).then_some(first..=last)
 }
 
 /// `None`: it is neither TCP nor UDP.
-pub(super) fn is_udp(protocol: &str) -> Option<bool> {
+pub(crate) fn is_udp(protocol: &str) -> Option<bool> {
     match protocol.trim().to_ascii_lowercase().as_str() {
         "" | "tcp" => Some(false),
         "udp" => Some(true),

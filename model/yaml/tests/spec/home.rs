@@ -251,6 +251,26 @@ fn yaml_anchors_and_merge_keys_work() {
 }
 
 #[test]
+fn a_service_shares_the_syntax_of_apps_but_not_their_rules() {
+    let lines = "    ports: [ 8080:80/TCP ]\n    volumes: [ 'c:/a//b/:ro,rw' ]\n";
+    let spec = good(&format!("{}volumes: {{ c: }}\n", service(lines)));
+    let web = &spec.services["web"];
+    assert_eq!((web.ports[0].published, web.ports[0].target), (8080, 80));
+    assert_eq!((web.volumes[0].path.as_str(), web.volumes[0].read_only), ("/a//b", true));
+    for (line, refusal) in [
+        ("ports: [ '${UNSET}:80:80' ]", "binds to"),
+        ("ports: [ { target: 53, published: 53, protocol: udp } ]", "udp is refused"),
+        ("volumes: [ { source: ./a, target: /a } ]", "a bind mount"),
+        ("volumes: [ /a ]", "has no name"),
+        ("volumes: [ a ]", "has no path"),
+        ("env_file: { path: a, format: raw }", "`env_file.format` is refused"),
+    ] {
+        let errors = read(&service(&format!("    {line}\n"))).unwrap_err();
+        assert!(errors.to_string().contains(refusal), "{errors}");
+    }
+}
+
+#[test]
 fn long_and_short_compose_forms_are_equal() {
     let short = good(&format!(
         "{}volumes: {{ data: }}\n",

@@ -1,0 +1,189 @@
+//! The short and long forms of Compose's ports, mounts and variables. Services and apps both read them here, and then
+//! apply their own rules.
+
+use crate::app::values::{close, is_udp, needed_word, parsed, placed_word, port_range, word, yes_or_no};
+use crate::diagnostics::{Findings, Place};
+use crate::fields::{Fields, items, text};
+use crate::yaml_tree::{Key, Node, Value};
+use std::ops::RangeInclusive;
+use thermidor_model::spec::app_paths::{clean, is_rooted};
+
+/// `[[HOST:]PUBLISHED:]TARGET[/PROTOCOL]`
+pub(super) struct WrittenPort<'t> {
+    pub host: Option<&'t str>,
+    /// `None`: Docker would choose one.
+    pub published: Option<RangeInclusive<u16>>,
+    pub targets: RangeInclusive<u16>,
+    pub udp: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PortError {
+    #[error("only TCP and UDP are published")]
+    Protocol,
+    #[error("`{0}` is not from 1 to 65535")]
+    Number(String),
+    #[error("before the ports stands an IP address, or nothing")]
+    Host,
+    #[error("the two ranges differ in length")]
+    Ranges,
+}
+
+impl<'t> WrittenPort<'t> {
+    pub fn parse(line: &'t str) -> Result<Self, PortError> {
+        let (numbers, protocol) = line.split_once('/').unwrap_or((line, "tcp"));
+        let udp = is_udp(protocol).ok_or(PortError::Protocol)?;
+        let mut pieces = numbers.rsplitn(3, ':').map(str::trim);
+        let range = |given: &str| port_range(given).ok_or_else(|| PortError::Number(given.to_string()));
+        let targets = range(pieces.next().unwrap_or_default())?;
+        let published = pieces.next().filter(|given| !matches!(*given, "" | "0")).map(range).transpose()?;
+        Ok(Self { host: pieces.next(), published, targets, udp })
+    }
+}
+
+/// An item of `ports:` in its short form. Of a long one `take_own` first takes the keys that the caller treats itself.
+pub(super) fn port_line(
+    item: &Node,
+    path: &str,
+    known: &str,
+    take_own: impl FnOnce(&mut Fields<'_>, &mut Findings),
+    findings: &mut Findings,
+) -> Option<String> {
+    if let Value::Text(line) = &item.value {
+        return Some(line.clone());
+    }
+    let mut fields = Fields::of(item, item.place, path, findings)?;
+    take_own(&mut fields, findings);
+    let target = needed_word(&mut fields, "target", findings);
+    let [ip, published, protocol] =
+        ["host_ip", "published", "protocol"].map(|key| word(&mut fields, key, findings).unwrap_or_default());
+    close(fields, known, findings);
+    let line = format!("{ip}:{published}:{}/{protocol}", target?.0);
+    let line = if ip.is_empty() { line.trim_start_matches(':') } else { line.as_str() };
+    Some(line.trim_end_matches('/').to_string())
+}
+
+/// An item of `volumes:`.
+pub(super) struct WrittenMount<'n> {
+    /// Its `type:`, or else `bind` or `volume` as the source suggests.
+    pub kind: String,
+    /// Empty for a volume without a name.
+    pub source: String,
+    pub target: String,
+    /// The options of the short form.
+    pub options: Vec<&'n str>,
+    /// The other keys of the long form.
+    pub fields: Fields<'n>,
+}
+
+impl<'n> WrittenMount<'n> {
+    /// `is_volume` tells the volume in `c:/data` from a drive of Windows. `help` is for a line that is no mount.
+    pub fn read(
+        item: &'n Node,
+        path: &str,
+        is_volume: impl Fn(&str) -> bool,
+        help: &str,
+        findings: &mut Findings,
+    ) -> Option<Self> {
+        let Value::Text(given) = &item.value else {
+            let mut fields = Fields::of(item, item.place, path, findings)?;
+            let source = word(&mut fields, "source", findings).unwrap_or_default();
+            let kind = word(&mut fields, "type", findings).unwrap_or_else(|| kind_of(&source));
+            let (target, _) = needed_word(&mut fields, "target", findings)?;
+            return Some(Self { kind, source, target, options: Vec::new(), fields });
+        };
+        let mut pieces: Vec<&str> = given.split(':').collect();
+        if has_drive(given) && !is_volume(pieces[0]) {
+            let rest = pieces.remove(1);
+            pieces[0] = &given[..2 + rest.len()];
+        }
+        let (source, target, mode) = match pieces[..] {
+            [target] if !target.is_empty() => ("", target, None),
+            // `/data:ro` is a volume without a name.
+            [target, mode @ ("ro" | "rw")] | [target, mode @ ("ro" | "rw"), ""]
+                if target.starts_with('/') =>
+            {
+                ("", target, Some(mode))
+            }
+            [source, target] if !source.is_empty() => (source, target, None),
+            [source, target, mode] if !source.is_empty() => (source, target, Some(mode)),
+            _ => {
+                findings.error(item.place, format!("`{path}`: `{given}` is not a mount")).help(help);
+                return None;
+            }
+        };
+        let options = mode.into_iter().flat_map(|mode| mode.split(',')).map(str::trim).collect();
+        let fields = Fields::empty(item.place, path);
+        Some(Self { kind: kind_of(source), source: source.into(), target: target.into(), options, fields })
+    }
+}
+
+fn kind_of(source: &str) -> String {
+    String::from(if is_rooted(source) || source.starts_with('.') { "bind" } else { "volume" })
+}
+
+pub(super) fn has_drive(path: &str) -> bool {
+    matches!(path.as_bytes(), [letter, b':', b'/' | b'\\', ..] if letter.is_ascii_alphabetic())
+}
+
+/// Takes `subpath:` from the `volume:` of a mount. With `may_go_up` it may have a `..` that stays in the volume.
+pub(super) fn subpath(volume: &mut Fields<'_>, may_go_up: bool, findings: &mut Findings) -> Option<String> {
+    let (given, place) = placed_word(volume, "subpath", findings)?;
+    let below = clean(&given);
+    let checked = if may_go_up { &below } else { &given };
+    if checked.starts_with('/') || checked.split('/').any(|part| part == "..") {
+        findings
+            .error(place, format!("`{}`: `{given}` is not a folder in the volume", volume.at("subpath")))
+            .help("write its path from the volume's root, as in `uploads/photos`");
+        return None;
+    }
+    Some(below).filter(|below| below != ".")
+}
+
+/// The entries of a mapping, or of a list of `NAME=value` and `NAME`. Only a list can repeat a name.
+pub(super) fn named_values(node: &Node, path: &str, findings: &mut Findings) -> Vec<(Key, Node)> {
+    if matches!(node.value, Value::Map(_))
+        && let Some(mut fields) = Fields::of(node, node.place, path, findings)
+    {
+        return fields.take_all().into_iter().map(|(key, node)| (key.clone(), node.clone())).collect();
+    }
+    let mut entries = Vec::new();
+    for item in items(node, path, findings) {
+        let place = item.place;
+        if matches!(item.value, Value::Map(_)) {
+            findings
+                .error(place, format!("an item of `{path}` must be a single value, not a mapping"))
+                .help("write `- NAME=value`, between quotes if it contains `: `");
+            continue;
+        }
+        let Some(line) = text(item, path, findings) else { continue };
+        let (name, value) = match line.split_once('=') {
+            Some((name, value)) => (name, Value::Text(value.to_string())),
+            None => (line, Value::Null),
+        };
+        entries.push((Key { place, text: name.to_string() }, Node { place, value }));
+    }
+    entries
+}
+
+/// An item of `env_file:`.
+pub(super) struct WrittenEnvFile {
+    pub file: String,
+    pub place: Place,
+    pub is_required: bool,
+    pub is_raw: bool,
+}
+
+impl WrittenEnvFile {
+    pub fn read(item: &Node, path: &str, findings: &mut Findings) -> Option<Self> {
+        if let Value::Text(file) = &item.value {
+            return Some(Self { file: file.clone(), place: item.place, is_required: true, is_raw: false });
+        }
+        let mut fields = Fields::of(item, item.place, path, findings)?;
+        let written = needed_word(&mut fields, "path", findings);
+        let is_required = yes_or_no(&mut fields, "required", findings).unwrap_or(true);
+        let raw = parsed(&mut fields, "format", "`raw`", |given| (given == "raw").then_some(()), findings);
+        close(fields, "path required format", findings);
+        written.map(|(file, place)| Self { file, place, is_required, is_raw: raw.is_some() })
+    }
+}
