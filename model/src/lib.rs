@@ -9,6 +9,7 @@ pub mod app_start;
 pub mod app_updates;
 pub mod apply;
 pub mod auto_update;
+mod backoff;
 pub mod backup;
 pub mod backup_days;
 pub mod backup_order;
@@ -65,6 +66,7 @@ mod unknown_names;
 pub mod update;
 mod url;
 
+pub use backoff::Backoff;
 pub use command::{Command, Outcome, Proposal, Refusal};
 pub use feature::Feature;
 pub use known_since::KnownSince;

@@ -18,6 +18,7 @@ use crate::vault::{TransferLimits, Window};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::Backoff;
 use thermidor_model::backup::{Evidence, RETRY_MAX_MS};
 use thermidor_model::name::HomeName;
 use thermidor_model::spread::{HolderRecord, SpreadRecord};
@@ -28,8 +29,8 @@ const DAY: u64 = 24 * HOUR;
 
 /// The wait after a failure that a person has to solve.
 const PERSON: u64 = 6 * HOUR;
-/// The first wait after a failed test restore; it doubles each time. Long, since each test transfers everything again.
-const TEST_RESTORE_BACK_OFF: u64 = 30 * MINUTE;
+/// The wait after a failed test restore is long, since each test transfers everything again.
+const TEST_RESTORE_BACKOFF: Backoff = Backoff::from_millis(30 * MINUTE, DAY);
 /// How often a vault is asked for proofs about random ranges, which cost a few hundred bytes each.
 const ASK_EVERY: u64 = 6 * HOUR;
 /// Backups start earlier by up to this part of `every`, so that not all start at the same time; never later.
@@ -96,9 +97,7 @@ pub struct Decision {
 /// When to try again after a failure.
 fn next_attempt(wish: &BackupSchedule, failure: &BackupFailure) -> u64 {
     let wait = match outcome::last_cause_passes(failure) {
-        FailureEnds::ByItself => {
-            wish.retry.saturating_mul(1 << failure.count.saturating_sub(1).min(16)).min(RETRY_MAX_MS)
-        }
+        FailureEnds::ByItself => Backoff::from_millis(wish.retry, RETRY_MAX_MS).delay_ms(failure.count),
         FailureEnds::ByAPerson => PERSON,
     };
     failure.at.saturating_add(wait)
@@ -242,8 +241,7 @@ fn test_restore_due(wish: &BackupSchedule, record: &BackupRecord, now: u64) -> u
     let regular = drilled.map_or(0, |drilled| drilled.saturating_add(wish.test_restore_every));
     match record.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref()) {
         Some(failure) if failure.at <= now => {
-            let wait =
-                TEST_RESTORE_BACK_OFF.saturating_mul(1 << failure.count.saturating_sub(1).min(16)).min(DAY);
+            let wait = TEST_RESTORE_BACKOFF.delay_ms(failure.count);
             regular.max(failure.at.saturating_add(wait))
         }
         _ => regular,

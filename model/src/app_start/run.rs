@@ -1,12 +1,12 @@
 //! What has happened to an app's parts since the app started. The engine knows only each container's last start.
 
+use crate::Backoff;
 use crate::spec::{AppSpec, PartName, Restart};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// First and longest pause before a part that has ended is started again, ms.
-pub(super) const PAUSE_FIRST_MS: u64 = 500;
-pub(super) const PAUSE_MAX_MS: u64 = 30_000;
+/// First and longest pause before a part that has ended is started again.
+pub(super) const RESTART_BACKOFF: Backoff = Backoff::from_millis(500, 30_000);
 
 /// How long a part must run before its earlier ends are forgotten, ms; and the same if it then ends with code 0.
 pub(super) const STEADY_MS: u64 = 60_000;
@@ -87,7 +87,7 @@ impl PartRecord {
     pub fn due_ms(&self) -> u64 {
         match self.crashes {
             0 => 0,
-            crashes => self.since_ms + (PAUSE_FIRST_MS << (crashes - 1).min(10)).min(PAUSE_MAX_MS),
+            crashes => self.since_ms + RESTART_BACKOFF.delay_ms(crashes),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Apps on an engine that does at once what is decided.
 
-use super::run::{PAUSE_FIRST_MS, PAUSE_MAX_MS, STEADY_MS};
+use super::run::{RESTART_BACKOFF, STEADY_MS};
 use super::*;
 use crate::spec::Restart;
 use Condition::{Completed, Healthy, Started};
@@ -145,7 +145,7 @@ fn a_job_runs_once_for_each_start_of_the_app_and_not_for_one_of_the_daemon() {
 
     tried.run.note_stop();
     tried.end("web", 0);
-    tried.now_ms += PAUSE_MAX_MS;
+    tried.now_ms += RESTART_BACKOFF.delay_ms(u32::MAX);
     tried.restart_daemon();
     assert!(tried.run.is_stopping() && tried.obey().is_empty());
     tried.end("cache", 0);
@@ -195,7 +195,7 @@ fn a_crashed_part_starts_again_alone_after_growing_pauses_and_moves_nothing() {
     assert_eq!(sick.detail(), "db keeps crashing (ended with code 3)");
     tried.now_ms += STEADY_MS;
     assert_eq!(tried.decide().healthy(), Some(true));
-    assert_eq!(tried.crash("db"), PAUSE_FIRST_MS);
+    assert_eq!(tried.crash("db"), RESTART_BACKOFF.delay_ms(1));
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn each_policy_starts_a_part_as_often_as_it_says() {
             tried.obey();
             tried.end("job", code);
             tried.decide();
-            tried.now_ms += PAUSE_MAX_MS;
+            tried.now_ms += RESTART_BACKOFF.delay_ms(u32::MAX);
         }
         assert_eq!(tried.starts, expected, "{restart:?} with code {code}");
     }
@@ -344,7 +344,7 @@ fn a_refused_start_is_tried_again_after_a_pause() {
     tried.run.note_refusal("job", "no such program", tried.now_ms);
     assert!(tried.obey().is_empty());
     assert_eq!(tried.decide().detail(), "job is restarting (could not be started: no such program)");
-    tried.now_ms += PAUSE_FIRST_MS;
+    tried.now_ms += RESTART_BACKOFF.delay_ms(1);
     assert_eq!(tried.obey(), ["job"]);
 }
 
@@ -418,7 +418,7 @@ proptest! {
                     tried.restart_daemon();
                     prop_assert_eq!(tried.decide(), before);
                 }
-                _ => tried.now_ms += PAUSE_FIRST_MS * 4,
+                _ => tried.now_ms += RESTART_BACKOFF.delay_ms(1) * 4,
             }
         }
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::NodeId;
+use thermidor_model::{Backoff, NodeId};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -34,9 +34,7 @@ const DIAL_HERE_MAX: Duration = Duration::from_secs(5);
 /// The longest that a request waits for a connection; then its caller can try another leader.
 const REACH_MAX: Duration = Duration::from_millis(500);
 /// Time between the starts of two attempts to connect to an unreachable member.
-const DIAL_PAUSE_MIN: Duration = Duration::from_millis(25);
-/// The same, after several failures.
-const DIAL_PAUSE_MAX: Duration = Duration::from_millis(200);
+const DIAL_BACKOFF: Backoff = Backoff::from_millis(25, 200);
 /// How often a connection is pinged and checked for silence, from a late answer until no request is in flight.
 const PING_EVERY: Duration = Duration::from_millis(100);
 /// How soon, and then how often, a ping follows an unanswered request. TCP notices a lost packet only after 200 ms if
@@ -353,7 +351,7 @@ async fn wait_with_pings<T>(
 
 /// Connects when a request needs it, and again after the connection has ended.
 async fn reconnect_on_demand(dial: Dial, sender: watch::Sender<LinkState>, wanted: Arc<Notify>) {
-    let (mut pause, mut round) = (DIAL_PAUSE_MIN, 0);
+    let (mut pause, mut round) = (DIAL_BACKOFF.first, 0);
     let dial_max = if dial.is_here { DIAL_HERE_MAX } else { slowness::stretched(DIAL_MAX) };
     loop {
         wanted.notified().await;
@@ -363,19 +361,19 @@ async fn reconnect_on_demand(dial: Dial, sender: watch::Sender<LinkState>, wante
             .unwrap_or_else(|_| Err("connecting takes too long".into()))
         {
             Ok(stream) => {
-                (pause, round) = (DIAL_PAUSE_MIN, 0);
+                (pause, round) = (DIAL_BACKOFF.first, 0);
                 let link = start_tasks(stream, &dial);
                 sender.send_replace(LinkState::Up(link.clone()));
                 link.closed.cancelled().await;
                 sender.send_replace(LinkState::Down("the connection closed".into()));
-                sleep_until(begun + DIAL_PAUSE_MIN).await;
+                sleep_until(begun + DIAL_BACKOFF.first).await;
             }
             Err(why) => {
                 tracing::debug!(member = dial.target, lane = ?dial.lane, why, "can't connect to a member");
                 sender.send_replace(LinkState::Down(why));
                 sleep_until(begun + pause).await;
                 round += 1;
-                pause = (pause * 2).min(DIAL_PAUSE_MAX);
+                pause = DIAL_BACKOFF.after(pause);
             }
         }
     }

@@ -15,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
+use thermidor_model::Backoff;
 
 const SLOT: usize = 80;
 const NAME: usize = 48;
@@ -27,9 +28,8 @@ const FIRST_BYTES: u64 = (SLOT * FIRST_SLOTS) as u64;
 const SLOTS_MAX: usize = 2048;
 /// Attempts to read a torn slot before it is an error.
 const TRIES: u32 = 11;
-/// The first pause between two of them. Each is twice the one before, 20 ms in all: the guard may have lost its
-/// processor in the middle of a write.
-const TORN_PAUSE: Duration = Duration::from_micros(20);
+/// The pauses between them take 20 ms in all: the guard may have lost its processor in the middle of a write.
+const TORN_BACKOFF: Backoff = Backoff { first: Duration::from_micros(20), max: Duration::MAX };
 
 /// The name of the floating address's slot.
 pub const ADDRESS: &str = "@address";
@@ -217,7 +217,7 @@ impl LeasePage {
         for attempt in 0..TRIES {
             if attempt > 0 {
                 // The guard is in the middle of writing.
-                pause(TORN_PAUSE * 2_u32.pow(attempt - 1));
+                pause(TORN_BACKOFF.delay(attempt));
             }
             match self.file.read_exact_at(&mut bytes, (slot * SLOT) as u64) {
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof && slot >= FIRST_SLOTS => return Ok(None),

@@ -18,7 +18,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use thermidor_fence::peer_tls::PeerTls;
 use thermidor_host::slowness;
-use thermidor_model::NodeId;
+use thermidor_model::{Backoff, NodeId};
 use thermidor_network::floating_address::RemovedAddresses;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -35,8 +35,7 @@ const LIST_MAX: u32 = 4 << 20;
 /// The shortest time between two lists. A client that connects within it before a power cut stays unknown.
 const LIST_PAUSE: Duration = Duration::from_millis(100);
 /// Pause before a link is opened again. It doubles while the member refuses, as an ingress of an earlier version does.
-const AGAIN_MIN: Duration = Duration::from_secs(1);
-const AGAIN_MAX: Duration = Duration::from_secs(64);
+const BACKOFF: Backoff = Backoff::from_secs(1, 64);
 /// How soon the kernel notices that a member has restarted or gone, and so has lost its list.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How often, and at which interval, a client is tickled: its answer may still go to the old holder, or be lost.
@@ -185,7 +184,7 @@ async fn share_with(
     mut list: watch::Receiver<ClientList>,
     answer: mpsc::Sender<ClientList>,
 ) {
-    let mut pause = AGAIN_MIN;
+    let mut pause = BACKOFF.first;
     loop {
         let opened = timeout(slowness::stretched(ANSWER_MAX), open(&link, node, address)).await;
         match opened.unwrap_or(Err(ConnectError::Silent { node })) {
@@ -195,12 +194,12 @@ async fn share_with(
                 }
                 let ended = send_lists(tls, &mut list).await;
                 tracing::debug!(node, ?ended, "the link for sharing clients has ended");
-                pause = AGAIN_MIN;
+                pause = BACKOFF.first;
             }
             Err(why) => {
                 tracing::debug!(%why, "can't open a link for sharing clients");
                 let is_away = matches!(why, ConnectError::Unreached { .. } | ConnectError::Silent { .. });
-                pause = if is_away { AGAIN_MIN } else { (pause * 2).min(AGAIN_MAX) };
+                pause = if is_away { BACKOFF.first } else { BACKOFF.after(pause) };
             }
         }
         sleep(pause).await;
@@ -219,7 +218,7 @@ async fn open(
     let mut tls = dial_member(link, node, address).await?;
     let answered = async {
         let silence_max = slowness::stretched(SILENCE_MAX);
-        let alive = TcpKeepalive::new().with_time(silence_max).with_interval(AGAIN_MIN);
+        let alive = TcpKeepalive::new().with_time(silence_max).with_interval(BACKOFF.first);
         SockRef::from(tls.get_ref().0).set_tcp_keepalive(&alive)?;
         SockRef::from(tls.get_ref().0).set_tcp_user_timeout(Some(silence_max))?;
         tls.write_all(&SHARING_OPENING).await?;

@@ -13,14 +13,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::ServiceName;
+use thermidor_model::{Backoff, ServiceName};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 /// Shortest and longest pause between attempts of the one parked connection that tries for its port.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(40);
+const BACKOFF: Backoff = Backoff::from_millis(10, 40);
 /// A service that has held a connection for this long counts as ready, even if it has sent nothing.
 const READY: Duration = Duration::from_millis(50);
 /// How long a waiting client outlasts the address that it reached: a radiator that loses the address's lease for a moment
@@ -171,7 +170,8 @@ pub(super) async fn park(
     let mut turn = None;
     let parked = Instant::now();
     let mut park_max = Duration::ZERO;
-    let mut pause = PAUSE_MIN;
+    let backoff = BACKOFF.up_to(slowness::stretched(BACKOFF.max));
+    let mut pause = backoff.first;
     for attempt in 0.. {
         let routes = table.borrow_and_update().clone();
         let mut way_changed = table.clone();
@@ -217,8 +217,8 @@ pub(super) async fn park(
             // Only one of the connections parked at this port keeps trying; the others follow once it gets through.
             match &turn {
                 Some(_) => tokio::select! {
-                    () = tokio::time::sleep(pause.min(left)) => pause = (pause * 2).min(slowness::stretched(PAUSE_MAX)),
-                    () = route_changed(&mut table, &routes, published) => pause = PAUSE_MIN,
+                    () = tokio::time::sleep(pause.min(left)) => pause = backoff.after(pause),
+                    () = route_changed(&mut table, &routes, published) => pause = backoff.first,
                 },
                 None => tokio::select! {
                     biased;

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use thermidor_model::Backoff;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::sentences::reasons::without_last_output;
 use tokio::io::AsyncWriteExt;
@@ -24,8 +25,7 @@ const HUB: &str = "docker.io";
 const HUB_KEY: &str = "https://index.docker.io/v1/";
 
 /// First and longest pause after a registry has refused a download because there were too many.
-const PAUSE: Duration = Duration::from_secs(60);
-const PAUSE_MAX: Duration = Duration::from_secs(3600);
+const BACKOFF: Backoff = Backoff::from_secs(60, 3600);
 
 /// How long the program that keeps the logins may take.
 const HELPER_MAX: Duration = Duration::from_secs(10);
@@ -173,8 +173,8 @@ impl Pause {
         let length = match last {
             // A build is tried again meanwhile.
             Some(last) if now < last.until => return last,
-            Some(last) if now < last.until + last.length => (last.length * 2).min(PAUSE_MAX),
-            _ => PAUSE,
+            Some(last) if now < last.until + last.length => BACKOFF.after(last.length),
+            _ => BACKOFF.first,
         };
         Self { until: now + length, length }
     }

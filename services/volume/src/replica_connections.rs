@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_fence::peer_tls::PeerTls;
 use thermidor_host::slowness;
-use thermidor_model::NodeId;
+use thermidor_model::{Backoff, NodeId};
 use thermidor_network::PortHolder;
 use thermidor_replication::{EXTENT_BYTES, Frame, PrimaryEvent, SecondaryEvent};
 use tokio::net::{TcpListener, TcpStream};
@@ -25,8 +25,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 /// Time limit for connecting and the handshake together.
 const GREET_MAX: Duration = Duration::from_secs(2);
 /// Shortest and longest pause between attempts; it doubles each time.
-const BACK_OFF_MIN: Duration = Duration::from_millis(10);
-const BACK_OFF_MAX: Duration = Duration::from_millis(200);
+const BACKOFF: Backoff = Backoff::from_millis(10, 200);
 /// A shorter session counts as refused: such a replica will not be ready a moment later.
 const BRIEF: Duration = Duration::from_secs(1);
 /// Longest pause before a replica that keeps refusing is tried again.
@@ -56,9 +55,9 @@ fn peer_node(link: &PeerTls, stream: &TlsStream<TcpStream>) -> Option<NodeId> {
 /// one.
 fn back_off(wait: Duration, lasted: Option<Duration>) -> Duration {
     match lasted {
-        Some(lasted) if lasted >= BRIEF => BACK_OFF_MIN,
-        Some(_) => (wait * 2).min(REFUSED_MAX),
-        None => (wait * 2).min(slowness::stretched_less(BACK_OFF_MAX)),
+        Some(lasted) if lasted >= BRIEF => BACKOFF.first,
+        Some(_) => BACKOFF.up_to(REFUSED_MAX).after(wait),
+        None => BACKOFF.up_to(slowness::stretched_less(BACKOFF.max)).after(wait),
     }
 }
 
@@ -94,7 +93,7 @@ pub async fn dial(
                 None
             }
         };
-        wait = back_off(wait, lasted).max(BACK_OFF_MIN);
+        wait = back_off(wait, lasted);
         tokio::time::sleep(wait).await;
     }
 }
@@ -361,11 +360,11 @@ mod tests {
     #[test]
     fn pauses_grow_for_a_replica_that_refuses_and_not_after_a_long_session() {
         let ms = Duration::from_millis;
-        let refused = |waits: usize| (0..waits).fold(BACK_OFF_MIN, |wait, _| back_off(wait, Some(ms(3))));
+        let refused = |waits: usize| (0..waits).fold(BACKOFF.first, |wait, _| back_off(wait, Some(ms(3))));
         assert_eq!((refused(1), refused(4), refused(30)), (ms(20), ms(160), REFUSED_MAX));
-        let absent = (0..30).fold(BACK_OFF_MIN, |wait, _| back_off(wait, None));
-        assert_eq!(absent, BACK_OFF_MAX);
-        assert_eq!(back_off(REFUSED_MAX, None), BACK_OFF_MAX, "it may be restarting");
-        assert_eq!(back_off(REFUSED_MAX, Some(BRIEF)), BACK_OFF_MIN);
+        let absent = (0..30).fold(BACKOFF.first, |wait, _| back_off(wait, None));
+        assert_eq!(absent, BACKOFF.max);
+        assert_eq!(back_off(REFUSED_MAX, None), BACKOFF.max, "it may be restarting");
+        assert_eq!(back_off(REFUSED_MAX, Some(BRIEF)), BACKOFF.first);
     }
 }

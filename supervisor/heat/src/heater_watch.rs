@@ -149,7 +149,7 @@ fn switch_of(node: &Node, state: &State, radiator: NodeId) -> anyhow::Result<Swi
 async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
     let HeaterMessage { notice, weight, key, text } = message;
     info!("{text}");
-    let (mut mail_at, mut pause) = (Instant::now(), notifier::AGAIN_FIRST);
+    let (mut mail_at, mut pause) = (Instant::now(), notifier::BACKOFF.first);
     loop {
         if node.leadership().borrow().leader.is_some() {
             let event = Command::Tell { weight: *weight, key: key.clone(), text: text.clone() };
@@ -168,7 +168,7 @@ async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
                 Ok(()) => return,
                 Err(e) => warn!("can't mail a notification, trying again later: {e:#}"),
             }
-            (mail_at, pause) = (within(pause), (pause * 2).min(notifier::AGAIN_MAX));
+            (mail_at, pause) = (within(pause), notifier::BACKOFF.after(pause));
         }
         sleep(AGAIN).await;
         // A network that has come back would carry a warning that is no longer true. The next round ends this task.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
+use thermidor_model::Backoff;
 
 /// How many wrong passwords bring the first pause. Each further one doubles it.
 const TRIES_FREE: u32 = 3;
-const PAUSE_FIRST: Duration = Duration::from_secs(5);
-const PAUSE_MAX: Duration = Duration::from_secs(15 * 60);
+const BACKOFF: Backoff = Backoff::from_secs(5, 15 * 60);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(24 * 3600);
 const ADDRESSES_MAX: usize = 4096;
 
@@ -30,7 +30,7 @@ impl LoginPauses {
         let known = self.0.get(&line).filter(|(_, at)| now.duration_since(*at) < FORGOTTEN_AFTER);
         let (wrong, at) = known.copied().unwrap_or((0, now));
         if let Some(doublings) = wrong.checked_sub(TRIES_FREE) {
-            let until = at + (PAUSE_FIRST * (1_u32 << doublings.min(16))).min(PAUSE_MAX);
+            let until = at + BACKOFF.delay(doublings + 1);
             if until > now {
                 return Err(until - now);
             }
@@ -64,13 +64,13 @@ mod tests {
             assert_eq!(pauses.begin(ip(client), start), Ok(()));
         }
         let client = ip("2001:db8::4");
-        assert_eq!(pauses.begin(client, start), Err(PAUSE_FIRST));
+        assert_eq!(pauses.begin(client, start), Err(BACKOFF.first));
         assert_eq!(pauses.begin(ip("2001:db8:0:1::1"), start), Ok(()));
-        let later = start + PAUSE_FIRST;
+        let later = start + BACKOFF.first;
         assert_eq!(pauses.begin(client, later), Ok(()));
-        assert_eq!(pauses.begin(client, later), Err(PAUSE_FIRST * 2));
+        assert_eq!(pauses.begin(client, later), Err(BACKOFF.first * 2));
         pauses.was_not_wrong(client);
-        assert_eq!(pauses.begin(client, later), Err(PAUSE_FIRST));
+        assert_eq!(pauses.begin(client, later), Err(BACKOFF.first));
         for _ in 0..TRIES_FREE {
             assert_eq!(pauses.begin(client, later + FORGOTTEN_AFTER), Ok(()));
         }

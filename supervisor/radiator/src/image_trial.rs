@@ -9,12 +9,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
+use thermidor_model::{Backoff, ServiceName};
 use thermidor_services::docker::ImageSource;
 use tracing::warn;
 
 /// How long the new image stays after both have failed. It doubles with each such round.
-const PAUSE_FIRST: Duration = Duration::from_secs(600);
+const BACKOFF: Backoff = Backoff::from_secs(600, u64::MAX);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageTrial {
@@ -77,7 +77,7 @@ impl ImageTrial {
     fn pause(&self) -> Duration {
         match self.undecided_rounds {
             0 => Duration::ZERO,
-            rounds => PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(rounds - 1)),
+            rounds => BACKOFF.delay(rounds),
         }
     }
 }

@@ -12,7 +12,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::spec::PartName;
 use thermidor_model::state::{ImageVersion, Role};
 use thermidor_model::update::{Update, WHOLE_SERVICE};
-use thermidor_model::{Command, Feature, NodeId, Outcome, ServiceName, State};
+use thermidor_model::{Backoff, Command, Feature, NodeId, Outcome, ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
 use tracing::{debug, info};
 
@@ -20,7 +20,7 @@ use tracing::{debug, info};
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 /// How long after a registry did not have an image, or did not answer, it is asked again.
-const ASK_AGAIN: Duration = Duration::from_secs(3600);
+const BACKOFF: Backoff = Backoff::from_secs(60, 3600);
 
 /// An image that runs here, and of which the home has agreed on no version.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub async fn run(containers: Containers) {
         |last: Option<&(Instant, Duration)>| last.is_none_or(|(asked, pause)| asked.elapsed() >= *pause);
     loop {
         changes.borrow_and_update();
-        unknown.retain(|_, (asked, _)| asked.elapsed() < 2 * ASK_AGAIN);
+        unknown.retain(|_, (asked, _)| asked.elapsed() < 2 * BACKOFF.max);
         if unagreed_here(&containers).iter().any(|image| is_due(unknown.get(&image.id))) {
             // A container that was listed before an `apply` may have the image of another tag.
             containers.refresh().await;
@@ -72,7 +72,7 @@ pub async fn run(containers: Containers) {
 
 /// An app may migrate its data at its first start, so a part's registry is asked again soon, and then less often.
 fn next_pause(part: &str, last: Option<Duration>) -> Duration {
-    if part == WHOLE_SERVICE { ASK_AGAIN } else { last.map_or(LOOK_EVERY, |last| (last * 2).min(ASK_AGAIN)) }
+    if part == WHOLE_SERVICE { BACKOFF.max } else { BACKOFF.after(last.unwrap_or_default()) }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -17,7 +17,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl};
 use thermidor_model::state::{Role, Weight};
-use thermidor_model::{Command, NodeId, ProblemCode, State};
+use thermidor_model::{Backoff, Command, NodeId, ProblemCode, State};
 use thermidor_raft::Node;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -26,8 +26,7 @@ use tracing::{info, warn};
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// First and longest pause after a failed delivery.
-pub const AGAIN_FIRST: Duration = Duration::from_secs(10);
-pub const AGAIN_MAX: Duration = Duration::from_secs(600);
+pub const BACKOFF: Backoff = Backoff::from_secs(10, 600);
 
 /// Most messages that wait for one channel after another one has taken them.
 const OWED_MAX: usize = 20;
@@ -50,11 +49,11 @@ impl Backlogs {
         let first = || Backlog {
             owed: Vec::new(),
             why: String::new(),
-            pause: AGAIN_FIRST / 2,
+            pause: Duration::ZERO,
             retry_at: Instant::now(),
         };
         let backlog = self.0.entry(channel).or_insert_with(first);
-        backlog.pause = (backlog.pause * 2).min(AGAIN_MAX);
+        backlog.pause = BACKOFF.after(backlog.pause);
         (backlog.why, backlog.retry_at) = (format!("{why:#}"), within(backlog.pause));
         backlog
     }
@@ -133,7 +132,7 @@ pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
                     let told = Command::Notified { up_to: digest.up_to };
                     if let Err(e) = node.propose(told, within(Duration::from_secs(5))).await {
                         warn!("can't record that a notification was sent, so it may be sent again: {e}");
-                        tokio::time::sleep(AGAIN_FIRST).await;
+                        tokio::time::sleep(BACKOFF.first).await;
                     }
                 }
             }

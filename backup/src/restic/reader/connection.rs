@@ -16,6 +16,7 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use std::ops::Range;
 use std::time::{Duration, Instant};
+use thermidor_model::Backoff;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -23,7 +24,7 @@ use tokio::sync::watch;
 /// A connection that delivers nothing for this long is opened again: after a change of address nobody closes it.
 const SILENT_MAX: Duration = Duration::from_secs(120);
 /// First and longest pause before another attempt.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 /// The longest list that is read, in bytes: half a million names.
 const LIST_MAX: usize = 64 << 20;
 
@@ -63,7 +64,7 @@ impl Route {
 
     /// Repeats a step while the vault can't be reached, for as long as the patience lasts.
     fn persist<T>(&self, mut step: impl AsyncFnMut() -> Result<T, ResticError>) -> Result<T, ResticError> {
-        let (begun, mut pause) = (Instant::now(), PAUSES.0);
+        let (begun, mut pause) = (Instant::now(), BACKOFF.first);
         // The server of a spread backup is on this machine, and answers only when it has the whole range.
         let longest = if self.repository.folder.is_spread() { Duration::MAX } else { SILENT_MAX };
         let silence = self.patience.silence.min(longest);
@@ -78,7 +79,7 @@ impl Route {
             }
             tracing::debug!(why, "a download from a vault is tried again");
             self.wait(async { tokio::time::sleep(pause).await })?;
-            pause = (pause * 2).min(PAUSES.1);
+            pause = BACKOFF.after(pause);
         }
     }
 }

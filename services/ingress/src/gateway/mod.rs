@@ -12,10 +12,9 @@ use crate::shared::Shared;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use thermidor_backup::gateway::{Dialer, GatewayAccess, Standing};
 use thermidor_host::paths::GATEWAY_FILE;
-use thermidor_model::NodeId;
+use thermidor_model::{Backoff, NodeId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -24,8 +23,7 @@ use used_gateway::{GatewayStatus, GatewayWatch, UsedGateway};
 /// Idle lines. Each client takes one, which is replaced at once.
 const LINES: usize = 4;
 /// The shortest and the longest time between two attempts to open a line that brings no client.
-const RETRY_MIN: Duration = Duration::from_millis(200);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::from_millis(200, 5000);
 
 /// Follows the daemon's file, and keeps the lines. Dropping it closes the idle ones.
 pub(crate) struct GatewayLines {
@@ -120,7 +118,7 @@ async fn keep_line(
     limits: ClientLimits,
     mut standing: watch::Receiver<Standing>,
 ) {
-    let (name, mut pause) = (&used.dialer.access.name, RETRY_MIN);
+    let (name, mut pause) = (&used.dialer.access.name, BACKOFF.first);
     loop {
         let began = Instant::now();
         let now = standing.borrow_and_update().clone();
@@ -139,7 +137,7 @@ async fn keep_line(
             (status.offer, status.failure) = (offer, opened.as_ref().err().cloned());
         }
         if let Ok(mut line) = opened {
-            pause = RETRY_MIN;
+            pause = BACKOFF.first;
             match line.wait_for_client(&mut standing).await {
                 Ok(arrival) => {
                     passed_client::spawn(&shared, &limits, &used.dialer.access, line, arrival);
@@ -149,6 +147,6 @@ async fn keep_line(
             }
         }
         sleep_until(began + pause).await;
-        pause = (pause * 2).min(RETRY_MAX);
+        pause = BACKOFF.after(pause);
     }
 }

@@ -78,7 +78,7 @@ fn pauses_after_download_limits_get_longer() {
         assert!(registries.check("nginx:1", now).is_ok());
         registries.explain("nginx:1", refused(500, "toomanyrequests: You have reached your limit"), now);
         let pause = Duration::from_secs(minutes * 60);
-        let why = registries.check("other/image", now + pause - PAUSE / 2).unwrap_err().to_string();
+        let why = registries.check("other/image", now + pause - BACKOFF.first / 2).unwrap_err().to_string();
         assert!(
             why.contains("Docker Hub allows no more downloads") && why.contains("`docker login`"),
             "{why}"
@@ -86,9 +86,12 @@ fn pauses_after_download_limits_get_longer() {
         assert!(registries.check("ghcr.io/me/app", now).is_ok(), "another registry");
         now += pause;
     }
-    now += 2 * PAUSE_MAX;
+    now += 2 * BACKOFF.max;
     registries.explain("nginx:1", refused(429, ""), now);
-    assert!(registries.check("nginx:1", now + PAUSE).is_ok(), "a new limit begins with a short pause");
+    assert!(
+        registries.check("nginx:1", now + BACKOFF.first).is_ok(),
+        "a new limit begins with a short pause"
+    );
 
     registries.explain("nginx:1", refused(429, ""), now);
     registries.note_login(HUB, Some(&DockerCredentials::default()));

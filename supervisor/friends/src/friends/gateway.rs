@@ -13,7 +13,7 @@ use thermidor_machine::replaced_program::running_process;
 use thermidor_model::gateway::{GatewayOffer, GatewaySpec, PORTS_MAX};
 use thermidor_model::spec::VAULT_PORT;
 use thermidor_model::state::State;
-use thermidor_model::{Command, Outcome, Problem, ProblemCode};
+use thermidor_model::{Backoff, Command, Outcome, Problem, ProblemCode};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::older_ingress;
 use thermidor_raft::Node;
@@ -26,7 +26,7 @@ const AWAY_MAX: Duration = Duration::from_secs(15);
 const PROPOSE_MAX: Duration = Duration::from_secs(5);
 /// The pause after this radiator has recorded an offer. It doubles each time, so that a gateway can't fill the home's log,
 /// and is the shortest again after the longest has passed without a change.
-const RECORD_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(3600)];
+const RECORD_BACKOFF: Backoff = Backoff::from_secs(5, 3600);
 
 /// How this home reaches its gateway; `None`: it has none.
 pub fn access(node: &Node, state: &State) -> anyhow::Result<Option<GatewayAccess>> {
@@ -76,12 +76,8 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
             let is_new =
                 state.gateway_offer.as_ref() != Some(&offer) && offer.passage.ports.len() <= PORTS_MAX;
             if is_new && Instant::now() >= record_at {
-                let [shortest, longest] = RECORD_PAUSES;
-                pause = if record_at.elapsed() > longest {
-                    shortest
-                } else {
-                    (pause * 2).clamp(shortest, longest)
-                };
+                let was_quiet = record_at.elapsed() > RECORD_BACKOFF.max;
+                pause = if was_quiet { RECORD_BACKOFF.first } else { RECORD_BACKOFF.after(pause) };
                 record_at = Instant::now() + pause;
                 record(&node, offer).await;
             }

@@ -18,7 +18,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
-use thermidor_model::{Command, Outcome, ProblemCode};
+use thermidor_model::{Backoff, Command, Outcome, ProblemCode};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::sync::Notify;
@@ -26,7 +26,7 @@ use tracing::{debug, info, warn};
 
 /// After the start, and between two connections while a friend is not reached or has not confirmed this home yet.
 /// Doubles, up to the `retry` of home.yaml.
-const SOON: Duration = Duration::from_secs(10);
+const BACKOFF_FIRST: Duration = Duration::from_secs(10);
 /// Between two connections once there is nothing left to exchange with any friend.
 const LOOK: Duration = Duration::from_secs(300);
 /// Time limit for each address of a friend.
@@ -43,7 +43,7 @@ type DeliveredStatements = BTreeSet<(HomeName, u64)>;
 pub async fn run(node: Node, shared: SharedObserved, refused: Arc<Notify>) {
     let mut absences = Absences::default();
     let mut left = DeliveredStatements::new();
-    let mut wait = SOON;
+    let mut wait = BACKOFF_FIRST;
     loop {
         let was_refused = tokio::select! {
             _ = tokio::time::sleep(wait) => false,
@@ -54,25 +54,21 @@ pub async fn run(node: Node, shared: SharedObserved, refused: Arc<Notify>) {
         // One radiator speaks for the home: the one that backs it up, because it has the keys. A radiator that was
         // refused asks why.
         if !was_refused && home_backup_radiator(&state, leader) != Some(node.id()) {
-            (wait, absences) = (SOON, Absences::default());
+            (wait, absences) = (BACKOFF_FIRST, Absences::default());
             shared.lock().set_problems(ProblemCode::FriendUnreachable, Vec::new());
             continue;
         }
-        let retry = Duration::from_millis(retry_ms(&state));
+        let backoff = Backoff { first: BACKOFF_FIRST, max: Duration::from_millis(retry_ms(&state)) };
         wait = match look_at_generations(&node, &state, &mut left, &mut absences).await {
             Ok(true) => LOOK,
-            Ok(false) => next(wait, retry),
+            Ok(false) => backoff.after(wait),
             Err(e) => {
                 warn!("can't compare this home's generation with its friends: {e:#}");
-                next(wait, retry)
+                backoff.after(wait)
             }
         };
         shared.lock().set_problems(ProblemCode::FriendUnreachable, absences.problems(&state, Instant::now()));
     }
-}
-
-fn next(wait: Duration, retry: Duration) -> Duration {
-    (wait * 2).max(SOON).min(retry)
 }
 
 /// Friends whose vaults know this home.
@@ -267,17 +263,5 @@ mod tests {
         assert!(!leave_word(&state, &kit, &between, to, &mut left).await.unwrap());
         assert!(left.is_empty());
         assert!(!come(&lender, &kit, 1).await.unwrap().welcome.read_only, "the home goes on");
-    }
-
-    #[test]
-    fn friends_are_contacted_rarely_once_all_know_and_often_while_one_is_unreachable() {
-        let (mut wait, retry) = (SOON, Duration::from_secs(120));
-        for _ in 0..10 {
-            wait = next(wait, retry);
-            assert!((SOON..=retry).contains(&wait));
-        }
-        assert_eq!((wait, next(LOOK, retry)), (retry, retry));
-        let hasty = Duration::from_secs(2);
-        assert_eq!((next(SOON, hasty), next(LOOK, hasty)), (hasty, hasty));
     }
 }

@@ -27,15 +27,13 @@ use thermidor_model::backup::{BackupFailure, Subject};
 use thermidor_model::friends::{Friend, PublicKey};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
-use thermidor_model::{Command, Outcome};
+use thermidor_model::{Backoff, Command, Outcome};
 use thermidor_raft::Node;
 use tracing::{debug, info, warn};
 
 /// Interval between two checks for a new kit, and between two checks whether a friend has confirmed it; the latter
 /// doubles. A friend's vault forgets an announcement when it restarts, so each visit repeats it.
-const SOON: Duration = Duration::from_secs(5);
-/// The longest such interval.
-const SOON_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::from_secs(5, 60);
 /// Time limit for each address of a friend.
 const DIAL_MAX: Duration = Duration::from_secs(15);
 /// How long the vault may take to answer.
@@ -62,16 +60,16 @@ struct Change<'a> {
 /// Runs as long as the daemon.
 pub async fn run(node: Node, paths: Paths, queue: BackupQueue) {
     let mut admitted = Admitted::new();
-    let mut wait = SOON;
+    let mut wait = BACKOFF.first;
     loop {
         tick(wait).await;
         let state = node.state().borrow();
         if state.kit_change.is_none() || state.superseded_by().is_some() {
             admitted.clear();
-            wait = SOON;
+            wait = BACKOFF.first;
             continue;
         }
-        wait = (wait * 2).min(SOON_MAX);
+        wait = BACKOFF.after(wait);
         let leader = node.leadership().borrow().leader;
         // One radiator speaks for the home: the one that backs it up.
         if home_backup_radiator(&state, leader) == Some(node.id())

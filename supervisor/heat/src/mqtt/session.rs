@@ -8,15 +8,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use thermidor_host::ticks::within;
+use thermidor_model::Backoff;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// A broker that is silent for this long after a question counts as gone.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// The pause before the next attempt doubles from the first to the second.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(15);
+const RECONNECT_BACKOFF: Backoff = Backoff::from_millis(250, 15_000);
 
 pub(super) struct Subscriber {
     pub(super) filter: String,
@@ -51,7 +50,7 @@ impl Session {
 
     /// Runs until the last handle is dropped.
     pub(super) async fn run(mut self, login: Login, id: String, will: Option<Will>) {
-        let mut pause = PAUSE_MIN;
+        let mut pause = RECONNECT_BACKOFF.first;
         loop {
             let Some(opened) = self.offline(in_time(Wire::open(&login, &id, will.as_ref()))).await else {
                 return;
@@ -69,13 +68,13 @@ impl Session {
                 tracing::warn!(error = &error as &dyn std::error::Error, "no connection to {login}");
                 self.link.send_replace(down);
             }
-            if began.elapsed() > PAUSE_MAX {
-                pause = PAUSE_MIN;
+            if began.elapsed() > RECONNECT_BACKOFF.max {
+                pause = RECONNECT_BACKOFF.first;
             }
             if self.offline(sleep(pause)).await.is_none() {
                 return;
             }
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = RECONNECT_BACKOFF.after(pause);
         }
     }
 

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
+use thermidor_model::Backoff;
 use thermidor_model::spec::SensorSpec;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -33,6 +34,7 @@ const KEPT_MAX: usize = 4096;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
+const PRICE_BACKOFF: Backoff = Backoff::from_secs(15, 3600);
 
 /// The stamp in an answer may be this old whatever `stale` is: a server repeats what a device told it at its last change.
 const ASKED_AGE_MAX: Duration = Duration::from_secs(2 * 3600);
@@ -182,7 +184,7 @@ impl SensorTask {
         };
         let usual = (self.stale / 2).min(pause_max).max(FILE_EVERY);
         let mut client = None;
-        let mut retry = MINUTE / 4;
+        let mut retry = PRICE_BACKOFF.first;
         loop {
             let outcome = self.ask(&setup, &mut client, &sysfs).await;
             // Public servers of prices limit how often they are asked.
@@ -193,7 +195,7 @@ impl SensorTask {
                 Err(_) if is_asked && self.reader.quantity == Quantity::Price => retry,
                 _ => usual,
             };
-            retry = if outcome.is_ok() { MINUTE / 4 } else { (retry * 2).min(HOUR) };
+            retry = if outcome.is_ok() { PRICE_BACKOFF.first } else { PRICE_BACKOFF.after(retry) };
             self.record(outcome);
             match is_asked {
                 // One that is slow to answer gets its whole pause.

@@ -12,7 +12,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportProgress, ImportsChange, import_secret};
-use thermidor_model::{Command, Outcome, ServiceName, State};
+use thermidor_model::{Backoff, Command, Outcome, ServiceName, State};
 use thermidor_radiator::home_keys;
 use thermidor_services::mail_import::{ImapCopy, ImportError};
 use thermidor_services::recipe::mail::ImportClient;
@@ -23,9 +23,7 @@ const ROUND_EVERY: Duration = Duration::from_secs(300);
 /// How often progress is written to the home's state during a round.
 const RECORD_EVERY: Duration = Duration::from_secs(10);
 const RECORD_MAX: Duration = Duration::from_secs(10);
-/// The pause after a failure doubles from the first to the longest.
-const PAUSE_FIRST: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(1800);
+const BACKOFF: Backoff = Backoff::from_secs(2, 1800);
 /// At this many failures in a row people are told; a move or a provider's hiccup causes fewer. A server that asks for a
 /// pause counts as so many at once.
 const FAILURES_TOLD: u32 = 7;
@@ -92,7 +90,7 @@ impl RunningImport {
                 if matches!(e.downcast_ref::<ImportError>(), Some(ImportError::Later(_))) {
                     self.failures = self.failures.max(FAILURES_TOLD);
                 }
-                pause = PAUSE_FIRST.saturating_mul(1 << (self.failures - 1).min(16)).min(PAUSE_MAX);
+                pause = BACKOFF.delay(self.failures);
                 info!(service = %self.service, "{} pauses for {} s: {e:#}", self.job.title(), pause.as_secs());
                 if self.failures >= FAILURES_TOLD {
                     self.job.progress.paused = Some(format!("{e:#}"));
@@ -115,7 +113,7 @@ impl RunningImport {
             if let Some(ip) = ip {
                 return SocketAddr::new(ip, IMAP_PORT);
             }
-            sleep(PAUSE_FIRST).await;
+            sleep(BACKOFF.first).await;
         }
     }
 
