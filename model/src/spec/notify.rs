@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 pub struct NotifySpec {
     /// Empty without `smtp`.
     pub to: Vec<String>,
-    /// The sender; by default the SMTP user if that is a mail address, else `thermidor@` and the SMTP host.
+    /// The sender; by default the SMTP user if that is a mail address, else `thermidor@` and the SMTP host,
+    /// or `HOME.home.arpa` in place of an IP address.
     pub from: Option<String>,
     /// The mail server that sends the notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]

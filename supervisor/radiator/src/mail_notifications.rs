@@ -155,6 +155,7 @@ mod tests {
         send(&server_at(port), None, mail.clone()).await.unwrap();
         let heard = server.await.unwrap();
         assert!(heard.contains("Message-ID: <7.1.maison@thermidor>"), "{heard}");
+        assert!(heard.contains("MAIL FROM:<thermidor@maison.home.arpa>"), "{heard}");
         assert!(heard.contains("mail failed over"), "{heard}");
         assert!(heard.contains("Content-Type: text/plain; charset=utf-8"), "{heard}");
         let refused = send(&server_at(1), None, mail).await.unwrap_err().to_string();
