@@ -94,6 +94,8 @@ pub enum Feature {
     EventTurns,
     /// Events about a DKIM key ask only for its RSA record.
     OneSignature,
+    /// An app password's label may have any printable character.
+    FreeLabels,
 }
 
 impl Feature {
@@ -135,7 +137,11 @@ impl Feature {
             | Self::Page
             | Self::Gateway
             | Self::LivingApps => 10,
-            Self::LeaseExtension | Self::BackupPlaces | Self::EventTurns | Self::OneSignature => 11,
+            Self::LeaseExtension
+            | Self::BackupPlaces
+            | Self::EventTurns
+            | Self::OneSignature
+            | Self::FreeLabels => 11,
         }
     }
 }

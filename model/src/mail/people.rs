@@ -3,6 +3,7 @@
 use super::name_error::MailNameError;
 use super::{MailEvent, MailView};
 use crate::command::Refusal;
+use crate::feature::Feature;
 use crate::name::UnixMs;
 use crate::spec::{PROBE_ACCOUNT, is_account_name, is_default};
 use crate::state::Weight;
@@ -187,8 +188,11 @@ impl PeopleRecord {
         hash: &str,
     ) -> Result<String, String> {
         ensure_account(view, account)?;
-        let is_plain = label.chars().all(|c| c.is_alphanumeric() || " .-_'".contains(c));
-        if !is_plain || label.trim() != label || !(1..=LABEL_MAX).contains(&label.chars().count()) {
+        let is_fit = match view.state.has_feature(Feature::FreeLabels) {
+            true => !label.contains(char::is_control),
+            false => label.chars().all(|c| c.is_alphanumeric() || " .-_'".contains(c)),
+        };
+        if !is_fit || label.trim() != label || !(1..=LABEL_MAX).contains(&label.chars().count()) {
             return Err(format!("a label has 1 to {LABEL_MAX} letters, digits and spaces, like `phone`"));
         }
         let own = self.app_passwords.entry(account.to_owned()).or_default();

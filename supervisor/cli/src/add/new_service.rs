@@ -272,9 +272,9 @@ pub fn domain_of(given: &str) -> Result<String, DomainError> {
 }
 
 fn account_of(given: &str, domain: &str) -> Result<String, String> {
+    let typed = given.trim().to_ascii_lowercase();
     // Whoever types the whole address means the account.
-    let name =
-        given.trim().strip_suffix(domain).and_then(|rest| rest.strip_suffix('@')).unwrap_or(given.trim());
+    let name = typed.strip_suffix(domain).and_then(|rest| rest.strip_suffix('@')).unwrap_or(&typed);
     match spec::is_account_name(name) && name != PROBE_ACCOUNT {
         true => Ok(name.to_string()),
         false => Err(format!(
@@ -291,7 +291,7 @@ mod tests {
     #[test]
     fn a_whole_address_names_the_account() {
         assert_eq!(account_of("marie", "example.org"), Ok("marie".into()));
-        assert_eq!(account_of(" marie@example.org", "example.org"), Ok("marie".into()));
+        assert_eq!(account_of(" Marie@Example.org", "example.org"), Ok("marie".into()));
         assert!(account_of("marie@elsewhere.example", "example.org").is_err());
         assert!(account_of("Marie Curie", "example.org").is_err() && account_of("", "example.org").is_err());
         assert!(account_of(PROBE_ACCOUNT, "example.org").is_err());

@@ -4,6 +4,7 @@ use crate::output::{Format, Output, local_time, print_line, print_list, table};
 use crate::secret_input::read_new_password;
 use crate::secrets::print_lost_app_passwords;
 use clap::Subcommand;
+use std::convert::Infallible;
 use thermidor_api::mail::people::{
     AddAlias, AddAppPassword, AliasLine, Aliases, AppPasswordLine, AppPasswords, RemoveAlias,
     RemoveAppPassword, SetQuota, UsedSpace,
@@ -24,7 +25,7 @@ pub enum AccountArgs {
         /// Part of the address before the @, such as `marie` of marie@example.org.
         account: String,
         /// Another name whose mail the account receives; repeat for several.
-        #[arg(long)]
+        #[arg(long, value_parser = lowercase)]
         alias: Vec<String>,
     },
     /// Change an account's password, read from standard input; ends its sessions and app passwords.
@@ -53,6 +54,7 @@ pub enum AliasArgs {
     /// Add an alias, or lead it to further accounts.
     Add {
         /// A name for all domains, such as `family`, or a whole address.
+        #[arg(value_parser = lowercase)]
         alias: String,
         /// The accounts that receive its mail.
         #[arg(required = true)]
@@ -61,6 +63,7 @@ pub enum AliasArgs {
     /// Delete an alias, or take accounts out of it.
     Rm {
         /// The alias as `ls` shows it.
+        #[arg(value_parser = lowercase)]
         alias: String,
         /// The accounts that no longer receive its mail; all if omitted.
         accounts: Vec<String>,
@@ -85,6 +88,10 @@ pub enum AppPasswordArgs {
         /// The label as `ls` shows it.
         label: String,
     },
+}
+
+fn lowercase(typed: &str) -> Result<String, Infallible> {
+    Ok(typed.to_ascii_lowercase())
 }
 
 pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result<(), CommandError> {
