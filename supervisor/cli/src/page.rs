@@ -165,7 +165,7 @@ fn invite(paths: &Paths, person: String, is_admin: bool, format: Format) -> Resu
         eprintln!("\nFor the rooms alone, this link needs no certificate:\n{second}");
     } else {
         eprintln!(
-            "\nIt shows the rooms. To set up mail too, install the certificate from {trust} and use this link instead:\n{second}"
+            "\nIt shows the rooms and the mail settings. To change mail passwords too, install the certificate from {trust} and use this link instead:\n{second}"
         );
     }
     Ok(())

@@ -122,6 +122,8 @@ pub enum Right {
     Inspect,
     /// A room's target and schedule, and the mode.
     Heat,
+    /// What a mail program must be told.
+    MailSettings,
     /// One's own mailbox.
     Mail,
     Manage,
@@ -143,7 +145,7 @@ impl Viewer {
         match (right, self.role) {
             (Right::Visit | Right::Look, _) | (Right::Inspect, PageRole::Read) => true,
             (Right::Root, _) | (_, PageRole::Read) => false,
-            (Right::Heat, _) => true,
+            (Right::Heat | Right::MailSettings, _) => true,
             (Right::Mail, _) | (Right::Inspect | Right::Manage, PageRole::Admin) => self.is_secure,
             (Right::Inspect | Right::Manage, PageRole::Family) => false,
         }
@@ -189,7 +191,8 @@ impl PageRequest {
             Self::LogOut(_) | Self::WhoAmI(_) | Self::View(_) | Self::Curve { .. } | Self::LastDay(_) => {
                 Right::Look
             }
-            Self::Mailboxes(_) | Self::OwnMailbox { .. } => Right::Mail,
+            Self::Mailboxes(_) => Right::MailSettings,
+            Self::OwnMailbox { .. } => Right::Mail,
             Self::HomeYaml(_) | Self::Invite { .. } => Right::Manage,
             Self::Act { deed, .. } => deed.needs(),
             Self::Relay { request } => match &**request {

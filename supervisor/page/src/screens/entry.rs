@@ -20,7 +20,7 @@ fn how_to_get_in(locale: &Locale) -> Markup {
     html! { p { (locale.say(Word::AskForLink)) } p.soft { (locale.say(Word::IfThatIsYou)) } pre { code { "sudo thermidor page" } } }
 }
 
-fn without_https(locale: &Locale) -> Markup {
+pub(super) fn without_https(locale: &Locale) -> Markup {
     html! {
         p { (locale.say(Word::RoomsOnly)) " " (locale.say(Word::NeedsHttps)) }
         .do { a.button href="/trust" { (locale.say(Word::Trust)) } }

@@ -8,7 +8,6 @@ use std::sync::LazyLock;
 use thermidor_api::page::view::{AppKind, HomeView};
 use thermidor_api::page::{Right, SiteFacts};
 use thermidor_model::name::UnixMs;
-use thermidor_model::page::PageRole;
 
 /// Each with its path and its media type.
 pub const ASSETS: [(&str, &str, &str); 3] = [
@@ -73,7 +72,7 @@ pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, l
     let places = [
         ("/", "home", Word::Home, true),
         ("/apps", "apps", Word::Apps, is_admin),
-        ("/mail", "mail", Word::Mail, is_admin || (has_mail && viewer.role != PageRole::Read)),
+        ("/mail", "mail", Word::Mail, is_admin || (has_mail && viewer.has(Right::MailSettings))),
         ("/backups", "safe", Word::Backups, is_admin),
         ("/system", "more", Word::System, is_admin),
     ];

@@ -1,5 +1,6 @@
 //! The screen Mail: one's own devices and passwords, and for an admin the accounts and the queue.
 
+use super::entry::without_https;
 use super::extras::Loaded;
 use super::scene::Scene;
 use super::translations::Word;
@@ -8,6 +9,7 @@ use maud::{Markup, html};
 use thermidor_api::format::bytes;
 use thermidor_api::mail::people::AliasLine;
 use thermidor_api::mail::queue::MailQueue;
+use thermidor_api::page::Right;
 use thermidor_api::page::deed::Deed;
 use thermidor_api::page::view::MailboxView;
 use thermidor_api::status::AccountLine;
@@ -29,7 +31,13 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
                 (accounts(scene, mailbox, aliases)) (delivery(scene, mailbox, queue))
             }
         }
-        #second .column { @for mailbox in mailboxes { (passwords(scene, mailbox)) } }
+        #second .column {
+            @if scene.view.viewer.has(Right::Mail) {
+                @for mailbox in mailboxes { (passwords(scene, mailbox)) }
+            } @else if !mailboxes.is_empty() {
+                section.card { h2 { (scene.say(Word::ChangePassword)) } (without_https(scene.locale)) }
+            }
+        }
     }
 }
 

@@ -71,7 +71,7 @@ impl Screen {
     pub fn needs(&self) -> Right {
         match self {
             Self::Home | Self::Room(..) | Self::Me => Right::Look,
-            Self::Mail => Right::Mail,
+            Self::Mail => Right::MailSettings,
             Self::Apps | Self::App(_) | Self::Backups | Self::System => Right::Manage,
         }
     }

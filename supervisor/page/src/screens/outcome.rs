@@ -63,7 +63,7 @@ pub fn of_invitation(person: &str, made: &PageInvitation, locale: &Locale) -> Ma
             p { "It logs one device in, and works until " (made.expires_ms.map(|ms| locale.local(ms).strftime("%Y-%m-%d %H:%M").to_string()).unwrap_or_default()) "." }
             @if let Some(link) = made.plain_link() { (qr_code(&link, locale)) p { (copyable(&link, locale)) } }
             @if let Some(link) = made.secure_link() {
-                p.soft { "That one shows the rooms. To set up mail too, the device must trust the " a href="/trust" { "home’s certificate" } " and use this one instead:" }
+                p.soft { "That one shows the rooms and the mail settings. To change mail passwords too, the device must trust the " a href="/trust" { "home’s certificate" } " and use this one instead:" }
                 p { (copyable(&link, locale)) }
             }
         }

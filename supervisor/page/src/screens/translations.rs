@@ -216,7 +216,7 @@ words! {
     LinkWorksOnce: "This link works once. This device then stays logged in.", "Ce lien ne sert qu’une fois. Cet appareil reste ensuite connecté.", "Dieser Link gilt einmal. Dieses Gerät bleibt dann angemeldet.";
     LogIn: "Log in on this device", "Se connecter sur cet appareil", "Auf diesem Gerät anmelden";
     DeadLink: "This link was used already, or has expired", "Ce lien a déjà servi ou a expiré", "Dieser Link wurde schon benutzt oder ist abgelaufen";
-    RoomsOnly: "Without HTTPS, this device sees only the rooms.", "Sans HTTPS, cet appareil ne voit que les pièces.", "Ohne HTTPS sieht dieses Gerät nur die Räume.";
+    RoomsOnly: "Without HTTPS, this device sees only the rooms and the mail settings.", "Sans HTTPS, cet appareil ne voit que les pièces et les réglages du courrier.", "Ohne HTTPS sieht dieses Gerät nur die Räume und die E-Mail-Einstellungen.";
     NeedsHttps: "For more, it must trust the home’s certificate and log in with a new link that begins with https.", "Pour le reste, il doit faire confiance au certificat de la maison et se connecter avec un nouveau lien en https.", "Für mehr muss es dem Zertifikat des Hauses vertrauen und sich mit einem neuen https-Link anmelden.";
     Trust: "Trust this home", "Faire confiance à cette maison", "Diesem Haus vertrauen";
     TrustMeans: "With this certificate, the browser opens the home’s pages without a warning. It is good for no name outside of the home.", "Avec ce certificat, le navigateur ouvre les pages de la maison sans avertissement. Il ne vaut pour aucun nom extérieur.", "Mit diesem Zertifikat öffnet der Browser die Seiten des Hauses ohne Warnung. Für Namen außerhalb des Hauses gilt es nicht.";

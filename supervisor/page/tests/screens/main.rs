@@ -243,6 +243,14 @@ fn the_familys_screens_have_no_english_left_in_french_or_german() {
 }
 
 #[test]
+fn without_https_the_family_reads_the_mail_settings_and_is_asked_for_no_password() {
+    let mut home = states::all().into_iter().find(|home| home.name == "lived-in").unwrap();
+    home.view.viewer.is_secure = false;
+    let html = &home.pages(Some(Family), English)["/mail"];
+    assert!(html.contains("mail.example.org") && !html.contains("type=\"password\""), "{html}");
+}
+
+#[test]
 fn a_visitor_learns_no_temperature_room_or_mode() {
     for page in pages(None, &[None], &Language::ALL) {
         for secret in ["°", "salon", "Salon", "Living room", "Study", "At home", "Away", "name=\"deed\""] {

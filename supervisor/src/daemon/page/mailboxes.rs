@@ -33,7 +33,7 @@ pub(super) async fn of_viewer(
         let (programs, mut accounts) =
             (ProgramSettings::of(home, service, settings), mail_accounts(state, service)?);
         let mut used = BTreeMap::new();
-        if accounts.iter().any(|account| account.quota_bytes.is_some()) {
+        if viewer.has(Right::Mail) && accounts.iter().any(|account| account.quota_bytes.is_some()) {
             let told = tokio::time::timeout(USED_MAX, ask(parts, service, UsedSpace)).await;
             used = told.ok().and_then(Result::ok).unwrap_or_default();
         }
@@ -50,7 +50,7 @@ pub(super) async fn of_viewer(
         let labels = ask(parts, service, AppPasswords)
             .await?
             .into_iter()
-            .filter(|it| Some(it.account.as_str()) == name);
+            .filter(|it| viewer.has(Right::Mail) && Some(it.account.as_str()) == name);
         let query = own.as_ref().map(|own| format!("?address={}", own.address)).unwrap_or_default();
         views.push(MailboxView {
             service: service.clone(),
