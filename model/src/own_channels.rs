@@ -29,7 +29,7 @@ impl HomeSpec {
         notify.smtp.iter().map(|smtp| ("smtp", Some(smtp.host.as_str()))).chain(urls).collect()
     }
 
-    fn is_own_host(&self, state: &State, host: &str) -> bool {
+    pub fn is_own_host(&self, state: &State, host: &str) -> bool {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return ip.is_loopback()
                 || self.address.as_ref().is_some_and(|address| address.ip == ip)

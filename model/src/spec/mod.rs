@@ -54,7 +54,7 @@ pub use mail_types::{
 };
 pub use masks::ValueMask;
 pub use nas_volumes::NAS_TYPES;
-pub use notify::{NotifySpec, NotifyUrl, Reminder, SmtpSpec};
+pub use notify::{NotifySpec, NotifyUrl, PAGE_NTFY_SECRET, Reminder, SmtpSpec};
 pub use older_members::{unknown_apps, unknown_mail_features, unknown_newest_keys};
 pub use page::{PAGE_PORT, PageSpec};
 pub use sealed_values::{

@@ -3,6 +3,10 @@
 use super::{EnvValue, SecretName};
 use serde::{Deserialize, Serialize};
 
+/// The secret with the topic that was typed on the web page. Its token is the password in that URL, so neither is ever
+/// replaced without the other.
+pub const PAGE_NTFY_SECRET: &str = "page/ntfy";
+
 /// `notify:`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifySpec {
@@ -44,6 +48,12 @@ pub struct NotifyUrl {
     pub url: EnvValue,
     /// Sent as a bearer token.
     pub token: Option<SecretName>,
+}
+
+impl NotifyUrl {
+    pub fn is_from_page(&self) -> bool {
+        matches!(&self.url, EnvValue::Secret(name) if name.0 == PAGE_NTFY_SECRET)
+    }
 }
 
 impl NotifySpec {

@@ -124,6 +124,8 @@ requests! {
         Jobs -> crate::jobs::JobsAccess,
         /// Sends a test message by each channel of `notify:`.
         NotifyTest -> Vec<crate::notify::ChannelTest>,
+        /// Sends a test message to a topic that was typed on the web page. Answered with the URL to keep.
+        TryNtfy { url: String, token: Option<String> } -> String,
         /// Sets the mode of the whole home.
         SetMode { mode: thermidor_model::heat::ModeOverride } -> Done,
         Move { service: ServiceName, radiator: RadiatorName } -> Done,

@@ -1,6 +1,6 @@
 //! `thermidor add`: writes a service into home.yaml, applies that, and waits until the service answers.
 
-mod backup;
+pub(super) mod backup;
 mod backup_target;
 pub(super) mod draft;
 pub(super) mod floating_address;

@@ -111,7 +111,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     Err(error.with_hint(format!("your text is in {} until this machine restarts", path.display())))
 }
 
-fn elsewhere(text: &str) -> CommandError {
+pub fn elsewhere(text: &str) -> CommandError {
     CommandError::new(text).with_hint("run `thermidor edit` on a radiator")
 }
 
@@ -154,7 +154,7 @@ pub fn remove_app(paths: &Paths, name: &ServiceName, is_final: bool) -> Result<(
 
 /// Shows the plan for the text that `new_text` makes, or applies it. It is read beside the files that the home keeps, so
 /// nothing that has changed on this machine since gets in with it.
-fn change_for_page(
+pub fn change_for_page(
     paths: &Paths,
     is_final: bool,
     is_refused: impl Fn(&Change) -> bool,
@@ -188,7 +188,7 @@ fn change_for_page(
 }
 
 /// Whether it loses data, or removes a radiator, a volume or a service's backups.
-fn takes_something_away(change: &Change) -> bool {
+pub fn takes_something_away(change: &Change) -> bool {
     let steps: Vec<&str> = change.what.split('.').collect();
     change.loses
         || (change.kind == Kind::Removed

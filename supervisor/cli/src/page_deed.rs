@@ -1,8 +1,9 @@
 //! `thermidor page-deed`: carries out what a button of the web page stands for.
 
-use crate::add::store_page;
+use crate::add::{backup, store_page};
 use crate::arguments::refused;
-use crate::edit;
+use crate::mail::accounts;
+use crate::{edit, notify};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use thermidor_api::CommandError;
@@ -24,6 +25,11 @@ pub fn main(
         Deed::SearchStores { text } => store_page::search(paths, &text),
         Deed::ShowOffer { id } => store_page::offer(paths, &id),
         Deed::AddApp { order, apply } => store_page::add(paths, *order, apply),
+        Deed::AddMailAccount { service, account, password } => {
+            accounts::add_from_page(paths, service, account, password)
+        }
+        Deed::AddBackup { service, place } => backup::from_page(paths, &service, &place),
+        Deed::SetNtfy { url, token } => notify::set_ntfy(paths, url, token),
         deed => run(["thermidor".to_owned()].into_iter().chain(deed.arguments()).collect()),
     };
     serde_json::to_writer(&channel, &done).map_err(refused)
@@ -45,15 +51,18 @@ mod tests {
     #[test]
     fn every_deed_is_a_command() {
         let kinds = "target follow-schedule set-mode set-heat off on test-sensors start stop restart move check-update \
+                     add-mail-account add-backup set-ntfy \
                      update undo-update back-up restore undo-restore check-mail retry-queue show-imports \
                      test-notifications doctor revoke edit search-stores show-offer add-app";
         for kind in kinds.split(' ') {
             let all = json!({
                 "do": kind, "radiator": "salon", "service": "post", "celsius": 20.5, "until": "2h", "mode": "away",
+                "password": "sesame", "place": "disk", "url": "sesame", "token": "sesame",
                 "on": true, "power_off": true, "path": "-a b", "as_of": "3d", "account": "marie", "who": "-7",
                 "revision": 1, "text": "", "apply": false, "id": "-a", "order": { "id": "notes", "name": "-b" },
             });
             let deed: Deed = serde_json::from_value(all).unwrap();
+            assert!(!deed.command().contains("sesame"), "the events show this command");
             let parsed = Cli::try_parse_from(["thermidor".to_owned()].into_iter().chain(deed.arguments()));
             assert!(parsed.is_ok(), "{}: {}", deed.command(), parsed.unwrap_err());
         }

@@ -220,7 +220,7 @@ addEventListener("submit", async (event) => {
   const fields = new URLSearchParams(new FormData(form));
   if (submitter?.name) fields.set(submitter.name, submitter.value);
   form.isSending = true;
-  await send(fields);
+  if ((await send(fields)) && form.querySelector("[data-secret]")) form.reset();
   form.isSending = false;
 });
 

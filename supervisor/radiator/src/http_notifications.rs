@@ -1,10 +1,12 @@
 //! Notifications by ntfy and by a webhook, and the heartbeat. No error repeats a URL: it often contains a key.
 
 use crate::outbox::Digest;
+use crate::typed_url;
 use anyhow::Context as _;
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Url};
 use serde_json::json;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 const ANSWER_MAX: Duration = Duration::from_secs(20);
@@ -16,12 +18,21 @@ const NTFY_MAX_BYTES: usize = 4000;
 pub struct Endpoint {
     url: Url,
     token: Option<String>,
+    /// For a URL from the web page: the only addresses that may be called.
+    checked: Option<Vec<SocketAddr>>,
 }
 
 impl Endpoint {
     pub fn new(url: &str, token: Option<String>) -> anyhow::Result<Self> {
         let url = Url::parse(url.trim()).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
-        Ok(Self { url: url.context("its URL is no http or https address")?, token })
+        Ok(Self { url: url.context("its URL is no http or https address")?, token, checked: None })
+    }
+
+    /// Its name is looked up once, so it can't lead elsewhere between the check and the call.
+    pub async fn from_page(url: &str) -> anyhow::Result<Self> {
+        let mut endpoint = Self::new(url, None)?;
+        endpoint.checked = Some(typed_url::addresses(&endpoint.url).await?);
+        Ok(endpoint)
     }
 
     /// A priority or a link in the declared URL wins, because ntfy reads the first of each.
@@ -35,7 +46,7 @@ impl Endpoint {
             .extend_pairs(link.map(|it| ("click", it)));
         let text = digest.body.trim_end();
         let text = &text[..text.floor_char_boundary(NTFY_MAX_BYTES)];
-        self.send(client(Policy::none())?.post(url).body(text.to_owned())).await
+        self.send(self.client(Policy::none())?.post(url).body(text.to_owned())).await
     }
 
     /// `text` is the key that the webhooks of Slack, Mattermost and Matrix's bridges read.
@@ -43,14 +54,27 @@ impl Endpoint {
         let body = json!({
             "version": 1, "home": home, "id": digest.up_to, "title": digest.subject, "text": digest.body.trim_end(),
         });
-        self.send(client(Policy::none())?.post(self.url.clone()).json(&body)).await
+        self.send(self.client(Policy::none())?.post(self.url.clone()).json(&body)).await
     }
 
     pub async fn heartbeat(&self) -> anyhow::Result<()> {
-        self.send(client(Policy::default())?.get(self.url.clone())).await
+        self.send(self.client(Policy::default())?.get(self.url.clone())).await
     }
 
+    /// Whoever has typed a URL on the page does not learn what is there.
     async fn send(&self, request: RequestBuilder) -> anyhow::Result<()> {
+        match self.call(request).await {
+            Err(why) if self.checked.is_some() => {
+                tracing::warn!("the address from the page has failed: {why:#}");
+                anyhow::bail!(
+                    "the message was not accepted: check the token and the address, which must not redirect"
+                )
+            }
+            sent => sent,
+        }
+    }
+
+    async fn call(&self, request: RequestBuilder) -> anyhow::Result<()> {
         let request = self.token.iter().fold(request, |request, token| request.bearer_auth(token.trim()));
         let host = self.url.host_str().unwrap_or_default();
         let answer =
@@ -58,11 +82,20 @@ impl Endpoint {
         anyhow::ensure!(answer.status().is_success(), "{host} answers {}", answer.status());
         Ok(())
     }
-}
 
-/// A POST that is redirected would arrive as a GET, without its message.
-fn client(redirects: Policy) -> anyhow::Result<Client> {
-    Ok(Client::builder().tls_backend_rustls().http1_only().redirect(redirects).timeout(ANSWER_MAX).build()?)
+    /// A POST that is redirected would arrive as a GET, without its message.
+    fn client(&self, redirects: Policy) -> anyhow::Result<Client> {
+        let builder = Client::builder().tls_backend_rustls().http1_only().timeout(ANSWER_MAX);
+        let builder = match &self.checked {
+            // A proxy would look the name up again.
+            Some(addresses) => builder
+                .no_proxy()
+                .redirect(Policy::none())
+                .resolve_to_addrs(typed_url::host(&self.url), addresses),
+            None => builder.redirect(redirects),
+        };
+        Ok(builder.build()?)
+    }
 }
 
 #[cfg(test)]

@@ -66,6 +66,7 @@ pub mod silent_services;
 pub mod site_errors;
 mod start_queue;
 pub mod thermostat_dial;
+mod typed_url;
 pub mod user_commands;
 pub mod verdict_sightings;
 mod volume_space;

@@ -7,6 +7,7 @@ use crate::leader::Leader;
 use crate::mail_notifications;
 use crate::observed::SharedObserved;
 use crate::outbox::{self, Digest, SentFailures};
+use crate::typed_url;
 use anyhow::{anyhow, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use thermidor_api::CommandError;
 use thermidor_api::notify::{Channel, ChannelTest};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::{tick, within};
-use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl};
+use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl, PAGE_NTFY_SECRET};
 use thermidor_model::state::{Role, Weight};
 use thermidor_model::{Backoff, Command, NodeId, ProblemCode, State};
 use thermidor_raft::Node;
@@ -115,8 +116,9 @@ pub async fn run(node: Node, leader: Leader, shared: SharedObserved) {
         tick(LOOK_EVERY).await;
         let state = node.state().borrow();
         // A channel that has just been corrected does not wait out its backoff.
-        let applied = state.declared.as_ref().map(|it| it.revision);
-        if std::mem::replace(&mut revision, applied) != applied {
+        let applied =
+            state.declared.as_ref().map(|it| (it.revision, state.secrets.get(PAGE_NTFY_SECRET).cloned()));
+        if std::mem::replace(&mut revision, applied.clone()) != applied {
             backlogs.0.values_mut().for_each(|backlog| backlog.retry_at = Instant::now());
         }
         for note in outbox::late_notes(&state, &mut sent_failures) {
@@ -183,7 +185,7 @@ pub async fn notify_directly(
 /// Does nothing without `notify.heartbeat`.
 pub async fn beat(node: &Node, state: &State) -> anyhow::Result<()> {
     match declared(state).and_then(|spec| spec.heartbeat.as_ref()) {
-        Some(url) => endpoint(node, state, url)?.heartbeat().await,
+        Some(url) => endpoint(node, state, url).await?.heartbeat().await,
         None => Ok(()),
     }
 }
@@ -193,9 +195,7 @@ pub async fn test(node: &Node, state: &State) -> Result<Vec<ChannelTest>, Comman
     let Some(spec) = declared(state) else {
         return Err(CommandError::new("home.yaml has no `notify:`").with_hint("add it with `thermidor edit`"));
     };
-    let text =
-        format!("this is a test from {}; problems of the home arrive in this way", state.name_of(node.id()));
-    let digest = &Digest::unrecorded(&home_name(state), None, &text, unix_ms());
+    let digest = &test_message(node, state);
     let all = channels(state).into_iter().chain(spec.heartbeat.as_ref().map(|_| Channel::Heartbeat));
     let tried = all.map(|channel| async move {
         ChannelTest {
@@ -204,6 +204,31 @@ pub async fn test(node: &Node, state: &State) -> Result<Vec<ChannelTest>, Comman
         }
     });
     Ok(join_all(tried).await)
+}
+
+/// Returns the URL with its token, once its server has accepted a test message.
+pub async fn try_ntfy(
+    node: &Node,
+    state: &State,
+    url: &str,
+    token: Option<&str>,
+) -> Result<String, CommandError> {
+    let refused = |why: anyhow::Error| CommandError::new(format!("{why:#}; nothing was changed"));
+    let url = typed_url::of_topic(url, token).map_err(refused)?;
+    let endpoint = Endpoint::from_page(url.as_str()).await.map_err(refused)?;
+    let host = typed_url::host(&url);
+    // The plan can't warn of this, because the address becomes a secret.
+    if state.spec().is_some_and(|home| home.is_own_host(state, host)) {
+        return Err(refused(anyhow!("{host} is the home itself, so it can't report that the home is down")));
+    }
+    endpoint.ntfy(&home_name(state), &test_message(node, state), None).await.map_err(refused)?;
+    Ok(url.into())
+}
+
+fn test_message(node: &Node, state: &State) -> Digest {
+    let text =
+        format!("this is a test from {}; problems of the home arrive in this way", state.name_of(node.id()));
+    Digest::unrecorded(&home_name(state), None, &text, unix_ms())
 }
 
 fn declared(state: &State) -> Option<&NotifySpec> {
@@ -230,11 +255,14 @@ fn home_name(state: &State) -> String {
     state.home.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
-fn endpoint(node: &Node, state: &State, declared: &NotifyUrl) -> anyhow::Result<Endpoint> {
+async fn endpoint(node: &Node, state: &State, declared: &NotifyUrl) -> anyhow::Result<Endpoint> {
     let url = match &declared.url {
         EnvValue::Plain(url) => url.clone(),
         EnvValue::Secret(name) => open_named(node, state, name)?,
     };
+    if declared.is_from_page() {
+        return Endpoint::from_page(&url).await;
+    }
     Endpoint::new(&url, declared.token.as_ref().map(|name| open_named(node, state, name)).transpose()?)
 }
 
@@ -249,10 +277,10 @@ async fn send(node: &Node, state: &State, channel: Channel, digest: &Digest) -> 
         }
         (Channel::Ntfy, NotifySpec { ntfy: Some(url), .. }) => {
             let page = state.page_port().map(|port| format!("https://{home}.local:{port}/#problems"));
-            endpoint(node, state, url)?.ntfy(&home, digest, page).await?
+            endpoint(node, state, url).await?.ntfy(&home, digest, page).await?
         }
         (Channel::Webhook, NotifySpec { webhook: Some(url), .. }) => {
-            endpoint(node, state, url)?.webhook(&home, digest).await?
+            endpoint(node, state, url).await?.webhook(&home, digest).await?
         }
         (Channel::Heartbeat, _) => return beat(node, state).await,
         _ => bail!("`notify:` has no {channel}"),

@@ -231,6 +231,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::SetHeat { radiator, on, reply } => reply.with(set_heat(node, radiator, on).await?),
         Request::TestSensors { radiator, reply } => reply.with(trial::ask(node, &state, radiator).await?),
+        Request::TryNtfy { url, token, reply } => {
+            reply.with(thermidor_radiator::notifier::try_ntfy(node, &state, &url, token.as_deref()).await?)
+        }
         Request::NotifyTest(reply) => reply.with(thermidor_radiator::notifier::test(node, &state).await?),
         Request::SetMode { mode, reply } => reply.with(set_mode(node, mode).await?),
         Request::AcceptFolders { app, reply } => {

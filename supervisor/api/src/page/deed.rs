@@ -5,6 +5,7 @@ use super::Right;
 use crate::store::AppOrder;
 use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Mode;
+use thermidor_model::name::HomeName;
 use thermidor_model::spec::ComfortSpec;
 use thermidor_model::{RadiatorName, ServiceName};
 
@@ -91,6 +92,20 @@ pub enum Deed {
     ShowImports {
         service: ServiceName,
         account: String,
+    },
+    AddMailAccount {
+        service: ServiceName,
+        account: String,
+        password: String,
+    },
+    /// `place` is a place or a friend that the home has already.
+    AddBackup {
+        service: ServiceName,
+        place: HomeName,
+    },
+    SetNtfy {
+        url: String,
+        token: Option<String>,
     },
     TestNotifications,
     Doctor,
@@ -200,7 +215,7 @@ impl Deed {
             Self::Restore { service, path, as_of, deleted_since } => {
                 let since = deleted_since.as_ref().map(|time| ("deleted-since", time));
                 (option, last) = (as_of.as_ref().map(|time| ("as-of", time)).or(since), Some(path));
-                format!("restore {service} --yes --no-wait")
+                format!("restore {service} --yes")
             }
             Self::UndoRestore { service } => format!("restore {service} --undo --yes"),
             Self::CheckMail { service } => format!("{} check", mail(service)),
@@ -209,6 +224,12 @@ impl Deed {
                 last = Some(account);
                 format!("{} import --status", mail(service))
             }
+            Self::AddMailAccount { service, account, .. } => {
+                last = Some(account);
+                format!("{} account add", mail(service))
+            }
+            Self::AddBackup { .. } => "edit --keep-overrides".to_owned(),
+            Self::SetNtfy { .. } => format!("secret set {}", thermidor_model::spec::PAGE_NTFY_SECRET),
             Self::TestNotifications => "notify test".to_owned(),
             Self::Doctor => "doctor".to_owned(),
             Self::Revoke { who } => {
@@ -271,10 +292,10 @@ mod tests {
             as_of: Some(as_of.into()),
             deleted_since: Some("7d".into()),
         };
-        assert_eq!(restore("--to=/etc", "--keep").arguments()[4..], ["--as-of=--keep", "--", "--to=/etc"]);
+        assert_eq!(restore("--to=/etc", "--keep").arguments()[3..], ["--as-of=--keep", "--", "--to=/etc"]);
         assert_eq!(
             restore("marie/L'été; id", "3d").command(),
-            r"thermidor restore mail --yes --no-wait --as-of 3d 'marie/L'\''été; id'"
+            r"thermidor restore mail --yes --as-of 3d 'marie/L'\''été; id'"
         );
         let colder = Deed::Target { radiator: "salon".parse().unwrap(), celsius: -3.0, until: None };
         assert_eq!(colder.command(), "thermidor target salon 0");

@@ -7,7 +7,7 @@ use crate::verdict::{Condition, Level, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::backup_days::DAYS_SHOWN;
-use thermidor_model::name::UnixMs;
+use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::spec::web_types::published;
 use thermidor_model::spec::{ComfortSpec, HomeSpec, PageSpec, RecipeSpec, ServiceSpec, WEB_HTTPS};
 use thermidor_model::{ServiceName, State};
@@ -28,6 +28,9 @@ pub struct HomeView {
     pub apps: BTreeMap<String, AppFacts>,
     /// Empty for the family.
     pub backups: Vec<BackupRow>,
+    /// The places and friends that take backups. Empty for the family.
+    pub backup_places: Vec<HomeName>,
+    pub services_with_data: Vec<ServiceName>,
     /// When the certificate of each mail service expires, unless the home signs it itself.
     pub certificates_end_ms: BTreeMap<String, UnixMs>,
     /// Whether somebody is told of problems.
@@ -161,7 +164,10 @@ impl HomeView {
                 mail.certificate.as_ref().map(|own| own.chain_pem.as_str()).or(state.acme_chain(name))?;
             Some((name.to_string(), thermidor_services::recipe::certificate::ends_ms(chain).ok()?))
         });
+        let places = state.friends_and_places().filter(|name| state.takes_backups(name));
         Self {
+            backup_places: places.filter(|_| viewer.has(super::Right::Inspect)).cloned().collect(),
+            services_with_data: spec.into_iter().flat_map(|it| it.services_with_data()).cloned().collect(),
             backups: if viewer.has(super::Right::Inspect) { backup_rows(state, now_ms) } else { Vec::new() },
             viewer,
             now_ms,
@@ -194,7 +200,7 @@ fn backup_rows(state: &State, now_ms: UnixMs) -> Vec<BackupRow> {
     pairs.extend(
         of_home.flat_map(|(subject, records)| records.keys().map(|friend| (subject.clone(), friend.clone()))),
     );
-    let row = |(subject, friend): (Subject, thermidor_model::name::HomeName)| {
+    let row = |(subject, friend): (Subject, HomeName)| {
         let record = state.backup_record(&subject, &friend);
         let by = record.by.map(|node| state.name_of(node));
         let days = state.backup_days.of(&subject, &friend, now_ms);

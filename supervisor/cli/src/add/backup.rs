@@ -7,6 +7,7 @@ use super::password::Password;
 use super::vault;
 use crate::apply::{self, Consent};
 use crate::checks::print_step;
+use crate::edit::{change_for_page, elsewhere, takes_something_away};
 use crate::kit::{KitCommand, KitFormat};
 use crate::place_login::PlaceLogin;
 use clap::Args;
@@ -15,10 +16,10 @@ use std::path::Path;
 use thermidor_api::backups::{BackupTask, PreparedPlace};
 use thermidor_api::{CommandError, client, format, request};
 use thermidor_host::paths::Paths;
-use thermidor_model::State;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{BackupPlaceSpec, HomeSpec};
-use thermidor_yaml::Entry;
+use thermidor_model::{ServiceName, State};
+use thermidor_yaml::{Change, Entry};
 
 #[derive(Debug, Default, PartialEq, Args)]
 pub struct BackupFlags {
@@ -127,13 +128,7 @@ impl AddBackup<'_> {
         if has_changes {
             proposal.confirm(self.consent)?;
         }
-        // Another disk must not become a place that has backups already.
-        if let Some(place) = spec.backup_places.get(name).filter(|_| !state.has_backups_at(name)) {
-            let typed = password.as_ref().and_then(Password::text).map(str::to_owned);
-            let test =
-                request::PreparePlace { name: name.clone(), place: Box::new(place.clone()), password: typed };
-            print_step(&tested_text(name, client::wait_for(paths, test)?));
-        }
+        prepare(paths, &state, &spec, name, password.as_ref().and_then(Password::text))?;
         if has_changes {
             home_file.declare(
                 paths,
@@ -144,6 +139,49 @@ impl AddBackup<'_> {
         }
         Ok(())
     }
+}
+
+/// Backs one service up to a place or friend that the home has already.
+pub fn from_page(paths: &Paths, service: &ServiceName, name: &HomeName) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    if let Some((why, hint)) = state.why_no_backups(name) {
+        return Err(CommandError::new(why).with_hint(hint));
+    }
+    // Services may share their `backup:` through an anchor.
+    let is_refused = |change: &Change| {
+        let steps = Vec::from_iter(change.what.split('.'));
+        takes_something_away(change)
+            || matches!(steps[..], [_, other, "backup", ..] if other != service.as_str())
+    };
+    change_for_page(paths, true, is_refused, |declared| {
+        if is_backed_up(&declared.spec, service, name) {
+            return Err(CommandError::new(format!("{service} is backed up to {name} already")));
+        }
+        let text = thermidor_yaml::with_backup_to(&declared.text, service.as_str(), name.as_str())
+            .ok_or_else(|| elsewhere(&format!("the page can't add `backup:` to the entry of {service}")))?;
+        prepare(paths, &state, &declared.spec, name, None).map(|()| text)
+    })
+}
+
+fn is_backed_up(spec: &HomeSpec, service: &ServiceName, name: &HomeName) -> bool {
+    let backup = spec.services.get(service).and_then(|it| it.backup.as_ref());
+    backup.is_some_and(|backup| backup.to.contains(name) || backup.spread.contains(name))
+}
+
+/// Tests and claims a place, unless it has backups already: another disk must not become that place.
+fn prepare(
+    paths: &Paths,
+    state: &State,
+    spec: &HomeSpec,
+    name: &HomeName,
+    password: Option<&str>,
+) -> Result<(), CommandError> {
+    if let Some(place) = spec.backup_places.get(name).filter(|_| !state.has_backups_at(name)) {
+        let password = password.map(str::to_owned);
+        let test = request::PreparePlace { name: name.clone(), place: Box::new(place.clone()), password };
+        print_step(&tested_text(name, client::wait_for(paths, test)?));
+    }
+    Ok(())
 }
 
 fn tested_text(
@@ -189,10 +227,7 @@ fn with_all_services(
     };
     let mut spec = old.clone();
     for service in old.services_with_data() {
-        let is_covered = |spec: &HomeSpec| {
-            let backup = spec.services.get(service).and_then(|it| it.backup.as_ref());
-            backup.is_some_and(|backup| backup.to.contains(name) || backup.spread.contains(name))
-        };
+        let is_covered = |spec: &HomeSpec| is_backed_up(spec, service, name);
         if !is_covered(&spec) {
             (spec, text) = thermidor_yaml::with_backup_to(&text, service.as_str(), name.as_str())
                 .and_then(|grown| Some((apply::validate(file, &grown).ok()?.0, grown)))

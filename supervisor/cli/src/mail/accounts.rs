@@ -13,6 +13,7 @@ use thermidor_api::status::AccountLine;
 use thermidor_api::{CommandError, client, format, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::addresses::MailAlias;
+use thermidor_model::mail::people::PASSWORD_MIN;
 use thermidor_model::spec::size_bytes;
 use thermidor_model::{ServiceName, State};
 
@@ -157,6 +158,29 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
     client::ask(paths, request.clone())?;
     eprintln!("{done}");
     print_lost_app_passwords(&before, &request.service, &request.account);
+    Ok(())
+}
+
+/// Unlike `account add` it replaces no password: an admin's phone must not open the mailboxes of others.
+pub fn add_from_page(
+    paths: &Paths,
+    service: ServiceName,
+    typed: String,
+    password: String,
+) -> Result<(), CommandError> {
+    let account = account_named(paths, &service, typed)?;
+    let state: State = client::ask(paths, request::State)?;
+    if state.mail_account_names(&service).contains(&account) {
+        return Err(CommandError::new(format!("the account {account} exists already; nothing was changed"))
+            .with_hint(format!("`thermidor mail account password {account}` gives it a new password")));
+    }
+    if password.chars().count() < PASSWORD_MIN {
+        return Err(CommandError::new(format!("the password must have at least {PASSWORD_MIN} characters")));
+    }
+    let done = format!("the account {account} was added");
+    let (password, aliases) = (Some(password), Some(Vec::new()));
+    client::ask(paths, request::MailAccount { service, account, password, aliases, remove: false })?;
+    eprintln!("{done}");
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! `thermidor mail ...`: its verbs, and the function that runs each.
 
-mod accounts;
+pub(super) mod accounts;
 mod dns;
 mod import;
 mod profile;

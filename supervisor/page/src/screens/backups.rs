@@ -1,5 +1,6 @@
 //! The screen Backups, and its summary on Home.
 
+use super::admin_forms::backup_place;
 use super::problems;
 use super::scene::Scene;
 use super::widgets::{action, action_with, facts, icon, no_changes, sentence};
@@ -83,7 +84,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
                 }
             }
         }
-        #second .column { (restores(scene)) (kit(scene)) }
+        #second .column { (backup_place(scene)) (restores(scene)) (kit(scene)) }
     }
 }
 

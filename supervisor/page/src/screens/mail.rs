@@ -1,5 +1,6 @@
 //! The screen Mail: one's own devices and passwords, and for an admin the accounts and the queue.
 
+use super::admin_forms::{deleted_mail, new_account};
 use super::entry::without_https;
 use super::extras::Loaded;
 use super::scene::Scene;
@@ -28,7 +29,8 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
             }
             @for mailbox in mailboxes { (set_up(scene, mailbox)) }
             @for (mailbox, (aliases, queue)) in mailboxes.iter().zip(&scene.extras.aliases_and_queues) {
-                (accounts(scene, mailbox, aliases)) (delivery(scene, mailbox, queue))
+                (accounts(scene, mailbox, aliases)) (new_account(scene, &mailbox.service))
+                (deleted_mail(scene, mailbox)) (delivery(scene, mailbox, queue))
             }
         }
         #second .column {
@@ -102,7 +104,7 @@ fn accounts(scene: &Scene<'_>, mailbox: &MailboxView, aliases: &Loaded<Vec<Alias
         Vec::from_iter(mailbox.accounts.iter().filter_map(|account| account.address.split('@').next()));
     html! {
         section.card #{ "accounts-" (mailbox.service) } lang="en" {
-            .top { h2 { "Accounts" } code { "thermidor mail account add NAME" } }
+            .top { h2 { "Accounts" } code { "thermidor mail account ls" } }
             dl.facts { @for account in &mailbox.accounts { div { dt { (account.address) } dd { (space(scene, account).unwrap_or_else(|| format!("from {}", account.from))) } } } }
             @match aliases {
                 Ok(aliases) if aliases.is_empty() => {}

@@ -1,5 +1,6 @@
 //! Turns a view of the home into HTML, without I/O. maud escapes every value.
 
+mod admin_forms;
 mod apps;
 mod backups;
 mod charts;

@@ -1,5 +1,6 @@
 //! The screen System.
 
+use super::admin_forms::notifications;
 use super::problems;
 use super::scene::Scene;
 use super::widgets::{action, facts, icon, marked, no_changes, unavailable};
@@ -21,11 +22,10 @@ pub(super) fn screen(scene: &Scene<'_>, site: &SiteFacts) -> Markup {
             (radiators(scene)) (events(scene)) (energy(scene))
         }
         #second .column {
-            (people(scene))
+            (people(scene)) (notifications(scene))
             section #settings .card.deeds {
                 h2 { "Settings" }
                 .action { a.button href="/edit" { "Edit home.yaml" } code { "thermidor edit" } }
-                (action(scene, "Send a test notification", &Deed::TestNotifications))
             }
             section #programs .card {
                 h2 { "For programs" }

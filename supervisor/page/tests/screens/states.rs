@@ -181,6 +181,7 @@ fn lived_in(name: &'static str, silent: &[NodeId]) -> StoredHome {
         state.overrides.target_ends_ms.insert(salon, NOW_MS + 216 * 60_000);
     });
     home.view.status.radiators[0].target_c = Some(21.0);
+    home.view.backup_places = from(json!(["alpes", "bretagne"]));
     for (subject, friend, hours) in [("mail", "alpes", 1), ("mail", "bretagne", 15), ("photos", "alpes", 2)] {
         let made_ms = NOW_MS - hours * HOUR_MS;
         let test = json!({

@@ -1,0 +1,81 @@
+//! The admin's forms for a new mail account, deleted mail, a place for backups, and notifications.
+
+use super::scene::Scene;
+use super::widgets::{action, action_with};
+use maud::{Markup, html};
+use thermidor_api::page::deed::Deed;
+use thermidor_api::page::view::MailboxView;
+use thermidor_model::ServiceName;
+use thermidor_model::mail::people::PASSWORD_MIN;
+
+/// The password is visible, because the admin has to pass it on.
+pub(super) fn new_account(scene: &Scene<'_>, service: &ServiceName) -> Markup {
+    let deed =
+        Deed::AddMailAccount { service: service.clone(), account: "NAME".into(), password: String::new() };
+    html! {
+        section.card #{ "new-account-" (service) } lang="en" {
+            h2 { "Add an account" }
+            p.soft { "If you then " a href="/system#invite" { "invite its owner" } " by the same name, the link shows the settings for a mail program." }
+            (action_with(scene, "Add the account", &deed, &deed.command(), html! {
+                label { "Name before the @" input name="account" required autocomplete="off" spellcheck="false"; }
+                label { "First password" input name="password" required minlength=(PASSWORD_MIN) autocomplete="off" autocapitalize="none" autocorrect="off" spellcheck="false" data-secret; }
+            }))
+        }
+    }
+}
+
+pub(super) fn deleted_mail(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
+    let service = &mailbox.service;
+    let deed = Deed::Restore {
+        service: service.clone(),
+        path: "ACCOUNT".into(),
+        as_of: None,
+        deleted_since: Some("TIME".into()),
+    };
+    let is_backed_up = scene.view.apps.get(service.as_str()).is_some_and(|app| app.is_backed_up);
+    html! {
+        section.card #{ "deleted-" (service) } lang="en" {
+            h2 { "Get deleted mail back" }
+            @if is_backed_up {
+                p.soft { "Messages that a backup has return to their folders. Nothing else changes." }
+                (action_with(scene, "Bring it back", &deed, &deed.command(), html! {
+                    label { "Mailbox" select name="path" required { @for account in &mailbox.accounts { option #{ "deleted-" (service) "-" (account.address) } { (account.address) } } } }
+                    label { "Deleted since" select name="deleted_since" { option { "yesterday" } option value="7d" { "a week ago" } option value="30d" { "a month ago" } } }
+                }))
+            } @else {
+                p.soft { "That takes a " a href="/backups" { "backup" } ", and this mail has none." }
+            }
+        }
+    }
+}
+
+pub(super) fn backup_place(scene: &Scene<'_>) -> Markup {
+    let (services, places) = (&scene.view.services_with_data, &scene.view.backup_places);
+    let Some((service, place)) = services.first().zip(places.first()) else { return html! {} };
+    let deed = Deed::AddBackup { service: service.clone(), place: place.clone() };
+    html! {
+        section #new-backup .card {
+            h2 { "Choose a place for an app" }
+            p.soft { "The app keeps the places that it has. To add a new disk, server or friend, run " code { "thermidor add backup" } "." }
+            (action_with(scene, "Back it up there", &deed, &deed.command(), html! {
+                label { "App" select name="service" { @for name in services { option #{ "data-of-" (name) } value=(name) { (scene.title(name.as_str())) } } } }
+                label { "Place" select name="place" { @for name in places { option #{ "place-" (name) } { (name) } } } }
+            }))
+        }
+    }
+}
+
+pub(super) fn notifications(scene: &Scene<'_>) -> Markup {
+    let deed = Deed::SetNtfy { url: String::new(), token: None };
+    html! {
+        section #notifications .card {
+            .top { h2 { "Notifications" } p { @if scene.view.notifies { "On" } @else { "Not set up" } } }
+            p.soft { "Install the app ntfy on your phone, and subscribe to a topic whose name nobody can guess. What you save here replaces both the address and the token, and is not shown again." }
+            (action_with(scene, "Test and save", &deed, &deed.command(), html! {
+                label { "Address of the topic" input name="url" required inputmode="url" placeholder="ntfy.sh/TOPIC" autocomplete="off" autocapitalize="none" spellcheck="false" data-secret; }
+                label { "Access token (optional)" input name="token" autocomplete="off" autocapitalize="none" spellcheck="false"; }
+            }))
+            (action(scene, "Send a test notification", &Deed::TestNotifications))
+        }
+    }
+}
