@@ -28,6 +28,7 @@ mod new_image;
 mod one_off_commands;
 mod openapi;
 mod package_upgrade;
+mod page_admin;
 mod page_browser;
 mod real_apps;
 mod remedies;

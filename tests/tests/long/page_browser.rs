@@ -106,7 +106,7 @@ fn answer(home: &Home, request: &str) -> Result<String> {
     }
 }
 
-fn run_script(home: &Home, name: &str) {
+pub(super) fn run_script(home: &Home, name: &str) {
     let mut node = home.lab.client("node");
     node.arg(format!("{}/page/{name}.js", env!("CARGO_MANIFEST_DIR")));
     node.env("NODE_PATH", pinned_program("node_modules").unwrap());
