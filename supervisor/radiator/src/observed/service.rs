@@ -5,15 +5,14 @@ use crate::silence::NoAnswer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_model::ServiceName;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{CrawlerReport, Readiness};
+use thermidor_model::{Backoff, ServiceName};
 use tokio::sync::Mutex;
 
 /// The first and the longest backoff before a container that has ended is started again.
-pub(super) const BACKOFF_FIRST: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+pub(super) const RESTART_BACKOFF: Backoff = Backoff::from_millis(500, 30_000);
 
 /// How long a container must run before its earlier crashes are forgotten.
 pub(super) const STEADY: Duration = Duration::from_secs(60);
@@ -194,7 +193,7 @@ impl ServiceRecord {
         let known =
             self.crashes.take().filter(|it| it.epoch == epoch && now.duration_since(it.last) < STEADY * 5);
         let count = known.map_or(1, |it| it.count + 1);
-        let backoff = BACKOFF_FIRST.saturating_mul(1 << count.min(10).saturating_sub(1)).min(BACKOFF_MAX);
+        let backoff = RESTART_BACKOFF.delay(count);
         self.crashes = Some(CrashHistory { epoch, count, backoff_until: now + backoff, last: now, detail });
     }
 

@@ -1,6 +1,6 @@
 //! Containers that end, and an engine that goes away.
 
-use super::service::BACKOFF_FIRST;
+use super::service::RESTART_BACKOFF;
 use super::*;
 use thermidor_model::telemetry::ENGINE_AWAY_MAX_MS;
 
@@ -51,7 +51,7 @@ fn a_container_that_ends_between_two_checks_is_noticed_and_pauses_longer_each_ti
     assert_eq!(ended_count(&found, now), 2);
     assert_eq!(found.instance(&service(), now).unwrap().detail, "ended with code 3");
     let resting = |after: Duration| !found.actual(BTreeMap::new(), now + after).resting.is_empty();
-    assert!(resting(BACKOFF_FIRST) && !resting(BACKOFF_FIRST * 2));
+    assert!(resting(RESTART_BACKOFF.first) && !resting(RESTART_BACKOFF.first * 2));
 }
 
 #[test]
