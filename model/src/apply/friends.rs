@@ -9,16 +9,14 @@ use crate::friends::{
 };
 use crate::gateway::{GatewayOffer, PORTS_MAX};
 use crate::name::{HomeName, UnixMs};
+use crate::spec::older_members::needs_upgrade;
 use crate::state::{Sealed, State, Turn, Weight};
-
-const OLDER_MEMBER: &str =
-    "a radiator with an older version does not know `--as`: upgrade those that `thermidor status` names";
 
 impl State {
     /// Why no friend can be given this name with `--as`, whoever it is.
     pub fn given_name_refusal(&self, name: &HomeName) -> Option<String> {
         if !self.has(Feature::OtherNames) {
-            return Some(OLDER_MEMBER.into());
+            return Some(needs_upgrade("`--as`"));
         }
         (self.home.as_ref() == Some(name))
             .then(|| format!("{name} is this home's own name: `--as` takes a name for the other home"))
@@ -39,7 +37,7 @@ impl State {
             return Some(why);
         }
         if identity.calls_us.is_some() && !self.has(Feature::OtherNames) {
-            return Some(OLDER_MEMBER.into());
+            return Some(needs_upgrade("`--as`"));
         }
         if identity.addresses.len() > ADDRESSES_MAX {
             return Some(format!("{home} reports more than {ADDRESSES_MAX} addresses"));

@@ -5,6 +5,7 @@
 
 use crate::Feature;
 use crate::spec::HomeSpec;
+use crate::spec::older_members::needs_upgrade;
 use crate::state::State;
 
 impl State {
@@ -24,7 +25,7 @@ impl State {
         let volumes = self.volumes.iter().map(|(name, volume)| (name, &volume.driver));
         let removed = self.removed_images.iter().map(|image| (&image.volume, &image.driver));
         let why = if !self.has(Feature::FormerHomeName) {
-            "a radiator with an older version does not know `formerly`: upgrade those that `thermidor status` names".into()
+            needs_upgrade("`formerly`")
         } else if let Some(friend) = self.friends.keys().next() {
             format!(
                 "its friend {friend} knows it by that name. If they keep no backups of each other yet, run `thermidor \

@@ -8,7 +8,7 @@ use crate::spec::{
 };
 use crate::state::State;
 
-fn needs_upgrade(what: &str) -> String {
+pub(crate) fn needs_upgrade(what: &str) -> String {
     format!(
         "a radiator with an older version does not know {what}: upgrade those that `thermidor status` names"
     )
