@@ -30,6 +30,8 @@ fn the_schema_has_the_keys_that_are_read() {
     let service = |inner: &str| format!("home: a\nservices: {{ w: {{ image: x, {inner} }} }}\n");
     let radiator = |inner: &str| format!("home: a\nradiators: {{ r: {{ {inner} }} }}\n");
     let recipe = |name: &str| service(&format!("recipe: {name}, settings: {{ {z} }}"));
+    let setting =
+        |name: &str, key: &str| service(&format!("recipe: {name}, settings: {{ {key}: {{ {z} }} }}"));
     let cases = [
         ("", format!("home: a\n{z}\n"), ""),
         ("/$defs/Radiator", radiator(z), "radiators.r"),
@@ -132,9 +134,32 @@ fn the_schema_has_the_keys_that_are_read() {
         ("/$defs/Registry", format!("home: a\nregistries: {{ a.io: {{ {z} }} }}\n"), "registries.a.io"),
         ("/$defs/Notify", format!("home: a\nnotify: {{ {z} }}\n"), "notify"),
         ("/$defs/Smtp", format!("home: a\nnotify: {{ smtp: {{ {z} }} }}\n"), "notify.smtp"),
+        ("/$defs/NotifyUrl", format!("home: a\nnotify: {{ ntfy: {{ {z} }} }}\n"), "notify.ntfy"),
+        ("/$defs/Page", format!("home: a\npage: {{ {z} }}\n"), "page"),
+        ("/$defs/Lending", format!("home: a\njobs: {{ {z} }}\n"), "jobs"),
+        ("/$defs/LendingTerms", format!("home: a\njobs: {{ for: {{ b: {{ {z} }} }} }}\n"), "jobs.for.b"),
+        ("/$defs/Backup", service(&format!("backup: {{ {z} }}")), "services.w.backup"),
+        ("/$defs/Health", service(&format!("healthcheck: {{ {z} }}")), "services.w.healthcheck"),
+        ("/$defs/MailExpiry", setting("mail", "expire"), "services.w.settings.expire"),
+        ("/$defs/CertificateSettings", setting("mail", "certificate"), "certificate"),
+        ("/$defs/ContributionLimit", setting("yacy", "contribute"), "services.w.settings.contribute"),
+        (
+            "/$defs/CrawledSite",
+            service(&format!("recipe: yacy, settings: {{ sites: [{{ {z} }}] }}")),
+            "services.w.settings.sites",
+        ),
     ];
+    for (name, definition) in schema["$defs"].as_object().expect("definitions") {
+        if definition["additionalProperties"] == false && name != "Service" {
+            let pointer = format!("/$defs/{name}");
+            assert!(cases.iter().any(|(it, ..)| *it == pointer), "add a case for {pointer}");
+        }
+    }
     for (pointer, text, path) in cases {
-        assert_eq!(keys(&schema, pointer), known(&text, path), "{pointer}");
+        let mut read = known(&text, path);
+        // A health check ignores this key with a warning, and the schema does not offer it.
+        read.remove("start_interval");
+        assert_eq!(keys(&schema, pointer), read, "{pointer}");
     }
     // The schema of a service also has the keys that are ignored with a warning.
     let read = known(&service(z), "services.w");
