@@ -1,5 +1,8 @@
 //! The order of a subject's backups at all friends. It needs no clock.
 
+use crate::Feature;
+use crate::backup::Subject;
+use crate::state::State;
 use serde::{Deserialize, Serialize};
 
 /// The place of a backup among those of its subject. Backups of one capture have the same.
@@ -19,5 +22,44 @@ impl BackupOrder {
             Some(last) => Self { generation: last.generation, number: last.number.saturating_add(1), ..self },
             None => self,
         }
+    }
+}
+
+impl State {
+    /// The order of a backup that begins now: a number above those that the home has recorded.
+    pub fn next_backup_order(&self, subject: &Subject) -> Option<BackupOrder> {
+        let records = self.backups.get(subject).into_iter().flat_map(|records| records.values());
+        let last = records.filter_map(|record| record.order).max();
+        let restore = match subject {
+            Subject::Service(service) => self.fetching_restore(service).map_or(0, |r| r.first_number()),
+            Subject::HomeItself => 0,
+        };
+        let first = BackupOrder { generation: self.generation, number: 1, restore };
+        (self.has(Feature::OrderedBackups)).then(|| first.after(last))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::BackupRecord;
+    use crate::name::HomeName;
+    use crate::testing::{mail, serving_home};
+
+    #[test]
+    fn a_backup_follows_those_at_all_friends_and_those_of_earlier_generations() {
+        let (mut state, subject) = (serving_home(3, 2), Subject::Service(mail()));
+        let generation = state.generation;
+        let order = |number| Some(BackupOrder { generation, number, restore: 0 });
+        assert_eq!(state.next_backup_order(&subject), order(1));
+        let records = [("alpes", 9), ("plaine", 4)].map(|(friend, number)| {
+            (HomeName::new(friend).unwrap(), BackupRecord { order: order(number), ..BackupRecord::default() })
+        });
+        state.backups.insert(subject.clone(), records.into());
+        assert_eq!(state.next_backup_order(&subject), order(10));
+        state.generation += 1;
+        assert!(state.next_backup_order(&subject) > order(u64::MAX));
+        state.feature_level = Feature::OrderedBackups.level() - 1;
+        assert_eq!(state.next_backup_order(&subject), None);
     }
 }

@@ -9,6 +9,7 @@ use crate::folder_look::KnownFolder;
 use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
 use crate::mail::MailChange;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
+use crate::problem::Problem;
 use crate::replica::Position;
 use crate::restore::RestoreOrder;
 use crate::spec::{HomeSpec, PartName};
@@ -18,8 +19,6 @@ use crate::update::UpdateOrder;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-
-pub use crate::refusal::Refusal;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
@@ -582,4 +581,18 @@ impl std::fmt::Display for Proposal {
         let text = format!("{:?}", self.command.inner());
         f.write_str(text.split([' ', '{']).next().unwrap_or_default())
     }
+}
+
+/// Why a command has changed nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Refusal {
+    /// The state from which it was computed has changed: decide again.
+    #[error("stale: {0}")]
+    Stale(String),
+    /// It can't be done; the text says what to do instead.
+    #[error("{0}")]
+    Invalid(String),
+    /// The same with a code or a hint, from [`Feature::Problems`](crate::Feature::Problems) on.
+    #[error("{0}")]
+    Problem(Box<Problem>),
 }

@@ -8,7 +8,6 @@ mod frames;
 mod home_end;
 mod passed_homes;
 mod proxy_header;
-mod relay;
 mod send_counts;
 mod switchboard;
 

@@ -2,7 +2,6 @@
 
 use super::frames::{self, ANSWER_MAX, Arrival, CONNECT_MAX, FromGateway, FromHome};
 use super::proxy_header;
-use super::relay::relay;
 use super::send_counts::SendCounts;
 use super::switchboard::{GatewayLine, Switchboard};
 use crate::transport::{TransportKey, home_asked_for, set_socket_options};
@@ -13,10 +12,12 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::gateway::{Passage, SMTP_PORT, is_public, source_of};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::VAULT_PORT;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -214,4 +215,39 @@ impl Gateway {
 
 fn place_in(places: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
     places.clone().try_acquire_owned().map_err(|_| io::Error::other("the home has too many connections"))
+}
+
+/// Bytes that are read at once: first, and once a read has filled that. Most connections carry little.
+const RELAY_CHUNKS: [usize; 2] = [4 << 10, 64 << 10];
+
+/// Copies a connection's bytes to and from a home's line, within the friend's `up` and `down`. Returns when both
+/// directions have ended.
+async fn relay(vault: &Vault, home: &HomeName, line: GatewayLine, outside: &mut TcpStream) -> io::Result<()> {
+    let ((from_home, to_home), (from_outside, to_outside)) = (tokio::io::split(line), outside.split());
+    let up = flow(from_home, to_outside, |bytes| vault.delay_from(home, bytes));
+    let down = flow(from_outside, to_home, |bytes| vault.delay_to(home, bytes));
+    tokio::try_join!(up, down).map(drop)
+}
+
+async fn flow(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    delay: impl Fn(usize) -> Duration,
+) -> io::Result<()> {
+    let mut chunk = vec![0; RELAY_CHUNKS[0]];
+    loop {
+        let count = from.read(&mut chunk).await?;
+        if count == 0 {
+            return to.shutdown().await;
+        }
+        let delay = delay(count);
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+        to.write_all(&chunk[..count]).await?;
+        to.flush().await?;
+        if count == chunk.len() {
+            chunk.resize(RELAY_CHUNKS[1], 0);
+        }
+    }
 }

@@ -1,8 +1,8 @@
 //! The addresses of friends: a host with an optional port, and `/NAME` for a home behind the gateway at that host.
 
 use super::key::NAME;
-use super::pins::Pin;
 use super::protocol::PORT;
+use super::tls::Pin;
 use std::fmt;
 use std::net::SocketAddr;
 use thermidor_model::gateway::is_public;

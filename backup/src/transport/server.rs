@@ -3,9 +3,9 @@
 
 use super::certificate::{OwnCertificate, generation_of};
 use super::key::TransportKey;
-use super::pins::Pins;
 use super::protocol::{GATEWAY, PAIRING, VAULT, WORK, set_socket_options};
 use super::tls;
+use super::tls::Pins;
 use rustls::ServerConfig;
 use rustls::server::Acceptor as Reading;
 use std::io;

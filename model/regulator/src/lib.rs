@@ -3,7 +3,6 @@
 #![forbid(unsafe_code)]
 
 mod balance;
-mod cadence;
 mod cold_room;
 mod controller;
 mod disinfection;
@@ -14,7 +13,6 @@ mod heater_watch;
 mod hot_water;
 mod house_limit;
 mod limits;
-mod loose_probe;
 mod open_window;
 mod outlook;
 mod plausibility;

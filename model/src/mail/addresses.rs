@@ -1,6 +1,5 @@
 //! Who gets the mail of which address, from home.yaml and from commands.
 
-use super::name_error::MailNameError;
 use crate::name::ServiceName;
 use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,6 +142,17 @@ impl State {
             }
         }
     }
+}
+
+/// Why the name of an account or an alias is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum MailNameError {
+    #[error("{service} has no account {account}: `thermidor mail account ls` lists all accounts")]
+    NoAccount { service: ServiceName, account: String },
+    #[error("{0} is an account: choose another name for the alias")]
+    IsAccount(String),
+    #[error("{name} is an alias of {owner}: see `thermidor mail alias ls`")]
+    IsAlias { name: String, owner: String },
 }
 
 #[cfg(test)]

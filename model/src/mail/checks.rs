@@ -1,6 +1,6 @@
 //! What the checks last found and which addresses the home has had, so that only changes are told.
 
-use super::acme::acme_secret;
+use super::certificates::acme_secret;
 use super::findings::{ADDRESS_FINDING, CheckFinding, CheckVerdict};
 use super::{MailEvent, MailView};
 use crate::command::Refusal;

@@ -1,7 +1,7 @@
 //! Mail's settings, keys and surroundings in the home's state.
 
 use super::MailSurroundings;
-use super::name_error::MailNameError;
+use super::addresses::MailNameError;
 use crate::feature::Feature;
 use crate::name::ServiceName;
 use crate::spec::{MailSpec, RecipeSpec};

@@ -1,9 +1,8 @@
 //! What the home knows of a mail service besides home.yaml and the accounts' passwords.
 
-pub mod acme;
 pub mod addresses;
 pub mod caa;
-mod certificates;
+pub mod certificates;
 pub mod checks;
 pub mod dkim;
 pub mod dns_plan;
@@ -15,7 +14,6 @@ pub mod holding;
 pub mod home_address;
 pub mod imports;
 mod in_state;
-mod name_error;
 pub mod people;
 pub mod relays;
 pub mod send_limit;
@@ -24,7 +22,7 @@ pub mod sts;
 mod unseen;
 mod view;
 
-pub use name_error::MailNameError;
+pub use addresses::MailNameError;
 pub use unseen::Unseen;
 pub use view::{MailEvent, MailSurroundings, MailView};
 
@@ -46,7 +44,7 @@ pub struct MailRecords {
     #[serde(skip_serializing_if = "is_default")]
     pub holding: holding::HoldingRecord,
     #[serde(skip_serializing_if = "is_default")]
-    pub acme: acme::AcmeRecord,
+    pub acme: certificates::AcmeRecord,
     #[serde(skip_serializing_if = "is_default")]
     pub relays: relays::RelaysRecord,
     #[serde(skip_serializing_if = "is_default")]
@@ -62,7 +60,7 @@ pub enum MailChange {
     Checks(checks::ChecksChange),
     Imports(imports::ImportsChange),
     Holding(holding::HoldingChange),
-    Acme(acme::AcmeChange),
+    Acme(certificates::AcmeChange),
     Relays(relays::RelaysChange),
     AutoUpdate(auto_update::AutoUpdateChange),
     FormerHosts(former_hosts::FormerHostsChange),

@@ -1,6 +1,6 @@
 //! What commands add to a mail service's accounts: aliases, quotas and app passwords.
 
-use super::name_error::MailNameError;
+use super::addresses::MailNameError;
 use super::{MailEvent, MailView};
 use crate::command::Refusal;
 use crate::feature::Feature;

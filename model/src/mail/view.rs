@@ -1,6 +1,6 @@
 //! What a change of one of mail's records may look at, and what it returns.
 
-use super::name_error::MailNameError;
+use super::addresses::MailNameError;
 use crate::event::Weight;
 use crate::feature::Feature;
 use crate::name::{ServiceName, UnixMs};

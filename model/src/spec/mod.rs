@@ -3,7 +3,6 @@
 pub mod app_paths;
 mod app_types;
 mod backup_checks;
-mod bare_service;
 mod comfort;
 mod declaration;
 mod exposure;
@@ -34,14 +33,13 @@ pub use app_types::{
     Dependency, DeviceMapping, DeviceRequestSpec, EngineOptions, Hook, LogDriver, MountSource, Origin,
     PartMount, PartName, PartNetwork, PartSpec, Restart, WebSite,
 };
-pub use bare_service::STOP_GRACE_DEFAULT_S;
 pub use comfort::{ComfortSpan, ComfortSpec, DAY_MINUTES, WEEK_MINUTES, Weekdays};
 pub(crate) use declaration::is_default;
 pub use declaration::{
     AddressSpec, BackupPlaceSpec, BuildSpec, CertificateSpec, EnvValue, HealthSpec, HeatClass, Heats,
     HomeSpec, MailAccountSpec, MailSpec, MountSpec, OnDegraded, PROBE_EVERY_DEFAULT_S, PlaceSpec,
-    PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, SecretName, SensorSpec, ServiceSpec,
-    VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec,
+    PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, STOP_GRACE_DEFAULT_S, SecretName,
+    SensorSpec, ServiceSpec, VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec,
 };
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, HouseLimit, MqttSpec, PriceSpec,

@@ -1,26 +1,22 @@
 //! What `apply` would change, shown before it is done.
 
 mod apps;
-mod backup_places;
 mod changes;
-mod gateway;
 pub(crate) mod heating;
 mod mail;
 mod mail_refusals;
 mod mounts;
 pub(crate) mod networks;
-mod page;
-mod registries;
 mod settings;
 mod sharing;
-mod sites;
 mod value_text;
 mod volumes;
 
 pub use changes::{Change, Difference, Kind};
 pub use heating::unknown_to_a_member;
 use thermidor_model::spec::{
-    Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec, exact_size_text, unknown_apps,
+    BackupPlaceSpec, Heats, HomeSpec, PageSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec,
+    exact_size_text, unknown_apps,
 };
 
 use mounts::{handed_on, hidden_files, mounts, unknown_subpath};
@@ -66,15 +62,15 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     services(old, new, state, &mut out);
     apps::of_home(old, new, state, &mut out);
     sharing::of_home(old, new, state, &mut out);
-    sites::sites(old, new, &mut out);
+    compare_sites(old, new, &mut out);
     volumes::of_home(old, new, state, &mut out);
     notify(old, new, &mut out);
-    gateway::compare(old, new, state, &mut out);
-    registries::compare(old, new, &mut out);
-    page::compare(old.and_then(|old| old.page.as_ref()), new.page.as_ref(), &mut out);
+    compare_gateway(old, new, state, &mut out);
+    compare_registries(old, new, &mut out);
+    compare_page(old.and_then(|old| old.page.as_ref()), new.page.as_ref(), &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
-    backup_places::compare(old, new, &mut out);
+    compare_backup_places(old, new, &mut out);
     overrides(new, state, &mut out);
     out.refusals.extend(new.places_refusal(state));
     out.refusals.extend(unknown_subpath(new, state));
@@ -463,4 +459,110 @@ fn overrides(new: &HomeSpec, state: &State, out: &mut Difference) {
             "cleared; --keep-overrides keeps it",
         );
     }
+}
+
+fn compare_backup_places(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+    for name in BTreeSet::from_iter(old.into_iter().chain([new]).flat_map(|spec| spec.backup_places.keys())) {
+        let words = |spec: Option<&HomeSpec>| {
+            spec.and_then(|it| it.backup_places.get(name)).map(backup_place_text).unwrap_or_default()
+        };
+        let consequence = match new.backup_places.contains_key(name) {
+            true => "",
+            false => {
+                "the backups there stay, but the home no longer uses them, and no later recovery kit opens them"
+            }
+        };
+        out.field(format!("backup_places.{name}"), words(old), words(Some(new)), consequence);
+    }
+}
+
+fn backup_place_text(place: &BackupPlaceSpec) -> String {
+    let mut text = place.address.to_string();
+    text.extend(place.password.iter().map(|name| format!(", password {}", value_text::secret(name))));
+    if !place.host_keys.is_empty() {
+        text += &format!(", host keys {}", value_text::root(&place.host_keys.concat()));
+    }
+    text
+}
+
+fn compare_gateway(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+    let [was, now] = [old, Some(new)].map(|spec| spec?.gateway.as_ref());
+    let consequence = match now {
+        Some(gateway) if !state.friends.contains_key(&gateway.via) => {
+            "it is not a friend yet: pair with `thermidor friend accept`"
+        }
+        Some(_) => "DNS records and friends need its address",
+        None => "the internet no longer reaches the home through it",
+    };
+    let [from, to] = [was, now].map(|it| it.map(|it| it.via.to_string()).unwrap_or_default());
+    out.field("gateway".into(), from, to, consequence);
+    let [from, to] =
+        [was, now].map(|it| Vec::from_iter(it.and_then(|it| it.ports.clone()).unwrap_or_default()));
+    set("gateway.ports".into(), &from, &to, u16::to_string, "", out);
+    let [from, to] =
+        [was, now].map(|it| it.and_then(|it| it.sends).map(|it| it.to_string()).unwrap_or_default());
+    out.field("gateway.sends".into(), from, to, "");
+}
+
+fn compare_page(old: Option<&PageSpec>, new: Option<&PageSpec>, out: &mut Difference) {
+    let state = |page: Option<&PageSpec>| match page {
+        None => String::new(),
+        Some(page) if page.is_closed => "closed".to_owned(),
+        Some(page) => format!("port {}", page.port),
+    };
+    let consequence =
+        if new.is_none() { "it is open on port 7472 if `thermidor page` was ever run" } else { "" };
+    out.field("page".into(), state(old), state(new), consequence);
+    let [old, new] = [old, new].map(|page| page.cloned().unwrap_or_default());
+    let [was, now] = [&old, &new].map(|page| Vec::from_iter(page.names.clone()));
+    set("page.names".into(), &was, &now, String::clone, "", out);
+    let range = |page: &PageSpec| format!("{} to {} °C", page.family_range_c.0, page.family_range_c.1);
+    out.field("page.family_range".into(), range(&old), range(&new), "");
+    for name in BTreeSet::from_iter(old.titles.keys().chain(new.titles.keys())) {
+        let title = |page: &PageSpec| page.titles.get(name).cloned().unwrap_or_default();
+        out.field(format!("page.titles.{name}"), title(&old), title(&new), "");
+    }
+}
+
+fn compare_registries(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+    let hosts: BTreeSet<&String> =
+        old.into_iter().chain([new]).flat_map(|spec| spec.registries.keys()).collect();
+    for host in hosts {
+        let words = |spec: Option<&HomeSpec>| match spec.and_then(|spec| spec.registries.get(host)) {
+            Some(login) => format!("user {}, password secret:{}", login.user, login.password.0),
+            None => String::new(),
+        };
+        out.field(format!("registries.{host}"), words(old), words(Some(new)), "");
+    }
+}
+
+fn compare_sites(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+    let (was, now) = (old.map(site_texts).unwrap_or_default(), site_texts(new));
+    for key in was.keys().chain(now.keys()).collect::<BTreeSet<_>>() {
+        let (from, to) =
+            (was.get(key).cloned().unwrap_or_default(), now.get(key).cloned().unwrap_or_default());
+        let consequence = if from.is_empty() { "`thermidor web` shows what it needs" } else { "" };
+        out.field(key.0.clone(), from, to, consequence);
+    }
+}
+
+/// Each site in words, by its path in the YAML and its name.
+fn site_texts(spec: &HomeSpec) -> BTreeMap<(String, String), String> {
+    let mut all = BTreeMap::new();
+    for (service, site) in spec.sites() {
+        let section = if site.part.is_some() { "apps" } else { "services" };
+        let part = site.part.as_ref().map_or_else(String::new, |part| format!(" of {part}"));
+        let tls = if site.tls { " with TLS" } else { "" };
+        let is_own = spec.web_server().is_some_and(|(_, _, web)| web.is_signed_at_home(&site.name));
+        let signed = if is_own { ", signed by the home" } else { "" };
+        let is_open = spec.web_server().is_some_and(|(_, _, web)| web.open_names.contains(&site.name));
+        let open = if is_open { ", open to the internet" } else { "" };
+        let stripped = if site.strip_path { ", without the path" } else { "" };
+        let text = format!("{} at port {}{part}{tls}{stripped}{signed}{open}", site.address(), site.port);
+        all.insert((format!("{section}.{service}.web"), site.address()), text);
+    }
+    for site in spec.mail_sites() {
+        all.insert((format!("services.{}.web", site.service), site.name.clone()), site.name);
+    }
+    all
 }

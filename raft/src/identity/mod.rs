@@ -4,12 +4,10 @@
 mod certificate;
 mod certificate_authority;
 mod credentials;
-mod error;
 mod export;
 mod home_key;
 pub(crate) mod key_rotation;
 mod reload;
-mod signature;
 mod tls;
 pub(crate) mod vouching;
 
@@ -19,19 +17,19 @@ pub use certificate_authority::Authority;
 pub(crate) use certificate_authority::MemberKey;
 pub use credentials::Credentials;
 pub(crate) use credentials::{PeerCertificate, TrustedKeys};
-pub use error::IdentityError;
 pub use export::ExportedKeys;
 pub use home_key::HomeKey;
 pub(crate) use reload::{adopt, prepared_dir};
-pub(crate) use signature::Signature;
 pub(crate) use tls::pinned_client;
 pub use tls::server_name;
 
 use crate::codec;
 use crate::rpc::addresses::Addresses;
+use certificate::hash_of_key;
+use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{ClientConfig, ServerConfig, SignatureScheme};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -43,6 +41,7 @@ use thermidor_model::NodeId;
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{Role, Sealed};
 use thermidor_model::timing::Timing;
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
 
 /// What a member knows about itself at its start, before it has reached any other.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -273,3 +272,56 @@ impl Identity {
 mod tests;
 #[cfg(test)]
 pub(crate) use tests::testing;
+
+/// Why an identity can't be created, read or used.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    #[error("{0} does not belong to a home yet: run `thermidor init` or `thermidor join`")]
+    Missing(PathBuf),
+    #[error("{0}")]
+    Io(String, #[source] io::Error),
+    /// A file's name, and what is wrong with it.
+    #[error("{0} is damaged: {1}")]
+    Damaged(&'static str, String),
+    #[error("can't create a certificate")]
+    Certificate(#[from] rcgen::Error),
+    #[error("can't set up TLS with this identity")]
+    Tls(#[from] rustls::Error),
+    #[error("a witness has no {0}: run this on a radiator")]
+    Witness(&'static str),
+    #[error("this member does not have home key number {0} yet: it is fetching it from the other radiators")]
+    NotYet(u64),
+    /// It was sealed under another key or name, or its bytes are damaged.
+    #[error("can't open the secret {0} with this home's key")]
+    Sealed(String),
+    #[error("the system's random number generator failed")]
+    Random,
+}
+
+/// Signatures of a member outside of TLS. The state has only the hash of each member's key, so a signature comes with
+/// the key.
+pub(crate) struct Signature {
+    /// The signer's public key (SubjectPublicKeyInfo, DER).
+    pub(crate) key: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
+}
+
+impl Signature {
+    /// `None` if the key is not of the kind that members create. The same key signs handshakes, so the message must
+    /// begin with words that name its purpose.
+    pub(crate) fn new(own: &CertifiedKey, message: &[u8]) -> Option<Self> {
+        let signer = own.key.choose_scheme(&[SignatureScheme::ECDSA_NISTP256_SHA256])?;
+        let (key, bytes) = (own.key.public_key()?.to_vec(), signer.sign(message).ok()?);
+        Some(Self { key, bytes })
+    }
+
+    /// Whether the key with this hash has signed the message.
+    pub(crate) fn is_by(&self, key_hash: &str, message: &[u8]) -> bool {
+        if hash_of_key(&self.key) != key_hash {
+            return false;
+        }
+        let Ok((_, key)) = SubjectPublicKeyInfo::from_der(&self.key) else { return false };
+        let point: &[u8] = &key.subject_public_key.data;
+        UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, point).verify(message, &self.bytes).is_ok()
+    }
+}

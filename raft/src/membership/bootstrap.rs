@@ -3,7 +3,7 @@
 use crate::codec;
 use crate::identity::{Authority, HomeKey, Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of};
 use crate::node::Node;
-use crate::node::start_error::StartError;
+use crate::node::start::StartError;
 use openraft::BasicNode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

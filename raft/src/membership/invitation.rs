@@ -1,8 +1,8 @@
 //! Invitations: creating one, and finding out for which role and until when it is valid.
 
 use crate::identity::IdentityError;
+use crate::membership::join_code::OpenCode;
 use crate::membership::join_token::{Token, TokenError};
-use crate::membership::open_code::OpenCode;
 use crate::node::Node;
 use ring::rand::{SecureRandom, SystemRandom};
 use std::time::Duration;

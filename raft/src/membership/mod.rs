@@ -12,7 +12,6 @@ pub(crate) mod join_token;
 pub mod lan_discovery;
 pub(crate) mod learners;
 pub(crate) mod machine_address;
-pub(crate) mod open_code;
 pub(crate) mod own_address;
 pub(crate) mod own_status;
 pub(crate) mod peer_check;

@@ -1,7 +1,6 @@
 //! A running member: what its parts share, and what the daemon asks it.
 
 pub(crate) mod start;
-pub(crate) mod start_error;
 pub(crate) mod state_watch;
 mod thread;
 
@@ -11,8 +10,8 @@ use crate::leadership::Leadership;
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::{LastAppend, PreviousLeaders};
 use crate::leadership::linearizable::{ReadIndexRounds, heartbeat_proves};
+use crate::membership::join_code::OpenCode;
 use crate::membership::machine_address;
-use crate::membership::open_code::OpenCode;
 use crate::rpc::call_error::CallError;
 use crate::rpc::connection::RequestError;
 use crate::rpc::connection_pool::ConnectionPool;
@@ -20,8 +19,7 @@ use crate::rpc::snapshot_transfer::IncomingSnapshots;
 use crate::storage::disk_reserve::Reserve;
 use crate::storage::log_store::LogStore;
 use crate::storage::state_machine::StateMachine;
-use crate::type_config::Raft;
-use crate::type_config::elapsed;
+use crate::type_config::{Raft, elapsed};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;

@@ -1,9 +1,8 @@
 //! The start of a member: opens its files and its listener, and starts all parts of this crate.
 
-use super::start_error::StartError;
 use super::thread::ConsensusThread;
 use super::{Handler, Inner, MemberStatus, Node};
-use crate::identity::{Identity, key_rotation, vouching};
+use crate::identity::{Identity, IdentityError, key_rotation, vouching};
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::LastAppend;
 use crate::leadership::linearizable::ReadIndexRounds;
@@ -207,4 +206,18 @@ async fn open_storage(
     });
     let opened = opening.await.map_err(std::io::Error::other).and_then(|result| result);
     opened.map_err(io("can't open the home's log"))
+}
+
+/// Why a member did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// What failed, on a file or the listener.
+    #[error("{0}")]
+    Io(String, #[source] std::io::Error),
+    #[error("the home's timing is invalid: {0}")]
+    Timing(String),
+    #[error("can't start consensus: {0}")]
+    Raft(String),
 }

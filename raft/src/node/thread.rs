@@ -1,7 +1,7 @@
 //! The thread on which a member's consensus runs. A heartbeat or a proposal passes through half a dozen tasks: on one
 //! thread none of them has to wake another thread, and a task of the daemon that blocks holds up none of them.
 
-use super::start_error::StartError;
+use super::start::StartError;
 use std::io;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{mpsc, oneshot};

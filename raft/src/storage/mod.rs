@@ -1,6 +1,5 @@
 //! Raft's log and state machine on disk.
 
-mod burst;
 pub mod disk_reserve;
 pub(crate) mod lineage;
 mod log_change;

@@ -1,7 +1,7 @@
 //! The applied state for the rest of the daemon. Readers always see the latest one. In a burst, the many tasks that wait
 //! for changes are woken once for several.
 
-use crate::storage::burst::Burst;
+use crate::run_length::Run;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,19 +56,35 @@ impl PublishedState {
     }
 }
 
+/// A longer pause ends a burst.
+const BURST_GAP_MAX: Duration = Duration::from_millis(10);
+/// So many changes are no burst yet.
+const FEW_CHANGES: u32 = 32;
+
+/// Tells a long, close series of changes from the few that a home makes otherwise.
+#[derive(Default)]
+struct Burst(Run);
+
+impl Burst {
+    /// Counts a change, and returns whether it is part of a burst.
+    fn note(&mut self, now: Instant) -> bool {
+        self.0 = self.0.extended(now, BURST_GAP_MAX);
+        self.0.length > FEW_CHANGES
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::burst::FEW;
 
     #[tokio::test]
     async fn every_change_is_seen_at_once_and_those_of_a_burst_wake_together() {
         let published = PublishedState::new(Arc::default());
         let (mut seen, now) = (published.subscribe(), Instant::now());
         let mut next_event = 1000;
-        for expected in [FEW, 0] {
+        for expected in [FEW_CHANGES, 0] {
             let mut woken = 0;
-            for _ in 0..3 * FEW {
+            for _ in 0..3 * FEW_CHANGES {
                 next_event += 1;
                 published.publish(Arc::new(State { next_event, ..State::default() }), now);
                 woken += u32::from(seen.has_changed().unwrap());
@@ -77,5 +93,13 @@ mod tests {
             assert_eq!(woken, expected);
             tokio::time::timeout(Duration::from_secs(60), seen.changed()).await.unwrap().unwrap();
         }
+    }
+
+    #[test]
+    fn a_burst_begins_after_many_close_changes_and_ends_with_a_pause() {
+        let (mut burst, start) = (Burst::default(), Instant::now());
+        assert!((0..FEW_CHANGES).all(|nth| !burst.note(start + BURST_GAP_MAX * nth)));
+        assert!(burst.note(start + BURST_GAP_MAX * FEW_CHANGES));
+        assert!(!burst.note(start + BURST_GAP_MAX * (FEW_CHANGES + 2)));
     }
 }

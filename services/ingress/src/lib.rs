@@ -34,7 +34,7 @@ mod tunnel;
 mod udp;
 
 pub use address_drain::DrainStatus;
-pub use gateway::used_gateway::GatewayStatus;
+pub use gateway::GatewayStatus;
 pub use heartbeat::{LastBeat, SILENT_INGRESS};
 pub use part_route::PartRoute;
 pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};

@@ -2,7 +2,7 @@
 
 use crate::client_sharing::ClientSharing;
 use crate::client_sources::ClientSources;
-use crate::gateway::used_gateway::GatewayWatch;
+use crate::gateway::GatewayWatch;
 use crate::open_clients::OpenClients;
 use crate::retry_gate::Gates;
 use crate::routes::Routes;

@@ -1,5 +1,6 @@
 //! Creates containers before they are needed, so that a failover only has to start one.
 
+use super::lifecycle::planned_mounts;
 use super::listed_network::ListedNetwork;
 use super::{
     BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
@@ -306,6 +307,19 @@ fn mount(bind: &BindMount) -> Result<Mount, EngineError> {
         bind_options: Some(MountBindOptions { propagation: Some(propagation), ..Default::default() }),
         ..Default::default()
     })
+}
+
+impl Engine {
+    /// Whether the service has a container that can start, with all volumes of the plan and no mount besides the
+    /// planned ones. An older image has no use for a further folder of the daemon. Such a container can serve while the
+    /// planned image is missing.
+    pub async fn has_container_with_mounts_of(&self, plan: &ContainerSpec) -> Result<bool, EngineError> {
+        let Some(found) = self.inspect(&plan.service).await? else { return Ok(false) };
+        let can_start = !self.unstartable.lock().contains(&found.id);
+        let mounts = planned_mounts(&found)?;
+        let has_volumes = plan.mounts.iter().all(|bind| bind.mountpoint.is_none() || mounts.contains(bind));
+        Ok(can_start && has_volumes && mounts.iter().all(|bind| plan.mounts.contains(bind)))
+    }
 }
 
 #[cfg(test)]

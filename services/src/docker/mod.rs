@@ -39,7 +39,6 @@ mod previous_image;
 mod registries;
 mod retry;
 pub mod sandbox;
-mod stand_in;
 mod subpath;
 mod test_restore;
 
@@ -60,7 +59,7 @@ pub use own_volume::{OwnVolume, SET_ASIDE};
 use app::memory::AppMemory;
 use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;
-use network_holder::memory::HolderMemory;
+use network_holder::HolderMemory;
 use registries::Registries;
 use retry::retry_while;
 use std::collections::{HashMap, HashSet};

@@ -1,11 +1,11 @@
 //! An IMAP session that carries whole messages: literals in both directions, and a limit on every size and wait.
 
 use super::answer::{ImapResponse, ImapValue, announced_literal, printable};
-use super::authority::AuthorityError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, ServerName};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -340,6 +340,29 @@ async fn start_tls(tcp: TcpStream) -> io::Result<TcpStream> {
         return Err(io::Error::other("it offers no STARTTLS, and a password is not sent without"));
     }
     Ok(plain.into_inner())
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum AuthorityError {
+    #[error("authority: {0}")]
+    NotPem(pem::Error),
+    #[error("authority: {0}")]
+    Unusable(rustls::Error),
+}
+
+/// A TLS configuration that trusts only the mail servers whose certificate this authority has signed.
+pub fn client_config(authority_pem: &str) -> Result<Arc<rustls::ClientConfig>, AuthorityError> {
+    let mut roots = rustls::RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(authority_pem.as_bytes()) {
+        roots.add(certificate.map_err(AuthorityError::NotPem)?).map_err(AuthorityError::Unusable)?;
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(AuthorityError::Unusable)?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Ok(Arc::new(config))
 }
 
 #[cfg(test)]

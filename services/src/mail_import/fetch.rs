@@ -1,6 +1,6 @@
 //! The commands that read a folder's messages. None of them changes anything, not even a flag.
 
-use super::error::ImportError;
+use super::ImportError;
 use crate::imap::answer::ImapValue;
 use crate::imap::{ImapSession, MESSAGE_MAX};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,6 +1,6 @@
 //! One round over an old IMAP mailbox: it copies, step by step, what was new there when the round began.
 
-use super::error::ImportError;
+use super::ImportError;
 use super::fetch::{GMAIL, MessageFacts, Unread, unless_refused};
 use super::folder_name::{self, INBOX};
 use super::ledger::LedgerMark;

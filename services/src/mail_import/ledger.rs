@@ -1,7 +1,7 @@
 //! The marks of all that has been in an account while imports ran. They are kept as messages in a folder of the probe's
 //! mailbox: on the volume and in its backups, in reach of every radiator, and out of people's sight and quota.
 
-use super::error::ImportError;
+use super::ImportError;
 use super::fetch::unless_refused;
 use super::folder_name::INBOX;
 use crate::imap::{FolderExtent, ImapSession};

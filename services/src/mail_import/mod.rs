@@ -1,6 +1,5 @@
 //! Copies old mail into an account, from an IMAP server or from files, by IMAP APPEND to the home's own server.
 
-mod error;
 mod fetch;
 pub mod files;
 mod folder_name;
@@ -9,6 +8,8 @@ mod ledger;
 mod message;
 mod own_mailbox;
 
-pub use error::ImportError;
 pub use from_imap::ImapCopy;
 pub use own_mailbox::{MailboxAccess, OwnMailbox};
+
+/// An import fails in the ways of its sessions: one message or folder is refused, a pause is needed, or it can't go on.
+pub type ImportError = crate::imap::ImapError;

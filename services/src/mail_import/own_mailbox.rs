@@ -3,7 +3,7 @@
 //! Opening it marks every message in the account that has no marks yet. That finds those that were stored just before a
 //! crash, wherever they were moved since.
 
-use super::error::ImportError;
+use super::ImportError;
 use super::fetch::unless_refused;
 use super::folder_name::{INBOX, dotted};
 use super::ledger::{ImportLedger, LedgerMark};

@@ -1,23 +1,21 @@
 //! The recipe for mail: our own image with Debian's Postfix and Dovecot. The daemon passes the household's accounts to
 //! it in files.
 
+use super::certificate::ChainAndKey;
 use super::image_context::{Asset, image};
+use super::mail_people::word;
 use super::{RecipeError, ResolveInputs, compose, demand_volume_at};
 use crate::docker::{BindMount, ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
 use thermidor_model::spec::{MailSpec, PortSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
 
-pub use super::mail_calendars::calendar_files;
 pub use super::mail_config::{
     Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, is_password_of,
     write_config,
 };
-pub use super::mail_folders::dots_in_folders_file;
-pub use super::mail_former_names::former_name_files;
 pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_file};
 pub use super::mail_search::{NO_SEARCH_INDEX, pace_indexer, search_files};
-pub use super::mail_webmail::webmail_files;
 
 /// Mountpoint in the container of the volume with mailboxes and queue.
 pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
@@ -186,4 +184,32 @@ pub(super) fn resolve(
 pub fn mail_authority(state: &State, settings: &MailSpec) -> String {
     let declared = settings.certificate.as_ref().map_or(&state.authority_pem, |given| &given.chain_pem);
     format!("{declared}{}", state.acme_chains(settings))
+}
+
+/// The file that switches calendars and contacts on in the mail container.
+pub fn calendar_files(settings: &MailSpec) -> BTreeMap<String, String> {
+    settings.features.calendars.then(|| ("calendars".to_owned(), String::new())).into_iter().collect()
+}
+
+/// The file of `services/mail/features/folders.sh`.
+pub fn dots_in_folders_file(settings: &MailSpec) -> Option<(String, String)> {
+    settings.features.dots_in_folders.then(|| ("dots-in-folders".to_owned(), String::new()))
+}
+
+/// The file that switches webmail on in the mail container.
+pub fn webmail_files(settings: &MailSpec) -> BTreeMap<String, String> {
+    settings.features.webmail.then(|| ("webmail".to_owned(), String::new())).into_iter().collect()
+}
+
+/// The files that have the server show each of these certificates to a client that asks for its host name.
+/// `services/mail/features/former_names.sh` reads them.
+pub fn former_name_files(all: Vec<(&str, ChainAndKey)>) -> Result<BTreeMap<String, String>, ConfigError> {
+    let mut files: BTreeMap<String, String> = BTreeMap::new();
+    for (number, (host, certificate)) in (1_usize..).zip(all) {
+        let file = format!("former-{number}");
+        files.entry("former-names".into()).or_default().push_str(&format!("{} {file}\n", word(host)?));
+        files.insert(format!("{file}.crt"), certificate.chain_pem);
+        files.insert(format!("{file}.key"), certificate.key_pem);
+    }
+    Ok(files)
 }

@@ -1,6 +1,5 @@
 //! Recipes: they turn a service's declaration and what this radiator offers into the plan of a container.
 
-pub mod acme_account;
 pub mod app;
 pub mod boinc;
 pub mod certificate;
@@ -9,16 +8,12 @@ mod config_files;
 pub mod image_context;
 pub mod jobs;
 pub mod mail;
-mod mail_calendars;
 mod mail_config;
 pub mod mail_filter;
-mod mail_folders;
-mod mail_former_names;
 pub mod mail_pages;
 mod mail_people;
 pub mod mail_routes;
 mod mail_search;
-mod mail_webmail;
 pub mod publications;
 pub mod vault;
 pub mod web;

@@ -7,9 +7,9 @@
 //! they are in the DNS. `signer.json` is the same for only the names that the home signs; the entrypoint runs it before
 //! `front` listens, until the files in `home-signed` are in the storage.
 
-use super::acme_account::AcmeAccount;
 use super::web_authority::{WebAuthority, WebRoot};
 use super::{config_files, mail_pages};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -318,6 +318,30 @@ fn page(root: &WebRoot) -> String {
         .replace("@FINGERPRINT@", &root.fingerprint)
         .replace("@NAMES@", &mail_pages::escaped_html(&names.join(", ")))
         .replace("@NAME@", &mail_pages::escaped_html(&root.name))
+}
+
+/// The web server's ACME account, as Caddy stores it. The home keeps a copy, which the container puts back into a
+/// volume that lacks it: CAA records may allow no other account.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct AcmeAccount {
+    /// Its two files below `caddy/acme`, without their endings.
+    pub path: String,
+    pub json: String,
+    pub key_pem: String,
+    /// How many thefts the home had had. After another one the key is no longer secret.
+    pub thefts: u64,
+}
+
+impl AcmeAccount {
+    /// The files that the container's entrypoint reads.
+    fn files(&self) -> BTreeMap<String, String> {
+        let files = [
+            ("account", format!("{}\n", self.path)),
+            ("account.json", self.json.clone()),
+            ("account.key", self.key_pem.clone()),
+        ];
+        files.map(|(name, text)| (name.to_owned(), text)).into()
+    }
 }
 
 #[cfg(test)]

@@ -14,9 +14,9 @@ use thermidor_model::state::{Sealed, Weight};
 use thermidor_model::{Command, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::trust::write_trusted_roots;
-use thermidor_services::recipe::acme_account::AcmeAccount;
 use thermidor_services::recipe::web_authority::{AUTHORITY_SECRET, WebAuthority};
 use thermidor_services::recipe::web_config;
+use thermidor_services::recipe::web_config::AcmeAccount;
 use tracing::{info, warn};
 
 /// Time limit for recording the authority, and the pause after a failure.

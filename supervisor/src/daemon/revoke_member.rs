@@ -4,7 +4,7 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::status::{RemovedStolenRadiator, VERSION, members_without_keys};
 use thermidor_host::ticks::within;
-use thermidor_model::mail::acme::ACME_SECRETS;
+use thermidor_model::mail::certificates::ACME_SECRETS;
 use thermidor_model::mail::dkim::DKIM_SECRETS;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal, RadiatorName, State};

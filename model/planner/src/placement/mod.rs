@@ -4,14 +4,12 @@
 //! second, so it proposes only what is due now. Every command names the epoch or set version it was computed from, so a
 //! repeated or late one is refused.
 
-mod action;
 mod explanation;
 mod failover;
 mod feasible;
 mod floating_address;
 mod heat_move;
 mod host_folders;
-mod members;
 mod only_voter;
 mod rank;
 mod replicas;
@@ -24,7 +22,6 @@ mod together;
 mod view;
 mod volume_change;
 
-pub use action::Action;
 pub use feasible::START_GUARD;
 pub use floating_address::moves_with_address;
 pub(crate) use only_voter::{can_use_vote, main_radiator};
@@ -38,10 +35,11 @@ pub use time::{
 };
 pub(crate) use view::{is_handing_over, silence_ms};
 
+use crate::voters;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::telemetry::Observed;
-use thermidor_model::{NodeId, RadiatorName, ServiceName, State};
+use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State};
 use time::DAY_MS;
 use view::View;
 
@@ -80,7 +78,7 @@ pub struct RankedRadiator {
 
 pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
     let mut plan = Plan::default();
-    members::members(state, observed, now, &mut plan.actions);
+    members(state, observed, now, &mut plan.actions);
     let Some(spec) = state.spec() else { return plan };
     let view = View::new(state, observed, now, spec);
     if state.superseded_by().is_some() {
@@ -104,6 +102,38 @@ pub fn small_disks(state: &State, observed: &Observed, now: Now) -> Vec<String> 
     // A home that stands down creates no replicas.
     let spec = state.spec().filter(|_| state.superseded_by().is_none());
     spec.map_or_else(Vec::new, |spec| replicas::small_disks(&View::new(state, observed, now, spec)))
+}
+
+/// Something for the leader to do.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a plan has few, and lives for one tick")]
+pub enum Action {
+    Propose(Command),
+    SetVoters(BTreeSet<NodeId>),
+    /// Hand leadership over to this voter.
+    TransferLeader(NodeId),
+}
+
+/// Turns radiators on whose `off --until` has passed; makes the members voters that `voters` chooses.
+fn members(state: &State, observed: &Observed, now: Now, actions: &mut Vec<Action>) {
+    for (node, member) in &state.members {
+        if member.off.and_then(|off| off.until_ms).is_some_and(|until| until <= now.unix_ms) {
+            actions.push(Action::Propose(Command::On { node: *node }));
+        }
+    }
+    let wanted = voters::voters(state, observed, &state.timing);
+    if wanted == observed.voters || wanted.is_empty() {
+        return;
+    }
+    let heir = wanted
+        .intersection(&observed.voters)
+        .filter(|n| **n != observed.leader)
+        .min_by_key(|n| silence_ms(observed, **n))
+        .filter(|n| silence_ms(observed, **n) <= voters::REACHABLE_MS);
+    match heir {
+        Some(heir) if !wanted.contains(&observed.leader) => actions.push(Action::TransferLeader(*heir)),
+        _ => actions.push(Action::SetVoters(wanted)),
+    }
 }
 
 #[cfg(test)]

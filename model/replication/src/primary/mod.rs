@@ -5,7 +5,6 @@ mod event;
 mod in_sync_set;
 mod peer;
 mod requests;
-mod resize;
 mod resync;
 mod scrub;
 mod unreadable;
@@ -24,7 +23,7 @@ use scrub::Scrub;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use thermidor_model::name::{NodeId, VolumeName};
-use thermidor_model::replica::Position;
+use thermidor_model::replica::{EXTENT_BYTES, Position};
 use thermidor_model::state::Volume;
 
 /// Pings per replica timeout.
@@ -398,5 +397,29 @@ impl Primary {
     fn disk_failed(&mut self, error: String) {
         self.fence(format!("the disk here failed: {error}"));
         self.local.failed();
+    }
+}
+
+impl Primary {
+    /// Every replica receives the new size in the stream, before any write beyond the old end. A replica whose image
+    /// can't grow refuses, and leaves the set through Raft. So what is flushed beyond the old end is on every member.
+    /// Nothing is stored here before the image durably has the new size.
+    fn grow(&mut self, size_bytes: u64) {
+        let had_bytes = self.config.size_bytes;
+        if self.fenced || size_bytes <= had_bytes {
+            return;
+        }
+        self.config.size_bytes = size_bytes;
+        self.local.resize(size_bytes);
+        self.extend_scrub(had_bytes / EXTENT_BYTES);
+        if !self.started {
+            // Replicas that connect later get the new size in their `Hello`.
+            return;
+        }
+        let greeted = self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.session?)));
+        let greeted: Vec<_> = greeted.collect();
+        for (node, session) in greeted {
+            self.send(node, session, Frame::Grow { size_bytes });
+        }
     }
 }

@@ -2,22 +2,20 @@
 
 pub(crate) mod certificate;
 mod dns;
-mod holding;
 mod junk;
 mod names;
 mod people;
 pub(crate) mod relays;
 
-pub(super) use holding::check_holding;
-
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, boolean, duration, items, name, size, text};
 use super::service::SpecInputs;
 use super::yaml_tree::Value;
+use crate::yaml_tree::Node;
 use names::host_name;
 use std::collections::BTreeSet;
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::{MailFeatures, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec};
+use thermidor_model::spec::{HomeSpec, MailFeatures, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec};
 
 /// SMTP, submissions, submission, IMAPS.
 const PORTS: [u16; 4] = [25, 465, 587, 993];
@@ -171,5 +169,28 @@ pub(super) fn check_ports(recipe: Option<&RecipeSpec>, ports: &[(PortSpec, Place
             *place,
             format!("no mail program can reach `sieve`: add \"{SIEVE_PORT}:{SIEVE_PORT}\" to `ports`"),
         );
+    }
+}
+
+/// What `held_by` and `holds_for` need of the rest of the file.
+pub(crate) fn check_holding(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
+    // A vault with a wrong setting has no recipe here, and an error of its own.
+    let lacks_vault = findings.problems.is_empty()
+        && !spec.services.values().any(|service| matches!(service.recipe, Some(RecipeSpec::Vault(_))));
+    for (name, service) in &spec.services {
+        let Some(RecipeSpec::Mail(mail)) = &service.recipe else { continue };
+        for (key, homes) in [("held_by", &mail.features.held_by), ("holds_for", &mail.features.holds_for)] {
+            let path = format!("services.{name}.settings.{key}");
+            let place = root.key_at(&path).unwrap_or(root.place);
+            if homes.contains(&spec.home) {
+                findings
+                    .error(place, format!("`{path}` names this home itself"))
+                    .help("name a friend's home; `thermidor friend ls` lists them");
+            } else if key == "holds_for" && !homes.is_empty() && lacks_vault {
+                findings
+                    .error(place, format!("`{path}` needs a vault, to which friends send their addresses"))
+                    .help("add a service with `recipe: vault`");
+            }
+        }
     }
 }

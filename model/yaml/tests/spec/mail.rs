@@ -2,7 +2,7 @@
 
 use super::errors::errors;
 use std::collections::BTreeMap;
-use thermidor_model::mail::acme::{AcmeChange, acme_secret};
+use thermidor_model::mail::certificates::{AcmeChange, acme_secret};
 use thermidor_model::mail::former_hosts::FormerHostsChange;
 use thermidor_model::mail::{MailChange, sts};
 use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec, RelayUse, unknown_mail_features};

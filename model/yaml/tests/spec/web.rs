@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use thermidor_model::Feature;
-use thermidor_model::mail::acme::{AcmeChange, acme_secret};
+use thermidor_model::mail::certificates::{AcmeChange, acme_secret};
 use thermidor_model::mail::sts;
 use thermidor_model::spec::older_members::unknown_newest_keys;
 use thermidor_model::spec::{HomeSpec, WebSite};

@@ -2,7 +2,6 @@
 
 mod outgoing_mail;
 mod passed_client;
-pub(crate) mod used_gateway;
 
 pub(crate) use outgoing_mail::{connect_outgoing, senders};
 
@@ -10,15 +9,17 @@ use crate::connection_limits::ClientLimits;
 use crate::routes::Routes;
 use crate::shared::Shared;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_backup::gateway::{Dialer, GatewayAccess, Standing};
 use thermidor_host::paths::GATEWAY_FILE;
+use thermidor_model::gateway::Passage;
+use thermidor_model::name::HomeName;
 use thermidor_model::{Backoff, NodeId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-use used_gateway::{GatewayStatus, GatewayWatch, UsedGateway};
 
 /// Idle lines. Each client takes one, which is replaced at once.
 const LINES: usize = 4;
@@ -150,3 +151,23 @@ async fn keep_line(
         pause = BACKOFF.after(pause);
     }
 }
+
+/// What this ingress has last seen of the gateway.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayStatus {
+    pub via: HomeName,
+    /// Set if the last line could be opened.
+    pub offer: Option<Passage>,
+    /// Otherwise why not, in words that follow the gateway's name.
+    pub failure: Option<String>,
+    /// Why it has refused the last connection to a mail server, in the same way.
+    pub send_refusal: Option<String>,
+}
+
+/// One gateway, as the daemon has last described it.
+pub(crate) struct UsedGateway {
+    pub dialer: Dialer,
+    pub status: Mutex<GatewayStatus>,
+}
+
+pub(crate) type GatewayWatch = watch::Receiver<Option<Arc<UsedGateway>>>;

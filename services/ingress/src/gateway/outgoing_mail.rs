@@ -1,6 +1,6 @@
 //! Mail's connections to other servers, which the firewall redirects to the ingress. They leave from the gateway.
 
-use super::used_gateway::UsedGateway;
+use super::UsedGateway;
 use crate::connection_limits::{ClientLimits, ClientOrigin};
 use crate::shared::Shared;
 use socket2::SockRef;

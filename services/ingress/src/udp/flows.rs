@@ -3,18 +3,18 @@
 
 use super::byte_queue::{ByteQueue, ByteQueueEnd, byte_queue};
 use super::frames::{DatagramHead, FlowEnds, FrameQueue};
+use super::packet_info;
 use super::packet_info::receive_reply;
-use super::published_sockets::PublishedSockets;
 use crate::client_sources::{ClientSources, open_udp};
 use crate::outsiders::is_outsider;
 use crate::part_route::PartAddress;
 use crate::rare_event::rare_event;
 use crate::routes::Route;
 use crate::session_registry::{Leases, SessionGuard, SessionLease, SessionRegistry};
-use parking_lot::Mutex;
-use std::collections::HashMap;
+use parking_lot::{Mutex, RwLock};
+use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::NodeId;
@@ -280,6 +280,37 @@ impl OpenFlow<'_> {
             None => self.flows.published.reply(self.head.ends, payload),
         }
         Ok(())
+    }
+}
+
+/// The open UDP ports, through which replies leave. Clones are the same.
+#[derive(Clone, Default)]
+pub struct PublishedSockets(Arc<RwLock<BTreeMap<SocketAddr, Arc<UdpSocket>>>>);
+
+/// Keeps a socket among them until it is dropped.
+pub struct PublishedSocket(PublishedSockets, SocketAddr);
+
+impl PublishedSockets {
+    pub fn enter(&self, at: SocketAddr, socket: Arc<UdpSocket>) -> PublishedSocket {
+        self.0.write().insert(at, socket);
+        PublishedSocket(self.clone(), at)
+    }
+
+    pub fn reply(&self, FlowEnds { client, server }: FlowEnds, payload: &[u8]) {
+        let all: IpAddr =
+            if server.is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        let sockets = self.0.read();
+        let socket = sockets.get(&server).or_else(|| sockets.get(&SocketAddr::new(all, server.port())));
+        if let Some(Err(e)) = socket.map(|socket| packet_info::send(socket, payload, server.ip(), client)) {
+            tracing::debug!(%client, %server, error = %e, "dropped a reply");
+        }
+    }
+}
+
+impl Drop for PublishedSocket {
+    fn drop(&mut self) {
+        let PublishedSocket(all, at) = &*self;
+        all.0.write().remove(at);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The links over which this radiator passes datagrams to other members. The first datagram opens one, and it stays open.
 
+use super::flows::PublishedSockets;
 use super::frames::{DatagramHead, FrameQueue, LINK_OPENING, drop_late_frames, exchange};
-use super::published_sockets::PublishedSockets;
 use crate::dial::{ANSWER_MAX, ConnectError, dial_member};
 use crate::routes::{Route, Routes};
 use crate::session_registry::Leases;

@@ -6,7 +6,6 @@ mod flows;
 mod frames;
 mod member_links;
 mod packet_info;
-mod published_sockets;
 mod relay;
 
 pub use frames::LINK_OPENING;

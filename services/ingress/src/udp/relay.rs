@@ -1,10 +1,9 @@
 //! Decides where a datagram goes that comes from a client or from another member.
 
-use super::flows::{Flows, ViaMember};
+use super::flows::{Flows, PublishedSockets, ViaMember};
 use super::frames::{DatagramHead, FlowEnds, FrameQueue, drop_late_frames, exchange};
 use super::member_links::MemberLinks;
 use super::packet_info::{self, ClientDatagram};
-use super::published_sockets::PublishedSockets;
 use crate::client_sources::ClientSources;
 use crate::outsiders::is_outsider_at_dns;
 use crate::routes::{Route, Routes};

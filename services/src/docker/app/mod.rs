@@ -18,12 +18,10 @@ mod prepare;
 mod replace;
 mod request;
 mod seed;
-mod shared;
 mod start;
 mod status;
 mod stop;
 pub mod trust;
-mod unnamed_volumes;
 mod wiring;
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
-//! The engine's networks of an app: one bridge for each that it declares.
+//! The engine's networks of an app: one bridge for each that it declares, and what it shares with other apps.
 
 use super::plan::AppPlan;
-use super::shared::LABEL_SHARED;
 use crate::docker::listed_network::ListedNetwork;
 use crate::docker::network::{NewNetwork, routes, used_subnets, with_gateway};
-use crate::docker::{Engine, EngineError, LABEL_PLAN, LABEL_SERVICE};
-use std::collections::BTreeMap;
+use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PLAN, LABEL_SERVICE};
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppNetwork, AppSubnet};
 use thermidor_network::{KernelRoute, Subnet, free_subnet_of};
+use tokio::sync::OwnedMutexGuard;
 
 /// What the bridges of restore tests begin with. They lead nowhere, and the firewall does not know which of them exist.
 const TRIAL_BRIDGES: &str = "br-try";
@@ -154,4 +154,37 @@ pub(super) fn check_subnets(
 fn private_ipv6(bridge: &str) -> String {
     let hex = blake3::hash(bridge.as_bytes()).to_hex();
     format!("fd{}:{}:{}::/64", &hex[..2], &hex[2..6], &hex[6..10])
+}
+
+/// Label of a network that belongs to no single app: the name that the Compose files give it.
+const LABEL_SHARED: &str = "thermidor.shared";
+
+impl Engine {
+    /// Not the bare name, which a network of Docker Compose may have. It sorts after an app's own networks, so a part
+    /// that has one of those takes its default route from there.
+    pub(super) fn shared_network_name(&self, name: &str) -> String {
+        format!("thermidor.{}_{name}", self.config.home)
+    }
+
+    /// Fails while a container runs on one that is to go.
+    pub async fn remove_shared_networks_except(&self, kept: &BTreeSet<String>) -> Result<(), EngineError> {
+        let _one_at_a_time = self.networking.lock().await;
+        for network in self.networks().await? {
+            let is_unused = network.label(LABEL_SHARED).is_some_and(|name| !kept.contains(name));
+            if is_unused && network.label(LABEL_HOME) == Some(&self.config.home) {
+                self.remove_network(&network).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps other apps from the mount sources in this app's shared folders: one must not start on a placeholder that
+    /// another is about to remove.
+    pub(super) async fn lock_shared_folders(&self, plan: &AppPlan) -> Vec<OwnedMutexGuard<()>> {
+        let mut held = Vec::new();
+        for folder in plan.shared_folders() {
+            held.push(self.apps.lock(self.container(folder)).await);
+        }
+        held
+    }
 }

@@ -3,12 +3,11 @@
 //! route of an earlier one is left.
 
 mod create;
-pub(super) mod memory;
 
 use super::inspect::Inspected;
 use super::{Engine, EngineError, LABEL_NETWORK};
-use memory::resolver_files;
-use std::collections::HashSet;
+use parking_lot::Mutex;
+use std::collections::{HashMap, HashSet};
 use std::fs;
 use thermidor_model::ServiceName;
 use tokio::sync::OwnedMutexGuard;
@@ -202,5 +201,49 @@ impl Inspected {
     /// Higher codes are those of signals, and Docker's 255 after a power cut.
     fn has_failed_by_itself(&self) -> bool {
         !self.state.running && (1..128).contains(&self.state.exit_code)
+    }
+}
+
+/// Docker takes a container's name servers from one of these files, when the holder starts.
+const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
+
+type ResolverFiles = [Option<Vec<u8>>; 2];
+
+fn resolver_files() -> ResolverFiles {
+    RESOLVER_FILES.map(|path| fs::read(path).ok())
+}
+
+/// What the client of the engine keeps in memory about network holders.
+#[derive(Default)]
+pub(in crate::docker) struct HolderMemory {
+    allowed: Mutex<HashSet<ServiceName>>,
+    /// By id: those that this process has started and no container has joined since.
+    unused: Mutex<HashMap<String, ResolverFiles>>,
+    /// By id: those whose restart was not answered and may still happen, with the time of the start before it.
+    unanswered: Mutex<HashMap<String, (Option<String>, ResolverFiles)>>,
+    /// The names of those that did not start. Their containers do without.
+    failed: Mutex<HashSet<String>>,
+    /// Containers that work, but are to gain or lose a holder: id and last start. Another start may write files, so
+    /// it ends the mark.
+    to_change: Mutex<HashSet<(String, Option<String>)>>,
+}
+
+impl HolderMemory {
+    fn is_fresh(&self, id: &str) -> bool {
+        self.unused.lock().get(id) == Some(&resolver_files())
+    }
+
+    /// Counts a holder as unused if the engine has restarted it after the time limit. Another restart could be as slow.
+    fn note_late_restart(&self, id: &str, started_at: Option<&String>) {
+        let asked = self.unanswered.lock().remove(id);
+        if let Some((_, resolvers)) = asked.filter(|(before, _)| before.as_ref() != started_at) {
+            self.unused.lock().insert(id.to_owned(), resolvers);
+        }
+    }
+
+    /// The holder is used or removed.
+    fn forget(&self, id: &str) {
+        self.unanswered.lock().remove(id);
+        self.unused.lock().remove(id);
     }
 }

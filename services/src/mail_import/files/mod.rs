@@ -11,7 +11,7 @@ mod takeout;
 pub use survey::{MailFiles, SurveyError, survey};
 pub use takeout::{LabelError, LabelRule};
 
-use super::error::ImportError;
+use super::ImportError;
 use super::fetch::{GROUP_BYTES_MAX, GROUP_MAX};
 use super::message::{OldMessage, TOO_LARGE, header_date, left_behind};
 use super::own_mailbox::OwnMailbox;

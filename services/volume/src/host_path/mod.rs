@@ -4,21 +4,21 @@
 //!
 //! Operations that hang when the server is gone run in child processes with a time limit.
 
-mod copy;
 mod inspection;
 mod timed_command;
 
-pub use copy::copy_folder;
 pub use inspection::look_at;
 
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use thermidor_host::{durable_file, mountinfo};
 use thermidor_model::VolumeName;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::VolumeDriver;
 use timed_command::Shell;
+use tokio::process::Command;
 
 const RECORD_VERSION: u32 = 1;
 
@@ -270,6 +270,22 @@ fn own_file_system(path: &Path) -> Result<Option<String>, FolderError> {
         None => Some("no mounted file system".into()),
         Some(m) => OWN.contains(&m.kind.as_str()).then_some(m.kind),
     })
+}
+
+/// Copies a volume's files into a folder, with owners, permissions, times, extended attributes, hard links and holes. A
+/// file that is already there with the same time stays. Ends when it is dropped.
+pub async fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+    let mut command = Command::new("cp");
+    command
+        .args(["--archive", "--update", "--reflink=auto", "--no-target-directory", "--"])
+        .arg(from.join("."))
+        .arg(to);
+    let done = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output().await?;
+    let words = String::from_utf8_lossy(&done.stderr);
+    match done.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(words.lines().next().unwrap_or("cp failed"))),
+    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
-use thermidor_model::mail::acme::{ACME_SECRETS, AcmeChange, acme_secret};
+use thermidor_model::mail::certificates::{ACME_SECRETS, AcmeChange, acme_secret};
 use thermidor_model::spec::{WEB_DATA, WebSpec};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, NodeId, ServiceName, State};

@@ -7,9 +7,8 @@ use thermidor_backup::restore::OpenFolder;
 use thermidor_model::mail::caa::is_account_url;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::WebSpec;
-use thermidor_services::recipe::acme_account::AcmeAccount;
 use thermidor_services::recipe::certificate::{self, ChainAndKey};
-use thermidor_services::recipe::web_config::LETS_ENCRYPT;
+use thermidor_services::recipe::web_config::{AcmeAccount, LETS_ENCRYPT};
 
 const FILE_MAX: u64 = 32 << 10;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
-use thermidor_model::mail::acme::acme_secret;
+use thermidor_model::mail::certificates::acme_secret;
 use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, SecretName};
 use thermidor_model::state::State;
 use thermidor_radiator::home_keys;

@@ -439,7 +439,7 @@ mod tests {
 
     #[test]
     fn an_obtained_certificate_is_trusted_and_reported_once_its_renewal_is_overdue() {
-        use thermidor_model::mail::acme::acme_secret;
+        use thermidor_model::mail::certificates::acme_secret;
         let mut own = rcgen::CertificateParams::new(vec!["mail.example.org".into()]).unwrap();
         own.not_before = rcgen::date_time_ymd(2027, 1, 1);
         own.not_after = rcgen::date_time_ymd(2027, 1, 31);

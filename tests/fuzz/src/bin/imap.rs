@@ -8,7 +8,6 @@ mod folder_name;
 #[path = "../../../../services/src/imap"]
 mod imap {
     pub mod answer;
-    mod authority;
     mod folders;
     mod session;
     pub use {folders::ListedFolder, session::ImapAnswer};
