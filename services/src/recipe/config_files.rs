@@ -1,11 +1,30 @@
 //! Passes files to a running container. A set of files is written beside the old one and becomes current with one
 //! rename, so the container sees a change completely or not at all. It checks `current/version` once a second.
 
+use crate::docker::{BindMount, ContainerSpec};
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{fs, io};
 use thermidor_host::durable_file::{self, remove_dir_if_there, remove_if_there, sync_dir};
+
+/// Mountpoint in the container of the daemon's files.
+pub const CONFIG: &str = "/etc/thermidor";
+
+/// Mounts the daemon's files into a container of one of our own images. Its volumes are not seeded from the image.
+pub(super) fn mount(plan: &mut ContainerSpec, folder: &Path) {
+    for mount in &mut plan.mounts {
+        mount.seed = false;
+    }
+    plan.mounts.push(BindMount {
+        host: folder.to_owned(),
+        subpath: None,
+        path: CONFIG.into(),
+        read_only: true,
+        mountpoint: None,
+        seed: false,
+    });
+}
 
 /// Makes these files, by name, the content of `folder/current`. Returns whether anything changed; an equal set is not
 /// written again.

@@ -2,7 +2,7 @@
 
 use super::config_files;
 use super::image_context::{Asset, image};
-use crate::docker::{BindMount, ContainerSpec, ImageSource};
+use crate::docker::{ContainerSpec, ImageSource};
 use crate::probe::Probe;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,15 +28,7 @@ pub fn jobs_image() -> ImageSource {
 
 /// Adds what the server needs to the plan of an ordinary service.
 pub(super) fn complete(mut plan: ContainerSpec, config: &Path) -> ContainerSpec {
-    plan.mounts.iter_mut().for_each(|mount| mount.seed = false);
-    plan.mounts.push(BindMount {
-        host: config.to_owned(),
-        subpath: None,
-        path: "/etc/thermidor".into(),
-        read_only: true,
-        mountpoint: None,
-        seed: false,
-    });
+    config_files::mount(&mut plan, config);
     plan.read_only_root = true;
     plan.tmpfs = BTreeMap::from([("/tmp".to_owned(), "size=64m,mode=1777".to_owned())]);
     plan

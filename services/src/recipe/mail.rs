@@ -4,12 +4,13 @@
 use super::certificate::ChainAndKey;
 use super::image_context::{Asset, image};
 use super::mail_people::word;
-use super::{RecipeError, ResolveInputs, compose, demand_volume_at};
-use crate::docker::{BindMount, ContainerSpec, ImageSource};
+use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at};
+use crate::docker::{ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
 use thermidor_model::spec::{MailSpec, PortSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
 
+pub use super::config_files::CONFIG;
 pub use super::mail_config::{
     Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, is_password_of,
     write_config,
@@ -23,8 +24,6 @@ pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
 pub const BOXES: &str = thermidor_model::restore::MAIL_BOXES;
 /// The Maildir in each account's folder.
 pub const MAILDIR: &str = thermidor_model::restore_part::MAILDIR;
-/// Mountpoint in the container of the daemon's files.
-pub const CONFIG: &str = "/etc/thermidor";
 /// Ports of the container. Each has a twin, 10000 higher, which requires a PROXY header and accepts only connections of
 /// the ingress.
 pub const PORTS: [u16; 4] = [25, 465, 587, 993];
@@ -158,17 +157,7 @@ pub(super) fn resolve(
 ) -> Result<ContainerSpec, RecipeError> {
     demand_volume_at(service, spec, DATA)?;
     let mut plan = compose::plan(service, spec, inputs, mail_image())?;
-    for mount in &mut plan.mounts {
-        mount.seed = false;
-    }
-    plan.mounts.push(BindMount {
-        host: inputs.config.to_owned(),
-        subpath: None,
-        path: CONFIG.into(),
-        read_only: true,
-        mountpoint: None,
-        seed: false,
-    });
+    config_files::mount(&mut plan, inputs.config);
     plan.tmpfs = BTreeMap::from([
         ("/run".to_owned(), "rw,nosuid,nodev,mode=755,size=64m".to_owned()),
         ("/tmp".to_owned(), "rw,nosuid,nodev,mode=1777,size=64m".to_owned()),

@@ -1,14 +1,11 @@
 //! The recipe for the web server: our own image with Debian's Caddy. The daemon passes the sites to it in files.
 
 use super::image_context::{Asset, image};
-use super::{RecipeError, ResolveInputs, compose, demand_volume_at};
-use crate::docker::{BindMount, ContainerSpec, ImageSource};
+use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at};
+use crate::docker::{ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{ServiceSpec, WEB_DATA};
-
-/// Mountpoint in the container of the daemon's files.
-const CONFIG: &str = "/etc/thermidor";
 
 pub fn web_image() -> ImageSource {
     let file = |path, bytes, executable| Asset { path, bytes, executable };
@@ -28,17 +25,7 @@ pub(super) fn resolve(
 ) -> Result<ContainerSpec, RecipeError> {
     demand_volume_at(service, spec, WEB_DATA)?;
     let mut plan = compose::plan(service, spec, inputs, web_image())?;
-    for mount in &mut plan.mounts {
-        mount.seed = false;
-    }
-    plan.mounts.push(BindMount {
-        host: inputs.config.to_owned(),
-        subpath: None,
-        path: CONFIG.into(),
-        read_only: true,
-        mountpoint: None,
-        seed: false,
-    });
+    config_files::mount(&mut plan, inputs.config);
     plan.tmpfs = BTreeMap::from([("/run".to_owned(), "rw,nosuid,nodev,noexec,mode=755,size=16m".to_owned())]);
     // Runs as root, because only root can read the files.
     plan.capabilities = vec!["NET_BIND_SERVICE".to_owned()];
