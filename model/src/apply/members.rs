@@ -1,6 +1,6 @@
 //! Members: founding the home, invitations, joining, leaving, off and on, generations.
 
-use super::{Applied, advise, invalid, refuse, stale};
+use super::{Applied, advise, invalid, no_member, refuse, stale};
 use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{HomeName, NodeId, RadiatorName, UnixMs, VolumeName};
@@ -111,11 +111,7 @@ impl State {
 
     pub(super) fn leave(&mut self, at: UnixMs, node: NodeId) -> Applied {
         let Some(member) = self.members.get(&node) else {
-            return advise(
-                format!("there is no member {node}"),
-                ": ",
-                "`thermidor radiator ls` lists all radiators",
-            );
+            return no_member(node);
         };
         let name = member.name.clone();
         if let Some(problem) = self.last_member_problem() {
@@ -257,11 +253,7 @@ impl State {
 
     pub(super) fn turn_off(&mut self, at: UnixMs, node: NodeId, off: Off) -> Applied {
         let Some(member) = self.members.get(&node) else {
-            return advise(
-                format!("there is no member {node}"),
-                ": ",
-                "`thermidor radiator ls` lists all radiators",
-            );
+            return no_member(node);
         };
         let name = member.name.clone();
         if off.until_ms.is_some_and(|until| until <= at) {
@@ -293,11 +285,7 @@ impl State {
 
     pub(super) fn turn_on(&mut self, at: UnixMs, node: NodeId) -> Applied {
         let Some(member) = self.members.get_mut(&node) else {
-            return advise(
-                format!("there is no member {node}"),
-                ": ",
-                "`thermidor radiator ls` lists all radiators",
-            );
+            return no_member(node);
         };
         if member.off.take().is_some() {
             let name = member.name.clone();

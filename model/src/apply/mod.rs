@@ -40,7 +40,7 @@ pub use declare::{CONTEXT_MAX_BYTES, VOLUME_PORT_FIRST};
 use crate::Feature;
 use crate::command::{Command, Outcome, Proposal, Refusal};
 use crate::memory::Memory;
-use crate::name::UnixMs;
+use crate::name::{NodeId, UnixMs};
 use crate::problem::{Problem, ProblemCode};
 use crate::state::{EVENTS_MAX, Event, State, Turn, Weight};
 
@@ -61,6 +61,10 @@ fn refuse<T>(problem: Problem) -> Result<T, Refusal> {
 /// A refusal without a code of its own that says what to do instead.
 fn advise<T>(text: impl Into<String>, separator: &str, hint: impl Into<String>) -> Result<T, Refusal> {
     refuse(Problem::new(ProblemCode::Refused, text).advise(separator, hint))
+}
+
+fn no_member<T>(node: NodeId) -> Result<T, Refusal> {
+    advise(format!("there is no member {node}"), ": ", "`thermidor radiator ls` lists all radiators")
 }
 
 impl State {

@@ -1,6 +1,6 @@
 //! Which radiator runs a service, and which one holds the floating address.
 
-use super::{Applied, advise, invalid, refuse, stale};
+use super::{Applied, advise, invalid, no_member, refuse, stale};
 use crate::Feature;
 use crate::command::{ActivationReason, Outcome, Refusal};
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
@@ -26,11 +26,7 @@ impl State {
         match self.members.get(&node) {
             Some(m) if m.role == Role::Radiator => Ok(()),
             Some(m) => invalid(format!("{} is a witness and runs no services", m.name)),
-            None => advise(
-                format!("there is no member {node}"),
-                ": ",
-                "`thermidor radiator ls` lists all radiators",
-            ),
+            None => no_member(node),
         }
     }
 
