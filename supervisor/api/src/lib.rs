@@ -4,7 +4,6 @@
 #![forbid(unsafe_code)]
 
 mod answer;
-pub mod backup_change;
 pub mod backups;
 pub mod client;
 mod command_error;
@@ -25,7 +24,6 @@ pub mod recovery;
 pub mod refusal;
 pub mod repair;
 pub mod request;
-pub mod restores;
 pub mod scrub;
 pub mod sensors;
 pub mod sources;
@@ -35,7 +33,6 @@ pub mod store;
 pub mod updates;
 pub mod upgrade;
 pub mod verdict;
-mod verdict_type;
 
 pub use command_error::CommandError;
 

@@ -1,15 +1,13 @@
 //! The table of the command line's requests, each with the type of its answer.
 
 use crate::answer::{Ask, Done, requests};
-use crate::backup_change::ChangeRequest;
-use crate::backups::{BackupList, BackupTask, PreparedPlace, StartedTasks};
+use crate::backups::{self, BackupList, BackupTask, ChangeRequest, FoundBackup, PreparedPlace, StartedTasks};
 use crate::energy::EnergyReport;
 use crate::friends::{FriendInvitation, FriendList, PairedHome};
 use crate::mail::MailRequest;
 use crate::page::logins::{LoginList, PageInvitation};
 use crate::peers::PeerReport;
 use crate::recovery::{KitPrint, KitReplaced, KitShares};
-use crate::restores::{self, FoundBackup};
 use crate::scrub::StartedCheck;
 use crate::sources::SourceFiles;
 use crate::status::{AccountLine, Explanation, HomeStatus, RemovedStolenRadiator, SnapshotList, Trimmed};
@@ -260,7 +258,7 @@ requests! {
             delete_data: bool,
         } -> Done,
         /// All backups of a service, as the friends list them.
-        BackupHistory { subject: Subject } -> restores::BackupHistory,
+        BackupHistory { subject: Subject } -> backups::BackupHistory,
         /// The backup that a restore would use; `None`: that can't be told now.
         FindBackup { service: ServiceName, wish: RestoreOptions } -> Option<FoundBackup>,
         /// Starts a restore of a service, or decides about one.

@@ -4,7 +4,7 @@ pub use super::leader_view::LeaderView;
 pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
 use crate::states::{ReplicaCondition, ServiceState, VolumeState};
-use crate::verdict_type::Verdict;
+use crate::verdict::Verdict;
 pub use apps::{AppLine, PartLine, app_obstacles};
 pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
@@ -497,10 +497,8 @@ pub fn members_without_keys(state: &State) -> Vec<String> {
 
 mod apps;
 mod behind;
-mod different_images;
 mod missing_image;
 mod no_majority;
-mod old_image;
 mod problems;
 mod radiators;
 mod snapshots;

@@ -9,7 +9,6 @@ pub(super) mod home_file;
 mod machine_kind;
 pub(super) mod new_service;
 pub(super) mod password;
-pub(super) mod preflight;
 pub(super) mod startup_wait;
 mod store_app;
 mod store_command;
@@ -25,12 +24,15 @@ use self::startup_wait::StartupWait;
 use super::apply::{self, Consent};
 use super::arguments::duration_s;
 use super::outcome::Wait;
+use crate::checks::{self, clock, firewall, print_obstacle, print_step};
 use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_api::ports::NeededPorts;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::spec::ServiceSpec;
 use thermidor_model::state::State;
 use thermidor_yaml::Addition;
 
@@ -116,7 +118,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
             print!("{lines}");
             return proposal.ensure_not_refused();
         }
-        preflight::print(paths, &home, apply::validate(file, &text)?.0.services.get(vault));
+        print_preflight(paths, &home, apply::validate(file, &text)?.0.services.get(vault));
         proposal.confirm(&args.consent)?;
         home_file.declare(paths, proposal, &text, &[])?;
         println!("{}", passage.next_steps(&state));
@@ -147,7 +149,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
         return proposal.ensure_not_refused();
     }
     let (new, _) = apply::validate(file, &text)?;
-    preflight::print(paths, &home, new.services.get(&new_service.service));
+    print_preflight(paths, &home, new.services.get(&new_service.service));
     let password = login.map(|login| Password::of(login, &state)).transpose()?;
     proposal.confirm(&args.consent)?;
     home_file.declare(paths, proposal, &text, &Vec::from_iter(login.zip(password.as_ref())))?;
@@ -186,4 +188,22 @@ fn parts(file: &Path, additions: &[Addition]) -> String {
         )
     };
     additions.iter().map(part).collect::<Vec<_>>().join("\n")
+}
+
+/// What would be in a new service's way, shown before it is declared. The radiators' daemons look at engines and disks,
+/// because the service may run on any of them.
+pub fn print_preflight(paths: &Paths, home: &HomeStatus, service: Option<&ServiceSpec>) {
+    let troubles =
+        home.radiators.iter().flat_map(|r| r.troubles.iter().map(|words| format!("{}: {words}", r.name)));
+    let troubles: Vec<String> = troubles.collect();
+    troubles.iter().for_each(|words| print_obstacle(words));
+    if troubles.is_empty() {
+        print_step("no radiator reports a problem with its container engine or its disk");
+    }
+    let needed = NeededPorts::of_services(service);
+    if let Some((report, own)) = checks::ask_peers(paths, &needed.to_try()).zip(firewall::own_address(paths))
+    {
+        clock::check(&report.peers).print();
+        firewall::check(&needed, own, &report.peers).iter().for_each(checks::Finding::print);
+    }
 }

@@ -10,7 +10,6 @@ mod side_by_side;
 mod sources_tests;
 #[cfg(test)]
 mod tests;
-mod volume_sizes;
 
 use super::checks::{firewall, is_witness};
 use super::{certificates, text_file};
@@ -27,17 +26,19 @@ use reader::{HomeReader, ParsedHome};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use thermidor_api::format::bytes;
 use thermidor_api::ports::NeededPorts;
 use thermidor_api::sources::SourceFiles;
-use thermidor_api::status::HomeStatus;
+use thermidor_api::states::RadiatorUse;
+use thermidor_api::status::{HomeStatus, RadiatorLine};
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::base64_bytes::SharedBytes;
-use thermidor_model::spec::HomeSpec;
+use thermidor_model::spec::{HomeSpec, VolumeSpec};
 use thermidor_model::state::{Overrides, Role, State};
+use thermidor_model::{ServiceName, VolumeName};
 use thermidor_network::PortHolder;
 use thermidor_services::recipe;
 use thermidor_yaml::{Difference, FormerDeclaration, Notice};
@@ -354,7 +355,8 @@ impl Proposal {
         self.spec.missing_secrets(&known.collect()).iter().for_each(|words| eprintln!("warning: {words}"));
         let of_backups =
             self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));
-        let of_names = crate::unusable_backups::of(&self.spec, &self.state).into_iter().map(|it| it.warning);
+        let of_names =
+            crate::backup::unusable_names(&self.spec, &self.state).into_iter().map(|it| it.warning);
         of_backups.chain(of_names).for_each(|words| eprintln!("warning: {words}"));
         self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
         self.spec.own_channel_warnings(&self.state).iter().for_each(|words| eprintln!("warning: {words}"));
@@ -564,7 +566,7 @@ fn compared(
         }
     }
     let mut difference = thermidor_yaml::difference(old, new, &now);
-    difference.refusals.extend(volume_sizes::too_large(new, state, home));
+    difference.refusals.extend(oversized_volumes(new, state, home));
     difference.refusals.extend(new.backup_refusals(state));
     difference
 }
@@ -579,4 +581,27 @@ fn agreed(question: &str, plain: bool) -> Result<bool, CommandError> {
         };
     }
     confirmed(question)
+}
+
+/// Volumes that are new or to grow, and would be larger than the disk of every radiator.
+fn oversized_volumes(new: &HomeSpec, state: &State, home: &HomeStatus) -> Vec<String> {
+    let disk = |radiator: &RadiatorLine| Some((radiator.disk_size_bytes?, radiator.name.clone()));
+    let radiators = home.radiators.iter().filter(|r| r.address.is_some() && r.heats != RadiatorUse::Witness);
+    // A radiator that is silent may have a larger disk.
+    let disks: Option<Vec<(u64, String)>> = radiators.map(disk).collect();
+    let Some((most_bytes, largest)) = disks.and_then(|disks| disks.into_iter().max()) else { return vec![] };
+    let grows = |name: &VolumeName, wanted_bytes| {
+        state.volumes.get(name).is_none_or(|volume| wanted_bytes > volume.size_bytes)
+    };
+    let refused = new.volumes.iter().filter(|(name, volume)| {
+        !volume.driver.is_folder() && volume.size_bytes > most_bytes && grows(name, volume.size_bytes)
+    });
+    let words = |(name, volume): (&VolumeName, &VolumeSpec)| {
+        format!(
+            "volume {name} can't have {}: the largest disk, that of {largest}, has {} in all; give it a smaller `size:`",
+            bytes(volume.size_bytes),
+            bytes(most_bytes)
+        )
+    };
+    refused.map(words).collect()
 }

@@ -1,20 +1,27 @@
-//! `backup ls`, `run` and `check`.
+//! `backup ls`, `run`, `check` and `password`.
 
 mod change;
 mod join;
-mod password;
 
+use crate::arguments::refused;
 use crate::output::{Format, Output, local_time, print_line, print_list, table};
-use clap::Subcommand;
+use crate::place_login::PlaceLogin;
+use clap::{Args, Subcommand};
 use std::io::{IsTerminal, Write};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use thermidor_api::backups::{BackupLine, BackupList, BackupTask, StartedTasks};
+use thermidor_api::backups::{
+    BackupHistory, BackupLine, BackupList, BackupTask, StartedTasks, StoredBackupLine,
+};
 use thermidor_api::format::bytes;
 use thermidor_api::states::BackupState;
 use thermidor_api::{CommandError, client, request};
+use thermidor_backup::recovery_kit::EnteredKit;
+use thermidor_backup::vault::Folder;
 use thermidor_host::paths::Paths;
 use thermidor_model::backup::{HOME_ITSELF, Subject};
 use thermidor_model::name::HomeName;
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
 
 /// How often the progress is read.
@@ -68,13 +75,13 @@ pub enum BackupCommand {
     /// Print the password with which restic itself opens the backups at a place or friend.
     ///
     /// It needs no home, only the recovery kit.
-    Password(password::PasswordArgs),
+    Password(PasswordArgs),
 }
 
 pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
     match verb {
         BackupCommand::Ls { service: Some(name), output } => {
-            super::backup_history::list(paths, subject(&name)?, output.format)
+            list_history(paths, subject(&name)?, output.format)
         }
         BackupCommand::Ls { service: None, output } => list(paths, output.format),
         BackupCommand::Run { service, to } => order(paths, service.as_deref(), to, BackupTask::Make),
@@ -85,7 +92,7 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
         BackupCommand::Forget(args) => change::forget(paths, args),
         BackupCommand::Repair(args) => change::repair(paths, args),
         BackupCommand::Join(args) => join::main(&args),
-        BackupCommand::Password(args) => password::main(&args),
+        BackupCommand::Password(args) => print_password(&args),
     }
 }
 
@@ -184,7 +191,7 @@ pub(crate) fn order(
 ) -> Result<(), CommandError> {
     let subject = service.map(subject).transpose()?;
     let state: State = client::ask(paths, request::State)?;
-    let mut unusable = state.spec().map(|spec| crate::unusable_backups::of(spec, &state)).unwrap_or_default();
+    let mut unusable = state.spec().map(|spec| unusable_names(spec, &state)).unwrap_or_default();
     unusable.retain(|it| {
         service.is_none_or(|name| name == it.service.as_str())
             && to.as_ref().is_none_or(|to| *to == it.target)
@@ -299,6 +306,106 @@ fn wait(
         }
         std::thread::sleep(LOOK);
     }
+}
+
+#[derive(Debug, Args)]
+pub struct PasswordArgs {
+    /// The name of the place or friend, the place's address, or the folder of a friend's vault; SERVICE.spread for a
+    /// spread backup.
+    at: String,
+    /// File with the recovery kit's page or words; `-` reads them from the terminal or standard input.
+    #[arg(long, value_name = "FILE", default_value = "-")]
+    kit: PathBuf,
+}
+
+/// `backup password`: what restic itself needs to open a backup. It needs no home.
+fn print_password(args: &PasswordArgs) -> Result<(), CommandError> {
+    let spread = Folder::new(&args.at).filter(Folder::is_spread);
+    let has_backups =
+        ["thermidor", "friends", "records"].iter().any(|it| Path::new(&args.at).join(it).is_dir());
+    let named = match HomeName::new(args.at.as_str()) {
+        Ok(name) if !has_backups => Ok(name),
+        Err(_) if spread.is_some() => Ok(HomeName::spread()),
+        _ => Err(crate::recover::place_address(&args.at)?),
+    };
+    let kit = EnteredKit::read(&crate::recover::read_paper(&args.kit)?).map_err(refused)?.kit;
+    if named.is_ok() {
+        eprintln!("This password fits only if `{}` is spelled as it was in home.yaml.", args.at);
+    }
+    let name = named.or_else(|address| {
+        let login = PlaceLogin::asked(address, false)?;
+        let name = async { crate::recover::connect_to_place(&login, &kit).await.map(|it| it.vault) };
+        crate::arguments::runtime()?.block_on(name).map_err(|e| refused(format!("{}: {e:#}", args.at)))
+    })?;
+    crate::output::print_line(
+        kit.password(&name, &spread.unwrap_or(Folder::ROOT)).map_err(refused)?.expose(),
+    );
+    Ok(())
+}
+
+/// `backup ls SERVICE`: all backups of one service.
+fn list_history(paths: &Paths, subject: Subject, format: Format) -> Result<(), CommandError> {
+    let request = request::BackupHistory { subject: subject.clone() };
+    let history: BackupHistory = client::wait_for(paths, request)?;
+    for warning in &history.warnings {
+        eprintln!("warning: {warning}");
+    }
+    if format != Format::Table {
+        return print_list(history.items, format);
+    }
+    if history.items.is_empty() {
+        eprintln!("No backup of {subject} was found. `thermidor backup ls` shows where they are to go.");
+        return Ok(());
+    }
+    let header = ["SNAPSHOT", "MADE", "AT", "SIZE", "FILES", "CHANGE", "STATE"];
+    print_line(&table(header, history.items.iter().map(history_row)));
+    if let Subject::Service(service) = subject {
+        eprintln!("`thermidor restore {service} --snapshot SNAPSHOT` restores one of them.");
+    }
+    Ok(())
+}
+
+fn history_row(line: &StoredBackupLine) -> [String; 7] {
+    let change = |change: i64| if change == 0 { "0".into() } else { format!("{change:+}") };
+    [
+        line.snapshot.chars().take(8).collect(),
+        local_time(line.made_ms),
+        line.friend.clone(),
+        line.bytes.map_or("-".into(), bytes),
+        line.files.map_or("-".into(), |files| files.to_string()),
+        line.files_change.map_or("-".into(), change),
+        if line.complete { "complete" } else { "incomplete" }.into(),
+    ]
+}
+
+pub struct UnusableName<'a> {
+    pub service: &'a ServiceName,
+    /// The name itself, or `spread`.
+    pub target: HomeName,
+    pub warning: String,
+}
+
+/// The names in `to:` and `spread:` that can't take backups, such as mistyped ones.
+pub fn unusable_names<'a>(spec: &'a HomeSpec, state: &State) -> Vec<UnusableName<'a>> {
+    let mut all = Vec::new();
+    for (service, backup) in spec.services.iter().filter_map(|(name, it)| Some((name, it.backup.as_ref()?))) {
+        let copies = backup.to.iter().map(|name| ("to", name, name.clone()));
+        for (key, name, target) in
+            copies.chain(backup.spread.iter().map(|name| ("spread", name, HomeName::spread())))
+        {
+            if let Some(reason) =
+                state.why_not_lending(name).filter(|_| !spec.backup_places.contains_key(name))
+            {
+                let (why, hint) = reason.explained(name);
+                all.push(UnusableName {
+                    service,
+                    target,
+                    warning: format!("`{key}:` of {service} names {name}, but {why}: {hint}"),
+                });
+            }
+        }
+    }
+    all
 }
 
 #[cfg(test)]

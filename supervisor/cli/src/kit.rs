@@ -2,10 +2,12 @@
 
 use crate::output::{Format, Output, confirmed, print_line};
 use crate::standard_streams::write_output;
-use clap::{Subcommand, ValueEnum};
-use thermidor_api::recovery::{KitLine, KitPrint, KitReplaced, unconfirmed_kit_text};
+use clap::{Args, Subcommand, ValueEnum};
+use std::path::{Path, PathBuf};
+use thermidor_api::recovery::{KitLine, KitPrint, KitReplaced, KitShares, SharePage, unconfirmed_kit_text};
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
+use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
 
 #[derive(Debug, Subcommand)]
@@ -19,7 +21,7 @@ pub enum KitCommand {
         form: KitFormat,
     },
     /// Split the recovery kit among several people, of whom some together can recover the home.
-    Split(super::kit_split::SplitArgs),
+    Split(SplitArgs),
     /// Show when the kit was created, printed, split and last tested, and which friends must still confirm it.
     Show(Output),
     /// Replace a recovery kit that was lost, seen or stolen; every friend must confirm the new one.
@@ -53,7 +55,7 @@ pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
             );
             Ok(())
         }
-        KitCommand::Split(args) => super::kit_split::main(paths, args),
+        KitCommand::Split(args) => split(paths, args),
         KitCommand::Show(output) => {
             let home: HomeStatus = client::ask(paths, request::Status)?;
             let Some(kit) = home.kit else {
@@ -122,9 +124,74 @@ pub fn status_text(kit: &KitLine) -> String {
     format!("recovery kit of {}, {printed}{split}, {tried}{held}", day(kit.made_ms))
 }
 
+#[derive(Debug, Args)]
+pub struct SplitArgs {
+    /// Names of the people who get a share, separated by commas; they need not be friends of this home.
+    #[arg(long, required = true, value_delimiter = ',', value_name = "PERSON,...")]
+    among: Vec<String>,
+    /// How many of them together can recover the home: 2 or more.
+    #[arg(long, value_name = "NUMBER")]
+    needed: usize,
+    /// Write one file for each person into this folder instead of printing all pages.
+    #[arg(short = 'o', long, value_name = "DIR")]
+    to: Option<PathBuf>,
+}
+
+/// `kit split`: prints the recovery kit's shares, or writes one file for each person.
+fn split(paths: &Paths, args: &SplitArgs) -> Result<(), CommandError> {
+    if let Some(dir) = &args.to {
+        prepare_folder(dir)?;
+    }
+    let request = request::SplitKit { among: args.among.clone(), needed: args.needed };
+    let shares: KitShares = client::ask(paths, request)?;
+    let pages = &shares.pages;
+    match &args.to {
+        None => {
+            write_output(pages.iter().map(|p| p.page.as_str()).collect::<Vec<_>>().join("\n\n").as_bytes())
+        }
+        Some(dir) => {
+            for page in pages {
+                print_line(&write_share(dir, page, pages.len())?.display().to_string());
+            }
+        }
+    }
+    eprintln!(
+        "Split {}: any {} of these {} pages together are the recovery kit. Give each page to its person, keep none, \
+         and leave no copy on a disk or in a printer. Shares of an earlier split of the same kit still work, but only \
+         with each other.",
+        shares.split,
+        shares.needed,
+        pages.len()
+    );
+    Ok(())
+}
+
+/// Creates the folder before the kit is split, so that nothing is split in vain.
+fn prepare_folder(dir: &Path) -> Result<(), CommandError> {
+    durable_file::make_dir(dir)
+        .map_err(|e| CommandError::new(format!("can't create the folder {}: {e}", dir.display())))
+}
+
+/// Writes one person's page; only this user may read the file.
+fn write_share(dir: &Path, page: &SharePage, of: usize) -> Result<PathBuf, CommandError> {
+    let letter = |c: char| if c.is_alphanumeric() { c } else { '-' };
+    let person: String = page.person.chars().map(letter).collect();
+    let path = dir.join(format!("share-{}-of-{of}-{person}.txt", page.number));
+    let failed = |e: std::io::Error| {
+        CommandError::new(format!("can't write {}: {e}", path.display())).with_hint(format!(
+            "run the command again with an empty folder; of the shares in {}, delete only those that this command \
+             has just written",
+            dir.display()
+        ))
+    };
+    durable_file::create(&path, page.page.as_bytes()).map_err(failed)?;
+    Ok(path)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
     use thermidor_model::friends::KitSplit;
 
     #[test]
@@ -144,5 +211,25 @@ mod tests {
             status_text(&kit),
             "recovery kit of 2026-11-01, printed 2026-11-02, split 2 of 3 on 2026-11-03, never tested"
         );
+    }
+
+    #[test]
+    fn a_persons_file_is_private_and_replaces_no_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = folder.path().join("shares");
+        prepare_folder(&dir).unwrap();
+        let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        assert_eq!(mode(&dir), 0o700);
+        let page = SharePage { person: "../La Plaine".into(), number: 2, page: "KIT SHARE".into() };
+        let path = write_share(&dir, &page, 3).unwrap();
+        assert_eq!(path, dir.join("share-2-of-3----La-Plaine.txt"));
+        assert_eq!(mode(&path), 0o600);
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "KIT SHARE");
+        let other = SharePage { page: "another".into(), ..page };
+        let why = write_share(&dir, &other, 3).unwrap_err();
+        assert!(why.text.contains("share-2-of-3"), "{why}");
+        assert!(why.hint.as_ref().unwrap().contains("empty folder"), "{why:?}");
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "KIT SHARE");
+        assert!(prepare_folder(&path).is_err(), "a file is no folder");
     }
 }

@@ -114,7 +114,9 @@ pub fn main(paths: &Paths, verb: VolumeCommand) -> Result<(), CommandError> {
             snapshots::remove(paths, &volume, name, on)
         }
         VolumeCommand::Check { name, accept_loss, on } => volume_check::main(paths, &name, on, accept_loss),
-        VolumeCommand::Repair { name, accept_loss } => super::volume_repair::main(paths, &name, accept_loss),
+        VolumeCommand::Repair { name, accept_loss } => {
+            crate::volume_control::repair(paths, &name, accept_loss)
+        }
         VolumeCommand::Promote { name, radiator, accept_loss } => {
             volume_control::promote(paths, name, radiator, accept_loss)
         }

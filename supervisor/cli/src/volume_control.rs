@@ -1,15 +1,20 @@
-//! `thermidor volume trim`, `promote` and `rm`.
+//! `thermidor volume trim`, `repair`, `promote` and `rm`.
 
 use crate::arguments::refused;
 use crate::output::confirmed;
 use crate::restore::mail_devices::before_loss;
+use std::time::Duration;
 use thermidor_api::format::bytes;
+use thermidor_api::repair::{checked_text, damage_problem, snapshot_problem};
 use thermidor_api::status::{HomeStatus, Trimmed};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::unknown_name_hint;
 use thermidor_model::{RadiatorName, VolumeName};
+use thermidor_volume::health::{Damage, FullCheck};
 use thermidor_volume::image::header::DATA_OFFSET;
+
+const REPAIR_POLL: Duration = Duration::from_millis(500);
 
 pub fn trim(paths: &Paths, volume: VolumeName) -> Result<(), CommandError> {
     let done: Trimmed = client::ask(paths, request::Trim { volume: volume.clone() })?;
@@ -80,4 +85,41 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
     client::ask(paths, request::RemoveVolume { volume: volume.clone() })?;
     eprintln!("Deleted {volume}. A radiator that is off deletes its replica when it returns.");
     Ok(())
+}
+
+/// `thermidor volume repair`: has a volume's file system checked in full, and waits for the result.
+pub fn repair(paths: &Paths, volume: &VolumeName, accept_loss: bool) -> Result<(), CommandError> {
+    let ask = |begin| client::ask(paths, request::RepairVolume { volume: volume.clone(), begin });
+    let place = ask(Some(FullCheck { accept_loss }))?.map(|begun| begun.radiator);
+    eprintln!(
+        "Checking the file system of {volume}; its service is stopped meanwhile. Ctrl-C does not stop the check."
+    );
+    loop {
+        std::thread::sleep(REPAIR_POLL);
+        let Some(now) = ask(None)? else { continue };
+        let is_there = place.as_ref() == Some(&now.radiator);
+        match (&now.health.damage, now.health.checked, &now.lost_and_found) {
+            (Some(damage @ Damage::Unrepaired(_)), ..) => {
+                return Err(damage_problem(volume, &now.service, damage).into());
+            }
+            (Some(_), ..) | (.., None) if is_there => {}
+            (None, Some(checked), Some(found)) => {
+                println!("{}", checked_text(volume, checked));
+                if found.entries > 0 {
+                    let (path, count) = (found.path.display(), found.entries);
+                    println!(
+                        "Files and folders that have lost their names: {count}, in {path} on {}",
+                        now.radiator
+                    );
+                }
+                snapshot_problem(volume, &now.radiator, &now.health).inspect(|it| eprintln!("note: {it}"));
+                return Ok(());
+            }
+            _ => {
+                let text =
+                    format!("the check was interrupted, and {} has started on {}", now.service, now.radiator);
+                return Err(CommandError::new(text).with_hint("run this command again"));
+            }
+        }
+    }
 }

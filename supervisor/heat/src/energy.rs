@@ -3,18 +3,23 @@
 
 use crate::shared::SharedHeat;
 use anyhow::Context as _;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_host::durable_file;
+use thermidor_api::energy::EnergyReport;
 use thermidor_host::ticks::within;
+use thermidor_host::{durable_file, slowness};
 use thermidor_model::energy::EnergySample;
 use thermidor_model::energy_ledger::{CalendarMonth, Ledger, RadiatorLedger};
 use thermidor_model::heat::ByClass;
+use thermidor_model::state::Role;
 use thermidor_model::{Command, Feature, NodeId, Outcome, ServiceName, State};
+use thermidor_radiator::empty_body;
+use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_raft::Node;
 use tracing::warn;
 
@@ -28,10 +33,12 @@ const SAVE_EVERY_S: f64 = 3600.0;
 /// How far the home's state may be behind before a save goes there too, s.
 const NOTE_EVERY_S: f64 = 6.0 * 3600.0;
 const NOTE_MAX: Duration = Duration::from_secs(30);
+/// How long a radiator may take to answer.
+const LEDGER_MAX: Duration = Duration::from_secs(2);
 
 /// What a radiator did since the last sample. `None` is unknown.
 #[derive(Debug, Clone, Copy)]
-pub struct Metered<'a> {
+pub(crate) struct Metered<'a> {
     /// Real time, also in a simulated room.
     pub seconds: f64,
     /// W
@@ -45,7 +52,7 @@ pub struct Metered<'a> {
 }
 
 /// There is one in a daemon. Its ledger is in [`SharedHeat`], where other members ask for it. It is saved when this is dropped.
-pub struct EnergyRecorder {
+pub(crate) struct EnergyRecorder {
     node: Node,
     shared: SharedHeat,
     file: Arc<LedgerFile>,
@@ -196,6 +203,48 @@ impl LedgerFile {
     }
 }
 
+empty_body! {
+    /// Asks a radiator for its ledger.
+    ShowLedger
+}
+
+impl MemberCall for ShowLedger {
+    const NAME: &'static str = "energy";
+    type Answer = Ledger;
+}
+
+/// `thermidor energy`: the ledgers in the home's state, and what the radiators have counted since. Needs no leader.
+pub async fn report(node: &Node, state: &State, month: Option<CalendarMonth>) -> EnergyReport {
+    let mut ledgers: BTreeMap<NodeId, RadiatorLedger> =
+        state.energy.iter().map(|(id, noted)| (*id, RadiatorLedger::clone(noted))).collect();
+    let (mut radiators, mut asked) = (Vec::new(), Vec::new());
+    for (id, member) in &state.members {
+        if member.role == Role::Radiator {
+            radiators.push((*id, member.name.clone()));
+            asked.push(ask_for_ledger(node, *id));
+        }
+    }
+    let answers = join_all(asked).await;
+    let mut not_answering = BTreeMap::new();
+    for ((id, radiator), answer) in radiators.into_iter().zip(answers) {
+        match answer {
+            Ok(present) => {
+                let first = RadiatorLedger { radiator, ledger: Ledger::default() };
+                ledgers.entry(id).or_insert(first).ledger.merge(&present);
+            }
+            Err(why) => {
+                not_answering.insert(radiator.to_string(), why.to_string());
+            }
+        }
+    }
+    let counts_co2 = state.spec().is_some_and(|spec| spec.heating.energy.co2_g_per_kwh.is_some());
+    EnergyReport { not_answering, ..EnergyReport::of(ledgers.values(), month, counts_co2) }
+}
+
+async fn ask_for_ledger(node: &Node, radiator: NodeId) -> Result<Ledger, MemberError> {
+    call(node, radiator, &ShowLedger, slowness::stretched(LEDGER_MAX)).await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -282,5 +331,20 @@ mod tests {
         until(|| is_off(&home.state(), home.node.id())).await;
         heat(&mut recorder, 0.25);
         until(|| noted_kwh(&home) == Some(7.25)).await;
+    }
+
+    #[tokio::test]
+    async fn a_radiator_that_does_not_answer_is_named_and_keeps_its_months() {
+        // Its member has no handlers.
+        let home = SmallHome::new().await;
+        let given = ByClass { element: 1000.0, ..ByClass::default() };
+        let sample = EnergySample { seconds: 3600.0, given, ..EnergySample::default() };
+        let mut ledger = Ledger::default();
+        ledger.record("2026-01".parse().unwrap(), &sample, &BTreeMap::new());
+        let mut state = thermidor_model::testing::joined(1);
+        state.energy.insert(1, Arc::new(RadiatorLedger { radiator: "salon".parse().unwrap(), ledger }));
+        let report = report(&home.node, &state, None).await;
+        assert_eq!(report.not_answering.keys().collect::<Vec<_>>(), ["salon"]);
+        assert_eq!(report.total.given_kwh, 1.0);
     }
 }

@@ -4,8 +4,7 @@
 
 pub mod air_mail;
 pub mod element;
-mod energy;
-pub mod energy_report;
+pub mod energy;
 pub mod filler;
 pub mod heater_watch;
 pub mod history;

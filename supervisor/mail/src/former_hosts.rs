@@ -2,8 +2,7 @@
 
 use super::daemon_parts::MailParts;
 use super::dns::lookup::mx_hosts;
-use super::troubles::LastTroubles;
-use super::turns::{next_turn, record};
+use super::turns::{LastTroubles, next_turn, record};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;

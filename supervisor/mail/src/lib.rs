@@ -20,7 +20,6 @@ mod queue;
 mod relays;
 mod search_index;
 mod send_limit;
-mod troubles;
 mod turns;
 mod webmail;
 

@@ -2,8 +2,7 @@
 
 use super::daemon_parts::MailParts;
 use super::queue::read_queue;
-use super::troubles::LastTroubles;
-use super::turns::{next_turn, record};
+use super::turns::{LastTroubles, next_turn, record};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::mail::queue::MailQueue;

@@ -1,8 +1,7 @@
 //! Tells the mail container's indexer whether its radiator wants heat.
 
 use super::daemon_parts::MailParts;
-use super::troubles::LastTroubles;
-use super::turns::next_turn;
+use super::turns::{LastTroubles, next_turn};
 use std::time::Duration;
 use thermidor_model::telemetry::Report;
 use thermidor_services::recipe::mail::pace_indexer;

@@ -2,8 +2,7 @@
 //! which is read from here: a command in the container every few seconds would keep an idle radiator busy.
 
 use super::daemon_parts::MailParts;
-use super::troubles::LastTroubles;
-use super::turns::{next_turn, propose};
+use super::turns::{LastTroubles, next_turn, propose};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::io::{self, Read};

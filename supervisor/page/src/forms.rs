@@ -1,7 +1,6 @@
 //! What the page's forms do. Each works without the script.
 
-use crate::failures::or_failure;
-use crate::replies::{html, status_of};
+use crate::replies::{html, or_failure, status_of};
 use crate::screens::{Language, editor, entry, outcome};
 use crate::visit::{Visit, fields, header, language_header};
 use axum::extract::{Extension, Path};

@@ -5,14 +5,12 @@
 
 mod api;
 mod daemon;
-mod failures;
 mod forms;
 mod guards;
 mod live;
 mod load;
 mod metrics;
 mod rates;
-mod removal;
 mod replies;
 mod routes;
 mod schedule;

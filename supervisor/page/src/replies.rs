@@ -1,5 +1,7 @@
 //! The forms that an answer takes, and the headers that all have.
 
+use crate::screens::entry;
+use crate::visit::Visit;
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, VARY, WWW_AUTHENTICATE,
@@ -13,6 +15,7 @@ use serde::Serialize;
 use std::convert::Infallible;
 use std::io::Write;
 use thermidor_api::CommandError;
+use thermidor_api::page::Glance;
 use thermidor_model::ProblemCode;
 use tokio::sync::mpsc;
 
@@ -127,5 +130,27 @@ pub async fn finished(response: Response, takes_gzip: bool) -> Response {
             Response::from_parts(head, packed.into())
         }
         Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, why.to_string()).into_response(),
+    }
+}
+
+/// A page that says why there is no other.
+pub async fn failure(visit: &Visit, error: &CommandError) -> Response {
+    let (site, locale) = (visit.site(), visit.locale());
+    if error.problem().code == ProblemCode::NoLogin
+        && let Ok(glance) = visit.daemon.ask(Glance).await
+    {
+        let status = if visit.head.uri.path() == "/" { StatusCode::OK } else { StatusCode::UNAUTHORIZED };
+        return html(status, entry::visitor(&glance, &site, &locale));
+    }
+    html(status_of(error), entry::failure(error, &site, &locale))
+}
+
+pub async fn or_failure(
+    visit: &Visit,
+    answer: impl Future<Output = Result<Response, CommandError>>,
+) -> Response {
+    match answer.await {
+        Ok(response) => response,
+        Err(error) => failure(visit, &error).await,
     }
 }

@@ -1,10 +1,9 @@
 //! Which path leads where, and the answers that change nothing.
 
-use crate::failures::failure;
-use crate::replies::{html, refusal, typed};
+use crate::replies::{failure, html, refusal, typed};
 use crate::screens::{self, Screen, entry};
 use crate::visit::Visit;
-use crate::{api, forms, live, load, removal, schedule, store};
+use crate::{api, forms, live, load, schedule, store};
 use axum::Router;
 use axum::extract::Extension;
 use axum::http::header::{CACHE_CONTROL, SET_COOKIE};
@@ -22,7 +21,7 @@ pub fn router() -> Router {
         .route("/root.crt", get(root))
         .route("/do", post(forms::act))
         .route("/rooms/{name}/schedule", get(schedule::show).post(schedule::save))
-        .route("/apps/{name}/remove", get(removal::answer).post(removal::answer))
+        .route("/apps/{name}/remove", get(store::remove).post(store::remove))
         .route("/edit", get(forms::show_editor).post(forms::edit))
         .route("/add", get(store::search))
         .route("/add/{id}", get(store::show_form).post(store::add))

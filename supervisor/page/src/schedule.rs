@@ -1,8 +1,7 @@
 //! The requests that change a room's weekly schedule.
 
-use crate::failures::or_failure;
 use crate::forms::{carry_out, incomplete};
-use crate::replies::{html, status_of};
+use crate::replies::{html, or_failure, status_of};
 use crate::screens::schedule::{self, ScheduleFault};
 use crate::visit::{Visit, fields};
 use axum::extract::{Extension, Path};

@@ -1,12 +1,11 @@
-//! The requests of "Add an app": search the stores, fill in a form, see the plan, add.
+//! The requests that add an app (search the stores, fill in a form, see the plan) and that remove one.
 
-use crate::failures::or_failure;
-use crate::forms::carry_out;
-use crate::replies::{html, status_of};
+use crate::forms::{carry_out, incomplete};
+use crate::replies::{html, or_failure, status_of};
 use crate::screens::store::{self, ANSWER_PREFIX};
 use crate::visit::{Visit, fields};
 use axum::extract::{Extension, Path};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -74,6 +73,18 @@ pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>
                 false => store::form(&view, &offer, &order, Some(&report), &visit.locale()),
             },
         ))
+    };
+    or_failure(&visit, done).await
+}
+
+/// Removes an app. GET shows the plan, and POST applies it.
+pub async fn remove(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<String>) -> Response {
+    let done = async {
+        let (view, apply) = (visit.daemon.ask(View).await?, visit.head.method == Method::POST);
+        let deed = Deed::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
+        let report = visit.daemon.ask(Act { deed }).await?;
+        let status = report.error.as_ref().map_or(StatusCode::OK, status_of);
+        Ok(html(status, store::removal(&view, &name, &report, apply, &visit.locale())))
     };
     or_failure(&visit, done).await
 }

@@ -1,8 +1,8 @@
 //! Carries out the steps of an app. Which parts they concern is decided in `thermidor_model::app_start`.
 
 use super::containers::Containers;
+use super::networks;
 use super::observed::uptime_ms;
-use super::{networks, shared_folders};
 use crate::{app_files, part_gates};
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
@@ -56,7 +56,7 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     if decided.start.is_empty() {
         return Ok(());
     }
-    shared_folders::before_start(containers, service).await?;
+    prepare_shared_folders(containers, service).await?;
     networks::before_start(containers).await;
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
@@ -103,7 +103,7 @@ async fn start_part(
             tokio::time::sleep(WANTED_EVERY).await;
         }
     };
-    let has_lease = || containers.has_lease(service, epoch) && shared_folders::are_open(containers, service);
+    let has_lease = || containers.has_lease(service, epoch) && shared_folders_are_open(containers, service);
     tokio::select! {
         started = containers.engine.start_leased_part(plan, part, epoch, has_lease) => started.map(drop),
         () = is_in_the_way => Ok(()),
@@ -218,4 +218,29 @@ pub async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Res
     let killed = containers.engine.kill(service).await;
     containers.refresh().await;
     killed.context("killing the app")
+}
+
+/// Does for each folder that is not in use yet what a start does for the app's own volume: finishes an interrupted
+/// restore, and gives a new folder its owner and mode.
+pub async fn prepare_shared_folders(containers: &Containers, app: &ServiceName) -> anyhow::Result<()> {
+    let state = containers.node.state().borrow();
+    for folder in state.declared_app(app).map(|app| app.shared_folders()).unwrap_or_default() {
+        if containers.shared.lock().is_in_use(folder) {
+            continue;
+        }
+        let delivery = Box::pin(app_files::deliver(containers, folder));
+        let done =
+            (containers.hooks.around_start)(&containers.paths, &containers.shared, &state, folder, delivery)
+                .await;
+        done.with_context(|| format!("preparing the shared folder {folder}"))?;
+    }
+    Ok(())
+}
+
+/// To be asked last before a container starts, and after the start was noted: then either this sees that a folder has
+/// closed, or the folder sees its user.
+pub fn shared_folders_are_open(containers: &Containers, app: &ServiceName) -> bool {
+    let (state, found) = (containers.node.state().borrow(), containers.shared.lock());
+    let mut folders = found.containers.get(app).into_iter().flat_map(|seen| &seen.found.folders);
+    folders.all(|folder| found.is_folder_open(&state, containers.node.id(), folder))
 }

@@ -1,17 +1,17 @@
 //! What the files that carry out commands share: finding what a command names, proposing to the home, and answering.
 
-use super::no_quorum;
 use anyhow::Context as _;
 use futures::SinkExt;
 use std::time::Duration;
-use thermidor_api::{CommandError, Done, Reply};
+use thermidor_api::status::MissingVoters;
+use thermidor_api::{CommandError, Done, Reply, Request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, ProblemCode};
-use thermidor_model::state::{Volume, Weight};
+use thermidor_model::state::{Phase, Volume, Weight};
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
-use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State, VolumeName};
+use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_raft::{Node, ProposeError};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -61,15 +61,14 @@ pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) ->
     match node.propose_once_at(at_ms, command, within(COMMAND_TIMEOUT)).await {
         Ok(outcome) => outcome.try_into(),
         Err(e @ ProposeError::Unknown(_)) => {
-            let why =
-                no_quorum::missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
+            let why = missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
             Err(CommandError::advised(
                 format!("{why}. The command may have taken effect"),
                 ": ",
                 "check with `thermidor status` before you try again",
             ))
         }
-        Err(ProposeError::NoLeader(_)) => Err(no_quorum::error(node)),
+        Err(ProposeError::NoLeader(_)) => Err(no_quorum(node)),
         Err(e) => Err(CommandError::no_quorum(e.to_string())),
     }
 }
@@ -95,4 +94,42 @@ pub type ApiConnection = Framed<UnixStream, LinesCodec>;
 pub async fn send_reply(line: &mut ApiConnection, reply: Reply) -> anyhow::Result<()> {
     let sent = line.send(serde_json::to_string(&reply)?);
     Ok(timeout(TAKE_MAX, sent).await.context("it does not read its answer")??)
+}
+
+/// The voters that this member can't reach, if the others are no majority.
+pub fn missing_voters(node: &Node) -> Option<MissingVoters> {
+    let (state, voters) = (node.state().borrow(), node.leadership().borrow().voters.len());
+    MissingVoters::of(&state, voters, &node.unreachable_voters())
+}
+
+/// The error of a command that no leader has accepted: what `status` says, instead of the address that was tried last.
+pub fn no_quorum(node: &Node) -> CommandError {
+    match missing_voters(node) {
+        Some(missing) => missing.error(),
+        None => CommandError::no_quorum("the home has no leader, although enough voters are reachable")
+            .with_hint("one is being elected: try again in a few seconds"),
+    }
+}
+
+/// Whether a request needs other members in a way of its own, so that its error does not show that a majority is
+/// missing.
+pub fn needs_others(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Invite { .. }
+            | Request::Leave { .. }
+            | Request::LeaveStolen { .. }
+            | Request::Promote { .. }
+            | Request::Trim { .. }
+            | Request::RunBackup { .. }
+    )
+}
+
+/// Restarts a service in place, so that its volumes are attached again. `None`: the service does not run here, or is
+/// stopping already.
+pub fn restart_here(state: &State, here: NodeId, service: &ServiceName, why: &str) -> Option<Command> {
+    let placed =
+        state.services.get(service).filter(|it| it.active == Some(here) && it.phase == Phase::Run)?;
+    let reason = format!("{service} restarts on {}, {why}", state.name_of(here));
+    Some(Command::Stop { service: service.clone(), epoch_was: placed.epoch, next: Some(here), reason })
 }

@@ -13,14 +13,16 @@ use super::guard_client::GuardConnection;
 use super::lease_page::GuardLeasePage;
 use super::observed::{SharedObserved, uptime_ms};
 use super::own_volumes;
-use super::service_hooks::ServiceHooks;
 use super::shared_listing::{SharedListing, list_after_events};
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, within};
+use thermidor_model::spec::ServiceSpec;
+use thermidor_model::{ServiceName, State, VolumeName};
 use thermidor_network::Firewall;
 use thermidor_raft::Node;
 use thermidor_services::docker::{ContainerStatus, Engine, EngineError};
@@ -167,4 +169,20 @@ async fn remove_strays(containers: &Containers) {
             Err(e) => warn!(%service, "can't remove the container of a removed service: {e}"),
         }
     }
+}
+
+pub type HookWork<'a> = BoxFuture<'a, anyhow::Result<()>>;
+
+/// Yields what is left of the grace period, or `None` if the service gets all of it.
+pub type StopRequest<'a> = BoxFuture<'a, Option<Duration>>;
+
+/// What features do when a service starts or stops, or its volumes are detached. The daemon passes these hooks in.
+#[derive(Clone, Copy)]
+pub struct ServiceHooks {
+    /// Its last argument starts the containers.
+    pub around_start:
+        for<'a> fn(&'a Paths, &'a SharedObserved, &'a State, &'a ServiceName, HookWork<'a>) -> HookWork<'a>,
+    /// May ask a service to shut down before it gets a signal. The last argument is the id of its first process.
+    pub before_stop: for<'a> fn(&'a Containers, &'a ServiceName, &'a ServiceSpec, u32) -> StopRequest<'a>,
+    pub before_detach: for<'a> fn(&'a Paths, &'a VolumeName) -> HookWork<'a>,
 }

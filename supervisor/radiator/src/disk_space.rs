@@ -1,21 +1,27 @@
 //! Free space on the disk that holds everything of this radiator: warns before it runs out and when it has, and refills
-//! the log's reserve once there is enough again.
+//! the log's reserve once there is enough again. The container engine's disk is watched too.
 
 use super::observed::SharedObserved;
 use super::volume_space;
 use crate::app_files::{apps_here, kept_warnings};
+use crate::containers::Containers;
 use crate::fill_rate::FillRate;
 use crate::volumes::former_images;
 use crate::volumes::write_back::served_by;
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use thermidor_backup::restore::BEFORE;
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
 use thermidor_host::paths::Paths;
+use thermidor_host::threads::blocking;
 use thermidor_host::ticks::tick;
 use thermidor_model::problem::{Problem, ProblemCode};
+use thermidor_model::{NodeId, State};
 use thermidor_raft::{Node, Reserve};
+use tracing::debug;
 
 const EVERY: Duration = Duration::from_secs(2);
 
@@ -25,6 +31,7 @@ const NOTHING_BYTES: u64 = 1 << 20;
 /// Free space that must remain beside the reserve before it is refilled, bytes, so that the reserve does not fill the
 /// disk.
 const BESIDE_BYTES: u64 = 16 << 20;
+const ENGINE_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The warning about this disk, if there is one.
 fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64, rate: &mut FillRate) -> Option<Problem> {
@@ -96,7 +103,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
             [
                 volume_space::troubles(&state, me, &paths, &mut rates.lock()),
                 kept_warnings(&state, me, &paths),
-                super::set_aside::warnings(&state, me, &paths),
+                set_aside_warnings(&state, me, &paths),
             ]
             .concat()
         };
@@ -140,9 +147,66 @@ fn tell(shared: &SharedObserved, trouble: Option<Problem>) {
     found.space_trouble = trouble;
 }
 
+/// Reminds of the files that an update has set aside when it went back. Blocks.
+fn set_aside_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for (service, update) in &state.updates {
+        let is_here = state.services.get(service).is_some_and(|placed| placed.active == Some(node));
+        // During a restore the folder is the restore's.
+        if !is_here || !update.stage.is_over() || state.restores.contains_key(service) {
+            continue;
+        }
+        for (volume, _) in state.volumes_of(service) {
+            let folder = paths.volume(volume.as_str()).join("mnt").join(BEFORE);
+            if folder.symlink_metadata().is_ok_and(|about| about.is_dir()) {
+                let text = format!(
+                    "what was written to {service} during an update that went back is in {}, and in no backup",
+                    folder.display()
+                );
+                let hint = "copy what you need, then delete that folder with `rm -r`";
+                all.push(Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint));
+            }
+        }
+    }
+    all
+}
+
+/// Warns when the disk with the container engine's images is nearly full, if that is not the disk of the home's data.
+/// Runs for as long as the daemon lives.
+pub async fn watch_engine_disk(containers: Containers) {
+    let mut folders = Vec::new();
+    loop {
+        // An engine keeps its folders until it is restarted.
+        if containers.shared.lock().engine_trouble.is_some() {
+            folders.clear();
+        } else if folders.is_empty() {
+            let asked = containers.engine.image_folders().await;
+            folders =
+                asked.inspect_err(|e| debug!("the engine's folders are unknown: {e}")).unwrap_or_default();
+        }
+        let (of_engine, data) = (folders.clone(), containers.paths.data.clone());
+        let problem = blocking(move || engine_disk_nearly_full(&of_engine, &data)).await;
+        containers.shared.lock().set_problems(ProblemCode::EngineDiskFull, Vec::from_iter(problem));
+        tick(ENGINE_CHECK_INTERVAL).await;
+    }
+}
+
+fn engine_disk_nearly_full(folders: &[PathBuf], data: &Path) -> Option<Problem> {
+    let device = |path: &Path| path.metadata().ok().map(|about| about.dev());
+    let apart = folders.iter().filter(|folder| device(folder) != device(data));
+    let mut spaces = apart.filter_map(|folder| Some((folder, DiskSpace::of(folder).ok()?)));
+    let (folder, space) = spaces.find(|(_, space)| space.is_nearly_full())?;
+    let (free, folder) = (space.free >> 20, folder.display());
+    let text = format!("the container engine's disk is nearly full: {free} MiB are free under {folder}");
+
+    let problem = Problem::new(ProblemCode::EngineDiskFull, text);
+    Some(problem.advise(". ", "free some space on that disk; `docker system df` shows what the engine uses"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::process::Command;
 
     const GIB: u64 = 1 << 30;
 
@@ -200,5 +264,18 @@ mod tests {
         assert!(reserve.missing_bytes().unwrap() > 0);
         look(dir.path(), &reserve).unwrap();
         assert_eq!(reserve.missing_bytes().unwrap(), 0);
+    }
+
+    #[test]
+    fn a_small_disk_of_the_engine_is_reported_unless_the_homes_data_are_on_it_too() {
+        let (data, disk) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "-o", "size=8m", "none"]).arg(disk.path()).status();
+        assert!(mounted.unwrap().success());
+        let folders = ["/no/such/folder".into(), disk.path().to_owned()];
+        let [apart, shared] = [&data, &disk].map(|data| engine_disk_nearly_full(&folders, data.path()));
+        assert!(Command::new("umount").arg(disk.path()).status().unwrap().success());
+        assert!(apart.unwrap().text.contains("8 MiB are free"));
+        assert_eq!(shared, None);
     }
 }

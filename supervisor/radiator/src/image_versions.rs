@@ -3,8 +3,9 @@
 
 use super::containers::Containers;
 use super::observed::ObservedContainer;
-use crate::command_support::{ApiConnection, COMMAND_TIMEOUT, older_member, propose_command, send_reply};
-use crate::no_quorum;
+use crate::command_support::{
+    ApiConnection, COMMAND_TIMEOUT, no_quorum, older_member, propose_command, send_reply,
+};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_api::{CommandError, Expected, Reply};
@@ -239,7 +240,7 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
     }
     // What was applied a moment ago may not be known here yet.
     let state = node.current_state(within(COMMAND_TIMEOUT)).await;
-    let state = state.map_err(|_| no_quorum::error(node))?;
+    let state = state.map_err(|_| no_quorum(node))?;
     if !state.has(Feature::ImageVersions) {
         return Err(older_member());
     }

@@ -1,7 +1,6 @@
 //! The observed state of this radiator: several tasks write it, the reconciler reads it.
 
 mod apps;
-mod folders;
 mod lifecycle;
 mod report;
 mod service;
@@ -11,13 +10,15 @@ pub use apps::{AppRuns, seen_parts, uptime_ms};
 pub use service::{BackupHold, CopySession, FailedPreparation, ServiceRecord, ServiceRecords, StartState};
 
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_ingress::LeavingAddress;
 use thermidor_model::reconcile::{Actual, Container, Device};
-use thermidor_model::telemetry::{ENGINE_RESTART_MAX_MS, MissingGuard, Readiness, ReplicaReport};
+use thermidor_model::telemetry::{
+    ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport, Serving,
+};
 use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State, VolumeName};
 use thermidor_services::docker;
 use tokio::sync::{Notify, watch};
@@ -218,6 +219,47 @@ impl Observed {
     /// The address at which the ingress reaches a service that runs here.
     pub fn backend(&self, service: &ServiceName) -> Option<std::net::IpAddr> {
         self.containers.get(service).filter(|s| s.found.running).and_then(|s| s.ip)
+    }
+
+    /// The folders of each app that runs, or may since the engine last listed it.
+    fn used_folders(&self) -> impl Iterator<Item = (&ServiceName, &BTreeSet<ServiceName>)> {
+        let running = self
+            .containers
+            .iter()
+            .filter(|(app, seen)| seen.found.running || self.services.of(app).start.may_run_unlisted());
+        running.map(|(app, seen)| (app, &seen.found.folders)).filter(|(_, folders)| !folders.is_empty())
+    }
+
+    /// Whether a container may be using the volume of a service, an app or a shared folder.
+    pub fn is_in_use(&self, name: &ServiceName) -> bool {
+        self.containers.get(name).is_some_and(|seen| seen.found.running)
+            || self.used_folders().any(|(_, folders)| folders.contains(name))
+    }
+
+    /// Whether apps may use a shared folder here.
+    pub fn is_folder_open(&self, state: &State, node: NodeId, folder: &ServiceName) -> bool {
+        let attached = state.volumes.get(folder.as_str()).map(|volume| Device::Attached(volume.epoch));
+        state.why_folder_is_closed(folder, node).is_none()
+            && attached.is_some_and(|attached| self.devices.get(folder.as_str()) == Some(&attached))
+    }
+
+    /// For the report: a shared folder runs while it is open.
+    pub fn folder_instance(&self, state: &State, node: NodeId, folder: &ServiceName) -> Option<Instance> {
+        let placed = state
+            .services
+            .get(folder)
+            .filter(|it| it.active == Some(node) && state.is_shared_folder(folder))?;
+        let running = self.is_folder_open(state, node, folder);
+        Some(Instance {
+            epoch: placed.epoch,
+            running,
+            healthy: running.then_some(true),
+            ended_count: 0,
+            ended_by_itself: false,
+            serving: Serving::default(),
+            detail: self.services.of(folder).step_error.clone().unwrap_or_default(),
+            parts: BTreeMap::new(),
+        })
     }
 }
 

@@ -1,22 +1,26 @@
-//! Writes the routing table of the ingress whenever it changes.
+//! Writes the routing table of the ingress whenever it changes, and notices an ingress that is missing or too old.
 
 use super::address_release::EarlyDrain;
 use super::guard_client::GuardConnection;
-use super::missing_ingress::MissingIngress;
+use super::hung_ingress;
 use super::observed::SharedObserved;
 use super::part_routes::{PartRoutes, RunningPart};
-use super::{hung_ingress, older_ingress};
 use crate::placement_changes::placement_changed;
-use std::net::SocketAddr;
+use rustix::process::{Signal, kill_process};
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use thermidor_host::paths::{Paths, TUNNEL_PORT};
 use thermidor_host::ticks::tick;
-use thermidor_ingress::{PortRoute, Route, Routes, SILENT_INGRESS};
-use thermidor_machine::replaced_program::running_process;
+use thermidor_ingress::{IngressStatus, PortRoute, Route, Routes, SILENT_INGRESS};
+use thermidor_machine::replaced_program::{
+    NO_INGRESS, may_run_first_ingress, outdated_process, running_process,
+};
+use thermidor_model::spec::ServiceSpec;
 use thermidor_model::state::{Phase, Role, State};
 use thermidor_model::{Feature, NodeId, ServiceName};
 use thermidor_planner::placement::moves_with_address;
 use thermidor_raft::Node;
+use thermidor_services::recipe;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -30,6 +34,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 const RESTART_MAX_MS: u64 = 60_000;
 /// In a home that was founded with `--slow` they wait longer, up to the five minutes that a mail server would.
 const SLOWNESS_MAX: u64 = 5;
+/// A restart takes less.
+const MISSING_TOLD_AFTER: Duration = Duration::from_secs(5);
+const OLDER_INGRESS: &str = "the ingress here is of an earlier version, which does not serve all ports of apps; if this stays, run \
+                             `systemctl restart thermidor-ingress`";
 
 /// Writes the table and watches the ingress for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardConnection) {
@@ -70,7 +78,7 @@ async fn write_tables(
         }
         parts.add_dns_addresses(&mut table, &home, node.id()).await;
         table.leaving_address = early.leaving(&home, node.id(), *leaving.borrow_and_update());
-        let outdated = older_ingress::renew_for(&table, &paths);
+        let outdated = renew_ingress_for(&table, &paths);
         // Versions whose ingress has no such file may refuse a table with fields that they don't know.
         let lacks_ingress = running_process(&paths, "ingress").is_none();
         if lacks_ingress {
@@ -174,14 +182,56 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
     }
 }
 
+/// Since when the ingress has been missed. Its status file can't tell: it stays as the last one wrote it.
+#[derive(Default)]
+struct MissingIngress {
+    since: Option<Instant>,
+}
+
+impl MissingIngress {
+    /// `is_missed`: the home publishes ports, and no pid file names a running ingress.
+    fn trouble(&mut self, paths: &Paths, is_missed: bool, now: Instant) -> Option<String> {
+        self.since = (is_missed && !may_run_first_ingress(paths)).then_some(self.since.unwrap_or(now));
+        (now.duration_since(self.since?) >= MISSING_TOLD_AFTER).then(|| NO_INGRESS.to_owned())
+    }
+}
+
+/// Whether the ingress that ran last is of a version without apps.
+fn ingress_is_older(paths: &Paths) -> bool {
+    IngressStatus::read(&paths.run).is_some_and(|status| !status.knows_apps)
+}
+
+/// Asks an ingress that can't follow this table to change its program. Returns the trouble until it has.
+fn renew_ingress_for(table: &Routes, paths: &Paths) -> Option<String> {
+    if table.parts().next().is_none() || !ingress_is_older(paths) {
+        return None;
+    }
+    ask_ingress_to_renew(paths);
+    Some(OLDER_INGRESS.to_owned())
+}
+
+/// Does nothing if the ingress runs the present program. An ingress that is never idle changes to a new program only at
+/// night. Apps and a gateway can't wait for that.
+pub fn ask_ingress_to_renew(paths: &Paths) {
+    if let Some(Err(e)) = outdated_process(paths, "ingress").map(|pid| kill_process(pid, Signal::HUP)) {
+        warn!("can't ask the ingress to change to the new program: {e}");
+    }
+}
+
+/// Where clients reach a port of the container: at the home's address if it has one, else at this radiator's.
+pub fn client_address(state: &State, own: IpAddr, spec: &ServiceSpec, targets: &[u16]) -> Option<SocketAddr> {
+    let published = recipe::ports(spec).into_iter().find(|p| targets.contains(&p.target))?.published;
+    let ip = state.spec().and_then(|s| s.address).map_or(own, |a| a.ip);
+    Some(SocketAddr::new(ip, published))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
-    use thermidor_ingress::{LeavingAddress, PartRoute};
-    use thermidor_model::spec::{
-        AppPort, AppSpec, PartName, PartNetwork, PartSpec, PortSpec, ServiceSpec, WebSite,
-    };
+    use thermidor_ingress::{LeavingAddress, PartRoute, STATUS_FILE};
+    use thermidor_machine::replaced_program::pid_file;
+    use thermidor_model::spec::{AppPort, AppSpec, PartName, PartNetwork, PartSpec, PortSpec, WebSite};
     use thermidor_model::testing::{mail, plain_service, serving_home};
 
     /// With parts that have the addresses 10.0.0.N, where N is the length of the name.
@@ -275,5 +325,21 @@ mod tests {
         assert_eq!(own_limit(&state), Some(300_000));
         state.services.values_mut().for_each(|service| service.active = None);
         assert_eq!(own_limit(&state), None);
+    }
+
+    #[test]
+    fn an_ingress_that_stays_away_is_a_trouble_but_one_that_restarts_or_is_old_is_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        let (mut missing, began) = (MissingIngress::default(), Instant::now());
+        let mut is_told = |(after_s, is_missed): (u64, bool)| {
+            missing.trouble(&paths, is_missed, began + Duration::from_secs(after_s)).is_some()
+        };
+        assert_eq!([(0, true), (5, true)].map(&mut is_told), [false, true], "it was never started");
+        std::fs::write(paths.run.join(STATUS_FILE), "{}").unwrap();
+        assert_eq!([(6, true), (20, true)].map(&mut is_told), [false, false], "it may be an old one");
+        std::fs::write(pid_file(&paths, "ingress"), "1").unwrap();
+        assert_eq!([(21, true), (24, false), (27, true)].map(&mut is_told), [false; 3], "it restarts");
+        assert_eq!([(32, true), (33, false)].map(&mut is_told), [true, false], "it was killed");
     }
 }

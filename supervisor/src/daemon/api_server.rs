@@ -17,7 +17,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use thermidor_radiator::service_logs::{LINES_MAX, LogRequest, lines};
-use thermidor_radiator::{app_files, image_versions, no_quorum, user_commands};
+use thermidor_radiator::{app_files, command_support, image_versions, user_commands};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use tokio::net::{UnixListener, UnixStream};
@@ -119,7 +119,7 @@ async fn respond(context: Context, mut line: ApiConnection, request: Request) ->
             let answer = match timeout(SAY_WAITING_AFTER, &mut answer).await {
                 Ok(answer) => answer,
                 Err(_late) => {
-                    let said = match no_quorum::missing_voters(&context.node) {
+                    let said = match command_support::missing_voters(&context.node) {
                         Some(missing) => send_reply(&mut line, Reply::Line(missing.awaited())).await,
                         None => Ok(()),
                     };

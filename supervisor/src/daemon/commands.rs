@@ -14,7 +14,7 @@ use thermidor_friends::{backups, friends, recovery_kit, restores};
 use thermidor_heat::mode::{set_heat, set_mode, turn_on};
 use thermidor_heat::sensor::trial;
 use thermidor_heat::target::{boost, dial, set_target, set_target_until};
-use thermidor_heat::{energy_report, history};
+use thermidor_heat::{energy, history};
 use thermidor_model::apply::context_pieces;
 use thermidor_model::spec::{
     HomeSpec, unknown_apps, unknown_mail_features, unknown_name, unknown_newest_keys,
@@ -24,12 +24,11 @@ use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command};
 use thermidor_radiator::leader::Leader;
-use thermidor_radiator::volumes::failed_volume;
-use thermidor_radiator::volumes::repair;
 use thermidor_radiator::volumes::scrub::check_volume;
 use thermidor_radiator::volumes::snapshots::snapshot;
 use thermidor_radiator::volumes::trim::trim;
-use thermidor_radiator::{container_names, home_keys, host_folders, no_quorum, web_config};
+use thermidor_radiator::volumes::{failed_volume, repair};
+use thermidor_radiator::{command_support, container_names, home_keys, host_folders, web_config};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use thermidor_yaml::unknown_to_a_member;
@@ -43,7 +42,7 @@ const FIRST_STATE_MAX: Duration = Duration::from_secs(3);
 /// Answers every request that has a single answer. If it fails because the home refuses this machine or has no majority,
 /// the error says so.
 pub async fn answer(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
-    let (node, needs_others) = (&context.node, no_quorum::needs_others(&request));
+    let (node, needs_others) = (&context.node, command_support::needs_others(&request));
     match execute(context, request).await {
         Ok(value) => Ok(value),
         Err(failed) => match node.refusal() {
@@ -51,7 +50,7 @@ pub async fn answer(context: &Context, request: Request) -> Result<EncodedAnswer
                 Err(CommandError { exit: failed.exit, ..refusal::error(&why.to_string()) })
             }
             _ if failed.is_no_quorum() || (needs_others && context.leader.ask_view().await.is_none()) => {
-                Err(no_quorum::missing_voters(node).map_or(failed, |missing| missing.error()))
+                Err(command_support::missing_voters(node).map_or(failed, |missing| missing.error()))
             }
             _ => Err(failed),
         },
@@ -95,7 +94,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::History { radiator, from_ms, until_ms, reply } => {
             reply.with(history::piece(node, &state, radiator, from_ms..until_ms).await?)
         }
-        Request::Energy { month, reply } => reply.with(energy_report::report(node, &state, month).await),
+        Request::Energy { month, reply } => reply.with(energy::report(node, &state, month).await),
         Request::State(reply) => reply.with(context.containers.specs.sealed.opened_state(&state)),
         Request::Sources(reply) => reply.with(context.containers.specs.sealed.sources(&state)?),
         Request::Export { service, reply } => {

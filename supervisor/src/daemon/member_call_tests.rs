@@ -9,7 +9,7 @@ use std::sync::Arc;
 use thermidor_friends::backups::{BackupRequest, HoldRequest};
 use thermidor_friends::friends::ShowVault;
 use thermidor_friends::restores::ShowProgress;
-use thermidor_heat::energy_report::ShowLedger;
+use thermidor_heat::energy::ShowLedger;
 use thermidor_heat::heater_watch::ShowHeaters;
 use thermidor_mail::ToolRequest;
 use thermidor_radiator::app_files::EncodedCopyRequest;

@@ -17,7 +17,6 @@ mod readdress;
 mod revoke_member;
 mod router_forwards;
 mod shutdown;
-mod step_down;
 mod updates;
 mod upgrade;
 
@@ -39,7 +38,7 @@ use thermidor_machine::{filler_floors, systemd};
 use thermidor_model::state::Role;
 use thermidor_radiator::member_call::Handlers;
 use thermidor_radiator::{
-    app_files, container_names, containers, disk_space, engine_disk, firewall_watch, host_folders, image_age,
+    app_files, container_names, containers, disk_space, firewall_watch, host_folders, image_age,
     image_versions, networks, notifier, reconciler, reporter, routes, volumes, web_config,
 };
 use thermidor_raft::{Handler, Node, StartOptions};
@@ -102,7 +101,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     }
     thermostat_stop.end_heat().await;
     if ended.is_ok() {
-        step_down::step_down(&node).await;
+        shutdown::step_down(&node).await;
     }
     tasks.shutdown().await;
     node.shutdown().await;
@@ -141,7 +140,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(networks::keep_rules(containers.clone()));
     tasks.spawn(networks::remove_unused(containers.clone()));
     tasks.spawn(firewall_watch::run(containers.clone()));
-    tasks.spawn(engine_disk::run(containers.clone()));
+    tasks.spawn(disk_space::watch_engine_disk(containers.clone()));
     tasks.spawn(auto_update::run(containers.clone()));
     tasks.spawn(host_folders::run(containers.clone()));
     tasks.spawn(image_age::run(containers.clone()));
@@ -185,7 +184,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
 /// The requests that this member answers for others, besides consensus.
 fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handler> {
     use thermidor_friends::restores::ShowProgress;
-    use thermidor_heat::energy_report::ShowLedger;
+    use thermidor_heat::energy::ShowLedger;
     use thermidor_heat::sensor::trial::ShowSensors;
     use thermidor_radiator::leader::ShowView;
     use thermidor_radiator::service_logs::{self, LogRequest};

@@ -2,7 +2,7 @@
 
 use crate::parts::WorkParts;
 use anyhow::{Context, ensure};
-use thermidor_heat::energy_report;
+use thermidor_heat::energy;
 use thermidor_model::State;
 use thermidor_model::energy_ledger::CalendarMonth;
 use thermidor_model::name::HomeName;
@@ -45,8 +45,8 @@ fn gvisor_date(version: &str) -> Option<u32> {
 /// Those that have energy left this month. The one that has got least, for what it has given, is first.
 pub async fn friends_in_turn(parts: &WorkParts, state: &State) -> Vec<(HomeName, LendingTerms)> {
     let month = CalendarMonth::of(jiff::Zoned::now().date());
-    let this_month = energy_report::report(&parts.node, state, Some(month)).await.friends;
-    let all_months = energy_report::report(&parts.node, state, None).await.friends;
+    let this_month = energy::report(&parts.node, state, Some(month)).await.friends;
+    let all_months = energy::report(&parts.node, state, None).await.friends;
     let declared = state.spec().into_iter().flat_map(|home| home.heating.lending.clone());
     let mut friends: Vec<_> = declared
         .filter(|(name, terms)| {

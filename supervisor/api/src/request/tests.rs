@@ -1,7 +1,7 @@
 //! Pins the lines on the socket: the command line and the daemon may be of different versions.
 
 use super::*;
-use crate::backup_change::BackupChange;
+use crate::backups::BackupChange;
 use crate::mail::{dns, imports, people, queue};
 use crate::{Expected, Reply, Warned, updates, upgrade};
 use thermidor_model::Outcome;

@@ -1,15 +1,20 @@
 //! The problems that follow from the state and from what the leader knows, in the order in which `status` shows them.
 
-use super::{HomeStatus, ServiceLine, VolumeLine, members_without_keys};
-use super::{apps, behind, different_images, missing_image, old_image};
+use super::{HomeStatus, ServiceLine, VolumeLine, apps, behind, members_without_keys, missing_image};
 use crate::format::{listed, timestamp};
 use crate::leader_view::LeaderView;
 use crate::recovery::RestoreLine;
 use crate::states::VolumeState;
+use std::collections::BTreeMap;
 use thermidor_model::mail::home_address::{lacks_floating_address, no_floating_address};
 use thermidor_model::sentences::older;
 use thermidor_model::state::{FEATURE_LEVEL, Phase, Service, State};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName};
+
+/// Digits of an image's id, as `docker images` shows it.
+const IMAGE_ID_DIGITS: usize = 12;
+/// The greatest age without a warning, days.
+const IMAGE_AGE_MAX_DAYS: u64 = 90;
 
 pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeStatus) -> Vec<Problem> {
     let mut all = Vec::from_iter(outlived(state));
@@ -54,10 +59,10 @@ fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]
     all.extend(names().filter_map(|name| apps::lack_warning(state, leader?, name)));
     all.extend(names().filter_map(|name| down(leader?, name)));
     all.extend(state.services.iter().filter_map(|(name, service)| ended(state, leader?, name, service)));
-    all.extend(names().filter_map(|name| different_images::warning(state, leader?, name)));
+    all.extend(names().filter_map(|name| different_images(state, leader?, name)));
     all.extend(names().filter_map(|name| state.awaited_data_problem(name)));
     all.extend(state.sharing_problems());
-    all.extend(names().filter_map(|name| old_image::warning(state, leader?, name)));
+    all.extend(names().filter_map(|name| old_image(state, leader?, name)));
     all.extend(names().filter_map(|name| Some(missing_image::warnings(state, leader?, name))).flatten());
     all
 }
@@ -183,4 +188,40 @@ fn ended(state: &State, leader: &LeaderView, name: &ServiceName, service: &Servi
         problem.severity = thermidor_model::problem::Severity::Notice;
     }
     Some(problem.advise(". ", format!("`thermidor logs {name}` may show why")))
+}
+
+/// The warning about radiators that have different images under one name. Of an image that no registry has, the home
+/// can't agree on a version.
+fn different_images(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
+    let mut holders: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut first_ids = BTreeMap::new();
+    for (node, report) in &leader.reports {
+        if let Some(id) = report.unagreed_images.get(service) {
+            // One image has other ids in containerd's store than in the classic one.
+            let identity = report.image_identities.get(service);
+            let id = identity.map_or(id, |identity| *first_ids.entry(identity).or_insert(id));
+            holders.entry(id.trim_start_matches("sha256:")).or_default().push(state.name_of(*node));
+        }
+    }
+    if holders.len() < 2 {
+        return None;
+    }
+    let each: Vec<String> = holders
+        .iter()
+        .map(|(id, names)| format!("{} on {}", id.get(..IMAGE_ID_DIGITS).unwrap_or(*id), names.join(" and ")))
+        .collect();
+    let text = format!("the radiators have different images of {service}: {}", each.join(", "));
+    let hint = "load one image with a new tag on each, and name that tag in home.yaml";
+    Some(Problem::new(ProblemCode::ImagesDiffer, text).about(service).advise(". ", hint))
+}
+
+/// The warning about a recipe whose image was built long ago, and so lacks security updates.
+fn old_image(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
+    let active = state.services.get(service)?.active?;
+    let days = *leader.reports.get(&active)?.image_age_days.get(service)?;
+    (days > IMAGE_AGE_MAX_DAYS).then(|| {
+        let here = state.name_of(active);
+        let text = format!("the image of {service} on {here} has had no security updates for {days} days");
+        Problem::new(ProblemCode::ImageOld, text).about(service).advise(": ", "run `thermidor apply --pull`")
+    })
 }

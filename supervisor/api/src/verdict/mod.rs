@@ -10,7 +10,6 @@ mod tests;
 mod to_do;
 mod wording;
 
-pub use crate::verdict_type::{Level, Plugs, Verdict};
 pub use condition::{Condition, copies, is_unreachable};
 pub use merged::merged_problems;
 pub use plugs::{failover_warning, not_off_yet};
@@ -19,11 +18,12 @@ pub use wording::titles;
 use crate::format::listed;
 use crate::states::{RadiatorState, ServiceState};
 use crate::status::{HomeStatus, RadiatorLine, ServiceLine};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{BEGUN_AFTER_MS, NOT_RUNNING, Severity};
 use thermidor_model::state::Weight;
-use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
+use thermidor_model::{Problem, ProblemCode, ProblemSubject, State, open_enum};
 
 /// How long a service may take until it answers before that is a problem, ms.
 const START_MAX_MS: u64 = 10 * 60_000;
@@ -377,4 +377,40 @@ fn survives_a_failure(home: &HomeStatus) -> bool {
         && running.all(|line| line.can_fail_over)
         && home.address.is_some()
         && !has_code(home, &ProblemCode::Voters)
+}
+
+open_enum! {
+    Level {
+        Good = "good",
+        /// A service starts, stops or moves.
+        Changing = "changing",
+        /// The services run, but a person is needed.
+        Attention = "attention",
+        /// A service that should run does not work, or that is not known.
+        Down = "down",
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct Verdict {
+    pub level: Level,
+    /// One or two sentences.
+    pub text: String,
+    /// The most serious first.
+    pub problems: Vec<Problem>,
+    /// What the home lacks, without what `silence:` names.
+    pub to_do: Vec<Problem>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plugs: Option<Plugs>,
+}
+
+/// Which machines a home of several needs while only one of them votes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct Plugs {
+    /// The voter comes first.
+    pub keep_on: Vec<String>,
+    /// Those that answer, and may lose their power.
+    pub spare: Vec<String>,
+    /// Services that need another radiator besides the voter.
+    pub depend_on_two: Vec<String>,
 }

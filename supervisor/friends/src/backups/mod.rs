@@ -1,7 +1,6 @@
 //! Backups to places and friends. The radiator where it disturbs least backs up a service, the leader the home itself. The crate
 //! `backup` decides from the records in the home's state what is due; this module carries it out.
 
-mod challenges;
 mod changes;
 mod cleanup;
 mod commands;
@@ -11,16 +10,13 @@ mod holds;
 pub mod lateness;
 mod problems;
 pub(crate) mod queue;
-mod retention;
 mod source;
-mod spoiled_links;
 mod spread;
 mod stage;
 mod test_restore;
 mod wanted;
 mod worker;
 
-pub(super) use challenges::challenge_file;
 pub use changes::start_change;
 pub(super) use commands::running;
 pub use commands::{BackupRequest, answer, list, start_backups};
@@ -31,6 +27,7 @@ pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 use due::ScheduleInputs;
 use queue::BackupQueue;
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_backup::schedule::JobKey;
@@ -153,4 +150,10 @@ impl Backups {
                 .runs();
         (state, runs)
     }
+}
+
+/// The file with the retention challenges for a folder in a friend's vault. It exists on this radiator alone: a
+/// challenge that came back with a copy, an export or from another radiator could be asked a second time.
+pub(crate) fn challenge_file(data: &Path, folder: &str, friend: &HomeName) -> PathBuf {
+    data.join("backup").join("challenges").join(friend.as_str()).join(format!("{folder}.json"))
 }

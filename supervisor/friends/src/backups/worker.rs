@@ -3,26 +3,28 @@
 
 use super::due::{Run, is_wanted};
 use super::queue::{BackupQueue, RunningTask};
-use super::retention::{self, lost_at};
 use super::source::BackupSource;
 use super::stage::BackupStage;
-use super::wanted::{content_hash, wanted_backups};
-use super::{Backups, changes, spoiled_links, spread, test_restore};
+use super::wanted::{content_hash, declared, wanted_backups};
+use super::{Backups, changes, spread, test_restore};
 use crate::friends::spread_connection::{connect_to_place, connect_to_spread};
 use crate::friends::vault_connection::{confirmation_hint, connect_to_vault, passes_of};
+use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::backups::DeletedBackups;
+use thermidor_api::format::timestamp;
 use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
-use thermidor_backup::restic::{Progress, Restic};
+use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
 use thermidor_backup::schedule::{JobKey, Task, settle};
 use thermidor_backup::transport::DialError;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
-use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
+use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, HOME_EVERY_MS, Subject};
 use thermidor_model::name::{HomeName, UnixMs};
-use thermidor_model::state::State;
+use thermidor_model::state::{State, Weight};
 use thermidor_model::{Command, Outcome};
+use thermidor_radiator::command_support::tell;
 use thermidor_raft::Node;
 use tokio::sync::watch;
 
@@ -368,17 +370,12 @@ impl JobContext<'_> {
             round.back_up_files(&files, was, unix_ms).await
         } else {
             round
-                .back_up_and_tidy(
-                    &files,
-                    &retention::policy(state, &pair.subject, &pair.friend),
-                    was,
-                    unix_ms,
-                )
+                .back_up_and_tidy(&files, &retention_policy(state, &pair.subject, &pair.friend), was, unix_ms)
                 .await
         };
         // Once a day.
         if record.tidied != was.tidied
-            && let Err(e) = spoiled_links::warn(node, self.restic, &pair.subject, &stage.dir).await
+            && let Err(e) = warn_of_spoiled_links(node, self.restic, &pair.subject, &stage.dir).await
         {
             tracing::warn!(subject = %pair.subject, "can't look for links that restic would spoil: {e:#}");
         }
@@ -507,11 +504,54 @@ fn failed(was: &BackupRecord, passes: FailureEnds, why: String) -> BackupRecord 
     was.after_failure(unix_ms(), passes, why)
 }
 
+/// What the daily deletion must keep of a subject's backups.
+fn retention_policy(state: &State, subject: &Subject, at: &HomeName) -> RetentionPolicy {
+    let awaits_export =
+        *subject != Subject::HomeItself && !state.backup_record(&Subject::HomeItself, at).old_keys.is_empty();
+    RetentionPolicy {
+        before: lost_at(state, subject).and_then(timestamp),
+        pause_max_ms: state.is_place(at).then(|| longest_pause_ms(state, subject)),
+        old_keys: state.is_place(at) && (awaits_export || state.accepts_only_old_kit(at)),
+        ..RetentionPolicy::default()
+    }
+}
+
+/// The longest time between two backups that the schedule explains. `windows:` may add a day.
+fn longest_pause_ms(state: &State, subject: &Subject) -> u64 {
+    let own = declared(state).find(|(name, _)| name.as_str() == subject.as_str());
+    own.map_or(HOME_EVERY_MS, |(_, spec)| spec.every_ms) + 24 * 3_600_000
+}
+
+/// Until when backups contained what a service has not got back since the home was recovered.
+fn lost_at(state: &State, subject: &Subject) -> Option<UnixMs> {
+    let Subject::Service(service) = subject else { return None };
+    state.unrestored_since(service)
+}
+
+/// Warns of symbolic links that the installed restic can't store. No proof would notice them.
+async fn warn_of_spoiled_links(
+    node: &Node,
+    restic: &Restic,
+    subject: &Subject,
+    files: &Path,
+) -> anyhow::Result<()> {
+    let key = format!("backup-links/{subject}");
+    if node.state().borrow().last_told(&key).is_none()
+        && let Some(link) = restic.spoiled_link(files).await?
+    {
+        let text = format!(
+            "{subject} has a symbolic link to a name that is not UTF-8, {link:?}, which a restore would bring back broken. \
+             Install restic 0.17 or newer on all radiators, or rename the link's target"
+        );
+        tell(node, Weight::Mail, key, text).await;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::io;
-    use std::time::Duration;
     use thermidor_backup::transport::ConnectError;
 
     #[test]

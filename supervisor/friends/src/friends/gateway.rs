@@ -15,7 +15,7 @@ use thermidor_model::spec::VAULT_PORT;
 use thermidor_model::state::State;
 use thermidor_model::{Backoff, Command, Outcome, Problem, ProblemCode};
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_radiator::older_ingress;
+use thermidor_radiator::routes;
 use thermidor_raft::Node;
 use tokio::time::Instant;
 use tracing::warn;
@@ -82,7 +82,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
                 record(&node, offer).await;
             }
         } else if status.is_none() && state.gateway().is_some() {
-            older_ingress::ask_to_renew(&paths);
+            routes::ask_ingress_to_renew(&paths);
         }
         let seen = Seen { unsaved: saved.err(), status, is_away: connected_at.elapsed() > AWAY_MAX };
         let problems = problems(&state, declared, &seen).into_iter().map(|it| it.about(&declared.via));

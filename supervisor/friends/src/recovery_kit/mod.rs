@@ -2,17 +2,14 @@
 //! by every radiator.
 
 pub mod rotation;
-mod shares;
-
-pub use shares::split_kit;
 
 use anyhow::Context as _;
 use thermidor_api::CommandError;
-use thermidor_api::recovery::{KitPrint, KitReplaced, unconfirmed_kits};
+use thermidor_api::recovery::{KitPrint, KitReplaced, KitShares, SharePage, unconfirmed_kits};
 use thermidor_api::status::VERSION;
 use thermidor_backup::generation_claim::HomeAndVault;
 use thermidor_backup::recovery_kit::rotation::NewKeys;
-use thermidor_backup::recovery_kit::{Friend, Kit};
+use thermidor_backup::recovery_kit::{Friend, Kit, SplitTerms, check_names};
 use thermidor_backup::vault::HomeKey;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
@@ -206,4 +203,28 @@ pub(super) fn printed_notes(state: &State) -> String {
         notes.extend(state.backup_places().map(|(name, place)| format!("  {name}  {}\n", place.address)));
     }
     notes
+}
+
+/// Splits the home's kit into new shares, of which any `needed` restore it. The shares are not stored: the home records
+/// only that they exist.
+pub async fn split_kit(node: &Node, among: &[String], needed: usize) -> Result<KitShares, CommandError> {
+    let refused = |e: &dyn std::fmt::Display| CommandError::new(e.to_string());
+    let persons = check_names(among).map_err(|e| refused(&e))?;
+    let terms = SplitTerms::new(needed, persons.len()).map_err(|e| refused(&e))?;
+    let kit = ensure_kit(node).await?;
+    let state = node.state().borrow();
+    let home = state.home.clone().ok_or_else(|| CommandError::new("this home is not created yet"))?;
+    let shares = kit.split(terms).map_err(|e| refused(&e))?;
+    let (date, friends) = (today(), printed_friends(&state));
+    let mut pages = Vec::new();
+    let mut split = String::new();
+    for (share, person) in shares.iter().zip(persons) {
+        split = share.id.to_string();
+        let page =
+            share.page(&person, &home, &date, &friends).map_err(|e| refused(&e))? + &printed_notes(&state);
+        pages.push(SharePage { person, number: share.number, page });
+    }
+    let noted = KitSplit { at_ms: unix_ms(), needed: terms.needed() as u8, of: terms.of() as u8 };
+    record_printed(node, None, Some(noted)).await;
+    Ok(KitShares { version: VERSION, split, needed: terms.needed(), pages })
 }

@@ -1,7 +1,7 @@
 //! Keeps a restore's folders out of the sight of the service's container. They are covered in the container only. While
 //! it starts they are covered on the machine too, since it has no mounts of its own before that.
 
-use super::daemon_parts::Restores;
+use super::Restores;
 use super::stages::{Place, finish_exchanges, places, renew_rewound_mail};
 use anyhow::{Context as _, ensure};
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! The first stage of a restore: the wanted files are fetched into the staging folders of the service's volumes. Each
 //! attempt goes on from what is there, also on another radiator.
 
-use super::daemon_parts::Restores;
+use super::Restores;
 use super::damaged_names::{damaged_names, first_names};
 use super::find_snapshot::{MissingPath, SnapshotOffer};
 use super::friend_backups::ReadPurpose;

@@ -6,7 +6,7 @@ mod missing_path;
 pub use emptied::ChoiceNeeded;
 pub use missing_path::MissingPath;
 
-use super::daemon_parts::Restores;
+use super::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
 use crate::friends::spread_connection::{connect_to_place, places_of};
 use anyhow::{Context as _, bail};

@@ -1,6 +1,6 @@
 //! What an update uses of a restore: a service that stands still, and an exchange of its files with those of a snapshot.
 
-use super::daemon_parts::Restores;
+use super::Restores;
 use super::stages::{Place, SETTLED, places};
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! `backup ls SERVICE`: asks every friend for all backups of a service, and counts their files.
 
-use super::daemon_parts::Restores;
+use super::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
 use crate::friends::spread_connection::{connect_to_place, places_of};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_api::restores::{BackupHistory, StoredBackupLine};
+use thermidor_api::backups::{BackupHistory, StoredBackupLine};
 use thermidor_backup::vault::BlobName;
 use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_model::State;

@@ -4,7 +4,6 @@
 mod commands;
 pub(crate) mod counters;
 mod covers;
-mod daemon_parts;
 mod damaged_names;
 mod fill;
 mod find_snapshot;
@@ -18,21 +17,24 @@ mod to_folder;
 
 pub use commands::{resolve_request, validate_request};
 pub use covers::{start_covered, uncover_volume};
-pub use daemon_parts::Restores;
 pub use progress::{ShowProgress, answer};
 pub use to_folder::to_folder;
 
 use super::backups::retry_ms;
+use counters::RestoreProgress;
 use find_snapshot::{ChoiceNeeded, MissingPath};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_backup::restic::ResticError;
 use thermidor_backup::restore;
+use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_model::restore::{Restore, RestoreOrder, RestoreStage};
 use thermidor_model::state::{Phase, Weight};
 use thermidor_model::{Command, Feature, Outcome, ServiceName, State};
 use thermidor_radiator::command_support::tell;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -183,11 +185,21 @@ impl Restores {
     }
 }
 
+/// The restores on this radiator. Cheap to clone.
+#[derive(Clone)]
+pub struct Restores {
+    pub node: Node,
+    pub paths: Paths,
+    pub shared: SharedObserved,
+    pub progress: RestoreProgress,
+}
+
 #[cfg(test)]
 mod damage_tests;
 #[cfg(test)]
 mod order_tests;
 #[cfg(test)]
 mod part_tests;
+
 #[cfg(test)]
 mod tests;

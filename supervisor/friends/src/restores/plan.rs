@@ -1,12 +1,12 @@
 //! What a restore will fetch, or why it can't: the same for the restore itself and for the answer before it begins.
 
+use super::Restores;
 use super::commands::resolve_options;
-use super::daemon_parts::Restores;
 use super::find_snapshot::{ALL_VOLUMES, ChoiceNeeded, HomeLoss, MissingPath, SnapshotOffer, short_id};
 use super::friend_backups::{ReadPurpose, tree_of};
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_api::restores::FoundBackup;
+use thermidor_api::backups::FoundBackup;
 use thermidor_backup::restic::Snapshot;
 use thermidor_backup::vault::BlobName;
 use thermidor_model::restore::{RestoreOptions, RestoreStage};

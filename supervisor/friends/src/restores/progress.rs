@@ -1,7 +1,7 @@
 //! Progress of a restore, kept in memory by the radiator that does it: the home's state has only the stages.
 
+use super::Restores;
 use super::counters::{Counted, DownloadSpeed};
-use super::daemon_parts::Restores;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! What each stage does to a service's volumes, on the radiator where they are attached.
 
-use super::daemon_parts::Restores;
+use super::Restores;
 use super::find_snapshot::ALL_VOLUMES;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! `restore --to`: restores a service's files into a folder of this radiator. No service is changed.
 
-use super::daemon_parts::Restores;
+use super::Restores;
 use super::damaged_names::{damaged_names, first_names};
 use super::find_snapshot::HomeLoss;
 use super::friend_backups::{ReadPurpose, tree_of};

@@ -1,6 +1,6 @@
 //! A `thermidor filler` as the daemon sees it: started while there are orders for it, and replaced if it fails.
 
-use super::order::FillerOrder;
+use super::process::FillerOrder;
 use super::process_stat::ProcessStat;
 use anyhow::Context as _;
 use parking_lot::Mutex;

@@ -1,11 +1,15 @@
 //! `thermidor filler`: obeys the daemon's orders, and ends filler when they stop. The dead man's switch.
 
 use super::load::PlainLoad;
-use super::order::FillerOrder;
+use crate::element::Switch;
 use anyhow::{Context as _, bail};
+use serde::{Deserialize, Serialize};
 use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
+use std::time::Duration;
 use thermidor_host::durable_file;
 use thermidor_machine::filler_floors;
+use thermidor_machine::filler_floors::{Floor, SILENCE_MAX};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
@@ -67,4 +71,26 @@ async fn end(order: FillerOrder) -> anyhow::Result<()> {
         bail!("{}", failures.join("; "));
     }
     Ok(())
+}
+
+/// What the daemon sends to `thermidor filler`: one line of JSON for each round. The answer is an empty line. Replaces
+/// the previous order. All but the load says what to do when no further one comes.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct FillerOrder {
+    /// The plain load to make.
+    pub load_cores: f64,
+    pub floors: Vec<Floor>,
+    /// BOINC's lease, which is removed.
+    pub lease: Option<PathBuf>,
+    /// Is switched off.
+    pub element: Option<Switch>,
+    /// A shorter time than [`SILENCE_MAX`].
+    pub silence_ms: Option<u64>,
+}
+
+impl FillerOrder {
+    pub fn silence_max(&self) -> Duration {
+        self.silence_ms.map_or(SILENCE_MAX, Duration::from_millis).min(SILENCE_MAX)
+    }
 }

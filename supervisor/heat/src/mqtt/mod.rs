@@ -1,16 +1,17 @@
 //! A connection to the home's MQTT broker that comes back by itself. Nothing is kept for a later connection: what can't
 //! be sent now is refused, because an old `on` must never reach a heater.
 
-mod login;
 mod message;
 mod session;
 mod wire;
 
-pub use login::Login;
 pub use message::{Link, MESSAGE_MAX, Message, Will};
 
 use rumqttc::{Publish, QoS};
+use serde::{Deserialize, Serialize};
 use session::{ANSWER_WITHIN, Outgoing, Session, Subscriber};
+use std::fmt;
+use thermidor_model::spec::{MqttSpec, SecretName};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// How many messages may wait to be sent, and for each subscriber.
@@ -110,6 +111,50 @@ impl Broker {
         };
         let publish = Publish { retain, ..Publish::new(topic, QoS::AtMostOnce, payload) };
         self.outgoing.try_send(Outgoing { connection, publish, taken }).map_err(|_| PublishError::Silent)
+    }
+}
+
+/// Where the broker is, and the name and password for it. It has the password in plain text: serialize it only into a
+/// pipe.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Login {
+    pub host: String,
+    pub port: u16,
+    pub tls: bool,
+    pub user: Option<String>,
+    pub password: Option<String>,
+}
+
+impl Login {
+    /// `open` returns the value of a secret.
+    pub fn of(spec: &MqttSpec, open: impl Fn(&SecretName) -> anyhow::Result<String>) -> anyhow::Result<Self> {
+        let password = spec.password.as_ref().map(open).transpose()?;
+        Ok(Self {
+            host: spec.host.clone(),
+            port: spec.port,
+            tls: spec.tls,
+            user: spec.user.clone(),
+            password: password.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
+        })
+    }
+}
+
+impl fmt::Display for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the MQTT broker at {}:{}", self.host, self.port)
+    }
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+impl Login {
+    pub fn at(server: &thermidor_testing::mosquitto::Mosquitto) -> Self {
+        Self::of(&server.spec(), |_| Ok(server.password().unwrap())).unwrap()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The task behind a broker's handle: connects again and again, subscribes each time, and passes messages on.
 
-use super::login::Login;
+use super::Login;
 use super::message::{Link, Message, Will, is_filter, is_match};
 use super::wire::{Incoming, KEEP_ALIVE, LinkError, Wire};
 use rumqttc::{Packet, Publish, QoS, Subscribe, SubscribeReasonCode, Unsubscribe};

@@ -1,7 +1,7 @@
 //! One connection to the broker: TCP or TLS, the login, and packets. rumqttc encodes and decodes them. Its own event
 //! loop ends the connection at a message above its limit, which a retained one would do forever; here it is skipped.
 
-use super::login::Login;
+use super::Login;
 use super::message::{MESSAGE_MAX, Message, Will};
 use bytes::{Buf, Bytes, BytesMut};
 use rumqttc::mqttbytes::Error as PacketError;

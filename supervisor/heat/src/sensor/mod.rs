@@ -1,11 +1,9 @@
 //! Sensors: temperatures, air, presence, power and prices. A stale reading does not count: the caller gets the reason in
 //! words.
 
-mod counter_check;
 mod doubts;
 mod error;
 pub(crate) mod external;
-mod headers;
 mod latest;
 mod leaves;
 mod machine;
@@ -23,8 +21,8 @@ mod thermometer;
 pub mod trial;
 
 pub(crate) use error::SensorError;
-pub(crate) use headers::bearer_header;
 pub use power::PowerMeter;
+pub(crate) use readings::bearer_header;
 pub use readings::{Readings, Sensors};
 pub use simulated::{CONTROL_FILE, Control, SimulatedRoom};
 pub(crate) use stamp::CLOCK_IS_SET_MS;

@@ -1,7 +1,6 @@
 //! The power that a radiator's computing takes, in watts: from the processor's own energy counters (RAPL), else from
 //! the declared idle and full power and the share of its cores that is busy. All of it becomes heat.
 
-use super::counter_check::CounterCheck;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +19,14 @@ const REST_SHARE_MAX: f64 = 0.05;
 
 const COUNTERS_DOUBTED: &str = "the processor's energy counters show far less than `power` at this load, so the power \
                                 is computed from the busy cores: check `power` and `idle` with a meter at the socket";
+/// The counters are judged only when this much more of the cores is busy than at their quietest.
+const LOAD_MIN: f64 = 0.1;
+/// A machine that was never quieter than this is compared with 0 W: its last cores may well cost little.
+const QUIET_MAX: f64 = 0.25;
+/// Shares of the declared rise: counters are doubted below the first, and trusted again from the second. Good ones show
+/// less than all, because they miss the power supply's losses and the fans.
+const DOUBTED_BELOW: f64 = 1.0 / 4.0;
+const TRUSTED_FROM: f64 = 1.0 / 3.0;
 
 /// Why the power is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -353,6 +360,30 @@ pub fn service_watts(
     let all = busy.max(cpu.values().sum()).as_secs_f64();
     let share = |time: &Duration| if all > 0.0 { watts * time.as_secs_f64() / all } else { 0.0 };
     cpu.iter().map(|(name, time)| (name.clone(), share(time))).collect()
+}
+
+/// Whether the energy counters follow the load. Filler gets cores until they show the wanted power, so one that stands
+/// still would let it take the whole machine.
+#[derive(Debug, Default)]
+struct CounterCheck {
+    /// The least share of busy cores, and the least power, W, that were seen.
+    least: Option<(f64, f64)>,
+    is_doubted: bool,
+}
+
+impl CounterCheck {
+    /// `range_w` is what full load adds to the idle power, as declared.
+    fn doubts(&mut self, busy_share: f64, counted_w: f64, range_w: f64) -> bool {
+        let (share, watts) = self.least.unwrap_or((busy_share, counted_w));
+        let least = *self.least.insert((share.min(busy_share), watts.min(counted_w)));
+        let (quiet_share, quiet_w) = if least.0 <= QUIET_MAX { least } else { (0.0, 0.0) };
+        let load = busy_share - quiet_share;
+        if load >= LOAD_MIN {
+            let needed = if self.is_doubted { TRUSTED_FROM } else { DOUBTED_BELOW };
+            self.is_doubted = counted_w - quiet_w < needed * load * range_w;
+        }
+        self.is_doubted
+    }
 }
 
 #[cfg(test)]

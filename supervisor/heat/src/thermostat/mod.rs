@@ -2,7 +2,6 @@
 //! goes on without a leader. The reporter takes its last result, and does not wait for the next.
 
 mod heat_sources;
-mod house;
 mod memory_file;
 mod room;
 
@@ -21,18 +20,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::history::HistoryPoint;
 use thermidor_api::status::has_filler;
+use thermidor_host::clock::boottime_ns;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
-use thermidor_model::State;
 use thermidor_model::heat::{Activity, Decision, HeatReport};
 use thermidor_model::spec::{HomeHeating, RadiatorHeating, SecretName};
+use thermidor_model::state::Role;
+use thermidor_model::{RadiatorName, State};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::now;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, open_under};
 use thermidor_radiator::thermostat_dial::{Measurements, ThermostatDial, declared};
 use thermidor_raft::Node;
-use thermidor_regulator::{Draw, HouseShare};
+use thermidor_regulator::{Draw, DrawRound, HouseShare};
 use thermidor_services::docker::Engine;
 use tokio::sync::{Notify, watch};
 
@@ -196,7 +197,7 @@ impl Thermostat {
         let (given, element_w) = (self.sources.given(), self.sources.heat().element_w);
         let holds = self.sources.element_may_be_on();
         let own = Draw { computer_w: given.total() - given.element, element_w, holds, ..self.wish };
-        room.house_is_full = !house::allows_element(
+        room.house_is_full = !house_allows_element(
             &mut self.house,
             (state, &self.heat),
             (&room.name, own),
@@ -310,4 +311,29 @@ impl Thermostat {
 
 fn trouble_name(what: &str) -> String {
     format!("the trouble with {what}")
+}
+
+/// This radiator's part in `energy.limit`. The news of the others come with the rounds of `heater_watch`. Whether the
+/// element may be on. In `own`, `holds` is whether it still may be. The others are told from now on.
+fn house_allows_element(
+    share: &mut HouseShare,
+    (state, heat): (&State, &SharedHeat),
+    (me, own): (&RadiatorName, Draw),
+    surplus_w: Option<f64>,
+) -> bool {
+    let mut facts = heat.lock();
+    let Some(house) = state.spec().and_then(|home| Some((home, home.heating.energy.limit.as_ref()?))) else {
+        facts.draw = None;
+        return true;
+    };
+    let others = state.members.values().filter(|member| member.role == Role::Radiator && member.name != *me);
+    let others = others.filter_map(|member| {
+        let draw = facts.draws.others.get(&member.name).copied().flatten();
+        let is_unplugged = draw.is_none() && member.off.is_some_and(|off| off.power_off);
+        (!is_unplugged).then(|| (member.name.clone(), draw))
+    });
+    let round = DrawRound { asked_s: facts.draws.asked_s, others: others.collect() };
+    let allows = share.allows(house, (me, own), &round, surplus_w, boottime_ns() as f64 / 1e9);
+    facts.draw = Some(Draw { holds: own.holds || share.holds(), ..own });
+    allows
 }

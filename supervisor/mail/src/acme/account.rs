@@ -3,8 +3,7 @@
 
 use super::{AWAITED_EVERY, RENEWED_EVERY, is_active, storage, stored};
 use crate::daemon_parts::MailParts;
-use crate::troubles::LastTroubles;
-use crate::turns::propose;
+use crate::turns::{LastTroubles, propose};
 use std::time::Duration;
 use thermidor_dns::{DnsError, Kind, Resolver};
 use thermidor_host::ticks::tick;

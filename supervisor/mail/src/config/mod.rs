@@ -1,8 +1,6 @@
 //! The configuration files of a mail container: accounts, certificate, names.
 
-mod filter;
 mod people;
-mod routes;
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
@@ -11,11 +9,15 @@ use std::sync::Arc;
 use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
+use thermidor_model::friends::Friend;
+use thermidor_model::mail::MailRecords;
 use thermidor_model::mail::certificates::acme_secret;
 use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, SecretName};
 use thermidor_model::state::State;
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
+use thermidor_services::recipe::mail_filter::{self, SigningKey};
+use thermidor_services::recipe::mail_routes::MailRoutes;
 use thermidor_services::recipe::{certificate, mail};
 use tracing::info;
 
@@ -172,6 +174,46 @@ impl MailConfigs {
         durable_file::write_atomic(&key, key_text.as_bytes())?;
         durable_file::write_atomic(&pem, pem_text.as_bytes())?;
         Ok((pem_text, key_text))
+    }
+
+    /// The files of a mail container for signing and for the spam filter.
+    fn filter_files(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        settings: &MailSpec,
+    ) -> anyhow::Result<BTreeMap<String, String>> {
+        let key = if settings.features.dkim { self.signing_key(state, name)? } else { None };
+        Ok(mail_filter::files(settings, key.as_ref()))
+    }
+
+    /// `None` until the first is made, which takes a running container.
+    fn signing_key(&self, state: &State, name: &ServiceName) -> anyhow::Result<Option<SigningKey>> {
+        let signing = state.mail.get(name).and_then(|records| records.dkim.signing.as_ref());
+        let Some(public) = signing.map(|key| &key.public) else { return Ok(None) };
+        let secret = public.secret();
+        let Some(sealed) = state.secrets.get(&secret) else { return Ok(None) };
+        let opened = home_keys::open(&self.node, &secret, sealed)?;
+        let key = SigningKey::from_secret(public, &opened);
+        key.map(Some)
+            .with_context(|| format!("the DKIM key is damaged: `thermidor secret rm {secret}` makes another"))
+    }
+
+    /// The files of a mail container for relays, and for mail that friends hold.
+    fn route_files(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        settings: &MailSpec,
+    ) -> anyhow::Result<BTreeMap<String, String>> {
+        let none = MailRecords::default();
+        let routes = MailRoutes {
+            settings,
+            records: state.mail.get(name).unwrap_or(&none),
+            is_friend: &|home| state.friends.get(home).is_some_and(Friend::is_confirmed),
+            secret: &|secret| self.secret(state, &SecretName(secret.to_owned())),
+        };
+        Ok(routes.files())
     }
 }
 

@@ -1,10 +1,9 @@
 //! Asks the friends in `held_by` to hold this home's mail, and records what they answer.
 
-use super::pace::{OrderPace, TURN};
+use super::{OrderPace, TURN};
 use crate::daemon_parts::MailParts;
 use crate::in_container::{Tool, run_in};
-use crate::troubles::LastTroubles;
-use crate::turns::{next_turn, propose, record};
+use crate::turns::{LastTroubles, next_turn, propose, record};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::time::Duration;

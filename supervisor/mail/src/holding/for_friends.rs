@@ -1,9 +1,8 @@
 //! Takes the requests of the friends in `holds_for` from the vault, and checks their domains in the DNS.
 
-use super::pace::{OrderPace, TURN};
+use super::{OrderPace, TURN};
 use crate::daemon_parts::MailParts;
-use crate::troubles::LastTroubles;
-use crate::turns::{next_turn, propose, record};
+use crate::turns::{LastTroubles, next_turn, propose, record};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use thermidor_dns::{DnsError, Kind, Resolver};

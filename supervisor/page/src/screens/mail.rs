@@ -2,8 +2,7 @@
 
 use super::admin_forms::{deleted_mail, new_account};
 use super::entry::without_https;
-use super::extras::Loaded;
-use super::scene::Scene;
+use super::scene::{Loaded, Scene};
 use super::translations::Word;
 use super::widgets::{action, action_with, copyable, facts, no_changes, qr_code, unavailable};
 use maud::{Markup, html};

@@ -1,14 +1,16 @@
 //! The screen of one room or tank.
 
+use super::charts::ChartSpan;
 use super::house::{self, Setting};
 use super::scene::Scene;
-use super::span::ChartSpan;
 use super::translations::Word;
-use super::widgets::{action, deed_field, facts, no_changes, unavailable};
-use super::{charts, power, problems};
+use super::widgets::{action, deed_field, facts, no_changes, sentence, unavailable};
+use super::{charts, problems};
 use maud::{Markup, html};
 use thermidor_api::page::deed::Deed;
+use thermidor_api::states::RadiatorState;
 use thermidor_api::status::RadiatorLine;
+use thermidor_api::verdict::{failover_warning, not_off_yet};
 use thermidor_model::heat::Air;
 use thermidor_model::spec::{ComfortSpec, DAY_MINUTES};
 use thermidor_model::{ProblemSubject, RadiatorName};
@@ -47,7 +49,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
             @if scene.is_admin() {
                 @if !plan.is_some_and(|plan| plan.has_sensor) { (how_to_add_a_sensor(name, scene.view.has_broker)) }
                 (radiator(scene, name, line))
-                (power::card(scene, name, line))
+                (power_card(scene, name, line))
             }
         }
     }
@@ -163,6 +165,36 @@ fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Mark
             ]))
             (action(scene, "Test the sensors", &Deed::TestSensors { radiator: radiator() }))
             (action(scene, if is_heat_off { "Switch the heat on" } else { "Switch the heat off" }, &Deed::SetHeat { radiator: radiator(), on: is_heat_off }))
+        }
+    }
+}
+
+fn switch_off_progress(scene: &Scene<'_>, line: &RadiatorLine) -> String {
+    let needed = scene.verdict.plugs.as_ref().filter(|plugs| plugs.keep_on.contains(&line.name));
+    match (not_off_yet(scene.home, &line.name, true), needed) {
+        (Some(why), _) => format!("Leave it plugged in for now: {why}."),
+        (None, Some(plugs)) => plugs.text(),
+        (None, None) => "It can be unplugged. To bring it back, plug it in and switch it on here.".to_owned(),
+    }
+}
+
+/// The card that switches a radiator off, says when it can be unplugged, and brings it back.
+fn power_card(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Markup {
+    let off = |power_off| Deed::Off { radiator: name.clone(), power_off };
+    let is_prepared = line.state == RadiatorState::PoweredOff;
+    html! {
+        section #power .card.deeds lang="en" {
+            h2 { "On and off" }
+            @if is_prepared { p role="status" { (switch_off_progress(scene, line)) } }
+            @if is_prepared || line.state == RadiatorState::Off {
+                (action(scene, "Switch it on", &Deed::On { radiator: name.clone() }))
+            } @else {
+                (action(scene, "Switch it off", &off(false)))
+            }
+            @if !is_prepared {
+                (action(scene, "Prepare it for being unplugged", &off(true)))
+                @if let Some(warning) = failover_warning(scene.home, &line.name) { p.soft { (sentence(&warning)) } }
+            }
         }
     }
 }

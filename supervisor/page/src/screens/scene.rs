@@ -1,11 +1,18 @@
 //! All that a screen is drawn from.
 
-use super::extras::Extras;
 use super::locale::Locale;
 use super::translations::Word;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use thermidor_api::CommandError;
+use thermidor_api::energy::EnergyReport;
+use thermidor_api::history::HistoryPoint;
+use thermidor_api::mail::people::AliasLine;
+use thermidor_api::mail::queue::MailQueue;
 use thermidor_api::page::Right;
-use thermidor_api::page::view::{AppKind, HomeView};
-use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::page::logins::LoginList;
+use thermidor_api::page::view::{AppKind, HomeView, MailboxView};
+use thermidor_api::status::{EventLine, HomeStatus, RadiatorLine};
 use thermidor_api::verdict::Verdict;
 use thermidor_model::name::UnixMs;
 
@@ -70,4 +77,22 @@ impl<'s> Scene<'s> {
             |at_ms| self.locale.in_english().moment(at_ms, self.view.now_ms),
         )
     }
+}
+
+/// By radiator.
+pub type DayCurves = BTreeMap<String, Vec<HistoryPoint>>;
+
+pub(super) type Loaded<T> = Result<T, CommandError>;
+
+/// What some screens show besides the view of the home.
+#[derive(Debug, Default)]
+pub struct Extras {
+    pub last_day: Arc<DayCurves>,
+    pub curve: Option<Loaded<Vec<HistoryPoint>>>,
+    pub mailboxes: Vec<MailboxView>,
+    /// For an admin, of each of `mailboxes`.
+    pub aliases_and_queues: Vec<(Loaded<Vec<AliasLine>>, Loaded<MailQueue>)>,
+    pub energy: Option<Loaded<EnergyReport>>,
+    pub logins: LoginList,
+    pub events: Vec<EventLine>,
 }

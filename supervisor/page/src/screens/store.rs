@@ -1,8 +1,9 @@
-//! The screens of "Add an app". A store's texts are shown as text, and none of its pictures or links.
+//! The screens that add and remove an app. A store's texts are shown as text, and none of its pictures or links.
 
 use super::frame;
 use super::locale::Locale;
 use super::outcome::of_error;
+use super::scene::title;
 use super::translations::Word;
 use super::widgets::icon;
 use maud::{Markup, html};
@@ -18,7 +19,7 @@ pub fn fingerprint(order: &AppOrder) -> String {
     blake3::hash(serde_json::json!(order).to_string().as_bytes()).to_hex().to_string()
 }
 
-pub(super) fn framed(view: &HomeView, title: &str, locale: &Locale, content: Markup) -> Markup {
+fn framed(view: &HomeView, title: &str, locale: &Locale, content: Markup) -> Markup {
     let main = frame::main(&locale.in_english(), html! { h1 { (title) } .wide { (content) } });
     frame::document(title, &view.status.home, locale, frame::header(view, Word::Apps, None, locale), main)
 }
@@ -83,7 +84,7 @@ fn media_field(offer: &StoreOffer, order: &AppOrder) -> Markup {
     }
 }
 
-pub(super) fn output(report: &DeedReport) -> Markup {
+fn output(report: &DeedReport) -> Markup {
     html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
 }
 
@@ -134,4 +135,33 @@ pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &
         }
     };
     framed(view, &offer.app.title, locale, content)
+}
+
+/// The screen that removes an app: first the plan, then what was done.
+pub fn removal(
+    view: &HomeView,
+    name: &str,
+    report: &DeedReport,
+    is_applied: bool,
+    locale: &Locale,
+) -> Markup {
+    let heading = match (is_applied, report.has_ended) {
+        (false, true) => "The plan",
+        (false, false) => "The plan is taking too long. Try again in a minute.",
+        (true, true) => "The app is removed",
+        (true, false) => "The home is still removing the app",
+    };
+    let is_offered = !is_applied && report.has_ended && report.error.is_none();
+    let content = html! {
+        form #plan .card.warn[report.error.is_some()] method="post" action={ "/apps/" (name) "/remove" } {
+            @if let Some(error) = &report.error { (of_error(error, &locale.in_english())) }
+            @else {
+                h2 { (heading) }
+                p { "Its data stay on the radiators, without new backups, until you run " code { "thermidor volume rm " (name) } "." }
+            }
+            (output(report))
+            .do { @if is_offered { button.first { "Remove it" } } a.button href="/apps" { "Apps" } }
+        }
+    };
+    framed(view, &format!("Remove {}", title(view, name)), locale, content)
 }

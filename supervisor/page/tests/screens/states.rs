@@ -430,7 +430,7 @@ impl StoredHome {
             pages.push(("/edit".into(), editor::page(&view, &draft, Some((&plan, false)), &locale)));
             pages.push((
                 "/apps/wiki/remove".into(),
-                screens::removal::page(&view, "wiki", &plan, false, &locale),
+                screens::store::removal(&view, "wiki", &plan, false, &locale),
             ));
             let app =
                 StoreApp { id: "notes".into(), title: self.text("Notes"), summary: self.text("Keeps notes") };

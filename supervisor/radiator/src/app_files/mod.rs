@@ -1,7 +1,6 @@
 //! The daemon's side of [`thermidor_app_data`]: delivers an app's files before it starts, and answers copies in and out.
 
 mod deliver;
-mod in_use;
 mod mounted_volume;
 mod once_jobs;
 mod receive;

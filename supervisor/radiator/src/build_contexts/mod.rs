@@ -1,13 +1,11 @@
 //! This radiator's build contexts: it fetches those that home.yaml uses from the other radiators, hands them to builds and
 //! to the home's backup, and deletes the rest. An app's archive of files is kept as one of them.
 
-mod error;
 mod transfer;
 
 use super::command_support::COMMAND_TIMEOUT;
 use crate::observed::SharedObserved;
 use bytes::Bytes;
-pub use error::{ContextError, ON_ITS_WAY};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,6 +30,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(10);
 
 /// How long a file that nothing uses is kept: far longer than an `apply` takes from storing it to declaring it.
 const UNUSED_MAX: Duration = Duration::from_secs(3600);
+pub const ON_ITS_WAY: &str = "its build context is being fetched";
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -232,4 +231,21 @@ impl BuildContexts {
 fn drop_used(names: &mut Vec<String>, state: &State) {
     let used: BTreeSet<String> = state.used_context_files().into_iter().map(|(_, hash)| hash).collect();
     names.retain(|name| !used.contains(name));
+}
+
+/// Why a build context is not on this radiator. It is kept and compared, so it holds the text of an I/O error.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ContextError {
+    #[error("{ON_ITS_WAY}")]
+    OnItsWay,
+    #[error(
+        "no radiator that answers has its build context: switch on the others, or run `thermidor apply` where its folder is"
+    )]
+    Nowhere,
+    #[error("can't store its build context: {0}")]
+    Unstored(String),
+    #[error("{0}")]
+    Unreadable(String),
+    #[error("a witness only votes: run this on a radiator")]
+    OnAWitness,
 }

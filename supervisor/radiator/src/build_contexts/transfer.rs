@@ -2,9 +2,8 @@
 //! others do that before it proposes its declaration.
 
 use super::{BuildContexts, ContextError};
-use crate::command_support::COMMAND_TIMEOUT;
+use crate::command_support::{COMMAND_TIMEOUT, no_quorum};
 use crate::member_call::{Acknowledged, MemberCall, RawBytes, call};
-use crate::no_quorum;
 use anyhow::ensure;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -190,7 +189,7 @@ impl BuildContexts {
 
 async fn too_few_holders(node: &Node, failures: &[String]) -> CommandError {
     if node.current_state(within(COMMAND_TIMEOUT)).await.is_err() {
-        return no_quorum::error(node);
+        return no_quorum(node);
     }
     let text = format!(
         "too few radiators have stored the new build context ({}); nothing was changed",

@@ -1,7 +1,7 @@
 //! Starts a person's command on the radiator that has its service.
 
 use crate::containers::Containers;
-use crate::{app_files, app_steps, image_versions, networks, shared_folders};
+use crate::{app_files, app_steps, image_versions, networks};
 use anyhow::{Context as _, anyhow, bail};
 use thermidor_api::CommandError;
 use thermidor_api::command_stream::{CommandOrder, CommandPlace};
@@ -132,7 +132,7 @@ fn awaited(
 /// Whether the app is to run here in this epoch, has its shared folders, and is not being stopped.
 fn may_run(containers: &Containers, app: &ServiceName, epoch: u64) -> bool {
     app_steps::is_wanted(containers, app, epoch)
-        && shared_folders::are_open(containers, app)
+        && app_steps::shared_folders_are_open(containers, app)
         && containers.shared.lock().apps.run(app).is_some_and(|run| !run.is_stopping())
 }
 
@@ -154,7 +154,7 @@ async fn one_off(
     if app_steps::running_parts(containers, app).is_empty() {
         app_files::deliver(containers, app).await?;
     }
-    shared_folders::before_start(containers, app).await?;
+    app_steps::prepare_shared_folders(containers, app).await?;
     networks::before_start(containers).await;
     containers.register_container(app, epoch).await.context("registering the app with the guard")?;
     containers.shared.lock().services.edit(app).start.note_request();

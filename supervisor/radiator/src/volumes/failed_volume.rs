@@ -2,7 +2,7 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member};
-use super::order_error::OrderError;
+use super::OrderError;
 use crate::member_call::{MemberCall, call};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -5,7 +5,6 @@
 pub mod deletion;
 pub mod failed_volume;
 pub(crate) mod former_images;
-pub mod order_error;
 pub mod repair;
 pub mod scrub;
 pub mod snapshots;
@@ -28,7 +27,7 @@ use thermidor_model::state::State;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState};
 use thermidor_model::{NodeId, ServiceName, VolumeName};
 use thermidor_raft::StateWatch;
-use thermidor_volume::control::{Configuration, ControlError, Status, VolumeControl};
+use thermidor_volume::control::{Configuration, ControlError, Refused, Status, VolumeControl};
 use thermidor_volume::host_path::{Folder, FolderError};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
@@ -513,6 +512,25 @@ fn configuration(state: &State, node: NodeId, volume: &VolumeName) -> Option<Con
     // A replica that is in sync must have its image; a missing one is reported and never created again.
     let create = record.epoch == 0 || !record.in_sync.contains(&node);
     Some(Configuration { record: record.clone(), members, create })
+}
+
+/// Why a volume's process has not carried out what a person has asked for.
+#[derive(Debug, thiserror::Error)]
+pub enum OrderError {
+    /// The person has named the volume, so the text does not repeat it.
+    #[error("{0}")]
+    Refused(Refused),
+    #[error("{0}")]
+    Unreached(ControlError),
+}
+
+impl From<ControlError> for OrderError {
+    fn from(error: ControlError) -> Self {
+        match error {
+            ControlError::Refused { why, .. } => Self::Refused(why),
+            other => Self::Unreached(other),
+        }
+    }
 }
 
 #[cfg(test)]

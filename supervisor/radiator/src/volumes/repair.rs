@@ -2,10 +2,10 @@
 //! and passes a request for a full check to the active radiator.
 
 use super::super::command_support::{find_volume, tell};
-use super::order_error::OrderError;
+use super::OrderError;
+use crate::command_support::restart_here;
 use crate::member_call::{MemberCall, call};
 use crate::observed::SharedObserved;
-use crate::planned_restart::restart_here;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -2,8 +2,7 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member};
-use super::order_error::OrderError;
-use super::write_back;
+use super::{OrderError, write_back};
 use crate::member_call::{MemberCall, MemberError, call};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Frees the blocks that a volume's file system no longer uses, on request, on the radiator where it is mounted.
 
 use super::super::command_support::find_volume;
-use super::order_error::OrderError;
+use super::OrderError;
 use crate::member_call::{MemberCall, call};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

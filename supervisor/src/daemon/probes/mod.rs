@@ -17,11 +17,11 @@ use thermidor_model::spec::{
 };
 use thermidor_model::state::Weight;
 use thermidor_model::{ServiceName, State};
-use thermidor_radiator::client_address::client_address;
 use thermidor_radiator::command_support::tell;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::probe_health::{Health, ProbeSchedule};
 use thermidor_radiator::problem_tracker::{Episodes, Sighting, Sightings, all_gone};
+use thermidor_radiator::routes::client_address;
 use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};

@@ -1,6 +1,6 @@
 //! Answers `thermidor update`.
 
-use super::daemon_parts::Updates;
+use super::Updates;
 use super::prepared::PreparedQuestion;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,9 +12,8 @@ use thermidor_host::ticks::within;
 use thermidor_model::state::Role;
 use thermidor_model::update::{UpdateOrder, VersionChange};
 use thermidor_model::{Command, Feature, ServiceName, State};
-use thermidor_radiator::command_support::{COMMAND_TIMEOUT, older_member, propose_command};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, no_quorum, older_member, propose_command};
 use thermidor_radiator::image_versions::images_of;
-use thermidor_radiator::no_quorum;
 use thermidor_services::docker::ImageSource;
 
 impl Updates {
@@ -60,7 +59,7 @@ impl Updates {
     /// With what was agreed on a moment ago.
     async fn current_state(&self) -> Result<Arc<State>, CommandError> {
         let node = &self.containers.node;
-        node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum::error(node))
+        node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum(node))
     }
 
     async fn check(&self, named: Option<ServiceName>) -> Result<Vec<UpdateOffer>, CommandError> {

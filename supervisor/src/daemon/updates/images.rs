@@ -1,7 +1,7 @@
 //! The images of an update: every radiator that stands by gets the new ones first, and those that lose are removed last.
 
-use super::daemon_parts::{ImageProgress, Updates};
 use super::prepared::PreparedQuestion;
+use super::{ImageProgress, Updates};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -2,7 +2,6 @@
 //! stage by stage, and after a failover the next one continues.
 
 mod commands;
-mod daemon_parts;
 mod images;
 pub(super) mod nightly;
 mod prepared;
@@ -10,17 +9,21 @@ mod snapshots;
 mod time_limits;
 mod verdict;
 
-pub use daemon_parts::Updates;
 pub use images::FetchImages;
 pub use prepared::PreparedQuestion;
 
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
+use thermidor_friends::restores::Restores;
 use thermidor_host::ticks::within;
 use thermidor_model::state::{Phase, Weight};
 use thermidor_model::update::{IF_FULL, StageResult, Update, UpdateOrder, UpdateStage};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::command_support::COMMAND_TIMEOUT;
+use thermidor_radiator::containers::Containers;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -141,5 +144,34 @@ impl Updates {
             warn!("can't record the progress of an update yet: {e}");
             tokio::time::sleep(AGAIN).await;
         }
+    }
+}
+
+/// How far a radiator is with the images of an update.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImageProgress {
+    Busy,
+    Done,
+    Failed(String),
+}
+
+/// The updates on this radiator. Cheap to clone.
+#[derive(Clone)]
+pub struct Updates {
+    pub containers: Containers,
+    pub restores: Restores,
+    /// By the update's number.
+    pub fetches: Arc<Mutex<BTreeMap<u64, ImageProgress>>>,
+}
+
+impl Updates {
+    /// Why a service's data can't be put back as it was.
+    fn without_snapshot(&self, state: &State, service: &ServiceName) -> Option<String> {
+        if let Some(why) = state.why_no_snapshots(service) {
+            return Some(why);
+        }
+        let found = self.containers.shared.lock();
+        let has_own = found.containers.get(service).is_some_and(|seen| !seen.found.unkept.is_empty());
+        has_own.then(|| "it has data outside of its volumes, as `thermidor status` says".to_owned())
     }
 }

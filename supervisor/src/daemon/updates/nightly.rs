@@ -1,6 +1,6 @@
 //! `auto_update` of apps: once a night their active radiator does what `thermidor update` does, one app after another.
 
-use super::daemon_parts::Updates;
+use super::Updates;
 use crate::daemon::auto_update::{CHECK_EVERY, QUIET_HOURS};
 use anyhow::{anyhow, bail, ensure};
 use jiff::Zoned;

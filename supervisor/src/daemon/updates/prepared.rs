@@ -1,7 +1,7 @@
 //! Whether the active radiator has created a service's containers as they are declared now. A changed image in `apply` waits
 //! for that before its snapshot, and `import` before it stops the project.
 
-use super::daemon_parts::Updates;
+use super::Updates;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

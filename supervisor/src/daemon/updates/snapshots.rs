@@ -1,6 +1,6 @@
 //! The snapshots of an update: taken on every replica, copied back from the active's own, and removed at the end.
 
-use super::daemon_parts::Updates;
+use super::Updates;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use futures::future::join_all;
 use std::collections::BTreeSet;

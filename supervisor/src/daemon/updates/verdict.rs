@@ -1,6 +1,6 @@
 //! Decides whether the new version is good: it has to be healthy for a while, without a start in between.
 
-use super::daemon_parts::Updates;
+use super::Updates;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::app_start::PartState;

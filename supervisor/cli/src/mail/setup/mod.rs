@@ -14,9 +14,8 @@ use crate::add::floating_address::AddressFlag;
 use crate::add::home_file::{HomeFile, extended};
 use crate::add::new_service::{AddAnswers, FirstLogin, Recipe, account_line, domain_of, first_account};
 use crate::add::password::Password;
-use crate::add::preflight;
-use crate::apply;
 use crate::apply::Consent;
+use crate::{add, apply};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -104,7 +103,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
     }
     proposal.ensure_not_refused()?;
     if *text != home_file.text || !proposal.difference.is_empty() {
-        preflight::print(paths, &home, spec.services.get(&service));
+        add::print_preflight(paths, &home, spec.services.get(&service));
         let mut secrets = Vec::new();
         for login in &draft.foreign {
             secrets.push((login, foreign_secret(login, &state)?));
