@@ -10,6 +10,7 @@ const NOW_S: u64 = 1_798_804_800;
 
 #[path = "../../../../supervisor/heat/src/sensor"]
 mod sensor {
+    mod doubts;
     mod error;
     mod leaves;
     mod meter;
