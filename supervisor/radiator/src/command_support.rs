@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 use futures::SinkExt;
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::status::MissingVoters;
 use thermidor_api::{CommandError, Done, Reply, Request};
@@ -49,6 +50,11 @@ pub async fn ensure_clock_agrees(node: &Node, option: &str) -> Result<(), Comman
         "this machine's clock differs from the others' by more than a day, so `{option}` can't be used"
     );
     Err(CommandError::new(text).with_hint("`thermidor doctor` shows which clock to set"))
+}
+
+/// The state with what was agreed on a moment ago.
+pub async fn current_state(node: &Node) -> Result<Arc<State>, CommandError> {
+    node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum(node))
 }
 
 /// Proposes a command and reports the result in words.

@@ -2,7 +2,7 @@
 //! app uses yet, the leader gets this radiator's look with its report.
 
 use super::containers::Containers;
-use crate::command_support::{COMMAND_TIMEOUT, no_quorum, older_member, propose_command};
+use crate::command_support::{COMMAND_TIMEOUT, current_state, older_member, propose_command};
 use crate::host_mounts::MountWatch;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -114,7 +114,7 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
         return Err(CommandError::new("a witness runs no apps, so it has none of their folders")
             .with_hint("run this command on the radiator whose folders are the right ones"));
     }
-    let state = node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum(node))?;
+    let state = current_state(node).await?;
     if !state.services.contains_key(&app) {
         return Err(CommandError::from(state.unknown_service(&app)));
     }

@@ -4,7 +4,7 @@
 use super::containers::Containers;
 use super::observed::ObservedContainer;
 use crate::command_support::{
-    ApiConnection, COMMAND_TIMEOUT, no_quorum, older_member, propose_command, send_reply,
+    ApiConnection, COMMAND_TIMEOUT, current_state, older_member, propose_command, send_reply,
 };
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -239,8 +239,7 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
             .with_hint("run `thermidor apply --pull` on a radiator"));
     }
     // What was applied a moment ago may not be known here yet.
-    let state = node.current_state(within(COMMAND_TIMEOUT)).await;
-    let state = state.map_err(|_| no_quorum(node))?;
+    let state = current_state(node).await?;
     if !state.has(Feature::ImageVersions) {
         return Err(older_member());
     }

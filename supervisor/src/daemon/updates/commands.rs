@@ -4,15 +4,13 @@ use super::Updates;
 use super::prepared::PreparedQuestion;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use thermidor_api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
 use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_host::clock::unix_ms;
-use thermidor_host::ticks::within;
 use thermidor_model::state::Role;
 use thermidor_model::update::{UpdateOrder, VersionChange};
 use thermidor_model::{Command, Feature, ServiceName, State};
-use thermidor_radiator::command_support::{COMMAND_TIMEOUT, no_quorum, older_member, propose_command};
+use thermidor_radiator::command_support::{current_state, older_member, propose_command};
 use thermidor_radiator::image_versions::images_of;
 use thermidor_services::docker::ImageSource;
 
@@ -53,17 +51,11 @@ impl Updates {
         order: UpdateOrder,
     ) -> Result<Option<UpdateLine>, CommandError> {
         propose_command(&self.containers.node, Command::Update { service: service.clone(), order }).await?;
-        Ok(line(&*self.current_state().await?, service))
-    }
-
-    /// With what was agreed on a moment ago.
-    async fn current_state(&self) -> Result<Arc<State>, CommandError> {
-        let node = &self.containers.node;
-        node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum(node))
+        Ok(line(&*current_state(&self.containers.node).await?, service))
     }
 
     async fn check(&self, named: Option<ServiceName>) -> Result<Vec<UpdateOffer>, CommandError> {
-        let state = self.current_state().await?;
+        let state = current_state(&self.containers.node).await?;
         let mut services: Vec<&ServiceName> =
             state.spec().into_iter().flat_map(|spec| spec.services.keys()).collect();
         if let Some(named) = &named {
