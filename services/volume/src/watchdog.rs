@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::LeasePage;
 
 /// How often the volume process sends a heartbeat.
-pub const BEAT: Duration = Duration::from_millis(200);
+pub const BEAT: Duration = Duration::from_millis(400);
 
 /// What the watchdog watches.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +77,10 @@ pub fn run(watch: &Watch, beats: impl Read + std::os::fd::AsFd) -> io::Result<Wa
     let mut leased = Instant::now();
     let mut byte = [0; 64];
     loop {
-        let timeout = rustix::time::Timespec { tv_sec: 0, tv_nsec: BEAT.as_nanos() as i64 };
+        let left =
+            stall_max.saturating_sub(last_beat.elapsed()).min(unleased_max.saturating_sub(leased.elapsed()));
+        // Without heartbeats it still has to see the lease being renewed.
+        let timeout = rustix::time::Timespec::try_from(left.min(2 * BEAT)).map_err(io::Error::other)?;
         let mut ready = [rustix::event::PollFd::new(&beats, rustix::event::PollFlags::IN)];
         match rustix::event::poll(&mut ready, Some(&timeout)) {
             Ok(0) | Err(rustix::io::Errno::INTR) => {}

@@ -26,7 +26,7 @@ use thermidor_model::name::{NodeId, VolumeName};
 use thermidor_model::replica::{EXTENT_BYTES, Position};
 use thermidor_model::state::Volume;
 
-/// Pings per replica timeout.
+/// Pings per replica timeout, and at rest per flush timeout.
 const PINGS: u64 = 5;
 
 /// The first number of every epoch. It stands for the extents that were marked when the epoch began.
@@ -287,8 +287,49 @@ impl Primary {
         self.peers.iter().map(of).collect()
     }
 
+    /// Until when no tick is needed, unless another event comes. `None`: something is in progress.
+    pub fn sleeps_until_ms(&self) -> Option<u64> {
+        self.is_settled().then(|| self.next_ping_ms().min(self.lease_until_ms))
+    }
+
+    /// Whether all members have everything and no other replica is connected, so that only pings and the lease depend
+    /// on the time.
+    fn is_settled(&self) -> bool {
+        let is_settled = |(node, peer): (&NodeId, &Peer)| match self.config.in_sync.contains(node) {
+            true => peer.stream.as_ref().is_some_and(|stream| stream.is_complete()),
+            false => peer.session.is_none(),
+        };
+        let is_durable =
+            self.changed <= self.all_durable && self.waiting.is_empty() && self.flushes.is_empty();
+        let set_changes = self.proposed.is_some() || self.maybe_in.is_some();
+        is_durable
+            && !set_changes
+            && !self.fenced
+            && !self.scrub.record.running
+            && self.peers.iter().all(is_settled)
+    }
+
+    /// Whether it is settled, nothing was written for a while, and every member has answered the last ping.
+    fn is_at_rest(&self) -> bool {
+        self.now_ms >= self.changed_ms + self.limits.flush_timeout_ms / PINGS
+            && self.is_settled()
+            && self.peers.values().all(|peer| peer.stream.is_none() || peer.alive_ms >= self.pinged_ms)
+    }
+
+    fn next_ping_ms(&self) -> u64 {
+        let at_rest_ms = if self.is_at_rest() { self.limits.flush_timeout_ms } else { 0 };
+        self.pinged_ms + self.limits.replica_timeout_ms.max(at_rest_ms) / PINGS
+    }
+
     pub fn handle(&mut self, now_ms: u64, event: PrimaryEvent) -> Vec<PrimaryEffect> {
+        let has_rested = self.is_at_rest();
         self.now_ms = self.now_ms.max(now_ms);
+        if has_rested {
+            // The time in which a member was asked nothing is no silence.
+            for peer in self.peers.values_mut().filter(|peer| peer.stream.is_some()) {
+                peer.heard_ms = self.now_ms;
+            }
+        }
         if let PrimaryEvent::Lease { until_ms } = event {
             self.lease_until_ms = until_ms;
         }
@@ -363,7 +404,7 @@ impl Primary {
     }
 
     fn ping(&mut self) {
-        if self.now_ms < self.pinged_ms + self.limits.replica_timeout_ms / PINGS {
+        if self.now_ms < self.next_ping_ms() {
             return;
         }
         self.pinged_ms = self.now_ms;

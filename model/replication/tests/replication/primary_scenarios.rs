@@ -477,3 +477,61 @@ fn a_replica_with_later_writes_is_left_alone_in_later_epochs_too() {
     bench.connect(3, image(3, &[]));
     assert!(bench.sent(3).iter().any(|frame| matches!(frame, Frame::Begin { .. })));
 }
+
+/// Nothing was written for a second, and both members have just answered a ping.
+fn at_rest() -> PrimaryFixture {
+    let mut bench = PrimaryFixture::of_three();
+    bench.write(0);
+    bench.flush();
+    for _ in 0..10 {
+        bench.wait(100);
+        bench.acknowledge(2);
+        bench.acknowledge(3);
+    }
+    bench.wait(900);
+    bench.acknowledge(2);
+    bench.acknowledge(3);
+    bench.effects.clear();
+    bench
+}
+
+#[test]
+fn at_rest_members_are_pinged_once_a_second_and_the_sleep_ends_with_the_lease() {
+    let mut bench = at_rest();
+    for _ in 0..20 {
+        assert_eq!(bench.active.sleeps_until_ms(), Some(bench.now_ms + 1000));
+        bench.wait(500);
+        bench.flush();
+        bench.wait(500);
+        bench.acknowledge(2);
+        bench.acknowledge(3);
+    }
+    assert_eq!(bench.sent(2), vec![Frame::Ping; 20]);
+    assert!(bench.proposed().is_empty());
+    let until_ms = bench.now_ms + 300;
+    bench.handle(PrimaryEvent::Lease { until_ms });
+    assert_eq!(bench.active.sleeps_until_ms(), Some(until_ms));
+}
+
+#[test]
+fn after_a_rest_a_member_has_the_usual_time_to_answer_a_write_or_a_ping() {
+    for writes in [true, false] {
+        let mut bench = at_rest();
+        bench.wait(if writes { 900 } else { 1000 });
+        if writes {
+            bench.write(0);
+            bench.flush();
+        }
+        assert_eq!(bench.active.sleeps_until_ms(), (!writes).then_some(bench.now_ms + 100));
+        for _ in 0..5 {
+            assert!(bench.proposed().is_empty());
+            bench.wait(100);
+            bench.acknowledge(2);
+        }
+        assert!(matches!(bench.proposed()[..], [Command::DropFromSet { node: 3, .. }]));
+        bench.handle(PrimaryEvent::Answered(ProposalResult::Set(11)));
+        bench.close(3);
+        bench.acknowledge(2);
+        assert!(bench.active.sleeps_until_ms().is_some(), "an absent replica keeps it awake");
+    }
+}

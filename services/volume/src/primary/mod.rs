@@ -105,16 +105,6 @@ pub struct PrimaryView {
     pub beats: u64,
 }
 
-impl PrimaryView {
-    /// Whether all replicas are connected and equal, so that nothing but pings depends on the time.
-    fn is_at_rest(&self) -> bool {
-        let follows = |replica: &Progress| replica.connected && replica.counted && replica.extents_left == 0;
-        !self.in_doubt
-            && self.progress.values().all(follows)
-            && !self.scrub.as_ref().is_some_and(|s| s.running)
-    }
-}
-
 pub struct Primary {
     owner_lock: OwnerLock<PrimaryOwner>,
     /// For callers that must not wait for the owner's lock.
@@ -219,6 +209,7 @@ impl Primary {
             queue: queue.clone(),
             right: right.clone(),
             revoked: false,
+            is_asleep: false,
             stopping: None,
             fenced: fenced.clone(),
             view: view.clone(),
@@ -276,8 +267,9 @@ impl Primary {
         if self.fenced.is_set() {
             return Err(Fault::Failed);
         }
-        // The owner decides later whether this error ends the service on this disk.
+        // The owner decides at its next tick whether this error ends the service on this disk.
         if self.disk.image().read_or_report(into, offset).is_err() {
+            self.enqueue(PrimaryEvent::Tick);
             return Err(Fault::Failed);
         }
         // Checked after the read, because the lease must still be held when the answer goes out.

@@ -25,8 +25,6 @@ use thermidor_replication::{
 };
 
 const TICK: Duration = Duration::from_millis(20);
-/// The tick while nothing is written and all replicas are equal.
-const TICK_AT_REST: Duration = Duration::from_millis(50);
 /// Longest time before a change is flushed even if no program asks for it, as on an idle volume: a secondary's snapshot
 /// waits for that flush.
 const UNFLUSHED_MAX: Duration = Duration::from_secs(2);
@@ -45,6 +43,8 @@ pub(crate) struct PrimaryOwner {
     pub(crate) queue: SyncSender<PrimaryInput>,
     pub(crate) right: HeldLease,
     pub(crate) revoked: bool,
+    /// The primary's thread leaves out its ticks, and has to be woken when they are needed again.
+    pub(crate) is_asleep: bool,
     /// Since when the role is ending.
     pub(crate) stopping: Option<Instant>,
     pub(crate) fenced: Arc<Fence>,
@@ -79,29 +79,33 @@ pub(crate) fn run(
     if owner_lock.deliver(record, begin).is_err() {
         return;
     }
-    let (mut ticked, mut tick, mut requests) = (Instant::now(), TICK, 0);
+    let tick = slowness::stretched_less(TICK);
+    let (mut ticked, mut pause) = (Instant::now(), tick);
     loop {
-        let arrived = match arrivals.recv_timeout(slowness::stretched_less(tick)) {
+        let arrived = match arrivals.recv_timeout(pause) {
             Ok(arrived) => Some(arrived),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => Some(PrimaryInput::Stop),
         };
         let ended = owner_lock.end_if(|owner| {
-            let is_quiet =
-                arrived.is_none() && std::mem::replace(&mut requests, owner.requests) == owner.requests;
+            owner.is_asleep = false;
+            pause = tick;
             match arrived {
                 Some(arrived) => owner.handle_input(arrived),
                 None => owner.update_lease(),
             }
-            if ticked.elapsed() >= slowness::stretched_less(TICK) {
+            if ticked.elapsed() >= tick {
                 ticked = Instant::now();
                 owner.report_unreadable();
                 owner.handle([PrimaryEvent::Tick]);
                 owner.flush_old_writes();
                 owner.update_view();
+                if let Some(until_ms) = owner.sleeps_until_ms() {
+                    owner.is_asleep = true;
+                    pause =
+                        Duration::from_millis(until_ms.saturating_sub(boottime_ns() / 1_000_000)).max(tick);
+                }
             }
-            let at_rest = is_quiet && owner.waiting.is_empty() && owner.view.lock().is_at_rest();
-            tick = if at_rest { TICK_AT_REST } else { TICK };
             owner.is_over()
         });
         if let Some(owner) = ended {
@@ -122,6 +126,10 @@ impl PrimaryOwner {
         }
         self.handle(events);
         self.update_view();
+    }
+
+    fn sleeps_until_ms(&self) -> Option<u64> {
+        self.machine.sleeps_until_ms().filter(|_| self.stopping.is_none())
     }
 
     fn is_over(&self) -> bool {
@@ -180,6 +188,10 @@ impl PrimaryOwner {
                 self.stopping.get_or_insert_with(Instant::now);
             }
             PrimaryInput::Connected { .. } => {}
+        }
+        if self.is_asleep && self.sleeps_until_ms().is_none() {
+            self.is_asleep = false;
+            try_enqueue(&self.queue, PrimaryInput::Event(PrimaryEvent::Tick));
         }
     }
 
@@ -366,8 +378,8 @@ impl PrimaryOwner {
     }
 }
 
-/// For the owner itself, which must not wait for its own queue. If that is full, the next request finds out that the
-/// lease has ended.
+/// For the owner itself, which must not wait for its own queue. If that is full, the thread is awake, and the next
+/// request finds out that the lease has ended.
 fn try_enqueue(queue: &SyncSender<PrimaryInput>, arrived: PrimaryInput) {
     if queue.try_send(arrived).is_err() {
         tracing::debug!("the queue of the volume's main thread is full");

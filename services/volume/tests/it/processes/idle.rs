@@ -22,8 +22,7 @@ fn sleeps(pid: rustix::process::Pid) -> BTreeMap<PathBuf, u64> {
 }
 
 #[test]
-fn an_idle_secondary_sleeps_and_still_reports_the_loss_of_its_primary() {
-    const PING_EVERY: Duration = Duration::from_millis(100);
+fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary() {
     let home = Home::with_real_timeout(123, 2, SIZE, &[]);
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -32,20 +31,23 @@ fn an_idle_secondary_sleeps_and_still_reports_the_loss_of_its_primary() {
     home.until("the pass has ended", || home.status(1).scrub.is_some_and(|s| s.pass >= pass && !s.running));
     let control = &home.radiators[&2].control;
     // A new file system still writes now and then.
-    home.until("the secondary wakes for little but pings", || {
-        let seen = home.status(2);
-        let (began, before) = (Instant::now(), sleeps(home.pid(2)));
-        let waited =
-            home.wait(async { tokio::time::timeout(AWAIT_MAX * 3 / 4, control.changed(&seen)).await });
-        let after = sleeps(home.pid(2));
-        let woken: u64 = after.iter().map(|(thread, count)| count - before.get(thread).unwrap_or(&0)).sum();
-        let pings = began.elapsed().div_duration_f64(PING_EVERY) as u64;
-        eprintln!("woken {woken} times during {pings} pings");
-        waited.is_err() && seen.state == ReplicaState::Following && woken <= 3 * pings
-    });
+    for (node, most_per_s) in [(1, 15.0), (2, 9.0)] {
+        home.until("the process wakes for little but a ping a second", || {
+            let seen = home.status(2);
+            let (began, before) = (Instant::now(), sleeps(home.pid(node)));
+            let waited =
+                home.wait(async { tokio::time::timeout(AWAIT_MAX * 3 / 4, control.changed(&seen)).await });
+            let after = sleeps(home.pid(node));
+            let woken: u64 =
+                after.iter().map(|(thread, count)| count - before.get(thread).unwrap_or(&0)).sum();
+            let per_s = woken as f64 / began.elapsed().as_secs_f64();
+            eprintln!("{node} wakes {per_s:.1} times a second");
+            waited.is_err() && seen.state == ReplicaState::Following && per_s <= most_per_s
+        });
+    }
     let seen = home.status(2);
     let kill = async {
-        tokio::time::sleep(PING_EVERY).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
         home.signal(1, Signal::KILL);
     };
     let began = Instant::now();
