@@ -11,6 +11,7 @@ pub mod descriptors;
 pub mod disk_space;
 pub mod durable_file;
 pub mod error_chain;
+pub mod folder_watch;
 pub mod ip_routes;
 pub mod limited_file;
 pub mod memory_cgroup;

@@ -6,13 +6,12 @@ use crate::members_file;
 use crate::rpc::addresses::Addresses;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 use thermidor_host::durable_file;
-
-/// Pause between two checks for changed files. Half a second is soon enough: a person notices a theft hours later.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+use thermidor_host::folder_watch::{FolderWatch, POLL_EVERY};
 
 /// The folder in which an identity with new keys is prepared.
 pub(crate) fn prepared_dir(data: &Path) -> PathBuf {
@@ -35,6 +34,7 @@ impl Identity {
     /// for them at the addresses there, and follows changes of those for as long as these credentials are in use. A
     /// separate thread reads the files; if it can't, it tries again.
     pub fn follow_files(&self, data: &Path) -> Result<(), IdentityError> {
+        let (watch, seen) = (FolderWatch::new(data), stamps(data));
         let known = |authority_pem: &str| {
             members_file::known(data, authority_pem).map_err(io_error(&data.join("members.json")))
         };
@@ -42,18 +42,19 @@ impl Identity {
         let addresses = self.addresses().clone();
         addresses.set(members_file::read(data).map_err(io_error(&data.join("members.json")))?);
         let (credentials, data) = (Arc::downgrade(self.credentials()), data.to_path_buf());
-        let seen = stamps(&data);
         std::thread::Builder::new()
             .name("papers".into())
-            .spawn(move || look(&credentials, &addresses, &data, seen))
+            .spawn(move || look(&credentials, &addresses, &data, &watch, seen))
             .map(drop)
             .map_err(|e| IdentityError::Io("can't start the thread that reloads the identity".into(), e))
     }
 }
 
-/// When the files were last changed.
-fn stamps(data: &Path) -> [Option<SystemTime>; 2] {
-    let at = |path: PathBuf| std::fs::metadata(path).and_then(|m| m.modified()).ok();
+/// The time and the inode of each file: two versions may have the same time.
+type Stamps = [Option<(SystemTime, u64)>; 2];
+
+fn stamps(data: &Path) -> Stamps {
+    let at = |path: PathBuf| std::fs::metadata(path).and_then(|m| Ok((m.modified()?, m.ino()))).ok();
     [at(data.join("members.json")), at(dir_of(data).join("member.pem"))]
 }
 
@@ -61,10 +62,14 @@ fn look(
     credentials: &Weak<Credentials>,
     addresses: &Addresses,
     data: &Path,
-    mut seen: [Option<SystemTime>; 2],
+    watch: &FolderWatch,
+    mut seen: Stamps,
 ) {
     loop {
-        std::thread::sleep(LOOK_EVERY);
+        match stamps(data) == seen {
+            true => watch.wait(),
+            false => std::thread::sleep(POLL_EVERY),
+        }
         let Some(credentials) = credentials.upgrade() else { return };
         let now = stamps(data);
         if now == seen {

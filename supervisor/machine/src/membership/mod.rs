@@ -14,11 +14,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_host::durable_file;
+use thermidor_host::folder_watch::{FolderWatch, POLL_EVERY};
 use thermidor_host::paths::Paths;
 use thermidor_raft::Identity;
-
-/// How often a process looks whether it has to make way.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// How often the lock is tried.
 const LOCK_AGAIN: Duration = Duration::from_millis(50);
@@ -87,8 +85,13 @@ pub fn hold(paths: &Paths) -> anyhow::Result<()> {
     let watch = move || {
         // Only the end of the process releases it.
         std::mem::forget(lock);
+        let data = FolderWatch::new(&paths.data);
         while !is_pending(&paths) {
-            std::thread::sleep(LOOK_EVERY);
+            // The watch does not see into that folder.
+            match prepared_dir(&paths).exists() {
+                true => std::thread::sleep(POLL_EVERY),
+                false => data.wait(),
+            }
         }
         tracing::info!("this machine has a new identity: exiting, to be restarted with it");
         terminate();

@@ -1,0 +1,74 @@
+//! Lets a thread sleep until a folder gets a new entry.
+
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fs::inotify::{CreateFlags, WatchFlags, add_watch, init};
+use rustix::time::Timespec;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::Path;
+use std::time::Duration;
+
+/// The pause of a thread that has to poll.
+pub const POLL_EVERY: Duration = Duration::from_millis(500);
+/// Watches of all processes on a machine. Linux usually gives root 128, which systemd and containers need too.
+const WATCHES_MAX: u32 = 16;
+const WAIT_MAX: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
+
+/// The kernel's events, and a socket whose name takes one of the machine's places. Without them it polls.
+pub struct FolderWatch(Option<(OwnedFd, UnixDatagram)>);
+
+impl FolderWatch {
+    pub fn new(folder: &Path) -> Self {
+        let take = |place: u32| {
+            UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("thermidor-watch-{place}"))?)
+        };
+        let place = (0..WATCHES_MAX).map(take).find_map(io::Result::ok);
+        let watch = place.map(|place| watch(folder).map(|events| (events, place))).transpose();
+        Self(watch.unwrap_or_else(|e| {
+            tracing::warn!("can't watch {}, so it is polled: {e}", folder.display());
+            None
+        }))
+    }
+
+    /// Returns when an entry may have been created or replaced since the last call, and after half a minute at most.
+    pub fn wait(&self) {
+        let Some((events, _)) = &self.0 else { return std::thread::sleep(POLL_EVERY) };
+        if let Err(e) = next_events(events) {
+            tracing::debug!("can't wait for a folder to change: {e}");
+            std::thread::sleep(POLL_EVERY);
+        }
+    }
+}
+
+fn watch(folder: &Path) -> io::Result<OwnedFd> {
+    let events = init(CreateFlags::CLOEXEC)?;
+    add_watch(&events, folder, WatchFlags::CREATE | WatchFlags::MOVED_TO)?;
+    Ok(events)
+}
+
+fn next_events(events: &OwnedFd) -> io::Result<()> {
+    if poll(&mut [PollFd::new(events, PollFlags::IN)], Some(&WAIT_MAX))? > 0 {
+        rustix::io::read(events, &mut [0_u8; 512])?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_sleeps_until_a_file_is_replaced_and_polls_what_it_cannot_watch() {
+        let dir = tempfile::tempdir().unwrap();
+        let (new, path) = (dir.path().join("new"), dir.path().join("members"));
+        std::fs::write(&new, "1").unwrap();
+        let (events, (tell, told)) = (watch(dir.path()).unwrap(), std::sync::mpsc::channel());
+        std::thread::spawn(move || tell.send(next_events(&events)).unwrap());
+        FolderWatch::new(&dir.path().join("none")).wait();
+        assert!(told.try_recv().is_err(), "nothing has happened");
+        std::fs::rename(new, path).unwrap();
+        told.recv_timeout(Duration::from_secs(20)).unwrap().unwrap();
+    }
+}
