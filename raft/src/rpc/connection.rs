@@ -1,7 +1,7 @@
 //! One connection to one member. It carries many requests at once and reconnects automatically. Each lane (kind of
 //! message) has connections of its own, so that a snapshot never delays a heartbeat.
 
-use crate::rpc::dial::{Dial, connect};
+use crate::rpc::dial::{Dial, Failures, connect};
 use crate::rpc::flow::{Flow, MonitoredStream};
 use crate::rpc::frame::{FRAME_MAX, Frame, framing};
 use bytes::Bytes;
@@ -190,6 +190,7 @@ enum LinkState {
 pub(crate) struct Connection {
     seen: watch::Receiver<LinkState>,
     wanted: Arc<Notify>,
+    failures: Arc<Failures>,
     _stop: Arc<DropGuard>,
 }
 
@@ -225,9 +226,10 @@ impl Connection {
         let stop = CancellationToken::new();
         let wanted = Arc::new(Notify::new());
         let (sender, seen) = watch::channel(LinkState::Nothing);
-        let task = reconnect_on_demand(dial, sender, wanted.clone());
+        let failures = Arc::<Failures>::default();
+        let task = reconnect_on_demand(dial, sender, wanted.clone(), failures.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(task));
-        Self { seen, wanted, _stop: Arc::new(stop.drop_guard()) }
+        Self { seen, wanted, failures, _stop: Arc::new(stop.drop_guard()) }
     }
 
     fn open_link(&self) -> Option<Arc<Link>> {
@@ -235,6 +237,10 @@ impl Connection {
             LinkState::Up(link) if !link.closed.is_cancelled() => Some(link.clone()),
             _ => None,
         }
+    }
+
+    pub(crate) fn is_absent(&self) -> bool {
+        !self.is_up() && self.failures.is_absent(Instant::now())
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -350,13 +356,18 @@ async fn wait_with_pings<T>(
 }
 
 /// Connects when a request needs it, and again after the connection has ended.
-async fn reconnect_on_demand(dial: Dial, sender: watch::Sender<LinkState>, wanted: Arc<Notify>) {
+async fn reconnect_on_demand(
+    dial: Dial,
+    sender: watch::Sender<LinkState>,
+    wanted: Arc<Notify>,
+    failures: Arc<Failures>,
+) {
     let (mut pause, mut round) = (DIAL_BACKOFF.first, 0);
     let dial_max = if dial.is_here { DIAL_HERE_MAX } else { slowness::stretched(DIAL_MAX) };
     loop {
         wanted.notified().await;
         let begun = Instant::now();
-        match timeout(dial_max, connect(&dial, round))
+        match timeout(dial_max, connect(&dial, round, failures.is_absent(begun)))
             .await
             .unwrap_or_else(|_| Err("connecting takes too long".into()))
         {
@@ -370,6 +381,7 @@ async fn reconnect_on_demand(dial: Dial, sender: watch::Sender<LinkState>, wante
             }
             Err(why) => {
                 tracing::debug!(member = dial.target, lane = ?dial.lane, why, "can't connect to a member");
+                failures.note(Instant::now());
                 sender.send_replace(LinkState::Down(why));
                 sleep_until(begun + pause).await;
                 round += 1;

@@ -67,6 +67,10 @@ impl Lines {
         let quick = self.quick.load(Relaxed);
         let mut order: Vec<usize> = (0..WAYS).map(|n| (quick + n) % WAYS).collect();
         order.sort_by_key(|way| !self.is_up(*way));
+        // Waiting for the moment to try a second one would wake a leader all summer.
+        if self.ways[order[0]].get().is_some_and(Connection::is_absent) {
+            order.truncate(1);
+        }
         order
     }
 }

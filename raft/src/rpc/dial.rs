@@ -30,6 +30,32 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(1);
 /// buffers, and heartbeats behind them; these take 50 ms at 16 Mbit/s.
 const SEND_BUFFER: usize = 96 << 10;
 
+/// A member is absent once attempts to connect have failed for so long.
+const ABSENT_AFTER: Duration = Duration::from_secs(5);
+/// After a longer gap the member may have been back.
+const FAILURES_APART_MAX: Duration = Duration::from_secs(1);
+
+/// The first and the last of a series of failed attempts. Lost packets don't explain a long series, so what makes up
+/// for them is left out then.
+#[derive(Default)]
+pub(crate) struct Failures(Mutex<Option<(Instant, Instant)>>);
+
+impl Failures {
+    fn since(&self, now: Instant) -> Instant {
+        let series = self.0.lock().filter(|(_, last)| now <= *last + slowness::stretched(FAILURES_APART_MAX));
+        series.map_or(now, |(first, _)| first)
+    }
+
+    pub(crate) fn note(&self, now: Instant) {
+        let first = self.since(now);
+        *self.0.lock() = Some((first, now));
+    }
+
+    pub(crate) fn is_absent(&self, now: Instant) -> bool {
+        now >= self.since(now) + slowness::stretched(ABSENT_AFTER)
+    }
+}
+
 /// How to connect to a member.
 pub(crate) struct Dial {
     pub(crate) target: NodeId,
@@ -102,13 +128,17 @@ async fn dial_once(dial: &Dial, attempt: usize) -> Result<TlsStream<MonitoredStr
 pub(crate) async fn connect(
     dial: &Dial,
     round: usize,
+    is_absent: bool,
 ) -> Result<TlsStream<MonitoredStream<TcpStream>>, String> {
     let one = |n: u32| async move {
-        sleep(slowness::stretched(DIAL_BESIDE) * n).await;
+        if n > 0 {
+            sleep(slowness::stretched(DIAL_BESIDE) * n).await;
+        }
         let attempt = round + n as usize;
         (attempt, dial_once(dial, attempt).await)
     };
-    let dials_max = if dial.is_here { 1 } else { DIALS_MAX };
+    let has_one_address = (dial.address)(round) == (dial.address)(round + 1);
+    let dials_max = if dial.is_here || (is_absent && has_one_address) { 1 } else { DIALS_MAX };
     let mut dials: FuturesUnordered<_> = (0..dials_max).map(one).collect();
     let mut last = "no attempt to connect was made".to_owned();
     while let Some((attempt, dialled)) = dials.next().await {
@@ -122,4 +152,22 @@ pub(crate) async fn connect(
         }
     }
     Err(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_absent_only_while_a_long_series_of_failures_lasts() {
+        let (failures, began) = (Failures::default(), Instant::now());
+        let at = |ms: u64| began + Duration::from_millis(ms);
+        for ms in (0..8_000).step_by(400) {
+            failures.note(at(ms));
+            assert_eq!(failures.is_absent(at(ms)), ms >= 5_000);
+        }
+        assert!(!failures.is_absent(at(9_000)), "it may be back, and an election may need it");
+        failures.note(at(9_000));
+        assert!(!failures.is_absent(at(9_000)));
+    }
 }

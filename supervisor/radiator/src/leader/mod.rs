@@ -22,7 +22,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::lease::{GrantedLeases, LeaseScope, TermStart};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed, Report};
 use thermidor_model::{Command, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
-use thermidor_planner::placement::{Action, Now, Reason, plan, small_disks};
+use thermidor_planner::placement::{Action, Now, Reason, UNREACHABLE_MAX_MS, plan, small_disks};
 use thermidor_planner::voters;
 use thermidor_raft::{Leadership, Node};
 use tokio::sync::Notify;
@@ -31,11 +31,11 @@ use tracing::{debug, info, warn};
 /// Longest pause between two rounds while something is in progress.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// The same while the home is at rest: nothing to do, every service in its place, every member heard from.
+/// The same while the home is at rest: nothing to do, every service in its place, no member newly silent.
 const LOOK_AT_REST: Duration = Duration::from_millis(200);
 
-/// At rest no member has been silent for longer, ms. Together with [`LOOK_AT_REST`] this is less than any silence that
-/// the planner acts on.
+/// At rest only absent members have been silent for longer, ms. Together with [`LOOK_AT_REST`] this is less than any
+/// silence that the planner acts on.
 const REST_SILENT_MAX_MS: u64 = 250;
 
 /// A new leader is not at rest earlier, ms: until then it may still learn about previous leaders.
@@ -430,14 +430,17 @@ impl Leader {
     }
 }
 
-/// Whether every service and the address hold their leases and every member was heard from just now.
+/// Whether every service and the address hold their leases, and every member was heard from just now or is long gone.
 fn is_at_rest(state: &State, observed: &Observed) -> bool {
-    let heard = |node: &NodeId| observed.silent_ms.get(node).is_some_and(|ms| *ms <= REST_SILENT_MAX_MS);
+    let is_here_or_gone = |node: &NodeId| {
+        let silent_ms = observed.silent_ms.get(node).copied().unwrap_or(observed.leading_ms);
+        !(REST_SILENT_MAX_MS + 1..=UNREACHABLE_MAX_MS).contains(&silent_ms)
+    };
     let held = |lease: &LeaseState| *lease == LeaseState::MayBeHeld;
     // A home that was recovered elsewhere is at rest once no service is active.
     let stands_down = state.superseded_by().is_some();
     observed.leading_ms > REST_AFTER_MS
-        && state.members.keys().all(heard)
+        && state.members.keys().all(is_here_or_gone)
         && state.services.values().all(|service| service.active.is_some() != stands_down)
         && (stands_down || observed.leases.values().all(held))
         && (state.address.holder.is_none() || held(&observed.address_lease))
@@ -471,7 +474,7 @@ mod tests {
     use thermidor_model::testing::serving_home;
 
     #[test]
-    fn a_home_is_at_rest_only_while_everything_is_in_its_place_and_everybody_was_just_heard() {
+    fn a_home_is_at_rest_only_while_everything_is_in_its_place_and_nobody_is_newly_silent() {
         let state = serving_home(3, 1);
         let rest = Observed {
             leader: 1,
@@ -487,7 +490,8 @@ mod tests {
             is_at_rest(&state, &observed)
         };
         assert!(!but(|_, o| o.silent_ms.extend([(3, 300)])), "one is silent");
-        assert!(!but(|_, o| o.silent_ms.retain(|node, _| *node != 2)), "one was never heard");
+        assert!(but(|_, o| o.silent_ms.extend([(3, 11_000)])), "one is long gone");
+        assert!(but(|_, o| o.silent_ms.retain(|node, _| *node != 2)), "one was gone before this leader");
         assert!(!but(|_, o| o.leading_ms = 3_000), "it has just begun to lead");
         assert!(
             !but(|_, o| o.leases.values_mut().for_each(|lease| *lease = LeaseState::Ended)),
