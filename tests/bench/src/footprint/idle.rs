@@ -50,7 +50,7 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 
 /// Makes the program come from the disk, as after a boot. Of a file that was just written the kernel has large pieces in
 /// memory, and maps them whole.
-fn drop_from_cache(program: &Path) -> io::Result<()> {
+pub fn drop_from_cache(program: &Path) -> io::Result<()> {
     let file = File::open(program)?;
     file.sync_all()?;
     Ok(fadvise(file, 0, None, Advice::DontNeed)?)
@@ -89,8 +89,12 @@ mod tests {
     #[test]
     fn the_busier_standby_counts_and_the_active_radiator_apart() {
         let window = |values: [f64; 3]| {
-            let usage =
-                |value| Usage { memory_mib: value, cpu_percent: value, written_kb_s: value, each: vec![] };
+            let usage = |value| Usage {
+                memory_mib: value,
+                cpu_percent: value,
+                written_kb_s: value,
+                ..Usage::default()
+            };
             values.map(usage).to_vec()
         };
         let windows = [window([1.0, 9.0, 2.0]), window([3.0, 5.0, 1.0]), window([4.0, 4.0, 1.0])];

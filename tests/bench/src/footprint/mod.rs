@@ -5,6 +5,7 @@ mod breakdown;
 mod example_home;
 mod idle;
 mod storm;
+mod ten_apps;
 pub mod threads;
 pub mod usage;
 
@@ -25,6 +26,11 @@ pub const GROUP: Group = Group {
         "idle_active_cpu",
         "idle_active_rss",
         "idle_disk_writes",
+        "ten_apps_wakeups",
+        "ten_apps_cpu",
+        "ten_apps_standby_rss",
+        "ten_apps_leader_unplugged",
+        "ten_apps_leader_off",
         "loaded_rss",
         "false_failovers",
         "storm_gap",
@@ -42,7 +48,11 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let is_idle = |name: &&str| name.starts_with("idle");
     let mut figures = if wanted.iter().any(is_idle) { idle::measure(ground)? } else { Vec::new() };
-    if !wanted.iter().all(is_idle) {
+    let is_of_apps = |name: &&str| name.starts_with("ten_apps");
+    if wanted.iter().any(is_of_apps) {
+        figures.extend(ten_apps::measure(ground)?);
+    }
+    if !wanted.iter().all(|name| is_idle(name) || is_of_apps(name)) {
         let mut home = RecordHome::form("bench-footprint")?;
         if wanted.contains(&"loaded_rss") {
             figures.push(loaded(ground, &mut home)?);

@@ -33,12 +33,13 @@ struct Used {
 }
 
 /// The resources of a radiator during a measurement.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub struct Usage {
     /// Anonymous and locked memory, MiB.
     pub memory_mib: f64,
     /// Processor time, % of a core.
     pub cpu_percent: f64,
+    pub wakeups_per_s: f64,
     /// Written to disks, KB/s.
     pub written_kb_s: f64,
     /// A line with the values of each process.
@@ -48,9 +49,10 @@ pub struct Usage {
 impl Usage {
     /// Prints it under a heading.
     pub fn log(&self, ground: &BenchEnvironment, heading: &str) {
-        let Self { memory_mib, cpu_percent, written_kb_s, each } = self;
+        let Self { memory_mib, cpu_percent, wakeups_per_s, written_kb_s, each } = self;
         ground.log(format!(
-            "{heading}: {memory_mib:.1} MiB, {cpu_percent:.2} % of a core, {written_kb_s:.1} KB/s written"
+            "{heading}: {memory_mib:.1} MiB, {cpu_percent:.2} % of a core, {wakeups_per_s:.0} wake-ups/s, \
+             {written_kb_s:.1} KB/s written"
         ));
         each.iter().for_each(|line| ground.log(format!("  {line}")));
     }
@@ -147,19 +149,20 @@ fn together(processes: &[WatchedProcess], seconds: f64) -> Usage {
     };
     let looks = processes.first().map_or(0, |process| process.looks.len());
     let memory_mib = (0..looks).map(resident_kib).max().unwrap_or(0) as f64 / 1024.0;
-    let mut usage = Usage { memory_mib, cpu_percent: 0.0, written_kb_s: 0.0, each: Vec::new() };
+    let mut usage = Usage { memory_mib, ..Usage::default() };
     for process in processes {
         let (from, to) = (&process.looks[0], &process.looks[looks - 1]);
         let cpu_percent = to.cpu_s_since(from) / seconds * 100.0;
+        let wakeups_per_s = to.threads.wakeups.saturating_sub(from.threads.wakeups) as f64 / seconds;
+        usage.wakeups_per_s += wakeups_per_s;
         usage.cpu_percent += cpu_percent;
         usage.written_kb_s += (to.written - from.written) as f64 / 1000.0 / seconds;
         usage.each.push(format!(
-            "{:<15} {:>4.1} MiB own ({}), {:>4.1} MiB locked, {cpu_percent:.3} %, {:.1} wake-ups/s",
+            "{:<15} {:>4.1} MiB own ({}), {:>4.1} MiB locked, {cpu_percent:.3} %, {wakeups_per_s:.1} wake-ups/s",
             process.verb,
             to.own_kib as f64 / 1024.0,
             process.breakdown,
             to.locked_kib as f64 / 1024.0,
-            to.threads.wakeups.saturating_sub(from.threads.wakeups) as f64 / seconds
         ));
     }
     usage
@@ -210,6 +213,7 @@ mod tests {
         let with_unseen_threads = Used { own_kib: 2048, locked_kib: 4096, ticks: 52, ..Used::default() };
         let usage = together(&[process(one), process(with_unseen_threads)], 2.0);
         assert_eq!((usage.memory_mib, usage.cpu_percent, usage.written_kb_s), (11.0, 50.0, 1.0));
+        assert_eq!(usage.wakeups_per_s, 15.0);
         assert!(usage.each[0].ends_with("25.000 %, 15.0 wake-ups/s"), "{:?}", usage.each);
     }
 
