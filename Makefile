@@ -78,7 +78,18 @@ mutants:
 	scripts/setup
 	scripts/mutants
 
-# Measures, beside other programs in the same run; BENCH=consensus runs one group.
+# BENCH=main has fewer rounds and smaller sizes, so that it ends within half an hour on two cores.
+ifeq ($(BENCH),main)
+override BENCH := takeover volumes mail backup footprint
+export THERMIDOR_BENCH_ROUNDS ?= 3
+export THERMIDOR_BENCH_RUNS ?= 6
+export THERMIDOR_BENCH_PERCENT ?= 25
+export THERMIDOR_BENCH_STORM_S ?= 30
+export THERMIDOR_BENCH_VOLUMES ?= volume_fsync,volume_fsync32,volume_append,volume_seq,volume_mail,volume_small,volume_takeover
+export THERMIDOR_BENCH_BACKUP ?= backup_large,restore_large,disk_large
+endif
+
+# Measures, beside other programs in the same run; BENCH=main runs the five main groups, and BENCH=consensus one group.
 bench:
 	scripts/setup etcd:etcd-server etcdctl:etcd-client /usr/bin/time:time glusterd:glusterfs-server fio:fio haproxy:haproxy
 	scripts/setup --only pg_createcluster:postgresql socat:socat ssh:openssh-client

@@ -37,6 +37,7 @@ use spread::Spread;
 use std::fs::File;
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
 /// All groups, in the order in which they run.
 pub const GROUPS: &[Group] = &[
@@ -78,10 +79,12 @@ pub fn run(names: &[String]) -> Result<()> {
     let mut failed = Vec::new();
     for group in groups {
         println!("{}: {}", group.name, group.about);
+        let began = Instant::now();
         if let Err(error) = run_group(group, &ground, &book) {
             eprintln!("{} failed: {error:#}", group.name);
             failed.push(group.name);
         }
+        println!("{} took {} s", group.name, began.elapsed().as_secs());
     }
     ensure!(failed.is_empty(), "failed: {}", failed.join(", "));
     Ok(())
@@ -255,6 +258,17 @@ mod tests {
         assert!(error.contains("`consensu`") && error.contains("consensus, volumes"), "{error}");
         assert_eq!(chosen(&[]).unwrap().len(), GROUPS.len());
         assert_eq!(chosen(&["footprint".into()]).unwrap()[0].name, "footprint");
+    }
+
+    #[test]
+    fn the_main_run_names_only_groups_and_figures_that_exist() {
+        let after =
+            |start: &str| include_str!("../../../Makefile").lines().find_map(|line| line.strip_prefix(start));
+        let names = Vec::from_iter(after("override BENCH := ").unwrap().split(' ').map(str::to_owned));
+        for group in chosen(&names).unwrap() {
+            let list = group.chosen_by.and_then(|variable| after(&format!("export {variable} ?= ")));
+            group.figures_named(list.unwrap_or_default()).unwrap();
+        }
     }
 
     #[test]
