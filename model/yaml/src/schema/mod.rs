@@ -429,6 +429,8 @@ struct Health {
     timeout: Option<String>,
     /// Default: the image's, else 0s.
     start_period: Option<String>,
+    /// Ignored, with a warning.
+    start_interval: Option<String>,
     /// Default: the image's, else 3.
     retries: Option<u32>,
     /// Turns off the image's own check.
@@ -497,7 +499,8 @@ enum Replication {
 struct Notify {
     /// Mail addresses that get the notifications; it needs `smtp`.
     to: Option<Recipients>,
-    /// The sender. Default: `smtp.user` if that is a mail address, else `thermidor@` and the server's host.
+    /// The sender. Default: `smtp.user` if that is a mail address, else `thermidor@` and the server's host. If that host
+    /// is an IP address, it is `thermidor@HOME.home.arpa`.
     from: Option<String>,
     /// The mail server that sends them.
     smtp: Option<Smtp>,

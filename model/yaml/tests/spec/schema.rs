@@ -156,9 +156,7 @@ fn the_schema_has_the_keys_that_are_read() {
         }
     }
     for (pointer, text, path) in cases {
-        let mut read = known(&text, path);
-        // A health check ignores this key with a warning, and the schema does not offer it.
-        read.remove("start_interval");
+        let read = known(&text, path);
         assert_eq!(keys(&schema, pointer), read, "{pointer}");
     }
     // The schema of a service also has the keys that are ignored with a warning.
