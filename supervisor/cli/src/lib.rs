@@ -5,83 +5,28 @@
 // First, because only later modules see its macros.
 #[macro_use]
 mod standard_streams;
-mod add;
-mod apply;
+pub mod apps;
 pub mod arguments;
-mod attach;
-mod backup;
-mod certificates;
-mod checks;
-pub mod compose_project;
-mod container_path;
-mod cp;
-mod data_copy;
-mod details;
-mod doctor;
-mod earlier_home;
-mod edit;
-mod energy;
-mod exec;
-mod export;
-mod file_check;
-mod friends;
-mod heat_control;
-mod heat_text;
+mod backups;
+mod change;
+mod console;
+mod emergencies;
+mod every_day;
+mod heat;
 pub mod help;
-mod history;
-mod home_yaml;
-mod import;
-mod init;
-mod invite;
-mod job;
-mod join;
-mod join_code;
-mod kit;
 pub mod lab;
-mod leave;
-pub mod listen_address;
+pub mod machines;
 mod mail;
-mod mode;
-mod month;
-mod notify;
-mod outcome;
-pub(crate) mod output;
-mod page;
-mod page_deed;
-mod place_login;
 pub mod process_commands;
 pub mod program;
-mod question;
-mod radiator_control;
-mod recover;
-mod rescue;
-mod restore;
-mod search;
-mod secret_input;
-mod secrets;
-mod sensor_test;
-mod service_control;
-mod show;
-mod simulate;
-mod snapshots;
-mod status_screen;
-mod system;
-mod terminal;
-mod text_file;
-mod top;
-mod update;
-mod upgrade;
-mod volume_check;
-mod volume_commands;
-mod volume_control;
-pub mod waiting_daemon;
-mod web;
+mod volumes;
+mod work;
 
+use apps::service_control::ServiceVerb;
 use clap::{CommandFactory, Parser, Subcommand};
-use outcome::Wait;
-use output::Output;
+use console::outcome::Wait;
+use console::output::Output;
 use process_commands::{ProcessCommand, RunProcess};
-use service_control::ServiceVerb;
 use std::path::PathBuf;
 use thermidor_api::CommandError;
 use thermidor_host::paths::{DATA_DEFAULT, Paths};
@@ -114,20 +59,20 @@ enum CliCommand {
     /// Install or remove the systemd units, without the package.
     System {
         #[command(subcommand)]
-        verb: system::SystemCommand,
+        verb: machines::system::SystemCommand,
     },
     /// Upgrade Thermidor on every machine of the home.
     ///
     /// It upgrades one after another, and puts the previous version back where the new one fails.
-    Upgrade(upgrade::UpgradeArgs),
+    Upgrade(machines::upgrade::UpgradeArgs),
     /// Create a home with this machine as its first radiator.
-    Init(init::InitArgs),
+    Init(machines::init::InitArgs),
     /// Print a token with which another machine can join this home.
-    Invite(invite::InviteArgs),
+    Invite(machines::invite::InviteArgs),
     /// Add this machine to a home.
     ///
     /// It may have left one before, or have been removed.
-    Join(join::JoinArgs),
+    Join(machines::join::JoinArgs),
     /// Remove a radiator from the home for good.
     Leave {
         /// Name of the radiator; this one if omitted.
@@ -148,68 +93,68 @@ enum CliCommand {
     /// Recover a home after all radiators are lost.
     ///
     /// It needs the recovery kit and a backup.
-    Recover(recover::RecoverArgs),
+    Recover(emergencies::recover::RecoverArgs),
     /// Manage friends: homes that keep one another's backups.
     Friend {
         #[command(subcommand)]
-        verb: friends::FriendCommand,
+        verb: backups::friends::FriendCommand,
     },
     /// Restore a service's data from a friend's backup.
-    Restore(restore::RestoreArgs),
+    Restore(backups::restore::RestoreArgs),
     /// Manage the recovery kit: words on paper that recover the home.
     Kit {
         #[command(subcommand)]
-        verb: kit::KitCommand,
+        verb: backups::kit::KitCommand,
     },
     /// Add mail, a search engine, jobs, or an app from a store.
     ///
     /// It writes the service into home.yaml, applies that, and waits until it answers. An app also gets a folder with its
     /// Compose file beside home.yaml. Add your own projects under `apps:` with `thermidor edit`.
-    Add(Box<add::AddArgs>),
+    Add(Box<change::add::AddArgs>),
     /// Show what a home.yaml would change, and change it.
-    Apply(apply::ApplyArgs),
+    Apply(change::apply::ApplyArgs),
     /// Change home.yaml in your editor, and apply it.
     ///
     /// It works on any radiator, and shows the plan first. The editor is the one in VISUAL or EDITOR. Where the file that
     /// was applied last is on this machine, that file is changed too, and only there can the text name new files by
     /// relative paths.
-    Edit(edit::EditArgs),
+    Edit(change::edit::EditArgs),
     /// Check a home.yaml or a Compose project, without a home.
     ///
     /// It reports errors, and says what will differ from Docker Compose.
-    Check(file_check::FileCheckArgs),
+    Check(change::file_check::FileCheckArgs),
     /// Test the notifications.
     Notify {
         #[command(subcommand)]
-        verb: notify::NotifyCommand,
+        verb: change::notify::NotifyCommand,
     },
     /// Move the data of a Compose project here into its app.
-    Import(import::ImportArgs),
+    Import(apps::import::ImportArgs),
     /// Write an app out as a Compose project, or mail as Maildirs.
     ///
     /// The project has the current data, the secrets and the exact image versions. Nothing in the home changes.
-    Export(export::ExportArgs),
+    Export(apps::export::ExportArgs),
     /// Copy files into an app or out of it.
     ///
     /// It works on any radiator, and also while the app is stopped. Folders are copied with all that is in them.
-    Cp(cp::CpArgs),
+    Cp(apps::cp::CpArgs),
     /// Update apps and services to their newest images.
     ///
     /// It goes back where the new version fails.
-    Update(update::UpdateArgs),
+    Update(apps::update::UpdateArgs),
     /// Print the present home.yaml, or write out all its files.
-    HomeYaml(home_yaml::HomeYamlArgs),
+    HomeYaml(change::home_yaml::HomeYamlArgs),
     /// Print the JSON schema of home.yaml, for editors.
     Schema,
     /// Simulate a year of a home.yaml: heat, comfort, moves and cost.
-    Simulate(simulate::SimulateArgs),
+    Simulate(heat::simulate::SimulateArgs),
     /// Show whether all is well, and what is not.
-    Status(status_screen::StatusArgs),
+    Status(every_day::status_screen::StatusArgs),
     /// Print a link that logs a device in to the home's web page.
     ///
     /// Without a command the link is an admin's. It works once, for 15 minutes. The first use opens the page's port on
     /// every radiator.
-    Page(page::PageArgs),
+    Page(every_day::page::PageArgs),
     /// Run the command behind a button of the web page; the daemon starts it.
     #[command(hide = true)]
     PageDeed,
@@ -233,12 +178,12 @@ enum CliCommand {
     /// Manage volumes and their snapshots.
     Volume {
         #[command(subcommand)]
-        verb: volume_commands::VolumeCommand,
+        verb: volumes::volume_commands::VolumeCommand,
     },
     /// List, make and check backups at friends.
     Backup {
         #[command(subcommand)]
-        verb: backup::BackupCommand,
+        verb: backups::backup::BackupCommand,
     },
     /// Manage the passwords and keys that home.yaml refers to.
     Secret {
@@ -250,10 +195,10 @@ enum CliCommand {
     /// Run batch jobs where heat is wanted.
     Job {
         #[command(subcommand)]
-        verb: job::JobCommand,
+        verb: work::job::JobCommand,
     },
     /// Search with the home's YaCy.
-    Search(search::SearchArgs),
+    Search(work::search::SearchArgs),
     /// List the sites, their certificates and the DNS entries to make.
     Web(Output),
     /// List the services and where they run.
@@ -262,7 +207,7 @@ enum CliCommand {
     /// Show a service's logs.
     Logs {
         /// Name of the service or app, or APP/PART for one part.
-        service: show::LogSource,
+        service: every_day::show::LogSource,
         /// Follow the log.
         #[arg(short, long)]
         follow: bool,
@@ -274,7 +219,7 @@ enum CliCommand {
         since: Option<String>,
     },
     /// Run a command in a service, or in a part of an app.
-    Exec(exec::ExecArgs),
+    Exec(apps::exec::ExecArgs),
     /// Show what happened in the home.
     Events {
         /// Show only the events that name this service, radiator or friend.
@@ -297,9 +242,9 @@ enum CliCommand {
         output: Output,
     },
     /// Show the heat that was given and wasted, and what it cost.
-    Energy(energy::EnergyArgs),
+    Energy(heat::energy::EnergyArgs),
     /// Show a room's temperature, target and heat over time.
-    History(history::HistoryArgs),
+    History(heat::history::HistoryArgs),
     /// Restart the services after a thief has used the recovery kit.
     ///
     /// They stop when a newer copy of this home exists elsewhere.
@@ -341,24 +286,24 @@ enum CliCommand {
         wait: Wait,
     },
     /// Make a room or tank warmer or colder than home.yaml says.
-    Target(radiator_control::TargetArgs),
+    Target(heat::radiator_control::TargetArgs),
     /// Make a room 2 degrees warmer, or a tank hot, for an hour.
-    Boost(heat_control::BoostArgs),
+    Boost(heat::heat_control::BoostArgs),
     /// Switch the heat of rooms off or on.
-    Heat(heat_control::HeatArgs),
+    Heat(heat::heat_control::HeatArgs),
     /// Test the sensors.
     Sensor {
         #[command(subcommand)]
-        verb: sensor_test::SensorCommand,
+        verb: heat::sensor_test::SensorCommand,
     },
     /// Show or set the mode: home, away, holiday or summer.
-    Mode(mode::ModeArgs),
+    Mode(heat::mode::ModeArgs),
     /// Stop a service until you start it again.
-    Stop(service_control::ServiceArgs),
+    Stop(apps::service_control::ServiceArgs),
     /// Start a service that was stopped.
-    Start(service_control::ServiceArgs),
+    Start(apps::service_control::ServiceArgs),
     /// Stop a service and start it again.
-    Restart(service_control::ServiceArgs),
+    Restart(apps::service_control::ServiceArgs),
     /// Print the program's version and commit.
     Version,
     #[command(flatten)]
@@ -436,90 +381,96 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
     let paths = &Paths::of(&cli.data);
     match cli.verb {
         CliCommand::Lab(command) => Err(command.hand_over()),
-        CliCommand::Doctor(output) => doctor::main(paths, output.format),
-        CliCommand::System { verb } => system::main(paths, &verb),
-        CliCommand::Upgrade(args) => upgrade::main(paths, &args),
-        CliCommand::Init(args) => init::init(paths, args),
-        CliCommand::Invite(args) => invite::invite(paths, &args),
-        CliCommand::Join(args) => join::join(paths, args),
-        CliCommand::Leave { radiator: Some(radiator), stolen: true, .. } => leave::stolen(paths, radiator),
-        CliCommand::Leave { radiator, yes, .. } => leave::leave(paths, radiator, yes),
-        CliCommand::Rescue { others_are_unplugged } => rescue::rescue(paths, others_are_unplugged),
-        CliCommand::Resume { kit_was_stolen } => rescue::resume(paths, kit_was_stolen),
-        CliCommand::Recover(args) => recover::main(paths, &args),
-        CliCommand::Friend { verb } => friends::main(paths, verb),
-        CliCommand::Restore(args) => restore::main(paths, args),
-        CliCommand::Kit { verb } => kit::main(paths, &verb),
-        CliCommand::Add(args) => add::main(paths, &args),
-        CliCommand::Apply(args) => apply::main(paths, &args),
-        CliCommand::Edit(args) => edit::main(paths, &args),
-        CliCommand::Check(args) => file_check::main(&args),
-        CliCommand::Notify { verb } => notify::main(paths, verb),
-        CliCommand::Cp(args) => cp::main(paths, &args),
-        CliCommand::Import(args) => import::main(paths, &args),
-        CliCommand::Export(args) => export::main(paths, &args),
-        CliCommand::Update(args) => update::main(paths, &args),
-        CliCommand::HomeYaml(args) => home_yaml::main(paths, &args),
-        CliCommand::Schema => output::print_json(&thermidor_yaml::schema()),
-        CliCommand::Simulate(args) => simulate::main(&args),
-        CliCommand::Status(args) => status_screen::main(paths, &args),
-        CliCommand::Page(args) => page::main(paths, args),
-        CliCommand::PageDeed => page_deed::main(paths, |words| {
-            let parsed = Cli::try_parse_from(words).map_err(page_deed::wrong_usage)?;
+        CliCommand::Doctor(output) => every_day::doctor::main(paths, output.format),
+        CliCommand::System { verb } => machines::system::main(paths, &verb),
+        CliCommand::Upgrade(args) => machines::upgrade::main(paths, &args),
+        CliCommand::Init(args) => machines::init::init(paths, args),
+        CliCommand::Invite(args) => machines::invite::invite(paths, &args),
+        CliCommand::Join(args) => machines::join::join(paths, args),
+        CliCommand::Leave { radiator: Some(radiator), stolen: true, .. } => {
+            machines::leave::stolen(paths, radiator)
+        }
+        CliCommand::Leave { radiator, yes, .. } => machines::leave::leave(paths, radiator, yes),
+        CliCommand::Rescue { others_are_unplugged } => {
+            emergencies::rescue::rescue(paths, others_are_unplugged)
+        }
+        CliCommand::Resume { kit_was_stolen } => emergencies::rescue::resume(paths, kit_was_stolen),
+        CliCommand::Recover(args) => emergencies::recover::main(paths, &args),
+        CliCommand::Friend { verb } => backups::friends::main(paths, verb),
+        CliCommand::Restore(args) => backups::restore::main(paths, args),
+        CliCommand::Kit { verb } => backups::kit::main(paths, &verb),
+        CliCommand::Add(args) => change::add::main(paths, &args),
+        CliCommand::Apply(args) => change::apply::main(paths, &args),
+        CliCommand::Edit(args) => change::edit::main(paths, &args),
+        CliCommand::Check(args) => change::file_check::main(&args),
+        CliCommand::Notify { verb } => change::notify::main(paths, verb),
+        CliCommand::Cp(args) => apps::cp::main(paths, &args),
+        CliCommand::Import(args) => apps::import::main(paths, &args),
+        CliCommand::Export(args) => apps::export::main(paths, &args),
+        CliCommand::Update(args) => apps::update::main(paths, &args),
+        CliCommand::HomeYaml(args) => change::home_yaml::main(paths, &args),
+        CliCommand::Schema => console::output::print_json(&thermidor_yaml::schema()),
+        CliCommand::Simulate(args) => heat::simulate::main(&args),
+        CliCommand::Status(args) => every_day::status_screen::main(paths, &args),
+        CliCommand::Page(args) => every_day::page::main(paths, args),
+        CliCommand::PageDeed => every_day::page_deed::main(paths, |words| {
+            let parsed = Cli::try_parse_from(words).map_err(every_day::page_deed::wrong_usage)?;
             main(Cli { data: cli.data, ..parsed }, run_process, commit)
         }),
-        CliCommand::Explain { service, output } => show::explain(paths, service, output.format),
+        CliCommand::Explain { service, output } => every_day::show::explain(paths, service, output.format),
         CliCommand::Radiator { verb: RadiatorCommand::Ls(output) } => {
-            show::radiators(paths, None, output.format)
+            every_day::show::radiators(paths, None, output.format)
         }
         CliCommand::Radiator { verb: RadiatorCommand::Show { name, output } } => {
-            show::radiators(paths, Some(name.as_str()), output.format)
+            every_day::show::radiators(paths, Some(name.as_str()), output.format)
         }
         CliCommand::Radiator { verb: RadiatorCommand::Readdress { name, address } } => {
-            radiator_control::readdress(paths, name, address)
+            heat::radiator_control::readdress(paths, name, address)
         }
-        CliCommand::Ps(output) => status_screen::list(paths, output.format),
+        CliCommand::Ps(output) => every_day::status_screen::list(paths, output.format),
         CliCommand::Service { verb: ServiceCommand::Ls(output) } => {
-            show::services(paths, None, output.format)
+            every_day::show::services(paths, None, output.format)
         }
         CliCommand::Service { verb: ServiceCommand::Show { name, output } } => {
-            show::services(paths, Some(name.as_str()), output.format)
+            every_day::show::services(paths, Some(name.as_str()), output.format)
         }
-        CliCommand::Service { verb: ServiceCommand::Control(verb) } => service_control::main(paths, verb),
-        CliCommand::Stop(args) => service_control::main(paths, ServiceVerb::Stop(args)),
-        CliCommand::Start(args) => service_control::main(paths, ServiceVerb::Start(args)),
-        CliCommand::Restart(args) => service_control::main(paths, ServiceVerb::Restart(args)),
-        CliCommand::Volume { verb } => volume_commands::main(paths, verb),
-        CliCommand::Backup { verb } => backup::main(paths, verb),
+        CliCommand::Service { verb: ServiceCommand::Control(verb) } => {
+            apps::service_control::main(paths, verb)
+        }
+        CliCommand::Stop(args) => apps::service_control::main(paths, ServiceVerb::Stop(args)),
+        CliCommand::Start(args) => apps::service_control::main(paths, ServiceVerb::Start(args)),
+        CliCommand::Restart(args) => apps::service_control::main(paths, ServiceVerb::Restart(args)),
+        CliCommand::Volume { verb } => volumes::volume_commands::main(paths, verb),
+        CliCommand::Backup { verb } => backups::backup::main(paths, verb),
         CliCommand::Secret { verb } => secret(paths, verb),
         CliCommand::Mail(args) => mail::main(paths, args),
-        CliCommand::Job { verb } => job::main(paths, verb),
-        CliCommand::Search(args) => search::main(paths, &args),
-        CliCommand::Web(output) => web::main(paths, output.format),
+        CliCommand::Job { verb } => work::job::main(paths, verb),
+        CliCommand::Search(args) => work::search::main(paths, &args),
+        CliCommand::Web(output) => apps::web::main(paths, output.format),
         CliCommand::Logs { service, follow, tail, since } => {
-            show::logs(paths, service, follow, tail, since.as_deref())
+            every_day::show::logs(paths, service, follow, tail, since.as_deref())
         }
-        CliCommand::Exec(args) => exec::main(paths, &args),
+        CliCommand::Exec(args) => apps::exec::main(paths, &args),
         CliCommand::Events { name, follow, tail, output } => {
-            show::events(paths, name.as_deref(), follow, tail, output.format)
+            every_day::show::events(paths, name.as_deref(), follow, tail, output.format)
         }
-        CliCommand::Top { once, output } => top::main(paths, once, output.format),
-        CliCommand::History(args) => history::main(paths, &args),
-        CliCommand::Energy(args) => energy::main(paths, &args),
+        CliCommand::Top { once, output } => every_day::top::main(paths, once, output.format),
+        CliCommand::History(args) => heat::history::main(paths, &args),
+        CliCommand::Energy(args) => heat::energy::main(paths, &args),
         CliCommand::Move { service, radiator, wait } => {
-            service_control::move_service(paths, service, radiator, wait)
+            apps::service_control::move_service(paths, service, radiator, wait)
         }
         CliCommand::Off { radiator, until, power_off, yes, wait } => {
-            radiator_control::off(paths, radiator, until.as_deref(), (power_off, yes), wait)
+            heat::radiator_control::off(paths, radiator, until.as_deref(), (power_off, yes), wait)
         }
-        CliCommand::On { radiator, wait } => radiator_control::on(paths, radiator, wait),
-        CliCommand::Target(args) => radiator_control::target(paths, args),
-        CliCommand::Boost(args) => heat_control::boost(paths, args),
-        CliCommand::Heat(args) => heat_control::heat(paths, args),
-        CliCommand::Sensor { verb } => sensor_test::main(paths, verb),
-        CliCommand::Mode(args) => mode::main(paths, &args),
+        CliCommand::On { radiator, wait } => heat::radiator_control::on(paths, radiator, wait),
+        CliCommand::Target(args) => heat::radiator_control::target(paths, args),
+        CliCommand::Boost(args) => heat::heat_control::boost(paths, args),
+        CliCommand::Heat(args) => heat::heat_control::heat(paths, args),
+        CliCommand::Sensor { verb } => heat::sensor_test::main(paths, verb),
+        CliCommand::Mode(args) => heat::mode::main(paths, &args),
         CliCommand::Process(ProcessCommand::Run(args)) if args.one_off.is_given() => {
-            exec::one_off(paths, &args.one_off)
+            apps::exec::one_off(paths, &args.one_off)
         }
         CliCommand::Process(process) => run_process(paths, process),
         CliCommand::Completions { shell } => {
@@ -538,8 +489,8 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
 
 fn secret(paths: &Paths, verb: SecretCommand) -> Result<(), CommandError> {
     match verb {
-        SecretCommand::Ls(output) => show::secrets(paths, output.format),
-        SecretCommand::Set { name } => secrets::set(paths, name),
-        SecretCommand::Rm { name, yes } => secrets::remove(paths, name, yes),
+        SecretCommand::Ls(output) => every_day::show::secrets(paths, output.format),
+        SecretCommand::Set { name } => change::secrets::set(paths, name),
+        SecretCommand::Rm { name, yes } => change::secrets::remove(paths, name, yes),
     }
 }

@@ -59,7 +59,7 @@ pub enum ProcessCommand {
 #[derive(Debug, Args)]
 pub struct RunArgs {
     #[command(flatten)]
-    pub one_off: Box<crate::exec::OneOffArgs>,
+    pub one_off: Box<crate::apps::exec::OneOffArgs>,
     /// Address and port to listen on; those given to `init` or `join` if omitted.
     #[arg(long, value_name = "IP:PORT", help_heading = "Daemon", conflicts_with = "target")]
     pub listen: Option<SocketAddr>,

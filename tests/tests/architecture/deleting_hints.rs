@@ -12,8 +12,11 @@ const ALLOWED: [(&str, &str); 11] = [
     ("supervisor/api/src/verdict/table.rs", "it has the usual words of those problems"),
     ("model/src/problem/mod.rs", "it lists the commands that a problem never names"),
     ("model/src/apply/volume_deletion.rs", "it answers that command"),
-    ("supervisor/cli/src/volume_control.rs", "it answers that command"),
-    ("supervisor/cli/src/friends/remove.rs", "it answers that command, or says that backups are kept"),
+    ("supervisor/cli/src/volumes/volume_control.rs", "it answers that command"),
+    (
+        "supervisor/cli/src/backups/friends/remove.rs",
+        "it answers that command, or says that backups are kept",
+    ),
     ("model/yaml/src/diff/mounts.rs", "it says that the data is kept until then"),
     ("model/yaml/src/diff/volumes.rs", "it says that the data is kept until then"),
     ("supervisor/api/src/repair.rs", "it deletes only a snapshot, and says first to check the files"),

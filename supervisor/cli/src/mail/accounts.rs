@@ -1,8 +1,8 @@
 //! `thermidor mail account`, `alias` and `app-password`.
 
-use crate::output::{Format, Output, local_time, print_line, print_list, table};
-use crate::secret_input::read_new_password;
-use crate::secrets::print_lost_app_passwords;
+use crate::change::secrets::print_lost_app_passwords;
+use crate::console::output::{Format, Output, local_time, print_line, print_list, table};
+use crate::console::secret_input::read_new_password;
 use clap::Subcommand;
 use std::convert::Infallible;
 use thermidor_api::mail::people::{

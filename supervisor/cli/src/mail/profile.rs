@@ -1,7 +1,7 @@
 //! `thermidor mail profile`
 
-use crate::output::print_line;
-use crate::web::qr_code;
+use crate::apps::web::qr_code;
+use crate::console::output::print_line;
 use clap::Args;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;

@@ -1,6 +1,6 @@
 //! `thermidor mail queue` and `thermidor mail test`.
 
-use crate::output::{Format, Output, confirmed, local_time, print, print_line, table};
+use crate::console::output::{Format, Output, confirmed, local_time, print, print_line, table};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::time::{Duration, Instant};

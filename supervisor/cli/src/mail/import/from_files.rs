@@ -1,8 +1,8 @@
 //! Imports mail from files on this machine. The command itself stores the messages, wherever mail runs.
 
 use crate::arguments::runtime;
-use crate::output::print_line;
-use crate::question::answer;
+use crate::console::output::print_line;
+use crate::console::question::answer;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::File;

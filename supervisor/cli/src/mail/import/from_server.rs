@@ -1,8 +1,8 @@
 //! Starts, shows and ends the imports from IMAP servers, which the home carries out.
 
-use crate::output::{Format, local_time, print_line, print_list};
-use crate::secret_input::read_secret;
-use crate::text_file;
+use crate::console::output::{Format, local_time, print_line, print_list};
+use crate::console::secret_input::read_secret;
+use crate::console::text_file;
 use std::path::Path;
 use std::time::Duration;
 use thermidor_api::format::bytes;

@@ -4,7 +4,7 @@ mod from_files;
 mod from_server;
 
 use super::accounts::account_named;
-use crate::output::Format;
+use crate::console::output::Format;
 use clap::{ArgGroup, Args};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};

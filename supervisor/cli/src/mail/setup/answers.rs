@@ -1,9 +1,9 @@
 //! What `mail setup` can't know, from flags or from a person: who writes the DNS records, and a relay.
 
-use crate::add::new_service::FirstLogin;
-use crate::add::password::Password;
-use crate::question::answer;
-use crate::secret_input::read_secret;
+use crate::change::add::new_service::FirstLogin;
+use crate::change::add::password::Password;
+use crate::console::question::answer;
+use crate::console::secret_input::read_secret;
 use clap::Args;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;

@@ -1,7 +1,7 @@
 //! The way out of a closed line that `mail setup` offers: a friend as the home's gateway.
 
 use super::answers::COMMAND;
-use crate::question::answer;
+use crate::console::question::answer;
 use clap::Args;
 use std::io::IsTerminal;
 use std::path::Path;
@@ -67,7 +67,7 @@ impl GatewayFlag {
         })?;
         let Some(value) = chosen else { return Ok(None) };
         let key = NewKey { key: "gateway".into(), value, comment: "passes connections on to this home" };
-        crate::add::home_file::with_top_key(file, text, key).map(Some)
+        crate::change::add::home_file::with_top_key(file, text, key).map(Some)
     }
 }
 

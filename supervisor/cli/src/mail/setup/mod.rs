@@ -10,12 +10,14 @@ use self::answers::{AnsweredKey, COMMAND, DnsFlags, RelayFlags, foreign_secret};
 use self::settings_text::{MailSwitch, SettingsText};
 use self::started::StartedMail;
 use super::dns;
-use crate::add::floating_address::AddressFlag;
-use crate::add::home_file::{HomeFile, extended};
-use crate::add::new_service::{AddAnswers, FirstLogin, Recipe, account_line, domain_of, first_account};
-use crate::add::password::Password;
-use crate::apply::Consent;
-use crate::{add, apply};
+use crate::change::add::floating_address::AddressFlag;
+use crate::change::add::home_file::{HomeFile, extended};
+use crate::change::add::new_service::{
+    AddAnswers, FirstLogin, Recipe, account_line, domain_of, first_account,
+};
+use crate::change::add::password::Password;
+use crate::change::apply::Consent;
+use crate::change::{add, apply};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
 use std::path::PathBuf;

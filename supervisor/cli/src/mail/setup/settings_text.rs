@@ -1,6 +1,6 @@
 //! The settings of a mail service in the text of home.yaml. Keys are only added: one that is there is a person's choice.
 
-use crate::apply;
+use crate::change::apply;
 use clap::ValueEnum;
 use std::collections::BTreeSet;
 use std::path::Path;

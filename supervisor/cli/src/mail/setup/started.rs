@@ -1,9 +1,9 @@
 //! The second half of `mail setup`: waits for the service, sees to its records, and says what is left to do.
 
-use crate::add::new_service::{Endpoint, FirstLogin, NewService};
-use crate::add::startup_wait;
-use crate::add::startup_wait::StartupWait;
-use crate::checks::print_step;
+use crate::change::add::new_service::{Endpoint, FirstLogin, NewService};
+use crate::change::add::startup_wait;
+use crate::change::add::startup_wait::StartupWait;
+use crate::every_day::checks::print_step;
 use crate::mail::dns;
 use std::time::{Duration, Instant};
 use thermidor_api::mail::dns::Write;

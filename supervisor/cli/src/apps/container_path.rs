@@ -1,0 +1,102 @@
+//! Finds a path of an app's container in its volume, for `cp` and `restore`.
+
+use crate::apps::data_copy::CopyConnection;
+use crate::arguments::refused;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_app_data::live::asking::UnexpectedAnswer;
+use thermidor_app_data::live::container_paths::{ContainerPathError, PartView, is_volume_path, rooted};
+use thermidor_app_data::live_orders::{ImageVolumes, LiveAnswer, LiveOrder};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::AppSpec;
+use thermidor_model::{ServiceName, State};
+
+/// How long to wait for a radiator that has the app's containers.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The folders at the root of an app's volume.
+const VOLUME_ROOTS: [&str; 8] =
+    ["folder", "outside", "paths", "volumes", "unnamed", "configs", "secrets", ".thermidor"];
+
+pub struct UnplacedPath(ContainerPathError);
+
+impl UnplacedPath {
+    /// `with_part` is how the command takes a path together with a part.
+    pub fn advised(self, app: &ServiceName, with_part: &str) -> CommandError {
+        refused(format!("{app}: {}", self.0)).with_hint(match self.0 {
+            ContainerPathError::Outside { .. } => {
+                "give one of these paths, or one below it; the image's own files, `host:` folders and a NAS are not in the volume".into()
+            }
+            _ => format!("name one of these parts: {with_part}"),
+        })
+    }
+}
+
+pub fn part_view(
+    paths: &Paths,
+    name: &ServiceName,
+    app: &AppSpec,
+    part: Option<&str>,
+    path: &Path,
+) -> Result<PartView, UnplacedPath> {
+    if app.is_folder {
+        return PartView::containing(app, &ImageVolumes::new(), part, path).map_err(UnplacedPath);
+    }
+    let answer = LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, PATIENCE), &[]);
+    let images = answer.and_then(|answer| match answer {
+        LiveAnswer::ImageVolumes(images) => Ok(images),
+        _ => Err(UnexpectedAnswer.into()),
+    });
+    let images = images.unwrap_or_else(|e| {
+        eprintln!(
+            "warning: only the mounts in the Compose file are known, not the volumes of its images: {e:#}"
+        );
+        ImageVolumes::new()
+    });
+    PartView::containing(app, &images, part, path).map_err(UnplacedPath)
+}
+
+/// Turns `/PATH` or `PART:/PATH` in a container of an app into a path from the root of its volume. What already is such
+/// a path stays, and so does a part of any other service.
+pub fn for_restore(
+    paths: &Paths,
+    state: &State,
+    name: &ServiceName,
+    typed: &str,
+) -> Result<String, CommandError> {
+    let (part, text) = match typed.split_once(':') {
+        Some((part, path)) if !part.contains('/') => (Some(part), path),
+        _ => (None, typed),
+    };
+    let is_plain = text.starts_with('/') && !text.split('/').any(|step| step == "..");
+    let Some(app) = state.declared_app(name).filter(|_| is_plain) else { return Ok(typed.into()) };
+    let path = rooted(text);
+    if part.is_none() && is_volume_path(&path, app.contents.keys().chain(state.settled_contents(name).keys()))
+    {
+        return Ok(typed.into());
+    }
+    let advised = |e: UnplacedPath| e.advised(name, &format!("PART:{text}"));
+    let view = match part_view(paths, name, app, part, &path) {
+        // A backup may have mounts that the volume has never had.
+        Err(UnplacedPath(ContainerPathError::Outside { .. }))
+            if part.is_none() && VOLUME_ROOTS.iter().any(|root| path.starts_with(rooted(root))) =>
+        {
+            return Ok(typed.into());
+        }
+        view => view.map_err(advised)?,
+    };
+    let place = view.place(&path).map_err(UnplacedPath).map_err(advised)?;
+    // That stops other apps too, and `--keep` and `--undo` would need the folder's name.
+    if let Some(folder) = &view.shared_folder {
+        return Err(refused(format!("{text} is in the shared folder {folder}, which has its own backups"))
+            .with_hint(format!("run `thermidor restore {folder}` with the path /{}", place.display())));
+    }
+    for point in
+        view.mounts_below(&path).filter(|point| !view.place(point).is_ok_and(|it| it.starts_with(&place)))
+    {
+        eprintln!("warning: {} is a mount of its own, and is not restored with {text}", point.display());
+    }
+    eprintln!("{text} is /{} in the volume of {name}.", place.display());
+    Ok(format!("/{}", place.display()))
+}

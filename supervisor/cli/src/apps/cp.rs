@@ -1,0 +1,189 @@
+//! `thermidor cp`: copies files between this machine and an app's volume, wherever that is.
+
+use crate::apps::container_path::part_view;
+use crate::apps::data_copy::CopyConnection;
+use crate::arguments::refused;
+use clap::Args;
+use rustix::process::{getegid, geteuid};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use thermidor_api::format::bytes;
+use thermidor_api::{CommandError, client, request};
+use thermidor_app_data::live::container_paths::rooted;
+use thermidor_app_data::live::copy_in::{CopyEnds, CopyTally, Outgoing, QUIET_S};
+use thermidor_app_data::live::copy_out::fetch;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::AppSpec;
+use thermidor_model::{Feature, ServiceName, State};
+
+/// How long it waits for the app's volume, as in a failover.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[derive(Debug, Args)]
+pub struct CpArgs {
+    /// A path on this machine, or APP:PATH or APP/PART:PATH with a path in the container. FOLDER/. means its contents.
+    source: PathBuf,
+    /// The same for the other side.
+    destination: PathBuf,
+    /// Keep the owners of the files.
+    #[arg(long, short)]
+    archive: bool,
+    /// Empty an inbox into the app: take only complete files, replace none, and delete each here once the app has it.
+    #[arg(long = "move")]
+    moves: bool,
+}
+
+#[derive(Debug, PartialEq)]
+struct AppPath<'a> {
+    app: &'a str,
+    part: Option<&'a str>,
+    path: &'a Path,
+}
+
+impl<'a> AppPath<'a> {
+    /// As with Docker, a path of this machine that has a colon must begin with `/` or `.`.
+    fn of(typed: &'a Path) -> Option<Self> {
+        let mut halves = typed.as_os_str().as_bytes().splitn(2, |byte| *byte == b':');
+        let name = str::from_utf8(halves.next()?).ok().filter(|name| !name.starts_with(['/', '.']))?;
+        let (app, part) = name.split_once('/').map_or((name, None), |(app, part)| (app, Some(part)));
+        Some(Self { app, part, path: Path::new(OsStr::from_bytes(halves.next()?)) })
+    }
+}
+
+/// The app's side, and whether it is the destination.
+fn app_side(args: &CpArgs) -> Result<(AppPath<'_>, bool), CommandError> {
+    let wrong =
+        |text: &str, hint: &str| Err(CommandError { exit: 2, ..CommandError::new(text).with_hint(hint) });
+    match (AppPath::of(&args.source), AppPath::of(&args.destination)) {
+        _ if [&args.source, &args.destination].iter().any(|path| path.as_os_str() == "-") => {
+            wrong("`cp` does not read or write a stream", "run `tar` or `cat` with `thermidor exec`")
+        }
+        (Some(_), None) if args.moves => wrong("`--move` only moves files into an app", "leave it out"),
+        (Some(from), None) => Ok((from, false)),
+        (None, Some(to)) => Ok((to, true)),
+        _ => wrong(
+            "one path must be in an app, and the other on this machine",
+            "write APP:PATH for the one, as in `thermidor cp ./logo.png wiki:/data/`",
+        ),
+    }
+}
+
+fn declared<'a>(state: &'a State, name: &ServiceName) -> Result<&'a AppSpec, CommandError> {
+    match state.declared_app(name) {
+        Some(app) if state.has(Feature::LivingApps) => Ok(app),
+        Some(_) => Err(refused("a radiator with an older version does not know `cp` yet")
+            .with_hint("`thermidor status` names it: upgrade it first")),
+        None if state.services.contains_key(name) => {
+            Err(refused(format!("{name} is a service, and `cp` is for apps"))
+                .with_hint(format!("run `tar` or `cat` with `thermidor exec {name}`")))
+        }
+        None => Err(state.unknown_service(name).into()),
+    }
+}
+
+pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
+    let (side, is_inward) = app_side(args)?;
+    let name = ServiceName::new(side.app).map_err(refused)?;
+    let state: State = client::ask(paths, request::State)?;
+    let view = part_view(paths, &name, declared(&state, &name)?, side.part, &rooted(side.path))
+        .map_err(|e| e.advised(&name, &format!("{name}/PART:PATH")))?;
+    let name = view.shared_folder.clone().unwrap_or(name);
+    let failed = |e: anyhow::Error| refused(format!("{name}: {e:#}"));
+    if !is_inward {
+        let ends = CopyEnds { from: side.path, to: &args.destination, keeps_owners: args.archive };
+        let mut line = CopyConnection::waiting(paths, &name, 0, PATIENCE);
+        return report(&fetch(&mut line, &view, &ends, caller()).map_err(failed)?, args);
+    }
+    if let Some(problem) = state.awaited_data_problem(&name) {
+        return Err(problem.into());
+    }
+    let _alone = args.moves.then(|| lock_inbox(&args.source)).transpose()?;
+    let quiet_since = args.moves.then(|| (unix_ms() / 1000) as i64 - QUIET_S);
+    let outgoing = Outgoing::of(&args.source, quiet_since).map_err(refused)?;
+    if !outgoing.unfinished.is_empty() {
+        eprintln!("Left for the next time, because they may not be complete yet: {}", outgoing.unfinished);
+    }
+    if outgoing.entries == 0 {
+        return Ok(());
+    }
+    let mut line = CopyConnection::waiting(paths, &name, outgoing.bytes, PATIENCE);
+    let sent = outgoing.send(
+        &mut line,
+        &view,
+        &CopyEnds { from: &args.source, to: side.path, keeps_owners: args.archive },
+    );
+    line.end_stage();
+    report(&sent.map_err(failed)?, args)
+}
+
+/// Two commands would each deliver a file.
+fn lock_inbox(path: &Path) -> Result<File, CommandError> {
+    if !path.is_dir() && !path.is_file() {
+        return Err(refused(format!("there is no file or folder {}", path.display())));
+    }
+    let inbox = File::open(path).map_err(|e| refused(format!("can't read {}: {e}", path.display())))?;
+    match inbox.try_lock() {
+        Ok(()) => Ok(inbox),
+        Err(std::fs::TryLockError::WouldBlock) => {
+            Err(refused(format!("another command is emptying {}", path.display())))
+        }
+        Err(e) => Err(refused(format!("can't lock {}: {e}", path.display()))),
+    }
+}
+
+/// The user and group of the person, also under sudo.
+fn caller() -> (u32, u32) {
+    let number = |name| std::env::var(name).ok()?.parse().ok();
+    number("SUDO_UID").zip(number("SUDO_GID")).unwrap_or((geteuid().as_raw(), getegid().as_raw()))
+}
+
+fn report(tally: &CopyTally, args: &CpArgs) -> Result<(), CommandError> {
+    let (verb, files) =
+        (if args.moves { "Moved" } else { "Copied" }, if tally.files == 1 { "file" } else { "files" });
+    eprintln!("{verb} {} {files} ({}) to {}.", tally.files, bytes(tally.bytes), args.destination.display());
+    if !tally.skipped.is_empty() {
+        eprintln!(
+            "warning: left out, as special files, links that lead out of the copy or mounts outside the volume: {}",
+            tally.skipped
+        );
+    }
+    if !tally.in_the_way.is_empty() {
+        eprintln!(
+            "Left for the next time, because the app still has files of these names: {}",
+            tally.in_the_way
+        );
+    }
+    match tally.changing.is_empty() {
+        true => Ok(()),
+        false => {
+            Err(refused(format!("not copied, because they changed while they were read: {}", tally.changing))
+                .with_hint("stop the app or program that writes to them, and run the command again"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exactly_one_side_is_in_an_app() {
+        let args = |from: &str, to: &str, moves| CpArgs {
+            source: from.into(),
+            destination: to.into(),
+            archive: false,
+            moves,
+        };
+        let in_db = AppPath { app: "wiki", part: Some("db"), path: Path::new("/a:b") };
+        assert_eq!(app_side(&args("./12:00", "wiki/db:/a:b", false)), Ok((in_db, true)));
+        for (from, to, moves) in
+            [("a", "b", false), ("a:/", "b:/", false), ("a:/", "-", false), ("a:/", "b", true)]
+        {
+            assert_eq!(app_side(&args(from, to, moves)).unwrap_err().exit, 2, "{from} {to}");
+        }
+    }
+}

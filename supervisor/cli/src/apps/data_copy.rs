@@ -1,0 +1,191 @@
+//! The command line's end of a copy into an app's volume: its connection to the daemon, its progress and its patience.
+
+use crate::backups::restore::progress_bar::ProgressBar;
+use anyhow::{bail, ensure};
+use std::io::{self, IsTerminal, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use thermidor_api::{Ask, client, request};
+use thermidor_app_data::copy::DataCopy;
+use thermidor_app_data::live::edits::FolderEdits;
+use thermidor_app_data::live::followed::FollowedFolder;
+use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_MAX, ORDER_MAX};
+use thermidor_app_data::sender::{CopyInterrupted, Destination};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::AppSpec;
+
+/// How long a copy waits for the app's radiator, which downloads the images first.
+pub const COPY_PATIENCE: Duration = Duration::from_secs(3600);
+
+const RECORD_PATIENCE: Duration = Duration::from_secs(15);
+
+const AGAIN_EVERY: Duration = Duration::from_millis(250);
+
+/// A shorter wait is not mentioned, and no reason follows another sooner.
+const WAIT_TOLD: Duration = Duration::from_secs(3);
+
+const DRAW_EVERY: Duration = Duration::from_millis(250);
+
+/// Writes to standard error. A terminal that is gone must not end the command while containers are stopped.
+pub fn say(text: &str) {
+    let _gone_reader = io::stderr().write_all(text.as_bytes());
+}
+
+pub struct CopyConnection<'a> {
+    paths: &'a Paths,
+    app: &'a ServiceName,
+    stream: Option<UnixStream>,
+    session: u64,
+    pub patience: Duration,
+    /// Set when a person wants the command to end.
+    pub is_cancelled: Arc<AtomicBool>,
+    /// The first and the last of the interruptions since something was written.
+    waiting: Option<(Instant, Instant)>,
+    told: (String, Instant),
+    bar: ProgressBar,
+    total_bytes: u64,
+    began: Instant,
+    drawn: Instant,
+}
+
+impl<'a> CopyConnection<'a> {
+    pub fn new(paths: &'a Paths, app: &'a ServiceName, copy: &DataCopy) -> Self {
+        Self::waiting(paths, app, copy.bytes(), COPY_PATIENCE)
+    }
+
+    pub fn waiting(paths: &'a Paths, app: &'a ServiceName, total_bytes: u64, patience: Duration) -> Self {
+        let now = Instant::now();
+        Self {
+            paths,
+            app,
+            stream: None,
+            session: 0,
+            patience,
+            is_cancelled: Arc::default(),
+            waiting: None,
+            told: (String::new(), now),
+            bar: ProgressBar::new(io::stderr().is_terminal()),
+            total_bytes,
+            began: now,
+            drawn: now,
+        }
+    }
+
+    /// Ends a stage: clears the bar, and forgets the interruptions so far.
+    pub fn end_stage(&mut self) {
+        say(self.bar.clear());
+        self.waiting = None;
+    }
+
+    pub fn has_given_up(&self) -> bool {
+        self.waiting.is_some_and(|(first, last)| last - first >= self.patience)
+    }
+
+    /// Later passes go through everything, and send only what differs.
+    pub fn show_as_checked(&mut self) {
+        self.bar.label = "checked ";
+    }
+
+    fn exchange(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        let mut stream = match self.stream.take() {
+            Some(stream) => stream,
+            None => {
+                let opening = request::CopyData { app: self.app.clone() }.into_table();
+                client::send(self.paths, &opening, Some(ORDER_MAX * 2)).map_err(io::Error::other)?
+            }
+        };
+        stream.write_all(&(request.len() as u32).to_be_bytes())?;
+        stream.write_all(request)?;
+        let mut length = [0; 4];
+        stream.read_exact(&mut length)?;
+        let length = u32::from_be_bytes(length) as usize;
+        if length > MESSAGE_MAX {
+            return Err(io::Error::other("it runs another version than this command"));
+        }
+        let mut answer = vec![0; length];
+        stream.read_exact(&mut answer)?;
+        self.stream = Some(stream);
+        Ok(answer)
+    }
+}
+
+impl Destination for CopyConnection<'_> {
+    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyAnswer> {
+        ensure!(!self.is_cancelled.load(Ordering::SeqCst), "the copy was interrupted");
+        if matches!(order, CopyOrder::Begin) {
+            (self.session, self.began) = (rand::random(), Instant::now());
+        }
+        let request = CopyRequest { app: self.app.clone(), session: self.session, order }.encode(bytes)?;
+        ensure!(request.len() <= MESSAGE_MAX, "a file has too many extended attributes to be copied");
+        let answer = self
+            .exchange(&request)
+            .map_err(|e| CopyInterrupted(format!("no answer from the daemon: {e}")))?;
+        let answer = serde_json::from_slice::<CopyAnswer>(&answer)?.into_result()?;
+        if !bytes.is_empty() || matches!(answer, CopyAnswer::Live(_)) {
+            self.waiting = None;
+        }
+        Ok(answer)
+    }
+
+    fn show_progress(&mut self, bytes: u64) {
+        if self.total_bytes == 0 || self.drawn.elapsed() < DRAW_EVERY {
+            return;
+        }
+        self.drawn = Instant::now();
+        let (taken, total) = (self.began.elapsed(), self.total_bytes.max(bytes));
+        let left_s = (bytes > 0 && taken.as_secs() >= 5)
+            .then(|| ((total - bytes) as f64 / bytes as f64 * taken.as_secs_f64()) as u64);
+        say(&self.bar.update(taken, bytes, total, left_s).unwrap_or_default());
+    }
+
+    fn wait(&mut self, why: &CopyInterrupted) -> anyhow::Result<()> {
+        let now = Instant::now();
+        // After so long without an interruption it has made progress, if only in comparing.
+        let since =
+            self.waiting.filter(|(_, last)| now - *last < ORDER_MAX * 3).map_or(now, |(first, _)| first);
+        self.waiting = Some((since, now));
+        if now - since >= self.patience {
+            bail!("{why}");
+        }
+        if now - since.max(self.told.1) >= WAIT_TOLD && self.told.0 != why.0 {
+            say(&format!("{}Waiting: {why}\n", self.bar.clear()));
+            self.told = (why.0.clone(), now);
+        }
+        std::thread::sleep(AGAIN_EVERY);
+        Ok(())
+    }
+}
+
+/// Records in the volume what a copy has brought, so that `apply` can tell later edits from the app's own changes.
+pub fn record_copied(paths: &Paths, name: &ServiceName, app: &AppSpec, copy: &DataCopy) {
+    let record = || {
+        let (mut line, now_ms) = (CopyConnection::waiting(paths, name, 0, RECORD_PATIENCE), unix_ms() as i64);
+        for folder in FollowedFolder::copied(app, &copy.sources, (now_ms / 1000, now_ms % 1000 * 1_000_000)) {
+            FolderEdits::find(&mut line, folder, &paths.data, &Default::default())?.send(&mut line, false)?;
+        }
+        anyhow::Ok(())
+    };
+    if let Err(e) = record() {
+        say(&format!("warning: {name}: can't record what was copied, which the next `apply` does: {e:#}\n"));
+    }
+}
+
+/// What a person should know before a copy.
+pub fn warn_of_skipped(app: &ServiceName, copy: &DataCopy) {
+    for words in copy.surveys.iter().filter_map(|survey| survey.skipped_text()) {
+        say(&format!("warning: {app}: {words}\n"));
+    }
+}
+
+/// And after it.
+pub fn warn_of_kept(app: &ServiceName, copy: &DataCopy) {
+    for path in &copy.kept {
+        say(&format!(
+            "warning: {app}: its volume had files at {path} already, and has kept these instead of the copy\n"
+        ));
+    }
+}

@@ -1,0 +1,282 @@
+//! `thermidor export`: writes a service's data into a folder, with a Compose file that runs on it.
+
+mod compose_file;
+
+use crate::apps::compose_project::ProjectEngine;
+use crate::arguments::{refused, until_signal};
+use crate::change::home_yaml;
+use crate::volumes::snapshots;
+use anyhow::{Context as _, anyhow, ensure};
+use clap::Args;
+use std::fs::{self, File, Permissions};
+use std::io::Write as _;
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use thermidor_api::export::{ExportPlan, ExportSource};
+use thermidor_api::format::bytes;
+use thermidor_api::status::SnapshotList;
+use thermidor_api::{CommandError, SnapshotCommand, client, request};
+use thermidor_host::disk_space::DiskSpace;
+use thermidor_host::paths::Paths;
+use thermidor_host::{clock, durable_file};
+use thermidor_model::app_data::UNNAMED;
+use thermidor_model::restore::MAIL_BOXES;
+use thermidor_model::spec::app_paths::clean;
+use thermidor_model::spec::{APP_RECORDS, AppSpec, MountSource, PartMount, PartSpec};
+use thermidor_model::{ServiceName, SnapshotName, VolumeName};
+use thermidor_services::docker::Engine;
+use thermidor_volume::host_path::copy_folder;
+
+/// The folder of an export that has one folder for each volume.
+const DATA: &str = "data";
+
+/// A copy that was just killed may keep a snapshot busy for a moment.
+const UNMOUNT_RETRIES: usize = 10;
+
+/// How long the disk may take for a piece of an image.
+const WRITE_MAX: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// Name of the app or service; also of one that was removed, if its volume is kept.
+    app: ServiceName,
+    /// A new or empty folder on this radiator.
+    folder: PathBuf,
+}
+
+pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
+    home_yaml::ensure_no_witness(paths)?;
+    let plan = client::ask(paths, request::Export { service: args.app.clone() })?;
+    let name = SnapshotName::new(format!("export-{}", clock::unix_ms())).map_err(refused)?;
+    let export = Export { paths, args, plan, name };
+    export.run().map_err(|e| refused(format!("{e:#}; nothing was exported")))?;
+    export.plan.warnings.iter().for_each(|words| eprintln!("warning: {words}"));
+    let (app, folder) = (&args.app, args.folder.display());
+    if export.plan.project.is_some() {
+        eprintln!("Exported {app}, with its passwords in clear. `docker compose up` in {folder} runs it.");
+        return Ok(());
+    }
+    eprintln!("Exported the data of {app} to {folder}.");
+    let boxes =
+        export.plan.volumes.keys().map(|it| args.folder.join(DATA).join(it.as_str()).join(MAIL_BOXES));
+    for boxes in boxes.filter(|boxes| boxes.is_dir()) {
+        eprintln!("Each account's mail is in {}/ACCOUNT/Maildir.", boxes.display());
+    }
+    Ok(())
+}
+
+struct Export<'a> {
+    paths: &'a Paths,
+    args: &'a ExportArgs,
+    plan: ExportPlan,
+    /// That of its snapshots. It also ends the project's name, so that Compose adopts nothing of an earlier project.
+    name: SnapshotName,
+}
+
+impl Export<'_> {
+    fn run(&self) -> anyhow::Result<()> {
+        let ProjectEngine { runtime, engine } = ProjectEngine::new(self.paths)?;
+        let (folder, interrupted) = (&self.args.folder, until_signal(&runtime)?);
+        make_private(folder).with_context(|| format!("can't export into {}", folder.display()))?;
+        let unfinished = tempfile::Builder::new().prefix("unfinished-").tempdir_in(folder)?;
+        let written = runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = interrupted => Err(anyhow!("the command was interrupted")),
+                written = self.write(&engine, unfinished.path()) => written,
+            }
+        });
+        for volume in self.replicated() {
+            if let Err(e) = self.remove_snapshot(volume) {
+                eprintln!("warning: the snapshot {} of {volume} may stay for a day: {e}", self.name);
+            }
+        }
+        written?;
+        // The next command may delete the original.
+        rustix::fs::syncfs(File::open(folder)?)?;
+        for entry in fs::read_dir(unfinished.path())? {
+            let entry = entry?;
+            fs::rename(entry.path(), folder.join(entry.file_name()))?;
+        }
+        Ok(durable_file::sync_dir(folder)?)
+    }
+
+    fn replicated(&self) -> impl Iterator<Item = &VolumeName> {
+        self.plan
+            .volumes
+            .iter()
+            .filter(|(_, source)| **source == ExportSource::Snapshot)
+            .map(|(name, _)| name)
+    }
+
+    fn snapshot(&self, volume: &VolumeName, order: SnapshotCommand) -> Result<SnapshotList, CommandError> {
+        snapshots::ask(self.paths, volume, Some(self.plan.radiator.clone()), order)
+    }
+
+    fn remove_snapshot(&self, volume: &VolumeName) -> Result<(), CommandError> {
+        let list = self.snapshot(volume, SnapshotCommand::List)?;
+        if list.silent.is_empty() && list.items.iter().all(|it| it.name != self.name.as_str()) {
+            return Ok(());
+        }
+        // If it stays mounted, the removal says so.
+        for _ in 0..UNMOUNT_RETRIES {
+            if self.snapshot(volume, SnapshotCommand::Unmount { name: self.name.clone() }).is_ok() {
+                break;
+            }
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        self.snapshot(volume, SnapshotCommand::Remove { name: self.name.clone() }).map(drop)
+    }
+
+    /// An update, a restore or a start could leave data that does not fit the plan.
+    fn ensure_unchanged(&self) -> anyhow::Result<()> {
+        let now = client::ask(self.paths, request::Export { service: self.args.app.clone() })?;
+        ensure!(now == self.plan, "{} was changed or started meanwhile", self.args.app);
+        Ok(())
+    }
+
+    /// Takes and mounts the snapshots. Returns where each volume is read.
+    fn sources(&self) -> anyhow::Result<Vec<PathBuf>> {
+        for volume in self.replicated() {
+            let taken = self.snapshot(volume, SnapshotCommand::Take { name: self.name.clone() })?;
+            taken.warning.iter().for_each(|words| eprintln!("warning: {words}"));
+        }
+        self.ensure_unchanged()?;
+        let sources = self.plan.volumes.iter().map(|(volume, source)| match source {
+            ExportSource::Folder { path, .. } => Ok(path.clone()),
+            ExportSource::Snapshot => {
+                let mounted = self.snapshot(volume, SnapshotCommand::Mount { name: self.name.clone() })?;
+                mounted.mount.context("the daemon's answer has no mount point")
+            }
+        });
+        sources.collect()
+    }
+
+    async fn write(&self, engine: &Engine, to: &Path) -> anyhow::Result<()> {
+        let (sources, mut needed) = (self.sources()?, 0);
+        for source in &sources {
+            needed += used_bytes(source).await?;
+        }
+        let (free, folder) = (DiskSpace::of(to)?.free, self.args.folder.display());
+        ensure!(
+            needed < free,
+            "{folder} is too small: it has {} free, and the data takes {}",
+            bytes(free),
+            bytes(needed)
+        );
+        eprintln!("Copying {}.", bytes(needed));
+        fs::create_dir(to.join(DATA))?;
+        for ((volume, kind), source) in self.plan.volumes.iter().zip(&sources) {
+            let copy = to.join(DATA).join(volume.as_str());
+            copy_folder(source, &copy).await.with_context(|| format!("can't copy volume {volume}"))?;
+            remove_records(&copy)?;
+            if *kind == ExportSource::Snapshot {
+                // One that was given up leaves an empty folder, which is copied without an error.
+                let all = self.snapshot(volume, SnapshotCommand::List)?.items;
+                let is_whole = all.iter().any(|it| it.mounted.as_ref() == Some(source) && it.lost.is_none());
+                ensure!(is_whole, "the snapshot of {volume} ended before the copy did");
+            } else {
+                self.ensure_unchanged()?;
+            }
+        }
+        match self.plan.project.clone() {
+            Some(project) => self.write_project(engine, project, to).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn write_project(&self, engine: &Engine, mut project: AppSpec, to: &Path) -> anyhow::Result<()> {
+        for (name, part) in &mut project.parts {
+            let image = part.image.clone().unwrap_or_default();
+            let Some(declared) = engine.volumes_of_image(&image).await? else {
+                eprintln!(
+                    "warning: this radiator lacks the image {image}, so {name} gets none of the volumes that only its \
+                     image declares. Pull or load it, and export again"
+                );
+                continue;
+            };
+            for path in declared {
+                self.mount_unnamed(name, part, clean(&format!("/{path}")), to);
+            }
+            let file = format!("{}.tar", image.replace(['/', ':'], "_"));
+            if !image.contains('@') && !to.join(&file).exists() {
+                eprintln!(
+                    "{image} has no digest in a registry. On another machine, run `docker load -i {file}` first."
+                );
+                save_image(engine, &image, &to.join(file))
+                    .await
+                    .with_context(|| format!("can't save {image}"))?;
+            }
+        }
+        compose_file::left_out(&project).iter().for_each(|words| eprintln!("warning: {words}"));
+        for (file, text) in compose_file::files(&format!("{}-{}", self.args.app, self.name), project) {
+            durable_file::write_atomic_with_mode(&to.join(file), text.as_bytes(), 0o600)?;
+        }
+        Ok(())
+    }
+
+    /// Compose would give the part an empty volume at a path that only its image declares.
+    fn mount_unnamed(&self, name: &str, part: &mut PartSpec, path: String, to: &Path) {
+        if part.mounts.iter().map(|it| &it.path).chain(part.options.tmpfs.keys()).any(|it| clean(it) == path)
+        {
+            return;
+        }
+        let at = format!("{}/{UNNAMED}/{name}{path}", self.args.app);
+        if to.join(DATA).join(&at).is_dir() {
+            part.mounts.push(PartMount {
+                source: MountSource::Volume { at, seed: true },
+                path,
+                read_only: false,
+            });
+        } else if part.volumes_from.is_empty() {
+            eprintln!("warning: {path} of {name} is left out, because it is in no volume of the home");
+        }
+    }
+}
+
+/// Nobody else may enter it: it gets passwords, and an app's files with their set-ID bits.
+fn make_private(folder: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(folder)?;
+    ensure!(folder.read_dir()?.next().is_none(), "it is not empty");
+    chown(folder, Some(rustix::process::geteuid().as_raw()), None)?;
+    Ok(fs::set_permissions(folder, Permissions::from_mode(0o700))?)
+}
+
+async fn used_bytes(folder: &Path) -> anyhow::Result<u64> {
+    let mut du = tokio::process::Command::new("du");
+    let done = du.args(["-s", "-B1", "--"]).arg(folder.join(".")).kill_on_drop(true).output().await?;
+    ensure!(
+        done.status.success(),
+        "can't measure the data: {}",
+        String::from_utf8_lossy(&done.stderr).trim()
+    );
+    Ok(String::from_utf8_lossy(&done.stdout).split('\t').next().unwrap_or_default().parse()?)
+}
+
+/// Removes what the home keeps at the top of a volume, such as the files from before a restore.
+fn remove_records(copy: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(copy)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(APP_RECORDS) {
+            match entry.file_type()?.is_dir() {
+                true => fs::remove_dir_all(entry.path())?,
+                false => fs::remove_file(entry.path())?,
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn save_image(engine: &Engine, image: &str, to: &Path) -> anyhow::Result<()> {
+    let (pieces, mut coming) = tokio::sync::mpsc::channel(16);
+    let sent = async move { anyhow::Ok(engine.export_image(image, &pieces, WRITE_MAX).await?) };
+    let written = async {
+        let mut file = File::create_new(to)?;
+        while let Some(piece) = coming.recv().await {
+            file.write_all(&piece)?;
+        }
+        anyhow::Ok(())
+    };
+    tokio::try_join!(sent, written).map(drop)
+}

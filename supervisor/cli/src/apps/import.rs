@@ -1,0 +1,289 @@
+//! `thermidor import`: moves the data of a Compose project from Docker into its app. The project is stopped only for the
+//! last difference, and its data is only read.
+
+use super::compose_project::ProjectEngine;
+use super::data_copy::{CopyConnection, say, warn_of_kept, warn_of_skipped};
+use super::update::send_order;
+use crate::arguments::{refused, until_signal};
+use crate::console::output::{confirmed, print_line};
+use anyhow::ensure;
+use clap::Args;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use thermidor_api::format::bytes;
+use thermidor_api::ports::NeededPorts;
+use thermidor_api::updates::Prepared;
+use thermidor_api::{CommandError, client, request};
+use thermidor_app_data::copy::DataCopy;
+use thermidor_app_data::media::media_advice;
+use thermidor_app_data::origins::AppOrigins;
+use thermidor_app_data::project_images::{FirstVersions, first_versions};
+use thermidor_app_data::sender::{CopyInterrupted, Destination};
+use thermidor_app_data::takeover::{OldContainers, stop_order, take_over};
+use thermidor_host::paths::Paths;
+use thermidor_model::app_data::needs_import;
+use thermidor_model::spec::{AppSpec, nearest};
+use thermidor_model::update::UpdateOrder;
+use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::compose_project::ProjectContainer;
+
+/// After a first pass that took so long, a second one is made while the project still runs.
+const LONG_PASS: Duration = Duration::from_secs(60);
+
+/// How long the project stays stopped while the app's radiator can't be reached.
+const STOPPED_PATIENCE: Duration = Duration::from_secs(120);
+
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    /// Name of the app; `thermidor apply` declares it first.
+    app: ServiceName,
+    /// Copy nothing, and start the app without the data that it waits for.
+    #[arg(long)]
+    start_empty: bool,
+    /// Show what would be copied, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
+    let (name, state): (_, State) = (&args.app, client::ask(paths, request::State)?);
+    let app = waiting_app(&state, name, args.start_empty)?;
+    if args.start_empty {
+        return start_empty(paths, args, &state);
+    }
+    let engine = ProjectEngine::new(paths).map_err(refused)?;
+    // `apply` has made the folder and the origins absolute.
+    let project = engine.project(app, Some(Path::new(&app.folder))).map_err(refused)?;
+    let origins =
+        AppOrigins { settled: state.settled_contents(name), project: &project, base: Path::new("/") };
+    let without = format!("`thermidor import {name} --start-empty` starts it without its data");
+    let mut copy = origins.for_import(app).map_err(|e| refused(e).with_hint(without.clone()))?;
+    if project.containers.is_empty() && copy.sources.is_empty() {
+        let text = format!("Docker on this machine has nothing of the Compose project {}", app.project);
+        return Err(CommandError::new(text).with_hint(format!("run this where the project is; {without}")));
+    }
+    let first = first_versions(&state, name, app, &engine.ran_images(app, &project).map_err(refused)?);
+    show(&copy, &project.containers);
+    first.shown.iter().for_each(|line| print_line(line));
+    warn_of_skipped(name, &copy);
+    let volume = state.volumes.get(name.as_str()).filter(|volume| !volume.driver.is_folder());
+    let advice = media_advice(app, Path::new("/"), &copy, volume.map(|it| it.size_bytes)).map_err(refused)?;
+    if let Some(why) = volume.and_then(|volume| copy.size_refusal(name, volume.size_bytes, &advice)) {
+        return Err(
+            CommandError::new(why).with_hint("then run `thermidor apply home.yaml`, and this command again")
+        );
+    }
+    let undeclared = origins.undeclared_mounts(app);
+    if !undeclared.is_empty() {
+        let text = format!(
+            "the project mounts what the Compose files of {name} don't have, and the app would start without it: {}",
+            undeclared.join(", ")
+        );
+        let how =
+            "list the file with these mounts under the app's `compose:`, and run `thermidor apply home.yaml`";
+        if args.yes && !args.dry_run {
+            return Err(CommandError::new(text).with_hint(format!("{how}; to go without, leave out `--yes`")));
+        }
+        say(&format!("warning: {text}. To bring it along, {how}\n"));
+    }
+    for words in &first.unlike {
+        say(&format!("warning: {name} may open its data with another version: {words}\n"));
+    }
+    let declared = state.spec().and_then(|spec| spec.services.get(name));
+    crate::every_day::checks::firewall::warn_of_closed(paths, &NeededPorts::of_services(declared));
+    let question = match (undeclared.is_empty(), first.unlike.is_empty()) {
+        (true, true) => "Import?",
+        (true, false) => "Import with these images?",
+        (false, true) => "Import without these mounts?",
+        (false, false) => "Import with these images, and without these mounts?",
+    };
+    if !agreed(args, question)? {
+        return Ok(());
+    }
+    if !first.versions.is_empty() {
+        send_order(paths, name, UpdateOrder::Adopt { versions: first.versions.clone() })?;
+    }
+    let old = DockerContainers { engine: &engine, app };
+    let mut to = CopyConnection::new(paths, name, &copy);
+    let imported =
+        import(&mut copy, &mut to, &old, &project.containers, |to| until_prepared(paths, name, &first, to));
+    to.end_stage();
+    warn_of_kept(name, &copy);
+    imported.map_err(|e| {
+        refused(e).with_hint(format!("`thermidor import {name}` goes on where this has ended"))
+    })?;
+    if state.has(thermidor_model::Feature::LivingApps) {
+        crate::apps::data_copy::record_copied(paths, name, app, &copy);
+    }
+    say(&format!(
+        "{name} has its data, and starts: `thermidor status` shows it. The old containers and their data are still \
+         there; don't start them again.\n"
+    ));
+    Ok(())
+}
+
+fn waiting_app<'a>(
+    state: &'a State,
+    name: &ServiceName,
+    starts_empty: bool,
+) -> Result<&'a AppSpec, CommandError> {
+    let Some(app) = state.declared_app(name) else {
+        let apps = state.services.keys().filter(|name| state.declared_app(name).is_some());
+        let meant = nearest(name.as_str(), apps.map(ServiceName::as_str));
+        return Err(CommandError::new(format!("the home has no app {name}")).with_hint(match meant {
+            Some(meant) => format!("did you mean `{meant}`?"),
+            None => "add it to `apps:` and run `thermidor apply home.yaml` first, on the machine where Docker has it".into(),
+        }));
+    };
+    let awaited = state.awaited_contents(name);
+    if awaited.is_empty() {
+        return Err(CommandError::new(format!("{name} has its data already, and nothing is copied over that")).with_hint(
+            format!(
+                "to import the project again, give the app another name under `apps:`, and apply that on the machine \
+                 where Docker has the project. The volume {name} is kept, with all that the app has written"
+            ),
+        ));
+    }
+    if state.is_restoring(name) {
+        return Err(CommandError::new(format!("{name} is being restored"))
+            .with_hint(format!("wait for that, or run `thermidor restore {name} --cancel` first")));
+    }
+    if state.open_update(name).is_some() && !state.awaits_snapshot(name) {
+        return Err(CommandError::new(format!("{name} is being updated"))
+            .with_hint(format!("wait for that, or run `thermidor update {name} --cancel` first")));
+    }
+    if !starts_empty && !needs_import(&awaited) {
+        return Err(CommandError::new(format!("{name} waits only for folders, and not for Docker"))
+            .with_hint("run `thermidor apply home.yaml`, which copies them"));
+    }
+    Ok(app)
+}
+
+fn show(copy: &DataCopy, containers: &[ProjectContainer]) {
+    for (source, survey) in copy.sources.iter().zip(&copy.surveys) {
+        print_line(&format!("+ {}: from {}, {}", source.at, source.origin.display(), bytes(survey.bytes)));
+    }
+    for container in containers.iter().filter(|container| container.is_running) {
+        print_line(&format!(
+            "- container {}  (runs until the last difference, then stays stopped)",
+            container.name
+        ));
+    }
+}
+
+/// `false` for a dry run.
+fn agreed(args: &ImportArgs, question: &str) -> Result<bool, CommandError> {
+    if !args.dry_run && !args.yes && !confirmed(question)? {
+        return Err(CommandError::new("nothing was changed").with_hint("`--yes` does not ask"));
+    }
+    Ok(!args.dry_run)
+}
+
+fn start_empty(paths: &Paths, args: &ImportArgs, state: &State) -> Result<(), CommandError> {
+    let (name, awaited) = (&args.app, state.awaited_contents(&args.app));
+    for (at, content) in &awaited {
+        print_line(&format!("- {}  (stays where it is, and can't be copied later)", content.source_text(at)));
+    }
+    if !agreed(args, &format!("Start {name} without that?"))? {
+        return Ok(());
+    }
+    let mut copy =
+        DataCopy::of(Vec::new(), awaited.into_keys().map(str::to_owned).collect()).map_err(refused)?;
+    let mut to = CopyConnection::new(paths, name, &copy);
+    copy.at_rest(&mut to).map_err(refused)?;
+    say(&format!("{name} starts without that data: `thermidor status` shows it.\n"));
+    Ok(())
+}
+
+/// Waits until the app's radiator has the project's images, so that the app can start when the project has stopped.
+fn until_prepared(
+    paths: &Paths,
+    name: &ServiceName,
+    first: &FirstVersions,
+    to: &mut CopyConnection<'_>,
+) -> anyhow::Result<()> {
+    if first.versions.is_empty() {
+        return Ok(());
+    }
+    let ask = Prepared { service: name.clone(), versions: first.versions.clone() };
+    let request = request::Update(ask);
+    while let Some(why) = client::ask(paths, request.clone()).unwrap_or_else(|e| Some(e.text)) {
+        to.wait(&CopyInterrupted(why))?;
+    }
+    Ok(())
+}
+
+fn import(
+    copy: &mut DataCopy,
+    to: &mut CopyConnection<'_>,
+    old: &DockerContainers<'_>,
+    containers: &[ProjectContainer],
+    until_prepared: impl FnOnce(&mut CopyConnection<'_>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    say(&format!("Copying {}. The project is not touched until that is done.\n", bytes(copy.bytes())));
+    let began = Instant::now();
+    copy.in_use(to)?;
+    until_prepared(to)?;
+    to.show_as_checked();
+    if began.elapsed() >= LONG_PASS && containers.iter().any(|container| container.is_running) {
+        copy.in_use(to)?;
+    }
+    to.end_stage();
+    // That may have taken hours.
+    let now = old.containers()?;
+    ensure!(
+        now.iter()
+            .map(|it| (&it.mounts, &it.image_id))
+            .eq(containers.iter().map(|it| (&it.mounts, &it.image_id))),
+        "the project's containers were replaced by others with other volumes or images"
+    );
+    to.patience = STOPPED_PATIENCE;
+    old.cancel_at_signals(&to.is_cancelled)?;
+    say("Stopping the project. Everything is checked, and only the difference is copied.\n");
+    take_over(copy, to, old, &stop_order(old.app, now))
+}
+
+struct DockerContainers<'a> {
+    engine: &'a ProjectEngine,
+    app: &'a AppSpec,
+}
+
+impl DockerContainers<'_> {
+    /// From now on Ctrl-C, or the end of the terminal, lets the command start the containers again before it ends.
+    fn cancel_at_signals(&self, is_cancelled: &Arc<AtomicBool>) -> anyhow::Result<()> {
+        let (interrupted, is_cancelled) = (until_signal(&self.engine.runtime)?, is_cancelled.clone());
+        self.engine.runtime.spawn(async move {
+            interrupted.await;
+            is_cancelled.store(true, Ordering::SeqCst);
+        });
+        Ok(())
+    }
+}
+
+impl OldContainers for DockerContainers<'_> {
+    fn containers(&self) -> anyhow::Result<Vec<ProjectContainer>> {
+        Ok(self.engine.project(self.app, Some(Path::new(&self.app.folder)))?.containers)
+    }
+
+    fn stop(&self, container: &ProjectContainer) -> anyhow::Result<()> {
+        Ok(self.engine.runtime.block_on(self.engine.engine.stop_project_container(container))?)
+    }
+
+    fn start(&self, container: &ProjectContainer) -> anyhow::Result<()> {
+        Ok(self.engine.runtime.block_on(self.engine.engine.start_project_container(container))?)
+    }
+
+    fn keep_stopped(&self, container: &ProjectContainer) {
+        if let Err(e) = self.engine.runtime.block_on(self.engine.engine.turn_restart_off(container)) {
+            say(&format!(
+                "warning: {e}: remove it with `docker rm {}`, or it may start again\n",
+                container.name
+            ));
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! `thermidor move`, `service stop`, `service start`, `service restart` and `service accept-folders`.
+
+use crate::arguments::refused;
+use crate::console::outcome::{self, Wait};
+use crate::console::output::confirmed;
+use clap::{Args, Subcommand};
+use std::time::Duration;
+use thermidor_api::states::ServiceState;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::{RadiatorName, ServiceName, State};
+use tokio::signal::unix::{SignalKind, signal};
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+pub struct ServiceArgs {
+    /// Name of the service.
+    name: ServiceName,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ServiceVerb {
+    /// Stop a service until you start it again; its data stays.
+    Stop(ServiceArgs),
+    /// Start a service that was stopped.
+    Start(ServiceArgs),
+    /// Stop a service and start it again; its jobs run again too.
+    Restart(ServiceArgs),
+    /// Let an app use its `host:` folders as they are on this radiator, even if empty or unmounted.
+    AcceptFolders {
+        /// Name of the app.
+        name: ServiceName,
+    },
+}
+
+pub fn move_service(
+    paths: &Paths,
+    service: ServiceName,
+    radiator: RadiatorName,
+    wait: Wait,
+) -> Result<(), CommandError> {
+    client::ask(paths, request::Move { service: service.clone(), radiator: radiator.clone() })?;
+    let moving = format!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
+    wait.until(paths, &moving, |home| outcome::runs(home, service.as_str(), Some(radiator.as_str())))
+}
+
+pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
+    match verb {
+        ServiceVerb::Stop(ServiceArgs { name, wait }) => {
+            set_stopped(paths, &name, true)?;
+            let stopping = format!("{name} is stopping. `thermidor start {name}` starts it again.");
+            wait.until(paths, &stopping, |home| outcome::is_stopped(home, name.as_str()))?;
+        }
+        ServiceVerb::Start(ServiceArgs { name, wait }) => {
+            let needless = needless_start(paths, &name);
+            // Sent in any case: this radiator may not have heard of a stop yet.
+            set_stopped(paths, &name, false)?;
+            let said = needless.unwrap_or_else(|| starts(&name));
+            wait.until(paths, &said, |home| outcome::runs(home, name.as_str(), None))?;
+        }
+        ServiceVerb::Restart(ServiceArgs { name, wait }) => {
+            let home = client::ask(paths, request::Status).ok();
+            if let Some(why) = home.and_then(|home| would_wait(&home, &name)) {
+                eprintln!("warning: {why}");
+                if !confirmed(&format!("Stop {name} anyway?"))? {
+                    eprintln!(
+                        "{name} was not restarted. `thermidor service stop {name}` stops it in any case."
+                    );
+                    return Ok(());
+                }
+            }
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.map_err(refused)?.block_on(restart(paths, &name))?;
+            wait.until(paths, &starts(&name), |home| outcome::runs(home, name.as_str(), None))?;
+        }
+        ServiceVerb::AcceptFolders { name } => {
+            let changes: Vec<String> = client::ask(paths, request::AcceptFolders { app: name.clone() })?;
+            match changes.is_empty() {
+                true => eprintln!(
+                    "Nothing changes: the folders of {name} on this radiator are as the home knows them."
+                ),
+                false => eprintln!("{}", changes.join("\n")),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Result<(), CommandError> {
+    client::ask(paths, request::SetStopped { service: service.clone(), stopped }).map(drop)
+}
+
+fn starts(service: &ServiceName) -> String {
+    format!("{service} is starting. `thermidor status` shows where.")
+}
+
+/// Why a running service could not start again at once.
+fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
+    let line = home.services.iter().find(|line| line.name == service.as_str())?;
+    (matches!(line.state, ServiceState::Runs | ServiceState::Sick) && line.ready.is_empty()).then(|| {
+        format!("no radiator is ready to start {service} again: `thermidor explain {service}` says why")
+    })
+}
+
+/// What to say of a service that nobody has stopped, if that can be found out.
+fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
+    let state: State = client::ask(paths, request::State).ok()?;
+    if state.overrides.stopped.contains(service) {
+        return None;
+    }
+    let home: HomeStatus = client::ask(paths, request::Status).ok()?;
+    let line = home.services.into_iter().find(|line| line.name == service.as_str());
+    Some(match line.filter(|line| line.state == ServiceState::Runs).and_then(|line| line.active) {
+        Some(radiator) => format!("{service} is already running on {radiator}."),
+        None => format!(
+            "{service} is not stopped. `thermidor service restart {service}` stops it and starts it again."
+        ),
+    })
+}
+
+async fn restart(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+    let listen = |kind| signal(kind).map_err(refused);
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    set_stopped(paths, service, true)?;
+    eprintln!("Waiting for {service} to stop.");
+    let waited = tokio::select! {
+        waited = wait_until_stopped(paths, service) => waited,
+        _ = interrupt.recv() => Err(CommandError::new("the restart was interrupted")),
+        _ = terminate.recv() => Err(CommandError::new("the restart was interrupted")),
+    };
+    let hint = format!("{service} is stopped: `thermidor service start {service}` starts it");
+    waited.and_then(|()| set_stopped(paths, service, false)).map_err(|e| e.with_hint(hint))
+}
+
+/// Also ends if somebody else starts the service meanwhile.
+async fn wait_until_stopped(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+    // This radiator may hear of the stop a moment after the leader.
+    let mut has_heard = false;
+    loop {
+        let state: State = client::ask(paths, request::State)?;
+        let is_asked = state.overrides.stopped.contains(service);
+        has_heard |= is_asked;
+        let has_active = state.services.get(service).is_some_and(|placed| placed.active.is_some());
+        if has_heard && !(is_asked && has_active) {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn a_restart_warns_only_if_no_radiator_could_start_the_service() {
+        let mut home = HomeStatus::of(&serving_home(3, 1), None);
+        assert_eq!(would_wait(&home, &mail()), None, "nothing is known of it");
+        home.services[0].state = ServiceState::Runs;
+        assert!(would_wait(&home, &mail()).unwrap().contains("no radiator is ready"));
+        home.services[0].ready.push("cave".into());
+        assert_eq!(would_wait(&home, &mail()), None);
+    }
+}

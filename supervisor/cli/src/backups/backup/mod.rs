@@ -1,0 +1,437 @@
+//! `backup ls`, `run`, `check` and `password`.
+
+mod change;
+mod join;
+
+use crate::arguments::refused;
+use crate::backups::place_login::PlaceLogin;
+use crate::console::output::{Format, Output, local_time, print_line, print_list, table};
+use clap::{Args, Subcommand};
+use std::io::{IsTerminal, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use thermidor_api::backups::{
+    BackupHistory, BackupLine, BackupList, BackupTask, StartedTasks, StoredBackupLine,
+};
+use thermidor_api::format::bytes;
+use thermidor_api::states::BackupState;
+use thermidor_api::{CommandError, client, request};
+use thermidor_backup::recovery_kit::EnteredKit;
+use thermidor_backup::vault::Folder;
+use thermidor_host::paths::Paths;
+use thermidor_model::backup::{HOME_ITSELF, Subject};
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::{ServiceName, State};
+
+/// How often the progress is read.
+const LOOK: Duration = Duration::from_millis(500);
+/// A radiator that neither works on a task nor has ended it for so long is off, or its daemon was restarted.
+const GONE: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Subcommand)]
+pub enum BackupCommand {
+    /// List the backups of each service at each place and friend.
+    Ls {
+        /// Name of a service, or `home-itself`: list all of its backups, not only the last ones.
+        service: Option<String>,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Make a backup now, and wait until it is done.
+    Run {
+        /// Name of the service, or `home-itself`; everything if omitted.
+        service: Option<String>,
+        /// Name of the place or friend; all that home.yaml names for it if omitted.
+        #[arg(long, value_name = "NAME")]
+        to: Option<HomeName>,
+    },
+    /// Check the last backup by reading a part of it back.
+    Check {
+        /// Name of the service, or `home-itself`; everything if omitted.
+        service: Option<String>,
+        /// Name of the place or friend; all that home.yaml names for it if omitted.
+        #[arg(long, value_name = "NAME")]
+        from: Option<HomeName>,
+        /// Test a full restore: start a second, isolated copy of the service on the restored data.
+        ///
+        /// The service itself keeps running. The copy has no network and needs as much disk space and memory again.
+        #[arg(long)]
+        drill: bool,
+    },
+    /// Delete backups: all of a service that is no longer backed up there, or the older ones.
+    ///
+    /// Lists what is lost, and asks. A place deletes at once. A friend keeps the data for two more weeks, but it no longer counts against the
+    /// quota.
+    Forget(change::ForgetArgs),
+    /// Repair the backups of a service at a place or friend that has lost or damaged a part of them.
+    ///
+    /// Sends again what the service still has. Older backups that lack anything else are deleted. Asks first.
+    Repair(change::RepairArgs),
+    /// Make a plain restic repository from the friends' folders of a spread backup.
+    ///
+    /// It needs no home, and only reads the folders. Of five friends, any three are enough.
+    Join(join::JoinFoldersArgs),
+    /// Print the password with which restic itself opens the backups at a place or friend.
+    ///
+    /// It needs no home, only the recovery kit.
+    Password(PasswordArgs),
+}
+
+pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
+    match verb {
+        BackupCommand::Ls { service: Some(name), output } => {
+            list_history(paths, subject(&name)?, output.format)
+        }
+        BackupCommand::Ls { service: None, output } => list(paths, output.format),
+        BackupCommand::Run { service, to } => order(paths, service.as_deref(), to, BackupTask::Make),
+        BackupCommand::Check { service, from, drill } => {
+            let task = if drill { BackupTask::Drill } else { BackupTask::Prove };
+            order(paths, service.as_deref(), from, task)
+        }
+        BackupCommand::Forget(args) => change::forget(paths, args),
+        BackupCommand::Repair(args) => change::repair(paths, args),
+        BackupCommand::Join(args) => join::main(&args),
+        BackupCommand::Password(args) => print_password(&args),
+    }
+}
+
+fn row(line: &BackupLine) -> [String; 7] {
+    let time = |ms: Option<u64>| ms.map_or("-".into(), local_time);
+    let state = match (&line.progress, &line.failure) {
+        (Some((done, total)), _) if *total > 0 => format!("running: {} of {}", bytes(*done), bytes(*total)),
+        (_, Some(why)) => format!("{}: {why}", line.state),
+        _ => line.state.to_string(),
+    };
+    [
+        line.subject.clone(),
+        line.friend.clone(),
+        time(line.made_ms),
+        time(line.proved_ms),
+        tried(line),
+        asked(line),
+        state,
+    ]
+}
+
+/// What a spread backup bears, and a line for each of its friends.
+fn spread_text(line: &BackupLine) -> Option<String> {
+    let spread = line.spread.as_ref()?;
+    let mut text = format!("\n{} is spread: {}.", line.subject, spread.text);
+    for holder in &spread.friends {
+        let usual = if holder.complete { "has all of its shares" } else { "has no backup yet" };
+        text += &format!("\n  {} {}", holder.friend, holder.trouble.as_deref().unwrap_or(usual));
+        if let Some((at, what)) = &holder.fault {
+            text += &format!("; at {} it was found that it {what}", local_time(*at));
+        }
+    }
+    Some(text)
+}
+
+/// The result of the last restore test.
+fn tried(line: &BackupLine) -> String {
+    match &line.drill {
+        Some(test_restore) if test_restore.failure.is_some() => {
+            format!(
+                "failed {}: {}",
+                local_time(test_restore.at_ms),
+                test_restore.failure.as_deref().unwrap_or_default()
+            )
+        }
+        Some(test_restore) => match test_restore.by_imap {
+            Some(shown) => format!("{}, {shown} messages", local_time(test_restore.at_ms)),
+            None => local_time(test_restore.at_ms),
+        },
+        None => line.drilled_ms.map_or("-".into(), local_time),
+    }
+}
+
+/// Whether the friend still had the random ranges of the stored backups that it was asked for.
+fn asked(line: &BackupLine) -> String {
+    match (line.kept_ranges, line.asked_ranges) {
+        (_, 0) => "-".into(),
+        (kept, ranges) if kept == ranges => "all kept".into(),
+        (kept, ranges) => format!("{kept} of {ranges} kept"),
+    }
+}
+
+fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
+    let list: BackupList = client::ask(paths, request::Backups)?;
+    for silent in &list.silent {
+        eprintln!("warning: no answer from {silent}; its entries are missing");
+    }
+    match format {
+        Format::Table if list.items.is_empty() => {
+            eprintln!("There are no backups. `thermidor add backup` sets them up.");
+            Ok(())
+        }
+        Format::Table => {
+            let header = ["SERVICE", "AT", "LAST", "VERIFIED", "RESTORE TESTED", "SAMPLES", "STATE"];
+            print_line(&table(header, list.items.iter().map(row)));
+            list.items.iter().filter_map(spread_text).for_each(|text| print_line(&text));
+            Ok(())
+        }
+        format => print_list(list.items, format),
+    }
+}
+
+/// A service's name, or `home-itself`.
+fn subject(text: &str) -> Result<Subject, CommandError> {
+    if text == HOME_ITSELF {
+        return Ok(Subject::HomeItself);
+    }
+    ServiceName::new(text).map(Subject::Service).map_err(|e| CommandError::new(e.to_string()))
+}
+
+pub(crate) fn order(
+    paths: &Paths,
+    service: Option<&str>,
+    to: Option<HomeName>,
+    task: BackupTask,
+) -> Result<(), CommandError> {
+    let subject = service.map(subject).transpose()?;
+    let state: State = client::ask(paths, request::State)?;
+    let mut unusable = state.spec().map(|spec| unusable_names(spec, &state)).unwrap_or_default();
+    unusable.retain(|it| {
+        service.is_none_or(|name| name == it.service.as_str())
+            && to.as_ref().is_none_or(|to| *to == it.target)
+    });
+    unusable.iter().for_each(|it| eprintln!("warning: {}", it.warning));
+    let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to: to.clone(), task })?;
+    eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
+    for (name, spec) in state.spec().filter(|_| service.is_none()).into_iter().flat_map(|spec| &spec.services)
+    {
+        let is_meant = |at: &HomeName| state.takes_backups(at) && to.as_ref().is_none_or(|to| to == at);
+        if spec.backup.iter().flat_map(|it| &it.to).any(is_meant)
+            && ordered.pairs.iter().all(|it| it.0 != name.as_str())
+        {
+            eprintln!(
+                "{name} gets its first backup once it runs. If it has data already, run `thermidor backup run {name}`."
+            );
+        }
+    }
+    unusable.retain(|it| {
+        !ordered.pairs.iter().any(|pair| pair.0 == it.service.as_str() && pair.1 == it.target.as_str())
+    });
+    let mut failed = Vec::from_iter(unusable.iter().map(|it| format!("{} at {}", it.service, it.target)));
+    failed.dedup();
+    for (subject, friend, at_ms) in &ordered.pairs {
+        match wait(|| client::ask(paths, request::Backups), subject, friend, *at_ms, Some(task))? {
+            (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
+                Some(test_restore) => println!("{subject} at {friend}: done: {}", test_restore.text),
+                None if task == BackupTask::Make => {
+                    println!("{subject} at {friend}: done{}", size_text(paths, subject, friend)?)
+                }
+                None => {
+                    println!("{subject} at {friend}: done");
+                    line.failure.iter().for_each(|why| {
+                        eprintln!("warning: the last attempt at a new backup at {friend} has failed: {why}")
+                    });
+                }
+            },
+            (_, Some(why)) => {
+                eprintln!("{subject} at {friend}: {why}");
+                failed.push(format!("{subject} at {friend}"));
+            }
+        }
+    }
+    for (place, _) in state.backup_places().filter(|(name, _)| state.accepts_only_old_kit(name)) {
+        eprintln!(
+            "warning: {place} did not have the new recovery kit yet: keep it connected until `thermidor kit show` no longer names it, and back up again"
+        );
+    }
+    if failed.is_empty() { Ok(()) } else { Err(CommandError::new(format!("failed: {}", failed.join(", ")))) }
+}
+
+/// What the last backup contains.
+fn size_text(paths: &Paths, name: &str, friend: &str) -> Result<String, CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let size = state.backups.get(&subject(name)?).and_then(|records| records.get(friend)?.size);
+    Ok(size
+        .map(|it| {
+            format!(": {} {}, {}", it.files, if it.files == 1 { "file" } else { "files" }, bytes(it.bytes))
+        })
+        .unwrap_or_default())
+}
+
+/// Waits until the task for one subject and friend has ended. Returns their backup then, and why the task failed, if it
+/// did. `task` is `None` for a deletion or a repair: no other task was running at `at_ms`, so the first end is its own,
+/// even if the next task runs.
+fn wait(
+    mut ask: impl FnMut() -> Result<BackupList, CommandError>,
+    subject: &str,
+    friend: &str,
+    at_ms: u64,
+    task: Option<BackupTask>,
+) -> Result<(BackupLine, Option<String>), CommandError> {
+    let on_terminal = std::io::stderr().is_terminal();
+    let mut seen = Instant::now();
+    let mut own = None;
+    loop {
+        let list = ask()?;
+        let line = list.items.iter().find(|l| l.subject == subject && l.friend == friend);
+        let line =
+            line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend or a place")))?;
+        // Later tasks may replace the result. They are waited for, since `forget` and `repair` refuse to run beside them.
+        own = own.or_else(|| Some((line.clone(), list.ended_request(line, task?, at_ms)?.failure.clone())));
+        let ended = line
+            .ended
+            .as_ref()
+            .filter(|(ended, _)| *ended >= at_ms && (task.is_none() || line.state != BackupState::Runs));
+        if on_terminal {
+            eprint!("\r\x1b[K");
+        }
+        if let Some((_, why)) = ended {
+            return Ok(own.unwrap_or_else(|| (line.clone(), why.clone())));
+        }
+        if line.state == BackupState::Runs {
+            seen = Instant::now();
+        } else if seen.elapsed() > GONE {
+            let why = format!(
+                "interrupted: the radiator that worked on it is off or was restarted; run the command again{}",
+                list.silent.iter().map(|silent| format!(" (no answer from {silent})")).collect::<String>()
+            );
+            return Ok(own.unwrap_or_else(|| (line.clone(), Some(why))));
+        }
+        if let (Some((done, total)), true) = (line.progress, on_terminal) {
+            match total {
+                0 => eprint!("\r{subject} at {friend}: working …"),
+                _ if done >= total => {
+                    eprint!("\r{subject} at {friend}: {} were read, verifying …", bytes(total))
+                }
+                _ => eprint!("\r{subject} at {friend}: {} of {}", bytes(done), bytes(total)),
+            }
+            // The line is drawn again in half a second.
+            let _ = std::io::stderr().flush();
+        }
+        std::thread::sleep(LOOK);
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct PasswordArgs {
+    /// The name of the place or friend, the place's address, or the folder of a friend's vault; SERVICE.spread for a
+    /// spread backup.
+    at: String,
+    /// File with the recovery kit's page or words; `-` reads them from the terminal or standard input.
+    #[arg(long, value_name = "FILE", default_value = "-")]
+    kit: PathBuf,
+}
+
+/// `backup password`: what restic itself needs to open a backup. It needs no home.
+fn print_password(args: &PasswordArgs) -> Result<(), CommandError> {
+    let spread = Folder::new(&args.at).filter(Folder::is_spread);
+    let has_backups =
+        ["thermidor", "friends", "records"].iter().any(|it| Path::new(&args.at).join(it).is_dir());
+    let named = match HomeName::new(args.at.as_str()) {
+        Ok(name) if !has_backups => Ok(name),
+        Err(_) if spread.is_some() => Ok(HomeName::spread()),
+        _ => Err(crate::emergencies::recover::place_address(&args.at)?),
+    };
+    let kit = EnteredKit::read(&crate::emergencies::recover::read_paper(&args.kit)?).map_err(refused)?.kit;
+    if named.is_ok() {
+        eprintln!("This password fits only if `{}` is spelled as it was in home.yaml.", args.at);
+    }
+    let name = named.or_else(|address| {
+        let login = PlaceLogin::asked(address, false)?;
+        let name =
+            async { crate::emergencies::recover::connect_to_place(&login, &kit).await.map(|it| it.vault) };
+        crate::arguments::runtime()?.block_on(name).map_err(|e| refused(format!("{}: {e:#}", args.at)))
+    })?;
+    crate::console::output::print_line(
+        kit.password(&name, &spread.unwrap_or(Folder::ROOT)).map_err(refused)?.expose(),
+    );
+    Ok(())
+}
+
+/// `backup ls SERVICE`: all backups of one service.
+fn list_history(paths: &Paths, subject: Subject, format: Format) -> Result<(), CommandError> {
+    let request = request::BackupHistory { subject: subject.clone() };
+    let history: BackupHistory = client::wait_for(paths, request)?;
+    for warning in &history.warnings {
+        eprintln!("warning: {warning}");
+    }
+    if format != Format::Table {
+        return print_list(history.items, format);
+    }
+    if history.items.is_empty() {
+        eprintln!("No backup of {subject} was found. `thermidor backup ls` shows where they are to go.");
+        return Ok(());
+    }
+    let header = ["SNAPSHOT", "MADE", "AT", "SIZE", "FILES", "CHANGE", "STATE"];
+    print_line(&table(header, history.items.iter().map(history_row)));
+    if let Subject::Service(service) = subject {
+        eprintln!("`thermidor restore {service} --snapshot SNAPSHOT` restores one of them.");
+    }
+    Ok(())
+}
+
+fn history_row(line: &StoredBackupLine) -> [String; 7] {
+    let change = |change: i64| if change == 0 { "0".into() } else { format!("{change:+}") };
+    [
+        line.snapshot.chars().take(8).collect(),
+        local_time(line.made_ms),
+        line.friend.clone(),
+        line.bytes.map_or("-".into(), bytes),
+        line.files.map_or("-".into(), |files| files.to_string()),
+        line.files_change.map_or("-".into(), change),
+        if line.complete { "complete" } else { "incomplete" }.into(),
+    ]
+}
+
+pub struct UnusableName<'a> {
+    pub service: &'a ServiceName,
+    /// The name itself, or `spread`.
+    pub target: HomeName,
+    pub warning: String,
+}
+
+/// The names in `to:` and `spread:` that can't take backups, such as mistyped ones.
+pub fn unusable_names<'a>(spec: &'a HomeSpec, state: &State) -> Vec<UnusableName<'a>> {
+    let mut all = Vec::new();
+    for (service, backup) in spec.services.iter().filter_map(|(name, it)| Some((name, it.backup.as_ref()?))) {
+        let copies = backup.to.iter().map(|name| ("to", name, name.clone()));
+        for (key, name, target) in
+            copies.chain(backup.spread.iter().map(|name| ("spread", name, HomeName::spread())))
+        {
+            if let Some(reason) =
+                state.why_not_lending(name).filter(|_| !spec.backup_places.contains_key(name))
+            {
+                let (why, hint) = reason.explained(name);
+                all.push(UnusableName {
+                    service,
+                    target,
+                    warning: format!("`{key}:` of {service} names {name}, but {why}: {hint}"),
+                });
+            }
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_api::backups::EndedRequest;
+
+    #[test]
+    fn a_command_reports_its_own_task_among_several_of_its_kind() {
+        let task = BackupTask::Drill;
+        let after = |(begun_ms, why, state): (u64, Option<&str>, _)| {
+            let (line, failure) =
+                (BackupLine::of("mail", "alpes", &Default::default(), None), why.map(String::from));
+            let items =
+                vec![BackupLine { state, ended: Some((begun_ms + 10, failure.clone())), ..line.clone() }];
+            let ended = EndedRequest { subject: line.subject, friend: line.friend, task, begun_ms, failure };
+            Ok(BackupList { items, ended_requests: vec![ended], ..BackupList::default() })
+        };
+        let ends = [
+            (0, None, BackupState::Runs),
+            (10, Some("own"), BackupState::Runs),
+            (20, None, BackupState::Proved),
+        ];
+        let mut lists = ends.into_iter().map(after);
+        let (_, why) = wait(|| lists.next().unwrap(), "mail", "alpes", 5, Some(task)).unwrap();
+        assert_eq!((why.as_deref(), lists.len()), (Some("own"), 0));
+    }
+}

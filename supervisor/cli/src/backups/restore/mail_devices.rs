@@ -1,0 +1,81 @@
+//! What a person must know before mail goes back in time: mail programs follow the server, and drop what it has lost.
+
+use crate::console::output::confirmed;
+use thermidor_api::{CommandError, RestoreRequest};
+use thermidor_model::restore::{RestoreOptions, RestoreStage};
+use thermidor_model::{ServiceName, State};
+
+/// For a request that replaces all mailboxes. `None` if it only adds messages, or is not about mail.
+pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
+    let boxes = state.mailboxes(service)?;
+    let restore = state.restores.get(service);
+    let replaces_all = |wish: &RestoreOptions| {
+        wish.path.is_none() && wish.deleted_since_s.is_none() && !state.adds_to_new_data(service, wish)
+    };
+    match (ask, restore.map(|restore| restore.stage)) {
+        (RestoreRequest::Begin { .. }, Some(RestoreStage::Filling { held: true })) => {
+            Some(before_loss("the backup"))
+        }
+        (RestoreRequest::Begin { wish }, None | Some(RestoreStage::Filling { .. })) if replaces_all(wish) => {
+            Some(format!(
+                "Phones and mail programs will drop the mail, events and contacts that are newer than this backup. The \
+                 home sets them aside, and `thermidor restore {service} --undo` brings them back. To keep them, and only \
+                 add the messages that are missing, restore with `--path {boxes}` instead."
+            ))
+        }
+        (RestoreRequest::Undo, Some(RestoreStage::Swapped)) => Some(format!(
+            "Phones and mail programs will drop the mail, events and contacts that are only in {}. The home sets them \
+             aside, and another `--undo` brings them back. To keep a message in both, copy it to a local folder of a mail \
+             program first.",
+            restore?.files_used_and_aside().0
+        )),
+        _ => None,
+    }
+}
+
+/// For mail that goes on from `older`, such as "the backup", while the home has nothing newer.
+pub fn before_loss(older: &str) -> String {
+    format!(
+        "Phones and mail programs will download all mail again, and drop the mail, events and contacts that are newer \
+         than {older}. They may have the only copy. To keep it, take them offline before mail starts, copy the newer \
+         messages to a local folder, export calendars and contacts, and put it all back afterwards."
+    )
+}
+
+/// Prints a warning. If a person `is_asked`, it takes a yes to go on.
+pub fn warn(warning: &str, is_asked: bool) -> Result<(), CommandError> {
+    eprintln!("warning: {warning}");
+    match !is_asked || confirmed("Go on?")? {
+        true => Ok(()),
+        false => Err(CommandError::new("nothing was changed")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::restore::Restore;
+    use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
+
+    #[test]
+    fn only_a_request_that_takes_mail_away_from_devices_has_a_warning() {
+        let mut state = serving_home(3, 1);
+        let said = |state: &State, wish| before_restore(state, &mail(), &RestoreRequest::Begin { wish });
+        let all = RestoreOptions::default;
+        assert_eq!(said(&state, all()), None, "any service may be called mail");
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
+        assert!(said(&state, all()).unwrap().contains("`--path box/boxes`"));
+        assert_eq!(said(&state, RestoreOptions { path: Some("box/boxes".into()), ..all() }), None);
+        assert_eq!(said(&state, RestoreOptions { deleted_since_s: Some(1), ..all() }), None);
+        assert_eq!(before_restore(&state, &mail(), &RestoreRequest::Undo), None, "it is refused");
+
+        let mut started_empty = state.clone();
+        started_empty.unrestored.insert(mail(), 5000);
+        assert_eq!(said(&started_empty, all()), None, "the old messages are added");
+        state.restores.insert(mail(), Restore::new(1, all(), true, 0));
+        assert!(said(&state, all()).unwrap().contains("They may have the only copy"));
+        state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Swapped;
+        let undo = before_restore(&state, &mail(), &RestoreRequest::Undo).unwrap();
+        assert!(undo.contains("only in the restored files"), "{undo}");
+    }
+}

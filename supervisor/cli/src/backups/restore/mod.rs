@@ -1,0 +1,526 @@
+//! `restore`: restores a service's data from a backup, into the home or into a folder.
+
+pub(crate) mod mail_devices;
+pub(crate) mod progress_bar;
+
+use crate::console::output::{local_time, print_line};
+use crate::every_day::show::home;
+use clap::Args;
+use progress_bar::ProgressBar;
+use std::io::{IsTerminal, Write};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use thermidor_api::backups::FoundBackup;
+use thermidor_api::recovery::{RestoreLine, stage_text};
+use thermidor_api::{CommandError, RestoreRequest, client, format, request};
+use thermidor_host::clock;
+use thermidor_host::paths::Paths;
+use thermidor_model::name::HomeName;
+use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
+use thermidor_model::{ServiceName, State};
+
+/// How often the progress is read.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long this radiator may take to receive what another one has decided.
+const HEARD_WITHIN: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Name of the service.
+    #[arg(value_parser = service_alone)]
+    service: ServiceName,
+    /// Restore only this part, and merge it with the current files.
+    ///
+    /// For mail an account or a folder of it, such as marie or marie/Archive/2024. For any service a file or folder as
+    /// the program in the container sees it, such as /data/photos; web:/data/photos names the container of an app too.
+    #[arg(conflicts_with_all = ["path", "keep", "undo", "cancel"])]
+    part: Option<String>,
+    /// Name of the place or friend; the one with the newest backup if omitted.
+    #[arg(long, value_parser = crate::arguments::home_name, value_name = "NAME")]
+    from: Option<HomeName>,
+    /// Snapshot to restore, as `backup ls SERVICE` lists it; the newest if omitted.
+    #[arg(long, value_name = "ID", conflicts_with = "as_of")]
+    snapshot: Option<String>,
+    /// Restore the last backup up to this time: a date like 2026-11-25, yesterday, or a duration ago like 3d.
+    #[arg(long, value_name = "TIME")]
+    as_of: Option<String>,
+    /// Bring back what was deleted since this time, from all backups since then, and change nothing else.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["snapshot", "as_of", "to", "keep", "undo", "cancel"])]
+    deleted_since: Option<String>,
+    /// Like PART, with a path in a volume.
+    #[arg(long, value_name = "VOLUME/PATH")]
+    path: Option<String>,
+    /// Restore into this folder, and leave the service as it is.
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+    /// Finish without the files that are damaged in the backup, and name them.
+    #[arg(long, conflicts_with_all = ["to", "keep", "undo", "cancel"])]
+    accept_damaged: bool,
+    /// Keep the files that are in use, and delete for good those that the last restore or --undo has set aside.
+    #[arg(long, conflicts_with_all = ["undo", "cancel", "from", "snapshot", "as_of", "path", "to"])]
+    keep: bool,
+    /// Undo the last restore: the files that it replaced come back, and the current ones are set aside. A second --undo swaps them again.
+    #[arg(long, conflicts_with_all = ["cancel", "from", "snapshot", "as_of", "path", "to"])]
+    undo: bool,
+    /// Stop a restore that has replaced nothing yet.
+    ///
+    /// In a recovered home, a service that waits for its data then starts EMPTY. On a terminal you are asked first; a
+    /// script is not. The backups stay, and a later restore brings the data back.
+    #[arg(long, conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
+    cancel: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+    /// Start the restore and exit; it continues in the home.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+/// Parses the service for clap. `cp` and `exec` take a part and a path in the same word, so people try that here too.
+fn service_alone(text: &str) -> Result<ServiceName, String> {
+    let (target, path) = text.split_once(':').unwrap_or((text, "/PATH"));
+    let (name, part) =
+        target.split_once('/').map_or((target, String::new()), |(name, part)| (name, format!("{part}:")));
+    ServiceName::new(text).map_err(|e| match ServiceName::new(name) {
+        Ok(_) => format!("give the service's name by itself: `thermidor restore {name} {part}{path}`"),
+        Err(_) => e.to_string(),
+    })
+}
+
+pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
+    let as_of_s = args.as_of.as_deref().map(moment_s).transpose()?;
+    let deleted_since_s = args.deleted_since.as_deref().map(past_start_s).transpose()?;
+    let service = args.service;
+    let path = match &args.part {
+        Some(part) => {
+            let state: State = client::ask(paths, request::State)?;
+            let part = crate::apps::container_path::for_restore(paths, &state, &service, part)?;
+            Some(state.path_of_part(&service, &part).map_err(|e| CommandError::new(e.to_string()))?)
+        }
+        None => args.path,
+    };
+    let wish = RestoreOptions {
+        from: args.from,
+        snapshot: args.snapshot,
+        as_of_s,
+        path,
+        deleted_since_s,
+        accept_damaged: args.accept_damaged,
+    };
+    if let Some(dir) = args.to {
+        let dir =
+            std::path::absolute(&dir).map_err(|e| CommandError::new(format!("{}: {e}", dir.display())))?;
+        return into_folder(paths, service, wish, dir);
+    }
+    let mut is_source_unknown = false;
+    let ask = match (args.keep, args.undo, args.cancel) {
+        (true, ..) => RestoreRequest::Keep,
+        (_, true, _) => RestoreRequest::Undo,
+        (_, _, true) => RestoreRequest::Cancel,
+        _ => {
+            is_source_unknown = !announce(paths, &service, args.part.as_deref(), &wish)?;
+            RestoreRequest::Begin { wish }
+        }
+    };
+    let before: State = client::ask(paths, request::State)?;
+    let is_asked = !args.yes && std::io::stdin().is_terminal();
+    if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
+        mail_devices::warn(&warning, is_asked)?;
+    }
+    if args.keep && is_asked {
+        confirm_keep(&before, &service)?;
+    }
+    let waits = if args.cancel { waits_for_its_data(paths, &service)? } else { None };
+    // Without any backup there is nothing to wait for, and so nothing to warn about.
+    let starts_empty = waits.is_some_and(|line| !line.never_kept);
+    if starts_empty && is_asked {
+        eprintln!(
+            "{service} waits for its data. Without it, {service} starts EMPTY, and a later restore has to be combined \
+             with what arrives from now on. A friend who is offline may be back soon."
+        );
+        if !crate::console::output::confirmed(&format!("Start {service} empty?"))? {
+            return Err(CommandError::new("nothing was changed").with_hint(format!(
+                "`thermidor restore {service} --cancel --yes` starts it empty without asking"
+            )));
+        }
+    }
+    client::ask(paths, request::Restore { service: service.clone(), ask: ask.clone() })?;
+    if is_source_unknown {
+        eprintln!(
+            "Can't tell yet which backup will be used. The restore has begun, and `thermidor status` names the backup \
+             once it is chosen."
+        );
+    }
+    if starts_empty {
+        eprintln!(
+            "{service} starts EMPTY. `thermidor restore {service}` can still restore its data from before the home \
+             was lost, and deletes nothing that arrived since without asking."
+        );
+    }
+    if args.no_wait {
+        eprintln!("The home carries this out; `thermidor status` shows the progress.");
+        return Ok(());
+    }
+    wait_until_heard(paths, &service, &ask, &before)?;
+    follow(paths, &service, &ask, &before)
+}
+
+/// Says which files `--keep` deletes, and asks. If none are set aside, the home refuses the request.
+fn confirm_keep(state: &State, service: &ServiceName) -> Result<(), CommandError> {
+    let swapped = state.restores.get(service).filter(|restore| restore.stage == RestoreStage::Swapped);
+    let Some((used, aside)) = swapped.map(Restore::files_used_and_aside) else { return Ok(()) };
+    eprintln!("{service} runs with {used}, and keeps them.");
+    match crate::console::output::confirmed(&format!("Delete for good {aside}?"))? {
+        true => Ok(()),
+        false => Err(CommandError::new("nothing was changed")),
+    }
+}
+
+/// The home has accepted the request, but this radiator may still show the restore as it was before.
+fn wait_until_heard(
+    paths: &Paths,
+    service: &ServiceName,
+    ask: &RestoreRequest,
+    before: &State,
+) -> Result<(), CommandError> {
+    let asked = Instant::now();
+    while !is_heard(service, ask, before, &client::ask(paths, request::State)?) {
+        if asked.elapsed() > HEARD_WITHIN {
+            return Err(CommandError::new(
+                "the home carries this out, but this radiator hears nothing of it",
+            )
+            .with_hint("`thermidor status` on another radiator shows the progress"));
+        }
+        std::thread::sleep(LOOK_EVERY / 4);
+    }
+    Ok(())
+}
+
+/// Whether `now` has the effect of a request that was accepted after `before`.
+fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &State) -> bool {
+    let swap = |state: &State| state.restores.get(service).map(|restore| (restore.number, restore.turn));
+    let has_changed = swap(now) != swap(before);
+    let stage = now.restores.get(service).map(|restore| restore.stage);
+    match ask {
+        // It may have ended already. A higher number alone may be that of another service's restore.
+        RestoreRequest::Begin { .. } => {
+            now.restores_begun > before.restores_begun && (has_changed || stage.is_none())
+        }
+        RestoreRequest::Undo => has_changed,
+        RestoreRequest::Keep => has_changed || stage != Some(RestoreStage::Swapped),
+        RestoreRequest::Cancel => has_changed || stage.is_none(),
+    }
+}
+
+/// The last line of a restore that waits for `--keep` or `--undo`.
+fn swapped_text(service: &ServiceName, restore: &Restore) -> String {
+    // It may not answer yet.
+    let choice =
+        format!("{service} now has {}. {}", restore.files_used_and_aside().0, restore.aside_text(service));
+    match &restore.source {
+        Some(source) => format!("{choice}. The restored files are from {source}"),
+        None => choice,
+    }
+}
+
+/// The last line, once the service has no restore any more.
+fn end_text(
+    service: &ServiceName,
+    ask: &RestoreRequest,
+    before: &State,
+    now: &State,
+) -> Result<String, CommandError> {
+    let earlier = before.restores.get(service);
+    Ok(match (ask, earlier) {
+        (RestoreRequest::Begin { .. }, _) => {
+            if let Some(why) = now.impossible_restore(service) {
+                return Err(CommandError::new(why));
+            }
+            let event = now.last_restore_event(service);
+            event.map_or_else(|| format!("The restore of {service} has ended"), |event| event.text.clone())
+        }
+        (RestoreRequest::Cancel, Some(restore)) if restore.stage.holds() => {
+            format!("The restore of {service} is cancelled, and {service} starts with empty volumes")
+        }
+        (RestoreRequest::Cancel, Some(restore)) if restore.stage == RestoreStage::Merging => {
+            format!("The restore of {service} is cancelled; the files that are back stay")
+        }
+        (RestoreRequest::Cancel, _) => {
+            format!("The restore of {service} is cancelled; its data is unchanged")
+        }
+        (RestoreRequest::Keep, Some(restore)) => {
+            let (used, aside) = restore.files_used_and_aside();
+            format!("{service} keeps {used}. The home has deleted {aside}")
+        }
+        (RestoreRequest::Keep | RestoreRequest::Undo, _) => {
+            format!("The files of {service} that were set aside are deleted")
+        }
+    })
+}
+
+/// Says which backup will be used, and returns whether that is known yet. Fails if it lacks what is wanted, before
+/// anything has begun.
+fn announce(
+    paths: &Paths,
+    service: &ServiceName,
+    part: Option<&str>,
+    wish: &RestoreOptions,
+) -> Result<bool, CommandError> {
+    let request = request::FindBackup { service: service.clone(), wish: wish.clone() };
+    let Some(FoundBackup { source, files, bytes, remark }) = client::wait_for(paths, request)? else {
+        return Ok(false);
+    };
+    let what =
+        part.or(wish.path.as_deref()).map_or(service.to_string(), |part| format!("{part} of {service}"));
+    match wish.deleted_since_s {
+        Some(since_s) => eprintln!(
+            "Restoring what was deleted from {what} since {}, from {source} and those before it.",
+            local_time(since_s * 1000)
+        ),
+        None => {
+            eprintln!("Restoring {what} ({files} files, {}) from {source}{remark}.", format::bytes(bytes))
+        }
+    }
+    Ok(true)
+}
+
+/// The restore for which the service waits, if it does.
+fn waits_for_its_data(paths: &Paths, service: &ServiceName) -> Result<Option<RestoreLine>, CommandError> {
+    let mut restores = home(paths)?.restores.into_iter();
+    Ok(restores.find(|line| line.service == service.as_str() && line.held && line.brings))
+}
+
+/// Why a restore does not progress, and what to do. `--cancel` is not suggested for a service that waits for its data,
+/// because it would start empty. Only if no backup exists does the trouble itself name that command.
+fn with_hint(line: &RestoreLine) -> CommandError {
+    let RestoreLine { trouble, service, .. } = line;
+    let gives_up = format!("`thermidor restore {service} --cancel`");
+    let refused = CommandError::new(trouble);
+    match line.held {
+        _ if trouble.contains(&gives_up) => refused,
+        true => refused.with_hint(format!(
+            "the restore is tried again automatically, and {service} starts once its data is restored"
+        )),
+        false => refused.with_hint(format!("the restore is tried again automatically; {gives_up} stops it")),
+    }
+}
+
+/// Shows each stage until the restore ends. Ctrl-C ends only the display.
+fn follow(
+    paths: &Paths,
+    service: &ServiceName,
+    ask: &RestoreRequest,
+    before: &State,
+) -> Result<(), CommandError> {
+    let (mut said, asked) = (String::new(), Instant::now());
+    let mut meter = ProgressBar::new(std::io::stderr().is_terminal());
+    loop {
+        let home = home(paths)?;
+        let Some(line) = home.restores.iter().find(|r| r.service == service.as_str()) else {
+            eprint!("{}", meter.clear());
+            let now: State = client::ask(paths, request::State)?;
+            eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
+            return Ok(());
+        };
+        let words = stage_text(line);
+        if words != said {
+            eprintln!("{}{words}", meter.clear());
+            said = words;
+        }
+        let shown =
+            line.progress.and_then(|(done, total)| meter.update(asked.elapsed(), done, total, line.left_s));
+        if let Some(shown) = shown {
+            eprint!("{shown}");
+            // The line is drawn again in a second.
+            let _ = std::io::stderr().flush();
+        }
+        if line.waits_for_a_person {
+            let now: State = client::ask(paths, request::State)?;
+            if let Some(restore) = now.restores.get(service) {
+                eprintln!("{}.", swapped_text(service, restore));
+            }
+            let source = line.source.as_ref().filter(|_| matches!(ask, RestoreRequest::Begin { .. }));
+            source.iter().flat_map(|source| &source.remarks).for_each(|remark| eprintln!("{remark}."));
+            return Ok(());
+        }
+        if !line.trouble.is_empty() {
+            return Err(with_hint(line));
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
+fn into_folder(
+    paths: &Paths,
+    service: ServiceName,
+    wish: RestoreOptions,
+    dir: PathBuf,
+) -> Result<(), CommandError> {
+    let done = client::follow(paths, request::RestoreTo { service, wish, dir }, None, |text| {
+        eprintln!("{text}");
+        true
+    })?;
+    let done = done.ok_or_else(|| {
+        CommandError::new("the daemon closed the connection before the restore was done")
+            .with_hint("run the same command again: it goes on from what has arrived")
+    })?;
+    print_line(&done);
+    Ok(())
+}
+
+/// Parses a moment in the past, as seconds since the Unix epoch: a day, a date with time, or a duration ago. A day means
+/// its end.
+pub fn moment_s(text: &str) -> Result<u64, CommandError> {
+    parse_moment_s(text, jiff::civil::time(23, 59, 59, 0))
+}
+
+/// The same for the start of a period that lasts until now: a day means its beginning.
+fn past_start_s(text: &str) -> Result<u64, CommandError> {
+    let start = parse_moment_s(text, jiff::civil::Time::midnight())?;
+    if start > clock::unix_ms() / 1000 {
+        return Err(
+            CommandError::new(format!("`{text}` is in the future")).with_hint("give a time in the past")
+        );
+    }
+    Ok(start)
+}
+
+fn parse_moment_s(text: &str, time_of_day: jiff::civil::Time) -> Result<u64, CommandError> {
+    let now = jiff::Timestamp::now().as_second().max(0) as u64;
+    if let Ok(seconds) = crate::arguments::duration_s(text) {
+        return Ok(now.saturating_sub(seconds));
+    }
+    let day = match text {
+        "today" => Some(jiff::Zoned::now().date()),
+        "yesterday" => jiff::Zoned::now().date().yesterday().ok(),
+        // A date with a time would be parsed as a date too.
+        _ => text.parse().ok().filter(|_| !text.contains(['T', 't', ' ', ':'])),
+    };
+    let at = match day {
+        Some(day) => crate::arguments::local_time(day.to_datetime(time_of_day)),
+        None => crate::arguments::date_and_time(text),
+    };
+    match at {
+        Ok(at) if at.as_second() >= 0 => Ok(at.as_second() as u64),
+        _ => {
+            let forms =
+                "give a date such as 2026-11-25 or 2026-11-25T18:00, today, yesterday, or a duration ago";
+            let hint = format!("{forms} such as 3d: {}", crate::arguments::DURATION_UNITS);
+            Err(CommandError::new(format!("invalid time `{text}`")).with_hint(hint))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::mail;
+
+    const FILLING: RestoreStage = RestoreStage::Filling { held: false };
+
+    fn state_with(number: u64, stage: RestoreStage, turn: u32) -> State {
+        let mut state = State::default();
+        let restore = Restore::new(number, RestoreOptions::default(), false, 0);
+        state.restores.insert(mail(), Restore { stage, turn, ..restore });
+        state.restores_begun = number;
+        state
+    }
+
+    #[test]
+    fn a_state_from_before_the_request_is_not_followed() {
+        let begin = RestoreRequest::Begin { wish: RestoreOptions::default() };
+        let (filling, swapped) = (state_with(1, FILLING, 0), state_with(1, RestoreStage::Swapped, 0));
+        let mut ended = state_with(2, FILLING, 0);
+        ended.restores.clear();
+        for (ask, before, after) in [
+            (&begin, &filling, &state_with(2, FILLING, 0)),
+            (&begin, &filling, &ended),
+            (&begin, &State::default(), &ended),
+            (&RestoreRequest::Cancel, &filling, &ended),
+            (&RestoreRequest::Undo, &swapped, &state_with(1, RestoreStage::Swapped, 1)),
+            (&RestoreRequest::Keep, &swapped, &state_with(1, RestoreStage::Cleaning, 0)),
+        ] {
+            assert!(!is_heard(&mail(), ask, before, before), "{ask:?}");
+            assert!(is_heard(&mail(), ask, before, after), "{ask:?}");
+        }
+        let mut of_another_service = filling.clone();
+        of_another_service.restores_begun += 1;
+        assert!(!is_heard(&mail(), &begin, &filling, &of_another_service));
+    }
+
+    #[test]
+    fn the_last_line_of_a_whole_restore_names_friend_and_date() {
+        let source = thermidor_model::restore::RestoreSource {
+            friend: HomeName::new("alpes").unwrap(),
+            snapshot: "2db4be9b".into(),
+            made_ms: 1_781_524_800_000,
+            remarks: Vec::new(),
+        };
+        let restore =
+            Restore { source: Some(source), ..Restore::new(1, RestoreOptions::default(), false, 0) };
+        let said = swapped_text(&mail(), &restore);
+        assert!(said.starts_with("mail now has the restored files"), "{said}");
+        assert!(said.contains("from alpes's backup 2db4be9b of 2026-06-15"), "{said}");
+    }
+
+    #[test]
+    fn keeping_and_cancelling_say_what_they_did() {
+        let said = |ask, stage, turn| {
+            end_text(&mail(), &ask, &state_with(1, stage, turn), &State::default()).unwrap()
+        };
+        let kept = |turn| said(RestoreRequest::Keep, RestoreStage::Swapped, turn);
+        assert!(
+            kept(0).starts_with("mail keeps the restored files. The home has deleted the files from before")
+        );
+        assert!(
+            kept(1).starts_with(
+                "mail keeps the files from before the restore. The home has deleted the restored"
+            )
+        );
+        assert_eq!(kept(2), kept(0));
+        assert!(said(RestoreRequest::Cancel, FILLING, 0).ends_with("cancelled; its data is unchanged"));
+        assert!(
+            said(RestoreRequest::Cancel, RestoreStage::Filling { held: true }, 0).ends_with("empty volumes")
+        );
+    }
+
+    #[test]
+    fn cancelling_is_not_suggested_for_a_service_that_waits_for_its_data() {
+        let mut line = RestoreLine {
+            service: "mail".into(),
+            from: None,
+            begun_ms: 0,
+            state: String::new(),
+            held: false,
+            waits_for_a_person: false,
+            undone: false,
+            trouble: "alpes can't be reached".into(),
+            never_kept: false,
+            brings: true,
+            progress: None,
+            left_s: None,
+            source: None,
+        };
+        assert!(with_hint(&line).hint.unwrap().ends_with("`thermidor restore mail --cancel` stops it"));
+        line.held = true;
+        let refused = with_hint(&line);
+        assert_eq!(refused.text, "alpes can't be reached");
+        assert!(refused.hint.unwrap().ends_with("mail starts once its data is restored"));
+        line.trouble = "nobody has it: `thermidor restore mail --cancel` starts it empty".into();
+        assert_eq!(with_hint(&line), CommandError::new(&line.trouble), "it would never start automatically");
+    }
+
+    #[test]
+    fn a_moment_is_a_date_a_time_or_a_duration_ago() {
+        let three_days_ago = || jiff::Timestamp::now().as_second() as u64 - 3 * 86400;
+        let (earliest, moment) = (three_days_ago(), moment_s("3d").unwrap());
+        assert!((earliest..=three_days_ago()).contains(&moment));
+        assert_eq!(moment_s("2026-11-25T18:00:00Z").unwrap(), 1_795_629_600);
+        let day = moment_s("2026-11-25").unwrap();
+        assert!(day > moment_s("2026-11-25T18:00").unwrap(), "a date means the end of that day");
+        assert_eq!(moment_s("yesterday").unwrap() + 1, past_start_s("today").unwrap());
+        assert!(past_start_s("yesterday").unwrap() < moment_s("yesterday").unwrap());
+        assert_eq!(past_start_s("2999-01-01").unwrap_err().text, "`2999-01-01` is in the future");
+        assert!(moment_s("soon").unwrap_err().hint.unwrap().contains("2026-11-25"));
+    }
+}

@@ -1,0 +1,242 @@
+//! `thermidor add backup`: tests a place, backs every service with data up to it, and prints the recovery kit.
+
+use super::backup_target::BackupTarget;
+use super::home_file::{HomeFile, unsafe_form};
+use super::new_service::FirstLogin;
+use super::password::Password;
+use super::vault;
+use crate::backups::kit::{KitCommand, KitFormat};
+use crate::backups::place_login::PlaceLogin;
+use crate::change::apply::{self, Consent};
+use crate::change::edit::{change_for_page, elsewhere, takes_something_away};
+use crate::every_day::checks::print_step;
+use clap::Args;
+use std::io::IsTerminal;
+use std::path::Path;
+use thermidor_api::backups::{BackupTask, PreparedPlace};
+use thermidor_api::{CommandError, client, format, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::{BackupPlaceSpec, HomeSpec};
+use thermidor_model::{ServiceName, State};
+use thermidor_yaml::{Change, Entry};
+
+#[derive(Debug, Default, PartialEq, Args)]
+pub struct BackupFlags {
+    /// Where backups go; asked for if omitted. It is a folder, sftp:USER@HOST:/PATH, s3:https://KEY_ID@HOST/BUCKET,
+    /// rest:https://USER@HOST/FOLDER, the name of a place or friend, or `friend` for a new one. A password or a private
+    /// key is read from standard input.
+    #[arg(long, value_name = "PLACE")]
+    to: Option<String>,
+    /// The space that this home lends to each friend in return, such as 50g; asked for if it has no vault.
+    #[arg(long, value_name = "SIZE")]
+    lend: Option<String>,
+}
+
+pub struct AddBackup<'a> {
+    pub flags: &'a BackupFlags,
+    pub name: Option<&'a str>,
+    pub public: Option<&'a str>,
+    pub file: &'a Path,
+    pub consent: &'a Consent,
+    pub no_wait: bool,
+}
+
+impl AddBackup<'_> {
+    pub fn run(&self, paths: &Paths) -> Result<(), CommandError> {
+        let state: State = client::ask(paths, request::State)?;
+        let (old, _) =
+            apply::validate(self.file, &HomeFile::complete(paths, self.file, &state, self.consent)?.text)?;
+        let (name, login) = match BackupTarget::asked(self.flags.to.as_deref(), self.name, &old, &state)? {
+            BackupTarget::Known(name) => (name, None),
+            BackupTarget::NewPlace(name, address) => {
+                (name, Some(PlaceLogin::asked(address, self.consent.yes)?))
+            }
+            BackupTarget::NewFriend => match self.new_friend(paths, &state)? {
+                Some(name) => (name, None),
+                None => return Ok(()),
+            },
+        };
+        self.declare(paths, &name, login)?;
+        if self.consent.dry_run {
+            return Ok(());
+        }
+        let mut made = Ok(());
+        if self.no_wait {
+            eprintln!("`thermidor backup ls` shows the progress.");
+        } else {
+            made = crate::backups::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
+            if made.is_err() && state.is_place(&name) && state.has_backups_at(&name) {
+                eprintln!(
+                    "This address belongs to the place `{name}`. For a new disk there, add `--name` with a new name."
+                );
+            }
+        }
+        // A script's output may end up in a log.
+        if made.is_ok() && std::io::stdout().is_terminal() {
+            eprintln!(
+                "\nIf all radiators are lost, only this page opens the backups. Print it, or write its words down:\n"
+            );
+            return crate::backups::kit::main(paths, &KitCommand::Print { form: KitFormat::Page });
+        }
+        eprintln!(
+            "If all radiators are lost, only the recovery kit opens the backups: run `thermidor kit print`."
+        );
+        made
+    }
+
+    /// `None`: the pairing is not finished.
+    fn new_friend(&self, paths: &Paths, state: &State) -> Result<Option<HomeName>, CommandError> {
+        if !vault::has_vault(state) {
+            vault::add(paths, self.file, [self.public, self.flags.lend.as_deref()], self.consent)?;
+        }
+        if self.consent.dry_run {
+            return Ok(None);
+        }
+        let name = self.name.and_then(|name| HomeName::new(name).ok());
+        // Agreeing to a change of home.yaml is not comparing the words.
+        let friend = crate::backups::friends::invite(paths, "1h", name, self.no_wait, false)?;
+        if friend.is_none() {
+            eprintln!(
+                "Once both homes have confirmed, `thermidor add backup --to NAME` backs up to that friend."
+            );
+        }
+        Ok(friend)
+    }
+
+    fn declare(&self, paths: &Paths, name: &HomeName, login: Option<PlaceLogin>) -> Result<(), CommandError> {
+        let (file, state): (_, State) = (self.file, client::ask(paths, request::State)?);
+        if let Some((why, hint)) = state.why_no_backups(name).filter(|_| state.friends.contains_key(name)) {
+            return Err(CommandError::new(why)
+                .with_hint(format!("{hint}, and then `thermidor add backup --to {name}`")));
+        }
+        let home_file =
+            HomeFile::complete(paths, file, &state, self.consent)?.with_machines(&state, self.consent)?;
+        let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
+        let text = match &login {
+            Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,
+            None => home_file.text.clone(),
+        };
+        let (text, spec) = with_all_services(file, text, name)?;
+        let proposal = home_file.proposal(paths, &text, self.consent)?;
+        let password = login.and_then(|login| login.password).map(Password::Typed);
+        proposal.show(password.as_ref().map(|_| secret.secret.as_str()).as_slice());
+        if self.consent.dry_run {
+            return proposal.ensure_not_refused();
+        }
+        let has_changes = !proposal.difference.is_empty();
+        if has_changes {
+            proposal.confirm(self.consent)?;
+        }
+        prepare(paths, &state, &spec, name, password.as_ref().and_then(Password::text))?;
+        if has_changes {
+            home_file.declare(
+                paths,
+                proposal,
+                &text,
+                password.as_ref().map(|it| (&secret, it)).as_slice(),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Backs one service up to a place or friend that the home has already.
+pub fn from_page(paths: &Paths, service: &ServiceName, name: &HomeName) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    if let Some((why, hint)) = state.why_no_backups(name) {
+        return Err(CommandError::new(why).with_hint(hint));
+    }
+    // Services may share their `backup:` through an anchor.
+    let is_refused = |change: &Change| {
+        let steps = Vec::from_iter(change.what.split('.'));
+        takes_something_away(change)
+            || matches!(steps[..], [_, other, "backup", ..] if other != service.as_str())
+    };
+    change_for_page(paths, true, is_refused, |declared| {
+        if is_backed_up(&declared.spec, service, name) {
+            return Err(CommandError::new(format!("{service} is backed up to {name} already")));
+        }
+        let text = thermidor_yaml::with_backup_to(&declared.text, service.as_str(), name.as_str())
+            .ok_or_else(|| elsewhere(&format!("the page can't add `backup:` to the entry of {service}")))?;
+        prepare(paths, &state, &declared.spec, name, None).map(|()| text)
+    })
+}
+
+fn is_backed_up(spec: &HomeSpec, service: &ServiceName, name: &HomeName) -> bool {
+    let backup = spec.services.get(service).and_then(|it| it.backup.as_ref());
+    backup.is_some_and(|backup| backup.to.contains(name) || backup.spread.contains(name))
+}
+
+/// Tests and claims a place, unless it has backups already: another disk must not become that place.
+fn prepare(
+    paths: &Paths,
+    state: &State,
+    spec: &HomeSpec,
+    name: &HomeName,
+    password: Option<&str>,
+) -> Result<(), CommandError> {
+    if let Some(place) = spec.backup_places.get(name).filter(|_| !state.has_backups_at(name)) {
+        let password = password.map(str::to_owned);
+        let test = request::PreparePlace { name: name.clone(), place: Box::new(place.clone()), password };
+        print_step(&tested_text(name, client::wait_for(paths, test)?));
+    }
+    Ok(())
+}
+
+fn tested_text(
+    name: &HomeName,
+    PreparedPlace { device, free_bytes, is_append_only }: PreparedPlace,
+) -> String {
+    let mut text = format!("{name} can be written and read");
+    text.extend(device.map(|device| format!("; it is on {device}")));
+    text.extend(free_bytes.map(|free| format!("; {} are free", format::bytes(free))));
+    text.extend(is_append_only.then_some("; it is append-only, so no old backup is deleted there"));
+    text
+}
+
+fn with_place(
+    file: &Path,
+    text: &str,
+    name: &HomeName,
+    place: &BackupPlaceSpec,
+    secret: &str,
+) -> Result<String, CommandError> {
+    // As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
+    let quoted = |text: &str| serde_json::Value::from(text.replace('$', "$$"));
+    let mut lines = vec![format!("{name}:"), format!("  address: {}", quoted(&place.address.to_string()))];
+    lines.extend(place.address.needs_password().then(|| format!("  password: secret:{secret}")));
+    lines.extend(place.host_keys.first().map(|_| "  host_keys:".to_owned()));
+    lines.extend(place.host_keys.iter().map(|key| format!("    - {}", quoted(key))));
+    let grown = thermidor_yaml::extended(text, &[Entry { section: "backup_places", lines }]);
+    let hint = "put each entry of `backup_places:` on a line of its own, and run this again";
+    Ok(grown.ok_or_else(|| unsafe_form(file, hint.into()))?.0)
+}
+
+/// The text in which each service with data is backed up to `name`, and what it declares.
+fn with_all_services(
+    file: &Path,
+    mut text: String,
+    name: &HomeName,
+) -> Result<(String, HomeSpec), CommandError> {
+    let (old, _) = apply::validate(file, &text)?;
+    let without_backups = |spec: &HomeSpec| {
+        let mut rest = spec.clone();
+        rest.services.values_mut().for_each(|service| service.backup = None);
+        rest
+    };
+    let mut spec = old.clone();
+    for service in old.services_with_data() {
+        let is_covered = |spec: &HomeSpec| is_backed_up(spec, service, name);
+        if !is_covered(&spec) {
+            (spec, text) = thermidor_yaml::with_backup_to(&text, service.as_str(), name.as_str())
+                .and_then(|grown| Some((apply::validate(file, &grown).ok()?.0, grown)))
+                .filter(|(new, _)| is_covered(new) && without_backups(new) == without_backups(&old))
+                .ok_or_else(|| {
+                    let backup = thermidor_yaml::usual_backup(&[name.as_str()]);
+                    unsafe_form(file, format!("give {service} `backup: {backup}`, and run this again"))
+                })?;
+        }
+    }
+    Ok((text, spec))
+}

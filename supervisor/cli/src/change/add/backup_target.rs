@@ -1,0 +1,93 @@
+//! Where `thermidor add backup` sends the backups: what `--to` says, or else a person.
+
+use crate::console::question::answer;
+use thermidor_api::CommandError;
+use thermidor_model::State;
+use thermidor_model::name::HomeName;
+use thermidor_model::place_address::{AddressError, PlaceAddress, PlaceKind};
+use thermidor_model::spec::HomeSpec;
+
+/// The word for a friend that is not paired yet.
+const FRIEND: &str = "friend";
+
+const CHOICES: &str = "\
+Backups can go to:
+  a disk or a mounted share   /mnt/usb
+  a NAS or server, by SFTP    sftp:USER@HOST:/PATH
+  a rest-server               rest:https://USER@HOST:8000/USER
+  an S3 bucket                s3:https://KEY_ID@HOST/BUCKET
+  a friend's Thermidor        friend";
+
+pub enum BackupTarget {
+    /// A place of home.yaml, or a friend.
+    Known(HomeName),
+    NewPlace(HomeName, PlaceAddress),
+    NewFriend,
+}
+
+impl BackupTarget {
+    pub fn asked(
+        to: Option<&str>,
+        name: Option<&str>,
+        spec: &HomeSpec,
+        state: &State,
+    ) -> Result<Self, CommandError> {
+        let name = name
+            .map(HomeName::new)
+            .transpose()
+            .map_err(|e| CommandError::new(format!("--name: {e}").replace("home name", "name")))?;
+        let friends = state.friends.keys().filter(|friend| state.takes_backups(friend));
+        let known = Vec::from_iter(spec.backup_places.keys().chain(friends).map(HomeName::as_str));
+        if to.is_none() {
+            eprintln!("{CHOICES}");
+            if !known.is_empty() {
+                eprintln!("  what this home has          {}", known.join(", "));
+            }
+        }
+        let usual = known.first().filter(|_| to.is_none());
+        let question = usual.map_or("Where".into(), |usual| format!("Where (Enter for {usual})"));
+        answer("add", &question, "--to", to, |given| {
+            Self::of(usual.filter(|_| given.is_empty()).unwrap_or(&given), name.as_ref(), spec, state)
+        })
+    }
+
+    fn of(given: &str, name: Option<&HomeName>, spec: &HomeSpec, state: &State) -> Result<Self, String> {
+        let is_taken = |name: &HomeName| {
+            name.as_str() == FRIEND
+                || spec.backup_places.contains_key(name)
+                || state.friends_and_places().any(|it| it == name)
+        };
+        if let Some(known) = HomeName::new(given)
+            .ok()
+            .filter(|it| spec.backup_places.contains_key(it) || state.friends.contains_key(it))
+        {
+            return Ok(Self::Known(known));
+        }
+        let address = match given.parse::<PlaceAddress>() {
+            Err(_) if given == FRIEND => return Ok(Self::NewFriend),
+            _ if ["/dev/", "//", "smb:", "nfs:"].iter().any(|start| given.starts_with(start)) => {
+                return Err("this is no folder: mount it, and give the path of its mount point".into());
+            }
+            Err(why @ AddressError::Kind) => {
+                return Err(format!("no place or friend has that name, and {why}"));
+            }
+            parsed => parsed.map_err(|why| format!("this is no valid address: {why}"))?,
+        };
+        let mut same = spec.backup_places.iter().filter(|(_, place)| place.address.kind() == address.kind());
+        if let Some((known, _)) = same.find(|(known, _)| name.is_none_or(|name| name == *known)) {
+            return Ok(Self::Known(known.clone()));
+        }
+        let usual = match address.kind() {
+            PlaceKind::Folder(_) => "disk",
+            PlaceKind::Sftp { .. } | PlaceKind::Rest { .. } => "server",
+            PlaceKind::S3 { .. } => "bucket",
+        };
+        let numbered =
+            std::iter::once(usual.to_owned()).chain((2..).map(|number: u32| format!("{usual}{number}")));
+        let free = match name {
+            Some(name) => Some(name.clone()).filter(|name| !is_taken(name)),
+            None => numbered.filter_map(|name| HomeName::new(name).ok()).find(|name| !is_taken(name)),
+        };
+        Ok(Self::NewPlace(free.ok_or("another place or a friend has the name that `--name` gives")?, address))
+    }
+}

@@ -1,0 +1,270 @@
+//! A home.yaml that a command adds to. The file and its secrets change only if the home accepts the new text.
+
+use super::draft::Draft;
+use super::new_service::{FirstLogin, NewService};
+use super::password::Password;
+use crate::change::apply;
+use crate::change::apply::{Consent, Proposal};
+use crate::change::home_yaml::HomeCopy;
+use crate::change::home_yaml::borrowed_files::BorrowedFiles;
+use crate::change::home_yaml::local_files::{LocalFiles, predates_last_apply};
+use crate::every_day::checks::print_step;
+use std::fmt::Write as _;
+use std::io::IsTerminal;
+use std::path::Path;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::state::{Role, State};
+use thermidor_yaml::{Addition, Entry, NewKey};
+
+/// The `power` of a radiator about which nobody was asked.
+const GUESSED_W: u16 = 250;
+
+pub struct HomeFile<'a> {
+    pub path: &'a Path,
+    /// If there is no file: what the home has declared, or a new declaration of its radiators.
+    pub text: String,
+    pub is_new: bool,
+    guesses_power: bool,
+    /// What the file had when it was read.
+    saved: String,
+    borrowed: BorrowedFiles,
+}
+
+impl<'a> HomeFile<'a> {
+    pub fn of(path: &'a Path, state: &State) -> Result<Self, CommandError> {
+        let is_new = !path.try_exists().unwrap_or(true);
+        let text = match is_new {
+            true => state.declared.as_ref().map_or_else(|| founded(state, &[]), |d| d.text.clone()),
+            false => apply::read(path)?,
+        };
+        let guesses_power = is_new && state.declared.is_none();
+        Ok(Self {
+            path,
+            saved: text.clone(),
+            text,
+            is_new,
+            guesses_power,
+            borrowed: BorrowedFiles::default(),
+        })
+    }
+
+    /// The same with all that the home has got from elsewhere, so that adding to it undoes nothing.
+    pub fn complete(
+        paths: &Paths,
+        path: &'a Path,
+        state: &State,
+        consent: &Consent,
+    ) -> Result<Self, CommandError> {
+        let copy = HomeCopy::of(paths, state)?;
+        let (file, files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
+        if !consent.dry_run {
+            if files.clashes_with(&file.text) || !files.clashing().is_empty() {
+                // A script may have generated these files just now, and then means what they say.
+                let is_script = consent.yes || !std::io::stdin().is_terminal();
+                if !is_script || files.is_tracked() || predates_last_apply(state, path) != Some(false) {
+                    files.update(consent.yes)?;
+                    return Self::of(path, state);
+                }
+                eprintln!(
+                    "warning: these files are new to the home and differ from its own, so this may undo a change. In a new clone, first run `thermidor home-yaml --update`"
+                );
+            }
+            files.catch_up()?;
+        }
+        let text = files.merged(&file.text).unwrap_or(file.text);
+        Ok(Self { text, borrowed: files.borrow(|_| true)?, ..file })
+    }
+
+    /// For the first home.yaml of a home, a person at a terminal says what its radiators are.
+    pub fn with_machines(mut self, state: &State, consent: &Consent) -> Result<Self, CommandError> {
+        if self.guesses_power && std::io::stdin().is_terminal() && !consent.yes && !consent.dry_run {
+            self.text = founded(state, &super::machine_kind::asked(&radiator_names(state))?);
+            self.guesses_power = false;
+        }
+        Ok(self)
+    }
+
+    /// The plan for a new text of this file.
+    pub fn proposal(&self, paths: &Paths, text: &str, consent: &Consent) -> Result<Proposal, CommandError> {
+        let mut proposal = Proposal::of(paths, self.path, text.to_owned(), consent.keep_overrides)?;
+        proposal.note_borrowed(&self.borrowed);
+        // Only a dry run has left the files as they were.
+        if consent.dry_run {
+            proposal.warn_if_old(paths, &self.text)?;
+        }
+        Ok(proposal)
+    }
+
+    /// Fails if the file has changed since it was read.
+    pub fn draft(&self, text: &str) -> Result<Draft, CommandError> {
+        let (file, name) = (self.path, self.path.display());
+        let is_as_before = match self.is_new {
+            true => !file.exists(),
+            false => apply::read(file)? == self.saved,
+        };
+        if !is_as_before {
+            let text = format!("{name} was changed meanwhile; nothing was changed by this command");
+            return Err(CommandError::new(text).with_hint("run it again"));
+        }
+        Draft::of(file, text)
+    }
+
+    /// Sets the secrets, applies the proposal, and writes its text to the file.
+    pub fn declare(
+        &self,
+        paths: &Paths,
+        mut proposal: Proposal,
+        text: &str,
+        secrets: &[(&FirstLogin, &Password)],
+    ) -> Result<(), CommandError> {
+        let draft = self.draft(text)?;
+        let updates = proposal.changed_images(&Default::default())?;
+        let copies = std::mem::take(&mut proposal.copies);
+        let new =
+            secrets.iter().filter_map(|(login, password)| Some((login.secret.as_str(), password.text()?)));
+        let if_unknown = drawn(secrets).map(|(FirstLogin { user, .. }, drawn)| {
+            format!("the home may have accepted it: `thermidor status` shows that. {user} then has the password {drawn}")
+        });
+        execute_with_secrets(paths, proposal, text, &Vec::from_iter(new), None, if_unknown)?;
+        if let Some((login, password)) = drawn(secrets) {
+            println!("{} has the password {password}", login.user);
+            eprintln!("  It is shown only now. `thermidor secret set {}` changes it.", login.secret);
+        }
+        draft.save()?;
+        print_step(&format!("declared, and written to {}", self.path.display()));
+        self.warn_of_guess();
+        updates.follow(paths, || copies.run(paths))
+    }
+
+    pub fn warn_of_guess(&self) {
+        if self.guesses_power {
+            eprintln!(
+                "warning: `power: {GUESSED_W}` is a guess, and a mini-PC has a tenth of it: give each radiator's watts with `thermidor edit`"
+            );
+        }
+    }
+}
+
+fn drawn<'s>(secrets: &[(&'s FirstLogin, &'s Password)]) -> Option<(&'s FirstLogin, &'s String)> {
+    secrets.iter().find_map(|&(login, password)| match password {
+        Password::Drawn(drawn) => Some((login, drawn)),
+        Password::Set | Password::Typed(_) => None,
+    })
+}
+
+/// Sets the secrets, then declares the service, which needs them to start. If the home refuses the declaration, nothing
+/// is left of either, unless another command has declared `app` meanwhile. `if_unknown` is the hint for a lost answer.
+pub fn execute_with_secrets(
+    paths: &Paths,
+    proposal: Proposal,
+    text: &str,
+    secrets: &[(&str, &str)],
+    app: Option<&ServiceName>,
+    if_unknown: Option<String>,
+) -> Result<(), CommandError> {
+    let set = |name: &str, value: Option<&str>| {
+        client::ask(paths, request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
+            .map(drop)
+    };
+    let sealed = secrets.iter().try_for_each(|&(name, value)| set(name, Some(value)));
+    let Err(refused) = sealed.and_then(|()| proposal.execute(paths)) else { return Ok(()) };
+    // An answer that came too late is no refusal.
+    let state: State = client::ask(paths, request::State).map_err(|unknown| match if_unknown {
+        Some(hint) => unknown.with_hint(hint),
+        None => unknown,
+    })?;
+    if state.declared.as_ref().is_some_and(|declared| declared.text == text) {
+        return Ok(());
+    }
+    if app.is_none_or(|app| state.declared_app(app).is_none()) {
+        let mut sealed = secrets.iter().filter(|(name, _)| state.secrets.contains_key(*name));
+        sealed.try_for_each(|&(name, _)| set(name, None))?;
+    }
+    Err(refused)
+}
+
+fn radiator_names(state: &State) -> Vec<&str> {
+    let radiators = state.members.values().filter(|member| member.role == Role::Radiator);
+    radiators.map(|member| member.name.as_str()).collect()
+}
+
+/// The first home.yaml of a home. `powers_w` is empty if nobody was asked.
+fn founded(state: &State, powers_w: &[u16]) -> String {
+    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut text =
+        format!("# What this home runs. Change it with `thermidor edit`.\n\nhome: {home}\n\nradiators:\n");
+    for (count, name) in radiator_names(state).into_iter().enumerate() {
+        let watts = powers_w.get(count).copied().unwrap_or(GUESSED_W);
+        let (heats, power) = match count {
+            0 => (
+                "    heats: room                   # or water",
+                format!("    power: {watts:<22} # W at full power"),
+            ),
+            _ => ("    heats: room", format!("    power: {watts}")),
+        };
+        // Writing to a string can't fail.
+        let _ = writeln!(text, "  {name}:\n{heats}\n{power}");
+    }
+    text
+}
+
+/// The text with the service. Exactly that must come of it.
+pub fn extended(
+    file: &Path,
+    text: &str,
+    old: &HomeSpec,
+    new_service: &NewService,
+) -> Result<(String, Vec<Addition>), CommandError> {
+    if let Some((new, additions)) = thermidor_yaml::extended(text, &new_service.entries) {
+        let (spec, _) = apply::validate(file, &new)?;
+        if thermidor_yaml::adds_only(old, &spec, &new_service.service) {
+            return Ok((new, additions));
+        }
+    }
+    let name = file.display();
+    let secret =
+        new_service.login.as_ref().map(|login| format!("run `thermidor secret set {}`, ", login.secret));
+    Err(CommandError::new(format!(
+        "{name} has a form to which lines can't be added safely, such as `services: {{ ... }}`; nothing was changed"
+    ))
+    .with_hint(format!(
+        "{}add these lines to {name}, and run `thermidor apply {name}`:\n\n{}",
+        secret.unwrap_or_default(),
+        sections(&new_service.entries)
+    )))
+}
+
+/// Entries as they would be in a file of their own.
+fn sections(entries: &[Entry]) -> String {
+    let section = |entry: &Entry| {
+        let lines: String = entry.lines.iter().map(|line| format!("  {line}\n")).collect();
+        format!("{}:\n{lines}", entry.section)
+    };
+    entries.iter().map(section).collect::<Vec<_>>().join("\n").trim_end().to_string()
+}
+
+/// The text with one more key at its top level.
+pub fn with_top_key(file: &Path, text: &str, key: NewKey) -> Result<String, CommandError> {
+    let hint = format!("add this line to it, and run this again:\n\n{}", key.line());
+    thermidor_yaml::with_keys(text, &[], &[key]).ok_or_else(|| unsafe_form(file, hint))
+}
+
+pub fn unsafe_form(file: &Path, hint: String) -> CommandError {
+    let name = file.display();
+    CommandError::new(format!("{name} has a form to which lines can't be added safely; nothing was changed"))
+        .with_hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_file_has_the_watts_that_were_given() {
+        let text = founded(&thermidor_model::testing::joined(2), &[25, 180]);
+        assert!(text.contains("power: 25 ") && text.ends_with("power: 180\n"), "{text}");
+    }
+}

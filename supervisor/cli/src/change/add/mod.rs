@@ -1,0 +1,209 @@
+//! `thermidor add`: writes a service into home.yaml, applies that, and waits until the service answers.
+
+pub(crate) mod backup;
+mod backup_target;
+pub(crate) mod draft;
+pub(crate) mod floating_address;
+mod gateway;
+pub(crate) mod home_file;
+mod machine_kind;
+pub(crate) mod new_service;
+pub(crate) mod password;
+pub(crate) mod startup_wait;
+mod store_app;
+mod store_command;
+pub(crate) mod store_page;
+mod stores;
+pub(crate) mod vault;
+
+use self::floating_address::AddressFlag;
+use self::home_file::{HomeFile, extended};
+use self::new_service::{AddAnswers, Recipe};
+use self::password::Password;
+use self::startup_wait::StartupWait;
+use super::apply::{self, Consent};
+use crate::arguments::duration_s;
+use crate::console::outcome::Wait;
+use crate::every_day::checks::{self, clock, firewall, print_obstacle, print_step};
+use clap::{Args, ValueEnum};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use thermidor_api::ports::NeededPorts;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::ServiceSpec;
+use thermidor_model::state::State;
+use thermidor_yaml::Addition;
+
+#[derive(Debug, Args)]
+pub struct AddArgs {
+    /// What to add: mail, backup, yacy (a search engine), jobs, gateway (for a friend's closed home), or an app of a store.
+    #[arg(required_unless_present = "list")]
+    service: Option<String>,
+    #[command(flatten)]
+    answers: AddAnswers,
+    #[command(flatten)]
+    backup: backup::BackupFlags,
+    #[command(flatten)]
+    floating: AddressFlag,
+    /// The home.yaml that gets the service; created if there is none.
+    #[arg(long, value_name = "PATH", default_value = "home.yaml")]
+    file: PathBuf,
+    #[command(flatten)]
+    consent: Consent,
+    /// Do not wait until the service answers, or until the first backup is done.
+    #[arg(long)]
+    no_wait: bool,
+    /// How long to wait until the service answers. A small machine may have to build its image first.
+    #[arg(long, value_name = "DURATION", default_value = "45m", hide = true)]
+    give_up_after: String,
+    #[command(flatten)]
+    app: store_command::StoreFlags,
+}
+
+pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
+    let wanted = args.service.as_deref().unwrap_or_default();
+    let usage = |text: String| Err(CommandError { exit: 2, ..CommandError::new(text) });
+    match Recipe::from_str(wanted, false) {
+        _ if args.app.list => args.app.print_list(paths, &args.file, wanted),
+        _ if wanted == "backup" && args.app.store.is_none() => {
+            let (mut answers, mut app) = (AddAnswers::default(), store_command::StoreFlags::default());
+            answers.gateway.public.clone_from(&args.answers.gateway.public);
+            app.name.clone_from(&args.app.name);
+            if answers != args.answers || app != args.app {
+                return usage("a backup takes only `--to`, `--name`, `--public` and `--lend`".into());
+            }
+            let AddArgs { backup: flags, file, consent, no_wait, .. } = args;
+            let (name, public) = (app.name.as_deref(), answers.gateway.public.as_deref());
+            backup::AddBackup { flags, name, public, file, consent, no_wait: *no_wait }.run(paths)
+        }
+        _ if args.backup != Default::default() => {
+            usage("`--to` and `--lend` are for `thermidor add backup`".into())
+        }
+        Ok(recipe) if args.app == Default::default() => add_recipe(paths, recipe, args),
+        Ok(_) if args.app.store.is_none() => {
+            usage(format!("{wanted} is built in, and takes none of the options for apps of a store"))
+        }
+        _ if args.answers != AddAnswers::default() => usage(format!(
+            "these options are for mail, yacy or gateway, not for `{wanted}`; an app takes `--web` and `--set`"
+        )),
+        _ => args.app.add(
+            paths,
+            wanted,
+            &args.file,
+            &args.floating,
+            &args.consent,
+            Wait { no_wait: args.no_wait },
+        ),
+    }
+}
+
+fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), CommandError> {
+    let limit = Duration::from_secs(duration_s(&args.give_up_after)?);
+    let state: State = client::ask(paths, request::State)?;
+    let home: HomeStatus = client::ask(paths, request::Status)?;
+    let file = &args.file;
+    let home_file =
+        HomeFile::complete(paths, file, &state, &args.consent)?.with_machines(&state, &args.consent)?;
+    let text = &home_file.text;
+    let (old, _) = apply::validate(file, text)?;
+    if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| recipe == Recipe::Gateway) {
+        recipe.ensure_own_flags(&args.answers)?;
+        let passage = gateway::NewPassage::asked(&args.answers.gateway, &old, &state)?;
+        let (text, lines) = passage.added_to(file, text, vault)?;
+        let proposal = home_file.proposal(paths, &text, &args.consent)?;
+        proposal.show(&[]);
+        if args.consent.dry_run {
+            print!("{lines}");
+            return proposal.ensure_not_refused();
+        }
+        print_preflight(paths, &home, apply::validate(file, &text)?.0.services.get(vault));
+        proposal.confirm(&args.consent)?;
+        home_file.declare(paths, proposal, &text, &[])?;
+        println!("{}", passage.next_steps(&state));
+        return Ok(());
+    }
+    let there = [Some(&old), state.spec()].into_iter().flatten().find_map(|spec| recipe.find_in(spec));
+    if let Some(there) = there {
+        let what = recipe.name();
+        let text = format!("this home has {what} already: the service {there}; nothing was changed");
+        let account = args.answers.account.as_deref().unwrap_or("NAME");
+        return Err(CommandError::new(text).with_hint(match recipe {
+            Recipe::Mail => format!("`thermidor mail account add {account}` gives it another account"),
+            Recipe::Yacy | Recipe::Jobs | Recipe::Gateway => {
+                format!("`thermidor service show {there}` shows it, and home.yaml has its settings")
+            }
+        }));
+    }
+    let new_service = recipe.new_service(recipe.name(), &args.answers, &old, &state, &home)?;
+    let (text, additions) = extended(file, text, &old, &new_service)?;
+    let (text, address) = args.floating.add_to(file, text, &state, &args.consent)?;
+    let proposal = home_file.proposal(paths, &text, &args.consent)?;
+    let login = new_service.login.as_ref();
+    proposal.show(&Vec::from_iter(login.map(|login| login.secret.as_str())));
+    if args.consent.dry_run {
+        let address = address.map(|line| format!("\n{} would get at its end:\n\n{line}\n", file.display()));
+        let parts = parts(file, &additions) + &address.unwrap_or_default();
+        print!("{}", if home_file.is_new { whole(file, &text) } else { parts });
+        return proposal.ensure_not_refused();
+    }
+    let (new, _) = apply::validate(file, &text)?;
+    print_preflight(paths, &home, new.services.get(&new_service.service));
+    let password = login.map(|login| Password::of(login, &state)).transpose()?;
+    proposal.confirm(&args.consent)?;
+    home_file.declare(paths, proposal, &text, &Vec::from_iter(login.zip(password.as_ref())))?;
+    if let Some(domain) = login.and_then(|login| Some(login.user.split_once('@')?.1)) {
+        eprintln!(
+            "  `thermidor mail setup {domain}` adds DNS records, signatures, a certificate and the spam filter."
+        );
+    }
+    if args.no_wait {
+        eprintln!("`thermidor status` shows how the home follows.");
+        return Ok(());
+    }
+    StartupWait {
+        paths,
+        new_service: &new_service,
+        password: password.as_ref().and_then(Password::text),
+        authority_pem: &state.authority_pem,
+        limit,
+    }
+    .wait()
+}
+
+/// A new file, as `--dry-run` shows it.
+fn whole(file: &Path, text: &str) -> String {
+    format!("{} would be created:\n\n{}\n", file.display(), text.trim_end())
+}
+
+/// The lines that a file would get, as `--dry-run` shows them.
+fn parts(file: &Path, additions: &[Addition]) -> String {
+    let part = |a: &Addition| {
+        format!(
+            "{} would get after line {}:\n\n{}\n",
+            file.display(),
+            a.after,
+            a.lines.join("\n").trim_matches('\n')
+        )
+    };
+    additions.iter().map(part).collect::<Vec<_>>().join("\n")
+}
+
+/// What would be in a new service's way, shown before it is declared. The radiators' daemons look at engines and disks,
+/// because the service may run on any of them.
+pub fn print_preflight(paths: &Paths, home: &HomeStatus, service: Option<&ServiceSpec>) {
+    let troubles =
+        home.radiators.iter().flat_map(|r| r.troubles.iter().map(|words| format!("{}: {words}", r.name)));
+    let troubles: Vec<String> = troubles.collect();
+    troubles.iter().for_each(|words| print_obstacle(words));
+    if troubles.is_empty() {
+        print_step("no radiator reports a problem with its container engine or its disk");
+    }
+    let needed = NeededPorts::of_services(service);
+    if let Some((report, own)) = checks::ask_peers(paths, &needed.to_try()).zip(firewall::own_address(paths))
+    {
+        clock::check(&report.peers).print();
+        firewall::check(&needed, own, &report.peers).iter().for_each(checks::Finding::print);
+    }
+}

@@ -1,0 +1,317 @@
+//! The services that `thermidor add` knows: what it asks for, and the lines that home.yaml gets.
+
+use super::gateway::{GatewayAnswers, NewPassage};
+use crate::console::question::answer;
+use clap::{Args, ValueEnum};
+use std::io::IsTerminal;
+use thermidor_api::CommandError;
+use thermidor_api::status::HomeStatus;
+use thermidor_model::spec::{
+    self, CrawledSite, HomeSpec, JOBS_DATA, PROBE_ACCOUNT, RecipeSpec, YACY_NETWORKS,
+};
+use thermidor_model::state::State;
+use thermidor_model::{Feature, ServiceName};
+use thermidor_yaml::Entry;
+
+/// Column of the comments in home.yaml, from the beginning of an entry.
+const COMMENTS_AT: usize = 32;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Recipe {
+    /// A mail server: SMTP and IMAP.
+    Mail,
+    /// The search engine YaCy.
+    Yacy,
+    /// The service that takes batch jobs.
+    Jobs,
+    /// Passes connections from the internet on to a friend's closed home.
+    Gateway,
+}
+
+/// The flags that answer what `add` would ask.
+#[derive(Debug, Default, PartialEq, Args)]
+pub struct AddAnswers {
+    /// Domain of the mail addresses, such as example.org; asked for if omitted.
+    #[arg(long)]
+    pub domain: Option<String>,
+    /// Name of the first mail account, such as `marie` for marie@example.org; asked for if omitted.
+    #[arg(long, value_name = "NAME")]
+    pub account: Option<String>,
+    /// YaCy's mode: the public network, a portal of your own web sites, or your LAN; asked for if omitted.
+    #[arg(long, value_parser = YACY_NETWORKS)]
+    pub network: Option<String>,
+    /// A first site for YaCy to index; asked for if omitted.
+    #[arg(long, value_name = "URL")]
+    pub site: Option<String>,
+    #[command(flatten)]
+    pub gateway: GatewayAnswers,
+}
+
+/// A service to add.
+#[derive(Debug)]
+pub struct NewService {
+    pub service: ServiceName,
+    pub entries: Vec<Entry>,
+    pub login: Option<FirstLogin>,
+    pub endpoint: Endpoint,
+}
+
+/// Who can use the service first.
+#[derive(Debug)]
+pub struct FirstLogin {
+    pub user: String,
+    /// Name of the secret with the password.
+    pub secret: String,
+}
+
+impl FirstLogin {
+    pub fn of_mail(account: &str, domain: &str) -> Self {
+        Self { user: format!("{account}@{domain}"), secret: format!("mail/{account}") }
+    }
+}
+
+/// How a service shows that it answers.
+#[derive(Debug)]
+pub enum Endpoint {
+    /// IMAP and SMTP, by a server of this name.
+    Mail { hostname: String },
+    /// SMTP alone, for a server whose certificate may be another than the home's own.
+    Submission,
+    /// A page over HTTP.
+    Page { port: u16 },
+    /// The greeting of the server of jobs.
+    Jobs,
+    /// A vault listens only once the home has a friend. These are the steps that follow.
+    AfterPairing(String),
+}
+
+impl Recipe {
+    /// The name of the service and of its volume.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Mail => "mail",
+            Self::Yacy => "yacy",
+            Self::Jobs => "jobs",
+            Self::Gateway => "vault",
+        }
+    }
+
+    /// The service of a home that has this name or does the same.
+    pub fn find_in(self, spec: &HomeSpec) -> Option<ServiceName> {
+        let is_it = |recipe: &RecipeSpec| {
+            matches!(
+                (self, recipe),
+                (Self::Mail, RecipeSpec::Mail(_))
+                    | (Self::Yacy, RecipeSpec::Yacy(_))
+                    | (Self::Jobs, RecipeSpec::Jobs)
+            )
+        };
+        let mut all = spec.services.iter();
+        all.find(|(name, s)| name.as_str() == self.name() || s.recipe.as_ref().is_some_and(is_it))
+            .map(|(name, _)| name.clone())
+    }
+
+    pub fn ensure_own_flags(self, answers: &AddAnswers) -> Result<(), CommandError> {
+        let usage = |text| Err(CommandError { exit: 2, ..CommandError::new(text) });
+        if self != Self::Mail && (answers.domain.is_some() || answers.account.is_some()) {
+            usage("`--domain` and `--account` are for mail")
+        } else if self != Self::Yacy && (answers.network.is_some() || answers.site.is_some()) {
+            usage("`--network` and `--site` are for YaCy")
+        } else if self != Self::Gateway && answers.gateway != GatewayAnswers::default() {
+            usage("`--for`, `--public` and `--ports` are for a gateway")
+        } else {
+            Ok(())
+        }
+    }
+
+    pub fn new_service(
+        self,
+        name: &str,
+        answers: &AddAnswers,
+        old: &HomeSpec,
+        state: &State,
+        home: &HomeStatus,
+    ) -> Result<NewService, CommandError> {
+        let (domain, account) = (answers.domain.as_deref(), answers.account.as_deref());
+        self.ensure_own_flags(answers)?;
+        let (mut lines, login, endpoint, wanted_gib) = match self {
+            Self::Mail => {
+                let domain = answer("add", "Domain of the mail addresses", "--domain", domain, |given| {
+                    domain_of(given).map_err(|e| e.to_string())
+                })?;
+                let account = first_account("add", account, &domain)?;
+                let login = FirstLogin::of_mail(&account, &domain);
+                (
+                    mail_lines(name, &domain, &account, state),
+                    Some(login),
+                    Endpoint::Mail { hostname: format!("mail.{domain}") },
+                    50,
+                )
+            }
+            Self::Yacy => {
+                let login = FirstLogin { user: "admin".into(), secret: "yacy".into() };
+                (yacy_lines(answers)?, Some(login), Endpoint::Page { port: 8090 }, 50)
+            }
+            Self::Jobs => {
+                let volumes =
+                    remarked(&format!("  volumes: [ \"{name}:{JOBS_DATA}\" ]"), "images, inputs and results");
+                let recipe = remarked("  recipe: jobs", "takes `thermidor job run`");
+                (vec![format!("{name}:"), recipe, volumes], None, Endpoint::Jobs, 50)
+            }
+            Self::Gateway => {
+                let passage = NewPassage::asked(&answers.gateway, old, state)?;
+                (passage.vault_lines(name), None, Endpoint::AfterPairing(passage.next_steps(state)), 10)
+            }
+        };
+        let places = Vec::from_iter(old.backup_places.keys().map(|name| name.as_str()));
+        if matches!(self, Self::Mail | Self::Yacy) && !places.is_empty() {
+            lines.push(format!("  backup: {}", thermidor_yaml::usual_backup(&places)));
+        }
+        let mut entries = vec![Entry { section: "services", lines }];
+        if !old.volumes.contains_key(name) {
+            let size = size(name, state, home, wanted_gib);
+            let line = remarked(&format!("{name}: {{ size: {size} }}"), "it can grow, but not shrink");
+            entries.push(Entry { section: "volumes", lines: vec![line] });
+        }
+        let service = ServiceName::new(name).map_err(|e| CommandError::new(e.to_string()))?;
+        Ok(NewService { service, entries, login, endpoint })
+    }
+}
+
+/// A line with a comment, aligned with those of other lines.
+pub(super) fn remarked(line: &str, comment: &str) -> String {
+    format!("{line:<width$}# {comment}", width = COMMENTS_AT.max(line.chars().count() + 1))
+}
+
+fn mail_lines(name: &str, domain: &str, account: &str, state: &State) -> Vec<String> {
+    let mut lines = vec![
+        format!("{name}:"),
+        remarked("  recipe: mail", "SMTP on 25, 465 and 587, IMAP on 993"),
+        "  settings:".into(),
+        remarked(&format!("    domain: {domain}"), &format!("its MX record names mail.{domain}")),
+    ];
+    if state.has(Feature::LivingApps) {
+        lines.push(remarked("    dots_in_folders: true", "allows names such as Dr. Weber"));
+    }
+    lines.extend([
+        "    accounts:".into(),
+        account_line(account, ""),
+        remarked(&format!("  volumes: [ \"{name}:/srv/mail\" ]"), "mailboxes, queue and keys"),
+    ]);
+    lines
+}
+
+/// `more`: further keys, each after a comma.
+pub fn account_line(account: &str, more: &str) -> String {
+    format!("      {account}: {{ password: secret:mail/{account}{more} }}")
+}
+
+/// A script that gives no answer gets YaCy's own default, and no site.
+fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
+    let unasked = (!std::io::stdin().is_terminal()).then_some("");
+    let modes = "Mode: freeworld (the public network), webportal (only sites that you name) or intranet (your LAN) [freeworld]";
+    let network =
+        answer("add", modes, "--network", answers.network.as_deref().or(unasked), |given| match given {
+            "" if unasked.is_some() => Ok(None),
+            "" => Ok(Some(YACY_NETWORKS[0])),
+            _ => YACY_NETWORKS
+                .into_iter()
+                .find(|it| *it == given)
+                .map(Some)
+                .ok_or(format!("`{given}` is none of the three")),
+        })?;
+    let site = answer(
+        "add",
+        "A first site to index (Enter for none)",
+        "--site",
+        answers.site.as_deref().or(unasked),
+        |given| {
+            let url = CrawledSite::url_of(given).map(Some);
+            url.or(given.is_empty().then_some(None))
+                .ok_or(format!("`{given}` is not the address of a web site"))
+        },
+    )?;
+    let mut lines =
+        vec!["yacy:".into(), remarked("  recipe: yacy", "a web page on port 8090"), "  settings:".into()];
+    lines.push(remarked("    password: secret:yacy", "of the login admin"));
+    lines.extend(network.map(|network| format!("    network: {network}")));
+    // As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
+    lines.extend(
+        site.map(|url| format!("    sites: [ {} ]", serde_json::Value::from(url.replace('$', "$$")))),
+    );
+    lines.push(remarked("  heat: elastic", "it crawls while heat is wanted"));
+    lines.push("  volumes: [ \"yacy:/opt/yacy_search_server/DATA\" ]".into());
+    Ok(lines)
+}
+
+/// The size of a volume. One that the home kept has its own; a new one leaves half of the smallest disk free.
+pub(super) fn size(volume: &str, state: &State, home: &HomeStatus, wanted_gib: u64) -> String {
+    if let Some(kept) = state.volumes.get(volume) {
+        return spec::exact_size_text(kept.size_bytes);
+    }
+    let smallest = home.radiators.iter().filter_map(|r| r.disk_size_bytes).min();
+    let half_gib = smallest.map_or(wanted_gib, |bytes| bytes >> 31);
+    format!("{}g", half_gib.clamp(1, wanted_gib))
+}
+
+pub fn first_account(command: &str, given: Option<&str>, domain: &str) -> Result<String, CommandError> {
+    answer(command, "Name of the first account", "--account", given, |given| account_of(given, domain))
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum DomainError {
+    #[error("`{0}` is not a domain: write it as in example.org")]
+    Malformed(String),
+    #[error("`{0}` is not a domain: write it in its `xn--` form, which your registrar shows")]
+    NotAscii(String),
+}
+
+pub fn domain_of(given: &str) -> Result<String, DomainError> {
+    let error = if given.is_ascii() { DomainError::Malformed } else { DomainError::NotAscii };
+    spec::mail_domain(given).ok_or_else(|| error(given.to_owned()))
+}
+
+fn account_of(given: &str, domain: &str) -> Result<String, String> {
+    let typed = given.trim().to_ascii_lowercase();
+    // Whoever types the whole address means the account.
+    let name = typed.strip_suffix(domain).and_then(|rest| rest.strip_suffix('@')).unwrap_or(&typed);
+    match spec::is_account_name(name) && name != PROBE_ACCOUNT {
+        true => Ok(name.to_string()),
+        false => Err(format!(
+            "`{given}` is not a valid account name: write the part of the address before the @ with a-z, 0-9, `.`, `-` \
+             and `_`"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_whole_address_names_the_account() {
+        assert_eq!(account_of("marie", "example.org"), Ok("marie".into()));
+        assert_eq!(account_of(" Marie@Example.org", "example.org"), Ok("marie".into()));
+        assert!(account_of("marie@elsewhere.example", "example.org").is_err());
+        assert!(account_of("Marie Curie", "example.org").is_err() && account_of("", "example.org").is_err());
+        assert!(account_of(PROBE_ACCOUNT, "example.org").is_err());
+    }
+
+    #[test]
+    fn a_volume_fits_on_the_smallest_disk_and_one_that_was_kept_stays_as_large() {
+        let state = thermidor_model::testing::serving_home(3, 1);
+        let mut home = HomeStatus::of(&state, None);
+        assert_eq!(size("mail", &state, &home, 50), "50g", "the disks are unknown");
+        home.radiators[0].disk_size_bytes = Some(1 << 40);
+        home.radiators[1].disk_size_bytes = Some(29 << 30);
+        assert_eq!(size("mail", &state, &home, 50), "14g");
+        let kept = spec::exact_size_text(state.volumes["box"].size_bytes);
+        assert_eq!(size("box", &state, &home, 50), kept);
+    }
+
+    #[test]
+    fn an_international_domain_is_asked_for_in_ascii() {
+        assert!(domain_of("bücher.example").unwrap_err().to_string().contains("`xn--`"));
+        assert!(domain_of("xn--bcher-kva.example").is_ok());
+    }
+}

@@ -1,0 +1,47 @@
+//! The password of a first login: set before, typed, or drawn.
+
+use super::new_service::FirstLogin;
+use crate::console::secret_input::{ensure_typed_again, read_hidden};
+use std::io::IsTerminal;
+use thermidor_api::CommandError;
+use thermidor_model::mail::people::PASSWORD_MIN;
+use thermidor_model::state::State;
+
+/// Length of a drawn password, and its letters: none that look alike.
+const PASSWORD_GROUPS: usize = 4;
+const PASSWORD_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
+
+/// The password of a service's first login.
+pub enum Password {
+    /// Its secret was set before.
+    Set,
+    Typed(String),
+    Drawn(String),
+}
+
+impl Password {
+    pub fn of(login: &FirstLogin, state: &State) -> Result<Self, CommandError> {
+        if state.secrets.contains_key(&login.secret) {
+            eprintln!("The password of {} is the secret {}, which is set.", login.user, login.secret);
+            return Ok(Self::Set);
+        }
+        while std::io::stdin().is_terminal() {
+            let typed = read_hidden(&format!("Password of {} (Enter for a random one): ", login.user))?;
+            match typed.chars().count() {
+                0 => break,
+                1..PASSWORD_MIN => eprintln!("It must have at least {PASSWORD_MIN} characters."),
+                _ => return ensure_typed_again(&typed).map(|()| Self::Typed(typed)),
+            }
+        }
+        let letter = |_| char::from(PASSWORD_LETTERS[rand::random_range(0..PASSWORD_LETTERS.len())]);
+        let group = |_| (0..4).map(letter).collect::<String>();
+        Ok(Self::Drawn((0..PASSWORD_GROUPS).map(group).collect::<Vec<_>>().join("-")))
+    }
+
+    pub fn text(&self) -> Option<&str> {
+        match self {
+            Self::Set => None,
+            Self::Typed(text) | Self::Drawn(text) => Some(text),
+        }
+    }
+}

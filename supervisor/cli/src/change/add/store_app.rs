@@ -1,0 +1,230 @@
+//! Adds an app of a store to a home. Its folder, its secrets and its lines in home.yaml stay only if the home accepts it.
+
+use super::home_file::{HomeFile, execute_with_secrets, unsafe_form};
+use super::new_service::{remarked, size};
+use crate::arguments::refused;
+use crate::change::apply::{self, Proposal};
+use crate::every_day::checks::print_step;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use thermidor_api::{CommandError, client, request};
+use thermidor_app_store::{AppChoices, NewFolder, NewProject, StoreEntry, quoted};
+use thermidor_host::paths::Paths;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::web_types::published;
+use thermidor_model::spec::{HomeSpec, WEB_HTTP, WEB_HTTPS};
+use thermidor_model::{ServiceName, State};
+use thermidor_services::recipe;
+use thermidor_yaml::Entry;
+
+const SIZE_GIB: u64 = 25;
+
+/// The app's name: `given`, or else the entry's id. Nothing in the home or beside `file` may have it yet.
+pub fn free_name(
+    given: &str,
+    id: &str,
+    file: &Path,
+    old: &HomeSpec,
+    state: &State,
+) -> Result<ServiceName, CommandError> {
+    let name = match given {
+        "" => ServiceName::new(id)
+            .or_else(|_| ServiceName::new(format!("app-{}", id.replace(['_', '.'], "-").to_lowercase()))),
+        _ => ServiceName::new(given),
+    };
+    let other = "choose another name, with `--name`";
+    let name = name.map_err(|e| refused(e).with_hint(other))?;
+    let (folder, prefix) = (file.with_file_name(name.as_str()), format!("apps/{name}/"));
+    let obstacle =
+        if [Some(old), state.spec()].into_iter().flatten().any(|spec| spec.services.contains_key(&name)) {
+            format!("this home has {name} already")
+        } else if state.volumes.contains_key(name.as_str()) {
+            format!("this home still has the volume {name}, whose data would not open with new passwords")
+        } else if let Some(secret) = state.secrets.keys().find(|secret| secret.starts_with(&prefix)) {
+            format!("this home still has the secret {secret}, which backups of an earlier app may need")
+        } else if folder.symlink_metadata().is_ok() {
+            format!("{} exists already", folder.display())
+        } else {
+            return Ok(name);
+        };
+    Err(CommandError::new(format!("{obstacle}; nothing was changed")).with_hint(other))
+}
+
+/// The host name that a person is offered. It needs no entry in the router's DNS, and is never one of the page's.
+pub fn local_site(name: &ServiceName, state: &State) -> String {
+    let usual = format!("{name}.local");
+    if state.is_page_host(&usual) { format!("{name}-app.local") } else { usual }
+}
+
+/// The host name for an answer, which may be empty or `none`.
+pub fn site_of(given: &str, default: &str, entry: &StoreEntry) -> Result<Option<String>, CommandError> {
+    match given {
+        "none" => Ok(None),
+        "" => Ok(entry.offer.has_site.then(|| default.to_owned())),
+        _ => thermidor_yaml::host_name(given).map(Some).ok_or_else(|| {
+            CommandError::new(format!("`{given}` is not a host name: write it as in {default}, or `none`"))
+        }),
+    }
+}
+
+/// A person's choices, with what follows from the home.
+pub fn choices(
+    name: ServiceName,
+    site: Option<String>,
+    answers: BTreeMap<String, String>,
+    old: &HomeSpec,
+    state: &State,
+) -> Result<AppChoices, CommandError> {
+    let of_services = old.services.values().flat_map(recipe::ports).map(|port| port.published);
+    let of_apps = old.services.values().flat_map(published).map(|(_, port)| port.published);
+    let mut taken_ports: BTreeSet<u16> = of_services.chain(of_apps).collect();
+    let server = old.web_server().map(|(_, server, _)| server);
+    if server.is_none() && site.is_some() {
+        taken_ports.extend([WEB_HTTP, WEB_HTTPS]);
+    }
+    let https = server.and_then(|server| server.ports.iter().find(|port| port.target == WEB_HTTPS));
+    let radiator = state.members.values().find(|member| old.radiators.contains_key(&member.name));
+    let home_address = old.address.map(|address| address.ip).or(radiator.map(|member| member.address.ip()));
+    Ok(AppChoices {
+        name,
+        site,
+        https_port: https.map_or(WEB_HTTPS, |port| port.published),
+        answers,
+        media: None,
+        home_address: home_address
+            .ok_or_else(|| CommandError::new("home.yaml names no radiator of this home"))?,
+        time_zone: jiff::tz::TimeZone::system().iana_name().unwrap_or("UTC").to_owned(),
+        taken_ports,
+    })
+}
+
+pub fn print_origin(entry: &StoreEntry) {
+    let offer = &entry.offer;
+    eprintln!(
+        "{} {}, from the store {}. Thermidor has not tested it.",
+        offer.app.title, offer.version, offer.store
+    );
+    entry.warnings().iter().for_each(|words| eprintln!("warning: {words}"));
+}
+
+/// The places and friends that have other backups of the home, or else all.
+fn backup_line(old: &HomeSpec, state: &State) -> Option<String> {
+    let confirmed =
+        state.friends.iter().filter(|(_, friend)| friend.is_confirmed()).map(|(name, _)| name.clone());
+    let (to, spread) = match old.services.values().find_map(|service| service.backup.clone()) {
+        Some(backup) => (backup.to, backup.spread),
+        None => (old.backup_places.keys().cloned().chain(confirmed).collect(), Vec::new()),
+    };
+    let key = |key: &str, friends: Vec<HomeName>| match friends.is_empty() {
+        true => String::new(),
+        false => format!(
+            ", {key}: [ {} ]",
+            Vec::from_iter(friends.iter().map(|it| quoted(it.as_str()))).join(", ")
+        ),
+    };
+    let keys = key("to", to) + &key("spread", spread);
+    (!keys.is_empty()).then(|| format!("backup: {{ every: 6h{keys} }}"))
+}
+
+pub struct NewApp {
+    pub name: ServiceName,
+    pub project: NewProject,
+    /// Its entry in `apps:`.
+    lines: Vec<String>,
+    /// home.yaml with it.
+    pub text: String,
+}
+
+impl NewApp {
+    /// `old` is what `text` declares.
+    pub fn of(
+        paths: &Paths,
+        entry: &StoreEntry,
+        choices: AppChoices,
+        (text, old): (&str, &HomeSpec),
+        state: &State,
+    ) -> Result<Self, CommandError> {
+        let (mut project, name) = (NewProject::of(entry, &choices)?, choices.name);
+        let size = size(name.as_str(), state, &client::ask(paths, request::Status)?, SIZE_GIB);
+        let backup = backup_line(old, state).unwrap_or_else(|| {
+            project.notes.push(
+                "It gets no backup, because the home has no friend yet: see `thermidor friend invite`."
+                    .into(),
+            );
+            "# backup: { every: 6h, to: [ FRIEND ] }".to_owned()
+        });
+        let own = [backup, remarked(&format!("size: {size}"), "it can grow, but not shrink")];
+        let mut lines = vec![format!("{name}:")];
+        lines.extend(project.lines.iter().chain(&own).map(|line| format!("  {line}")));
+        let hint = "write `apps:` on a line of its own, with each app below it";
+        let (text, _) = thermidor_yaml::extended(text, &[Entry { section: "apps", lines: lines.clone() }])
+            .ok_or_else(|| unsafe_form(Path::new("home.yaml"), hint.into()))?;
+        Ok(Self { name, project, lines, text })
+    }
+
+    /// Writes its folder beside a home.yaml.
+    pub fn folder_beside(&self, file: &Path) -> Result<NewFolder, CommandError> {
+        Ok(NewFolder::create(&file.with_file_name(self.name.as_str()), &self.project)?)
+    }
+
+    /// What it needs consent for in the home of `file`, if anything. Its folder is there for a moment.
+    pub fn demands(&mut self, file: &Path) -> Result<Option<String>, CommandError> {
+        let _folder = self.folder_beside(file)?;
+        apply::without_excerpts(file, &self.text)?;
+        self.project.demand_shared_networks(&self.name, &apply::validate(file, &self.text)?.0);
+        let list: String = self.project.demands.iter().flat_map(|demand| ["\n  ", demand]).collect();
+        Ok((!list.is_empty()).then(|| {
+            format!(
+                "{} asks for access that can make it root on every radiator that runs it:{list}",
+                self.name
+            )
+        }))
+    }
+
+    pub fn show(&self, paths: &Paths, proposal: &Proposal) {
+        println!("home.yaml gets under `apps:`\n\n  {}\n", self.lines.join("\n  "));
+        proposal.show(&Vec::from_iter(self.project.secrets.keys().map(String::as_str)));
+        proposal.warn_of_firewall(paths);
+        self.project.notes.iter().for_each(|note| eprintln!("{note}"));
+    }
+
+    /// Applies the proposal, and copies the app's first files. `own` is the user's home.yaml with the new folder beside it.
+    pub fn declare(
+        &self,
+        paths: &Paths,
+        mut proposal: Proposal,
+        own: Option<(&HomeFile<'_>, NewFolder)>,
+    ) -> Result<(), CommandError> {
+        proposal.ensure_not_refused()?;
+        let draft = own.as_ref().map(|(file, _)| file.draft(&self.text)).transpose()?;
+        let updates = proposal.changed_images(&Default::default())?;
+        let copies = std::mem::take(&mut proposal.copies);
+        self.seal_and_apply(paths, proposal)?;
+        if let Some(((file, folder), draft)) = own.zip(draft) {
+            folder.keep();
+            draft.save()?;
+            crate::change::home_yaml::note_applied(paths, file.path, &self.text);
+            print_step(&format!(
+                "declared, and written to {} and the folder {} beside it",
+                file.path.display(),
+                self.name
+            ));
+        }
+        updates.follow(paths, || copies.run(paths))
+    }
+
+    fn seal_and_apply(&self, paths: &Paths, proposal: Proposal) -> Result<(), CommandError> {
+        let secrets = &self.project.secrets;
+        let before: State = client::ask(paths, request::State)?;
+        if secrets.keys().any(|name| before.secrets.contains_key(name)) {
+            return Err(CommandError::new(format!(
+                "another command is adding {}; this one has changed nothing",
+                self.name
+            )));
+        }
+        let secrets = Vec::from_iter(secrets.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let hint =
+            "if `thermidor status` shows the app, `thermidor home-yaml --to FOLDER` writes out its files";
+        execute_with_secrets(paths, proposal, &self.text, &secrets, Some(&self.name), Some(hint.into()))
+    }
+}

@@ -1,0 +1,228 @@
+//! `thermidor add APP` and `add --list`: the flags and questions for an app of a store.
+
+use super::floating_address::AddressFlag;
+use super::home_file::HomeFile;
+use super::store_app::{NewApp, choices, free_name, local_site, print_origin, site_of};
+use super::stores::Stores;
+use crate::arguments::refused;
+use crate::change::apply::{self, Consent};
+use crate::console::outcome::{Wait, all_run};
+use crate::console::output::{confirmed, print_line, table};
+use crate::console::question::answer;
+use crate::console::secret_input::{ensure_typed_again, read_hidden};
+use crate::console::text_file;
+use crate::standard_streams::quietly;
+use clap::Args;
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, stdin};
+use std::path::{Path, PathBuf};
+use thermidor_api::store::StoreQuestion;
+use thermidor_api::{CommandError, client, request};
+use thermidor_app_data::origins::resolve;
+use thermidor_app_store::{AppChoices, FormField, MediaChoice, StoreEntry};
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::spec::app_paths::{below, clean};
+
+#[derive(Debug, Default, PartialEq, Args)]
+#[command(next_help_heading = "Apps of a store")]
+pub struct StoreFlags {
+    /// List the apps, or only those that match SERVICE.
+    #[arg(long)]
+    pub list: bool,
+    /// Use this store instead of `stores:` in home.yaml: a folder, a GitHub repository, or a .tar.gz archive.
+    #[arg(long, value_name = "PATH|URL")]
+    pub store: Option<String>,
+    /// Name of the app and of its folder; the store's name if omitted. For a backup, the name of the new place.
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Host name of the app, or `none` to publish its port; NAME.local by default, and NAME.lan in a script or with `--yes`.
+    #[arg(long, value_name = "HOST")]
+    web: Option<String>,
+    /// Answer one of the app's questions; may be repeated.
+    #[arg(long, value_name = "VARIABLE=VALUE", value_parser = assignment)]
+    set: Vec<(String, String)>,
+    /// An env file with answers. Use it for passwords.
+    #[arg(long = "answers", value_name = "PATH")]
+    answers_file: Option<PathBuf>,
+    /// The folder with the app's media: a disk or a NAS of the radiators, or a shared folder of home.yaml.
+    #[arg(long, value_name = "PATH", value_parser = media_folder)]
+    media: Option<String>,
+    /// Allow what can make the app root on a radiator, such as Docker's socket. `--yes` does not allow that.
+    #[arg(long)]
+    allow_root: bool,
+}
+
+fn assignment(given: &str) -> Result<(String, String), &'static str> {
+    given
+        .split_once('=')
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .ok_or("write VARIABLE=VALUE")
+}
+
+fn media_folder(given: &str) -> Result<String, &'static str> {
+    let whole = std::path::absolute(given).map_err(|_| "write an absolute path")?;
+    whole.to_str().filter(|whole| !whole.contains(':')).map(clean).ok_or("write a path without a colon")
+}
+
+/// Under `host:` a path in a shared folder would lead to its original on one machine, not to its volume.
+fn media_choice(path: &str, file: &Path, home: &HomeSpec) -> Result<MediaChoice, CommandError> {
+    let base = std::path::absolute(file).map_err(refused)?.join("..");
+    let apps = home.services.values().filter_map(|service| service.app.as_deref());
+    let shared = apps.filter(|app| app.is_folder).find_map(|app| {
+        let rest = below(&clean(&resolve(&base, &app.folder).to_string_lossy()), path)?;
+        Some(clean(&format!("{}/{rest}", app.folder)))
+    });
+    Ok(MediaChoice { is_shared: shared.is_some(), path: shared.unwrap_or_else(|| path.to_owned()) })
+}
+
+impl StoreFlags {
+    fn stores(&self, paths: &Paths, file: &HomeFile<'_>) -> Result<Stores, CommandError> {
+        match &self.store {
+            Some(store) => Ok(Stores::new(paths, vec![store.clone()], Path::new(""))),
+            None => Stores::of_home(paths, &file.text, file.path.parent().unwrap_or(Path::new(""))),
+        }
+    }
+
+    pub fn print_list(&self, paths: &Paths, file: &Path, words: &str) -> Result<(), CommandError> {
+        let home_file = HomeFile::of(file, &client::ask(paths, request::State)?)?;
+        let apps = self.stores(paths, &home_file)?.search(words)?;
+        match apps.is_empty() {
+            true => eprintln!("No app matches `{words}`."),
+            false => {
+                print_line(&table(["APP", "DESCRIPTION"], apps.into_iter().map(|app| [app.id, app.summary])))
+            }
+        }
+        Ok(())
+    }
+
+    pub fn add(
+        &self,
+        paths: &Paths,
+        id: &str,
+        file: &Path,
+        floating: &AddressFlag,
+        consent: &Consent,
+        wait: Wait,
+    ) -> Result<(), CommandError> {
+        let state: State = client::ask(paths, request::State)?;
+        let home_file = HomeFile::complete(paths, file, &state, consent)?;
+        let home_file = home_file.with_machines(&state, consent)?;
+        let (old, _) = apply::validate(file, &home_file.text)?;
+        let entry = self.stores(paths, &home_file)?.entry(id)?;
+        let name = free_name(self.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
+        print_origin(&entry);
+        let may_ask = stdin().is_terminal() && !consent.yes;
+        let given = self.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(""));
+        // Scripts rely on the name that they have always got.
+        let default = if may_ask { local_site(&name, &state) } else { format!("{name}.lan") };
+        let site = answer("add", &format!("Host name, or `none` [{default}]"), "--web", given, |given| {
+            site_of(given, &default, &entry).map_err(|error| error.text)
+        })?;
+        let answers = self.answers(&entry, may_ask)?;
+        let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;
+        let (old, _) = apply::validate(file, &text)?;
+        let media = self.media.as_deref().map(|path| media_choice(path, file, &old)).transpose()?;
+        let choices = AppChoices { media, ..choices(name, site.clone(), answers, &old, &state)? };
+        let mut app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
+        self.ensure_consent(app.demands(file)?, consent)?;
+
+        let propose = || -> Result<_, CommandError> {
+            Ok((app.folder_beside(file)?, home_file.proposal(paths, &app.text, consent)?))
+        };
+        // The folder is gone again during the question, so Ctrl-C leaves nothing of this app behind.
+        let (_, shown) = propose()?;
+        app.show(paths, &shown);
+        if consent.dry_run {
+            return shown.ensure_not_refused();
+        }
+        shown.confirm(consent)?;
+        let (folder, proposal) = quietly(propose)?;
+        if proposal.revision() != shown.revision()
+            || proposal.difference.to_string() != shown.difference.to_string()
+        {
+            return Err(CommandError::new("the plan has changed meanwhile; nothing was changed")
+                .with_hint("run this again"));
+        }
+        app.declare(paths, proposal, Some((&home_file, folder)))?;
+        home_file.warn_of_guess();
+        if let Some(site) = site {
+            eprintln!("`thermidor web` shows what your devices need to open {site}.");
+        }
+        wait.until(paths, "`thermidor status` shows when the app runs.", |home| {
+            all_run(home, &[app.name.to_string()])
+        })
+    }
+
+    fn ensure_consent(&self, demands: Option<String>, consent: &Consent) -> Result<(), CommandError> {
+        let Some(demands) = demands else { return Ok(()) };
+        eprintln!("warning: {demands}");
+        if self.allow_root || consent.dry_run || (stdin().is_terminal() && confirmed("Allow that?")?) {
+            return Ok(());
+        }
+        Err(CommandError::new("this access needs your consent; nothing was changed")
+            .with_hint("if you trust the store and the app's images, add `--allow-root`"))
+    }
+
+    /// Without `asks_all`, only the questions that have no default are asked.
+    fn answers(&self, entry: &StoreEntry, asks_all: bool) -> Result<BTreeMap<String, String>, CommandError> {
+        let mut answers = self.answers_file.as_deref().map(read_answers).transpose()?.unwrap_or_default();
+        answers.extend(self.set.iter().cloned());
+        let mut missing = Vec::new();
+        for (field, question) in entry.fields().iter().filter_map(|field| Some((field, field.question()?))) {
+            if answers.contains_key(&question.variable) || !(asks_all || question.is_required) {
+                continue;
+            }
+            match stdin().is_terminal() {
+                true => drop(answers.insert(question.variable.clone(), ask(field, &question)?)),
+                false => missing.push(format!("{} ({})", question.variable, question.label)),
+            }
+        }
+        if missing.is_empty() {
+            return Ok(answers);
+        }
+        let error = CommandError::new(format!("the app needs {}; nothing was changed", missing.join(", ")));
+        Err(CommandError {
+            exit: 2,
+            ..error.with_hint(
+                "without a terminal, pass `--set VARIABLE=VALUE`, or `--answers FILE` for passwords",
+            )
+        })
+    }
+}
+
+fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
+    let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
+    let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
+    thermidor_yaml::parse_env_file(&text, &BTreeMap::new()).map_err(|e| failed(e.to_string()))
+}
+
+fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandError> {
+    if !question.hint.is_empty() {
+        eprintln!("\n{}", question.hint);
+    }
+    let labels = Vec::from_iter(question.choices.iter().map(|(_, label)| label.as_str())).join(", ");
+    let mut prompt =
+        if labels.is_empty() { question.label.clone() } else { format!("{} ({labels})", question.label) };
+    let named = question.choices.iter().find(|(value, _)| *value == question.default);
+    match named.map_or(&question.default, |(_, label)| label).as_str() {
+        _ if question.is_required => {}
+        "" => prompt.push_str(" (optional)"),
+        default => prompt.extend([" [", default, "]"]),
+    }
+    if !question.is_secret {
+        return answer("add", &prompt, "--set", None, |typed| {
+            field.value(typed).map(|_| typed.to_owned()).map_err(|e| e.to_string())
+        });
+    }
+    loop {
+        let typed = read_hidden(&format!("{prompt}: "))?;
+        match field.value(&typed) {
+            // The end of the input is an empty answer too.
+            checked if typed.is_empty() => return Ok(checked.map(|_| typed)?),
+            Ok(_) => return ensure_typed_again(&typed).map(|()| typed),
+            Err(why) => eprintln!("{why}"),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Gives a home the vault that pairing needs.
+
+use super::gateway::vault_in;
+use super::home_file::{HomeFile, extended};
+use super::new_service::{Endpoint, NewService, remarked};
+use crate::change::apply::{self, Consent};
+use crate::console::outcome::{self, Wait};
+use crate::console::question::answer;
+use std::path::Path;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::{exact_size_text, size_bytes};
+use thermidor_model::{ServiceName, State};
+use thermidor_services::recipe;
+use thermidor_yaml::Entry;
+
+const NAME: &str = "vault";
+
+pub fn has_vault(state: &State) -> bool {
+    state.spec().and_then(vault_in).is_some()
+}
+
+/// A person is asked for what the flags `--public` and `--lend` don't say.
+pub fn add(
+    paths: &Paths,
+    file: &Path,
+    [public, lend]: [Option<&str>; 2],
+    consent: &Consent,
+) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let home_file = HomeFile::complete(paths, file, &state, consent)?.with_machines(&state, consent)?;
+    let (old, _) = apply::validate(file, &home_file.text)?;
+    eprintln!("Friends connect to this home's vault, on port 7746, and keep their backups in it.");
+    let mut settings = Vec::new();
+    if old.gateway.is_none() || public.is_some() {
+        let host = answer(
+            "add",
+            "Name or address at which friends reach this home",
+            "--public",
+            public,
+            super::gateway::host,
+        )?;
+        settings.push(format!("    addresses: [ \"{host}\" ]"));
+    }
+    let lent = answer("add", "Space to lend to each friend, such as 50g", "--lend", lend, |given| {
+        size_bytes(given)
+            .filter(|bytes| (1 << 20..1 << 50).contains(bytes))
+            .ok_or(format!("`{given}` is not a size such as 50g"))
+    })?;
+    settings.push(remarked(&format!("    lend: {}", exact_size_text(lent)), "to each friend"));
+    let head = vec![format!("{NAME}:"), "  recipe: vault".into(), "  settings:".into()];
+    let lines = [head, settings, vec![format!("  volumes: [ \"{NAME}:{}\" ]", recipe::vault::DATA)]].concat();
+    let mut entries = vec![Entry { section: "services", lines }];
+    if !old.volumes.contains_key(NAME) {
+        // The file system needs some of it.
+        let size = (lent / 5 * 12 * state.friends.len().max(1) as u64).div_ceil(1 << 30);
+        let line = remarked(&format!("{NAME}: {{ size: {size}g }}"), "deleted backups stay for two weeks");
+        entries.push(Entry { section: "volumes", lines: vec![line] });
+    }
+    let service = ServiceName::new(NAME).map_err(|e| CommandError::new(e.to_string()))?;
+    let vault = NewService { service, entries, login: None, endpoint: Endpoint::AfterPairing(String::new()) };
+    let (text, _) = extended(file, &home_file.text, &old, &vault)?;
+    let proposal = home_file.proposal(paths, &text, consent)?;
+    proposal.show(&[]);
+    proposal.warn_of_firewall(paths);
+    if consent.dry_run {
+        return proposal.ensure_not_refused();
+    }
+    proposal.confirm(consent)?;
+    home_file.declare(paths, proposal, &text, &[])?;
+    Wait { no_wait: false }.until(paths, "`thermidor status` shows when the vault runs.", |home| {
+        outcome::all_run(home, &[NAME.to_owned()])
+    })
+}

@@ -1,0 +1,304 @@
+//! What `apply` does with the folders of apps: looks at them, shows what travels and what is copied, and copies it.
+
+use super::edited_folders::FollowedApp;
+use super::side_by_side;
+use crate::apps::compose_project::{ProjectEngine, project_socket};
+use crate::apps::data_copy::{
+    COPY_PATIENCE, CopyConnection, record_copied, say, warn_of_kept, warn_of_skipped,
+};
+use crate::arguments::refused;
+use anyhow::Context as _;
+use std::collections::BTreeMap;
+use std::path::Path;
+use thermidor_api::CommandError;
+use thermidor_api::format::bytes;
+use thermidor_app_data::archive::FileArchive;
+use thermidor_app_data::arrivals::{AppSurroundings, Arrangement, arrange};
+use thermidor_app_data::context_files::ContextFiles;
+use thermidor_app_data::copy::DataCopy;
+use thermidor_app_data::media::media_advice;
+use thermidor_app_data::origins::{AppOrigins, resolve};
+use thermidor_host::paths::Paths;
+use thermidor_model::app_data::{UNNAMED, needs_import};
+use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::spec::{AppSpec, HomeSpec, Origin};
+use thermidor_model::{Feature, ServiceName, State};
+use thermidor_services::docker::EngineError;
+use thermidor_services::docker::compose_project::ComposeProject;
+use thermidor_yaml::{Change, Difference, Kind};
+
+/// What the apps of a home.yaml need beyond their declaration.
+#[derive(Default)]
+pub struct AppFolders {
+    /// By hash.
+    pub archives: BTreeMap<String, SharedBytes>,
+    pub copies: PendingCopies,
+    pub followed: Vec<FollowedApp>,
+    /// What has changed in each app's archive.
+    changed: BTreeMap<ServiceName, Vec<String>>,
+    changes: Vec<Change>,
+    pub refusals: Vec<String>,
+}
+
+/// What is left to do once the declaration is applied.
+#[derive(Default)]
+pub struct PendingCopies {
+    copies: Vec<PendingCopy>,
+    imports: Vec<ServiceName>,
+    /// One of the folders would be better left where it is.
+    pub has_media: bool,
+}
+
+struct PendingCopy {
+    name: ServiceName,
+    copy: DataCopy,
+    /// The app, if the home can record what it was sent.
+    followed: Option<AppSpec>,
+}
+
+impl AppFolders {
+    /// Sets how the contents of each app arrive. Without a state only the files are checked.
+    pub fn of(
+        paths: &Paths,
+        file: &Path,
+        spec: &mut HomeSpec,
+        state: Option<&State>,
+    ) -> Result<Self, CommandError> {
+        let mut folders = Self::default();
+        if state.is_some_and(|state| !state.has(Feature::LivingApps)) && spec.unshare_networks() {
+            eprintln!(
+                "warning: apps share no networks until all radiators are upgraded: apply this again then"
+            );
+        }
+        if state.is_some_and(|state| !state.has(Feature::LivingApps)) && spec.drop_newer_compose_keys() {
+            eprintln!(
+                "warning: containers' names, log drivers, loopback ports and inactive profiles are ignored until all \
+                 radiators are upgraded: apply this again then"
+            );
+        }
+        for (name, service) in &mut spec.services {
+            let Some(app) = service.app.as_deref_mut() else { continue };
+            let size =
+                spec.volumes.get(name.as_str()).filter(|v| !v.driver.is_folder()).map(|v| v.size_bytes);
+            let added = folders.add(paths, file, (name, app), size, state);
+            added.map_err(|e| CommandError::new(format!("{name}: {e:#}; nothing was changed")))?;
+        }
+        Ok(folders)
+    }
+
+    fn add(
+        &mut self,
+        paths: &Paths,
+        file: &Path,
+        (name, app): (&ServiceName, &mut AppSpec),
+        size_bytes: Option<u64>,
+        state: Option<&State>,
+    ) -> anyhow::Result<()> {
+        let (is_live, unknown) = (state.is_some(), State::default());
+        let state = state.unwrap_or(&unknown);
+        let home_file = std::path::absolute(file)?;
+        let base = home_file.parent().context("home.yaml is in no folder")?;
+        let (settled, former) = (state.settled_contents(name), state.declared_app(name));
+        app.keep_places(settled, &|path| resolve(base, path).display().to_string())?;
+        anyhow::ensure!(
+            !app.is_folder || !resolve(base, &app.folder).is_file(),
+            "{} is a file: share the folder that has it",
+            app.folder
+        );
+        let is_new_volume = |at: &String, origin: &Origin| {
+            matches!(origin, Origin::DockerVolume(_)) && !settled.contains_key(at)
+        };
+        let may_import = !settled.contains_key(UNNAMED)
+            || app.contents.iter().any(|(at, it)| is_new_volume(at, &it.origin));
+        let project = if is_live && may_import && !app.is_folder {
+            project_of(paths, name, app, base)?
+        } else {
+            ComposeProject::default()
+        };
+        for volume in app.adopt_nas_volumes(&project.shares, former, settled) {
+            self.show(
+                name,
+                format!("the volume {volume}"),
+                "mounted from its server; not replicated or backed up",
+            );
+        }
+        if project.containers.iter().any(|container| container.is_running) {
+            for folder in app.shared_folders() {
+                eprintln!(
+                    "warning: {name} runs under Docker Compose, and `thermidor import` does not copy what it writes to \
+                     the shared folder {folder}: stop the project before that folder is copied"
+                );
+            }
+        }
+        let former_archive =
+            match former.and_then(|former| ContextFiles::of(paths).read(former.files_hash.as_ref()?)) {
+                Some(packed) => FileArchive::unpack(&packed)?,
+                None => FileArchive::default(),
+            };
+        let origins = AppOrigins { settled, project: &project, base };
+        let around = AppSurroundings {
+            origins,
+            home_file: &home_file,
+            data: &paths.data,
+            former,
+            former_archive: &former_archive,
+        };
+        let Arrangement { archive, changed, missing, empty, followed, warnings } = arrange(app, &around)?;
+        warnings.iter().for_each(|words| eprintln!("warning: {name}: {words}"));
+        self.archives.extend(app.files_hash.clone().zip(archive.map(SharedBytes::from)));
+        self.changed.insert(name.clone(), changed);
+        for source in missing {
+            self.show(name, format!("{source}, an empty folder"), "it does not exist here");
+        }
+        for source in empty {
+            self.show(name, format!("{source}, an empty folder"), "it has no files here");
+        }
+        self.followed.push(FollowedApp {
+            name: name.clone(),
+            project: resolve(base, &app.folder),
+            folders: followed,
+        });
+        let awaited = app.awaited(settled);
+        let is_import = needs_import(&awaited);
+        let is_known =
+            awaited == state.awaited_contents(name) && former.is_some_and(|it| it.folder == app.folder);
+        let copy = match is_import {
+            true => (!is_known).then(|| around.origins.for_import(app)).transpose()?,
+            // The restore brings them, or has to be given up first.
+            false if state.is_restoring(name) => None,
+            false => around.origins.for_apply(app)?,
+        };
+        if let Some(copy) = &copy {
+            let advice = media_advice(app, base, copy, size_bytes)?;
+            self.copies.has_media |= !advice.is_empty();
+            match size_bytes.and_then(|size| copy.size_refusal(name, size, &advice)) {
+                Some(refusal) => self.refusals.push(refusal),
+                None => advice.iter().for_each(|words| {
+                    eprintln!("warning: {name}: {words}. Otherwise it is copied to each replica, and new files do not appear by themselves");
+                }),
+            }
+        }
+        let waits = if settled.contains_key(UNNAMED) { "stops" } else { "waits" };
+        match copy {
+            Some(copy) if is_import => {
+                let from =
+                    format!("from the Compose project {} in Docker, {}", app.project, bytes(copy.bytes()));
+                self.show(
+                    name,
+                    from,
+                    &format!("the app {waits} until `thermidor import {name}` has copied that"),
+                );
+                self.copies.imports.push(name.clone());
+            }
+            Some(copy) => {
+                for (source, survey) in copy.sources.iter().zip(&copy.surveys) {
+                    let from = app
+                        .contents
+                        .get(&source.at)
+                        .map_or_else(|| source.at.clone(), |it| it.source_text(&source.at));
+                    let once = format!("copied while the app {waits}; later edits arrive with `apply`");
+                    self.show(name, format!("from {from}, {}", bytes(survey.bytes)), &once);
+                }
+                warn_of_skipped(name, &copy);
+                let followed = state.has(Feature::LivingApps).then(|| app.clone());
+                self.copies.copies.push(PendingCopy { name: name.clone(), copy, followed });
+            }
+            None => {
+                if let Some(words) = state.awaited_data_text(name).filter(|_| !awaited.is_empty()) {
+                    eprintln!("warning: {name} {words}");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn show(&mut self, name: &ServiceName, to: String, consequence: &str) {
+        let (what, consequence) = (format!("apps.{name}.data"), consequence.to_owned());
+        self.changes.push(Change {
+            kind: Kind::Added,
+            what,
+            from: String::new(),
+            to,
+            consequence,
+            loses: false,
+        });
+    }
+
+    /// Adds what only this machine knows, after the other changes of each app.
+    pub fn add_to(&mut self, difference: &mut Difference) {
+        for (name, changed) in &self.changed {
+            let what = format!("apps.{name}.files");
+            if let Some(change) = difference.changes.iter_mut().find(|change| change.what == what) {
+                change.to = changed.join(", ");
+            }
+        }
+        for change in self.changes.drain(..) {
+            let app = change.what.trim_end_matches("data");
+            let last = difference.changes.iter().rposition(|other| other.what.starts_with(app));
+            difference.changes.insert(last.map_or(difference.changes.len(), |at| at + 1), change);
+        }
+        difference.refusals.append(&mut self.refusals);
+    }
+}
+
+/// A machine without an engine has no project.
+fn project_of(
+    paths: &Paths,
+    name: &ServiceName,
+    app: &AppSpec,
+    base: &Path,
+) -> anyhow::Result<ComposeProject> {
+    if !project_socket().exists() {
+        return Ok(ComposeProject::default());
+    }
+    let folder = resolve(base, &app.folder).canonicalize().ok();
+    match ProjectEngine::new(paths)?.project(app, folder.as_deref()) {
+        Err(e) if matches!(e.downcast_ref::<EngineError>(), Some(EngineError::Gone { .. })) => {
+            eprintln!(
+                "warning: {name}: if Docker has data of it on this machine, the app starts without: {e}"
+            );
+            Ok(ComposeProject::default())
+        }
+        project => project,
+    }
+}
+
+impl PendingCopy {
+    fn run(self, paths: &Paths, shown_bytes: u64) -> anyhow::Result<()> {
+        let Self { name, mut copy, followed } = self;
+        say(&format!(
+            "Copying the data of {name}, {}. After an interruption `thermidor apply` goes on.\n",
+            bytes(copy.bytes())
+        ));
+        let mut to = CopyConnection::waiting(paths, &name, shown_bytes, COPY_PATIENCE);
+        let copied = copy.at_rest(&mut to);
+        to.end_stage();
+        warn_of_kept(&name, &copy);
+        copied.with_context(|| format!("{name} still waits for its data"))?;
+        if let Some(app) = &followed {
+            record_copied(paths, &name, app, &copy);
+        }
+        say(&format!("{name} has its data.\n"));
+        Ok(())
+    }
+}
+
+impl PendingCopies {
+    /// One app's failure does not hold up the others.
+    pub fn run(self, paths: &Paths) -> Result<(), CommandError> {
+        for name in &self.imports {
+            say(&format!(
+                "{name} waits for its data: run `thermidor import {name}`, or add `--start-empty` to go without.\n"
+            ));
+        }
+        let ends =
+            side_by_side::transfer(self.copies, |it| it.copy.bytes(), |it, shown| it.run(paths, shown));
+        let failures: Vec<String> =
+            ends.into_iter().filter_map(Result::err).map(|e| format!("{e:#}")).collect();
+        match failures.is_empty() {
+            true => Ok(()),
+            false => Err(refused(failures.join("\n"))
+                .with_hint("home.yaml is applied; `thermidor apply` goes on with the copy")),
+        }
+    }
+}

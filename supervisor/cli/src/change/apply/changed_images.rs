@@ -1,0 +1,189 @@
+//! What `apply` does about a changed image. The home begins an update by itself; this says so beforehand, and on a terminal
+//! follows it and has it go back if it fails.
+
+use crate::apps::update::{UpdateLimits, follow_order, send_order};
+use clap::Args;
+use std::io::IsTerminal;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::update::UpdateOrder;
+use thermidor_model::{ServiceName, State};
+
+#[derive(Debug, Default, Args)]
+pub struct ChangedImageArgs {
+    /// Wait for a changed image to prove healthy, and go back if it does not; the default on a terminal.
+    #[arg(long)]
+    rollback: bool,
+    /// Start a changed image at once, without a snapshot or a way back.
+    #[arg(long, conflicts_with = "rollback")]
+    no_snapshot: bool,
+    #[command(flatten)]
+    limits: UpdateLimits,
+}
+
+/// The updates that a declaration begins.
+#[derive(Debug, Default)]
+pub struct ChangedImages {
+    /// What each of them is told once it has begun.
+    orders: Vec<(ServiceName, UpdateOrder)>,
+    notes: Vec<String>,
+}
+
+impl ChangedImages {
+    /// Says what will happen.
+    pub fn shown(state: &State, spec: &HomeSpec, args: &ChangedImageArgs) -> Result<Self, CommandError> {
+        let changed = Self::of(state, spec, args, std::io::stdin().is_terminal())?;
+        changed.notes.iter().for_each(|note| eprintln!("{note}"));
+        Ok(changed)
+    }
+
+    fn of(
+        state: &State,
+        spec: &HomeSpec,
+        args: &ChangedImageArgs,
+        is_terminal: bool,
+    ) -> Result<Self, CommandError> {
+        let (wait_s, timeout_s) = args.limits.seconds()?;
+        let mut all = Self::default();
+        let renamed = state.renamed_with_other_images(spec);
+        all.notes.extend(renamed.iter().map(|name| without_snapshot(name, "it is renamed too")));
+        for name in state.changed_images(spec).into_keys() {
+            if state.updates.get(&name).is_some_and(|update| update.can_be_undone(unix_ms())) {
+                all.notes.push(format!(
+                    "warning: the last new version of {name} has not proved healthy, and may have changed the data. \
+                     `thermidor update {name} --undo` goes back to the version and the data from before, but only \
+                     until this is applied"
+                ));
+            }
+            let hindrance = state.why_no_update(&name, &spec.services[&name]);
+            let (note, order) = match &hindrance {
+                Some(why) => (without_snapshot(&name, why), None),
+                None if args.no_snapshot => {
+                    (without_snapshot(&name, "you have asked for none"), Some(UpdateOrder::Waive))
+                }
+                None if (args.rollback || is_terminal) && !state.overrides.stopped.contains(&name) => (
+                    format!("{name} stops for a snapshot. {}", args.limits.promise()),
+                    Some(UpdateOrder::Watch { wait_s, timeout_s }),
+                ),
+                None => (
+                    format!(
+                        "{name} gets a snapshot before its new version starts. If the new version fails, `thermidor \
+                         status` says so, and `thermidor update {name} --undo` goes back. While the new image can't be \
+                         had, {name} can't restart or fail over: `thermidor update {name} --cancel` ends that."
+                    ),
+                    None,
+                ),
+            };
+            all.notes.push(note);
+            if hindrance.is_none() && !args.no_snapshot {
+                all.notes.extend(
+                    state.outside_of_snapshots(&name).iter().map(|it| format!("warning: {name}: {it}")),
+                );
+            }
+            all.orders.extend(order.map(|order| (name, order)));
+        }
+        Ok(all)
+    }
+
+    /// To be run once the declaration is applied. `copies` brings the data for which an update may wait.
+    pub fn follow(
+        self,
+        paths: &Paths,
+        copies: impl FnOnce() -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        let mut watched = Vec::new();
+        for (name, order) in self.orders {
+            let waits = order != UpdateOrder::Waive;
+            let line = send_order(paths, &name, order)?;
+            watched.extend(waits.then_some((name, line)));
+        }
+        copies()?;
+        let mut failed = Vec::new();
+        for (name, line) in watched {
+            failed.extend(
+                follow_order(paths, &name, line)?.filter(|end| !end.is_good()).map(|end| end.service),
+            );
+        }
+        match failed.is_empty() {
+            true => Ok(()),
+            false => Err(CommandError::new(format!("{} could not be updated", failed.join(", ")))
+                .with_hint("the rest of home.yaml is applied")),
+        }
+    }
+}
+
+/// Changes the home to the newest images. That takes as long as downloading and building them here.
+pub fn renew_images(paths: &Paths) -> Result<(), CommandError> {
+    let done = client::follow(paths, request::RenewImages, None, |text| {
+        eprintln!("{text}");
+        true
+    })?;
+    if done.is_none() {
+        return Err(CommandError::new("the daemon closed the connection before the images were here")
+            .with_hint("run `thermidor apply --pull` again"));
+    }
+    eprintln!("Services with a newer image restart with it. `thermidor status` shows how the home follows.");
+    Ok(())
+}
+
+fn without_snapshot(name: &ServiceName, why: &str) -> String {
+    format!(
+        "warning: {name} gets another image without a snapshot, because {why}: only a backup undoes what that does to \
+         the data"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[derive(Parser)]
+    struct ApplyLine {
+        #[command(flatten)]
+        args: ChangedImageArgs,
+    }
+
+    /// The order and the notes after a new tag.
+    fn told(state: &State, flags: &[&str], is_terminal: bool) -> (Option<UpdateOrder>, String) {
+        let mut spec = state.spec().unwrap().clone();
+        spec.services.get_mut(&mail()).unwrap().image = Some("example/plain:2".into());
+        let line = ApplyLine::parse_from([&["apply"], flags].concat());
+        let mut changed = ChangedImages::of(state, &spec, &line.args, is_terminal).unwrap();
+        (changed.orders.pop().map(|(_, order)| order), changed.notes.join("\n"))
+    }
+
+    #[test]
+    fn only_a_person_or_a_script_that_asks_for_it_waits_and_goes_back() {
+        let state = serving_home(3, 1);
+        assert_eq!(told(&state, &[], true).0, Some(UpdateOrder::Watch { wait_s: 60, timeout_s: 600 }));
+        let asked = told(&state, &["--rollback", "--timeout", "1h"], false).0;
+        assert_eq!(asked, Some(UpdateOrder::Watch { wait_s: 60, timeout_s: 3600 }));
+        let (order, notes) = told(&state, &[], false);
+        assert!(order.is_none() && notes.contains("`thermidor update mail --undo`"), "{notes}");
+        assert_eq!(told(&state, &["--no-snapshot"], true).0, Some(UpdateOrder::Waive));
+    }
+
+    #[test]
+    fn an_image_that_gets_no_snapshot_is_a_warning() {
+        let (order, notes) = told(&State { feature_level: 9, ..serving_home(3, 1) }, &[], true);
+        assert!(order.is_none() && notes.starts_with("warning: mail gets another image without"), "{notes}");
+    }
+
+    #[test]
+    fn so_is_that_of_a_service_that_is_renamed_at_the_same_time() {
+        let (state, args) = (serving_home(3, 1), ApplyLine::parse_from(["apply"]).args);
+        let mut spec = state.spec().unwrap().clone();
+        let mut service = spec.services.remove(&mail()).unwrap();
+        service.image = Some("example/plain:2".into());
+        spec.services.insert("post".parse().unwrap(), service);
+        let notes = ChangedImages::of(&state, &spec, &args, true).unwrap().notes.concat();
+        assert!(
+            notes.contains("post gets another image without a snapshot, because it is renamed"),
+            "{notes}"
+        );
+    }
+}

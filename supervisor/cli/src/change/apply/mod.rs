@@ -1,0 +1,608 @@
+//! `thermidor apply`: reads home.yaml, shows what would change, asks, then applies it.
+
+mod apps;
+mod changed_images;
+mod edited_folders;
+mod old_copy;
+mod reader;
+mod side_by_side;
+#[cfg(test)]
+mod sources_tests;
+#[cfg(test)]
+mod tests;
+
+use super::certificates;
+use crate::change::home_yaml::borrowed_files::BorrowedFiles;
+use crate::change::home_yaml::local_files::{LocalFiles, missing_projects, whole};
+use crate::change::home_yaml::{HomeCopy, note_applied};
+use crate::console::outcome::{self, Wait};
+use crate::console::output::confirmed;
+use crate::console::text_file;
+use crate::every_day::checks::{firewall, is_witness};
+use apps::{AppFolders, PendingCopies};
+use changed_images::{ChangedImageArgs, ChangedImages, renew_images};
+use clap::Args;
+use edited_folders::{EditedFolders, FollowedApp};
+use reader::{HomeReader, ParsedHome};
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use thermidor_api::format::bytes;
+use thermidor_api::ports::NeededPorts;
+use thermidor_api::sources::SourceFiles;
+use thermidor_api::states::RadiatorUse;
+use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::{CommandError, client, request};
+use thermidor_app_data::context_files::ContextFiles;
+use thermidor_host::paths::Paths;
+use thermidor_model::app_data::needs_import;
+use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::spec::{HomeSpec, VolumeSpec};
+use thermidor_model::state::{Overrides, Role, State};
+use thermidor_model::{ServiceName, VolumeName};
+use thermidor_network::PortHolder;
+use thermidor_services::recipe;
+use thermidor_yaml::{Difference, FormerDeclaration, Notice};
+
+#[derive(Debug, Args)]
+pub struct ApplyArgs {
+    /// Path of the file; on a terminal, home.yaml in this folder if omitted.
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
+    /// Change every service to the newest version of its image; without FILE, nothing else changes.
+    #[arg(long, conflicts_with = "dry_run")]
+    pull: bool,
+    /// Replace the files in this app's folders that both it and you have changed.
+    #[arg(long, value_name = "APP")]
+    overwrite: Vec<ServiceName>,
+    #[command(flatten)]
+    images: ChangedImageArgs,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// What a person agrees to beforehand.
+#[derive(Debug, Args)]
+pub struct Consent {
+    /// Show what would change, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Keep what was set on the command line, such as target temperatures, where home.yaml differs.
+    #[arg(long)]
+    pub keep_overrides: bool,
+}
+
+pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
+    // A script whose variable is empty must not apply whatever lies in its folder.
+    if args.file.is_none() && !args.pull && !std::io::stdin().is_terminal() {
+        let error = CommandError::new("without a terminal, `apply` needs the path of home.yaml");
+        return Err(CommandError { exit: 2, ..error.with_hint("run `thermidor apply home.yaml`") });
+    }
+    if let Some(file) = args.file.as_deref().or((!args.pull).then_some(Path::new("home.yaml"))) {
+        let text = read(file).map_err(|e| match e.hint.is_none() && !file.exists() {
+            true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
+            false => e,
+        })?;
+        let text = old_copy::offer_update(paths, file, text, &args.consent)?;
+        let mut proposal = match std::io::stdin().is_terminal() && !args.consent.yes {
+            true => Proposal::of(paths, file, text, args.consent.keep_overrides)?,
+            false => Proposal::new(paths, file, text, |_, _| args.consent.keep_overrides)?,
+        };
+        proposal.find_edits(paths, args)?;
+        carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()))?;
+    }
+    if args.pull { renew_images(paths) } else { Ok(()) }
+}
+
+/// Shows the plan, asks, and applies it. `applied` runs as soon as the home has the text.
+pub fn carry_out(
+    paths: &Paths,
+    mut proposal: Proposal,
+    consent: &Consent,
+    images: &ChangedImageArgs,
+    wait: Wait,
+    applied: impl FnOnce() -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    proposal.show(&[]);
+    proposal.warn_of_firewall(paths);
+    let updates = proposal.changed_images(images)?;
+    if consent.dry_run {
+        return proposal.ensure_not_refused();
+    }
+    let edits = std::mem::take(&mut proposal.edits);
+    if proposal.difference.is_empty() && proposal.contexts.is_empty() {
+        if edits.sends_files() {
+            proposal.confirm(consent)?;
+        }
+        edits.send(paths)?;
+        return if proposal.keep_sources(paths) { applied() } else { Ok(()) };
+    }
+    if proposal.difference.is_empty() {
+        eprintln!("This machine lacks a build context, which applying the file brings back.");
+    }
+    proposal.confirm(consent)?;
+    let copies = std::mem::take(&mut proposal.copies);
+    let before = proposal.state.spec();
+    let changed = proposal
+        .spec
+        .services
+        .iter()
+        .filter(|(name, new)| before.and_then(|old| old.services.get(*name)) != Some(new));
+    let changed: Vec<String> = changed.map(|(name, _)| name.to_string()).collect();
+    let (early, late) = edits.split(&proposal.spec, &changed);
+    let sends_early = early.sends_files();
+    if sends_early {
+        edited_folders::ensure_acceptable(
+            &client::ask(paths, request::State)?,
+            &proposal.spec,
+            proposal.revision(),
+        )?;
+    }
+    let (sent_early, mut sent_late) = (early.send(paths), Ok(()));
+    let executed = proposal.execute(paths);
+    if executed.is_err() && sends_early {
+        eprintln!("warning: the edits that were sent stay in their apps");
+    }
+    executed?;
+    applied()?;
+    eprintln!("Applied.");
+    updates.follow(paths, || {
+        sent_late = late.send(paths);
+        copies.run(paths)
+    })?;
+    sent_early.and(sent_late)?;
+    match changed.is_empty() {
+        true => Ok(()),
+        false => wait.until(paths, "`thermidor status` shows when the services run.", |home| {
+            outcome::all_run(home, &changed)
+        }),
+    }
+}
+
+/// What the last `apply` has read, if the home has kept that.
+pub fn kept_sources(paths: &Paths, state: &State) -> Result<Option<SourceFiles>, CommandError> {
+    if state.seals_declarations() { client::ask(paths, request::Sources) } else { Ok(None) }
+}
+
+/// Points to the home's copy of a file that this machine lacks.
+fn with_hint_of_sources(paths: &Paths, reader: &HomeReader<'_>, error: CommandError) -> CommandError {
+    // Errors in the file are reported without a daemon too.
+    match client::ask(paths, request::Sources) {
+        Ok(Some(kept)) if reader.has_missed_one_of(&kept) => error
+            .with_hint("the home keeps the files that were applied last: `thermidor home-yaml --update` adds those that are missing here"),
+        _ => error,
+    }
+}
+
+/// Takes the projects that the text names at their old paths, and that this machine lacks, from the home's copy.
+fn borrow_projects(
+    paths: &Paths,
+    state: &State,
+    file: &Path,
+    text: &str,
+) -> Result<BorrowedFiles, CommandError> {
+    let (mut missing, reader) = (missing_projects(state, file), HomeReader::new(file)?);
+    if missing.is_empty() || reader.check_briefly(text).is_ok() {
+        return Ok(BorrowedFiles::default());
+    }
+    missing.retain(|folder| reader.has_looked_in(folder));
+    let copy = HomeCopy::of(paths, state)?;
+    LocalFiles::of(&copy, file)?.borrow(|path| missing.iter().any(|folder| path.starts_with(folder)))
+}
+
+/// The text of a home.yaml that was checked, and what it would change.
+pub struct Proposal {
+    file: PathBuf,
+    text: String,
+    spec: HomeSpec,
+    /// The packed build contexts that this machine does not have.
+    contexts: BTreeMap<String, SharedBytes>,
+    keys: certificates::PrivateKeys,
+    sources: SourceFiles,
+    kept_sources: Option<SourceFiles>,
+    state: State,
+    keep_overrides: bool,
+    pub difference: Difference,
+    /// To be run after [`Self::execute`].
+    pub copies: PendingCopies,
+    followed: Vec<FollowedApp>,
+    edits: EditedFolders,
+    /// The apps whose projects come from the home's copy.
+    from_home: Vec<ServiceName>,
+}
+
+impl Proposal {
+    /// Checks a text as the content of a file, which may not have it yet, and compares it with the home. Targets that
+    /// people have set stay, unless the text changes the `comfort:` of such a room.
+    pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
+        Self::new(paths, file, text, |state, spec| keep_overrides || !changes_overridden_comfort(state, spec))
+    }
+
+    fn new(
+        paths: &Paths,
+        file: &Path,
+        text: String,
+        keeps_overrides: impl Fn(&State, &HomeSpec) -> bool,
+    ) -> Result<Self, CommandError> {
+        let state: Result<State, CommandError> = client::ask(paths, request::State);
+        let borrowed = state
+            .as_ref()
+            .map_or(Ok(BorrowedFiles::default()), |it| borrow_projects(paths, it, file, &text))?;
+        let reader = HomeReader::new(file)?;
+        let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
+        let sources = reader.sources(&text, &parsed);
+        let ParsedHome { mut spec, notices, variables } = parsed;
+        notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
+        let mut contexts = pack_contexts(file, &mut spec)?;
+        let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
+        let mut state =
+            state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
+        contexts.append(&mut folders.archives);
+        let is_here = |hash: &str| match state.is_context_file(hash) {
+            true => ContextFiles::of(paths).read(hash).is_some(),
+            false => state.contexts.contains_key(hash),
+        };
+        contexts.retain(|hash, _| !is_here(hash.as_str()));
+        let keys = certificates::read_keys(file, &text, &spec)?;
+        let kept_sources = if is_witness(paths) { None } else { kept_sources(paths, &state)? };
+        if state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec)) {
+            eprintln!(
+                "warning: a witness can't see whether a variable or a command has changed, and applies nothing: run this on a radiator"
+            );
+        }
+        if state.members.values().any(|member| member.role == Role::Witness) {
+            spec.unsealed_passwords(&variables).iter().for_each(|words| eprintln!("warning: {words}"));
+        }
+        let old = state.declared.as_ref().map(|d| &d.spec);
+        spec.keep_inner_ports(old);
+        let home: HomeStatus = client::ask(paths, request::Status)?;
+        let keep_overrides = keeps_overrides(&state, &spec);
+        let mut difference = compared(old, &spec, &state, &home, keep_overrides);
+        folders.add_to(&mut difference);
+        if let Some(old) = old {
+            let former =
+                FormerDeclaration { spec: old, variables: kept_sources.as_ref().map(|it| &it.variables) };
+            let warnings = former.guard_variables(&spec, &variables, &mut difference);
+            warnings.iter().for_each(|words| eprintln!("warning: {words}"));
+        }
+        if let Some(words) = thermidor_yaml::separate_networks(
+            &mut spec,
+            &state,
+            &mut difference,
+            std::io::stdin().is_terminal(),
+        ) {
+            eprintln!("warning: {words}");
+        }
+        // This comes after the networks, because another store is no reason to restart a service.
+        let old_text = state.declared.as_ref().map_or("", |it| &it.text);
+        thermidor_yaml::compare_stores(old_text, &text, &mut difference);
+        let copies = folders.copies;
+        let mut proposal = Self {
+            from_home: Vec::new(),
+            file: file.to_owned(),
+            text,
+            spec,
+            contexts,
+            keys,
+            sources,
+            kept_sources,
+            state,
+            keep_overrides,
+            difference,
+            copies,
+            followed: folders.followed,
+            edits: EditedFolders::default(),
+        };
+        proposal.note_borrowed(&borrowed);
+        Ok(proposal)
+    }
+
+    pub fn note_borrowed(&mut self, borrowed: &BorrowedFiles) {
+        let is_borrowed = |path: &Path| whole(path).is_ok_and(|it| borrowed.paths().contains(&it));
+        for app in self.followed.iter_mut().filter(|app| is_borrowed(&app.project)) {
+            app.folders.clear();
+            self.from_home.push(app.name.clone());
+        }
+        if !borrowed.paths().is_empty() {
+            self.keep_folder();
+        }
+    }
+
+    /// `text` is that to which a command has added.
+    pub fn warn_if_old(&self, paths: &Paths, text: &str) -> Result<(), CommandError> {
+        old_copy::of_all(paths, &self.state, &self.file, text)?
+            .iter()
+            .for_each(|words| eprintln!("warning: {words}"));
+        Ok(())
+    }
+
+    /// Only `apply` itself sends edits: other commands change home.yaml, and nothing beside it.
+    fn find_edits(&mut self, paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
+        if let Some(name) =
+            args.overwrite.iter().find(|name| self.followed.iter().all(|app| app.name != **name))
+        {
+            return Err(CommandError::new(format!(
+                "--overwrite: home.yaml has no app {name}; nothing was changed"
+            )));
+        }
+        if self.difference.refusals.is_empty() && !is_witness(paths) {
+            self.edits = EditedFolders::find(paths, &self.state, &self.followed, &args.overwrite);
+        }
+        self.edits.settle(!args.consent.yes && !args.consent.dry_run)
+    }
+
+    /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` are secrets that will
+    /// be set before.
+    pub fn show(&self, to_come: &[&str]) {
+        for app in &self.from_home {
+            eprintln!("The project of {app} is not on this machine, so it comes from the home's copy.");
+        }
+        let mut shown = self.difference.clone();
+        shown.changes.extend(self.edits.changes());
+        if shown.is_empty() || !shown.changes.is_empty() {
+            println!("{shown}");
+        }
+        let known = self
+            .state
+            .secrets
+            .keys()
+            .chain(self.keys.keys())
+            .map(String::as_str)
+            .chain(to_come.iter().copied());
+        self.spec.missing_secrets(&known.collect()).iter().for_each(|words| eprintln!("warning: {words}"));
+        let of_backups =
+            self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));
+        let of_names =
+            crate::backups::backup::unusable_names(&self.spec, &self.state).into_iter().map(|it| it.warning);
+        of_backups.chain(of_names).for_each(|words| eprintln!("warning: {words}"));
+        self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
+        self.spec.own_channel_warnings(&self.state).iter().for_each(|words| eprintln!("warning: {words}"));
+        self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
+        self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
+    }
+
+    /// `status` shows the closed ports of all radiators later.
+    pub fn warn_of_firewall(&self, paths: &Paths) {
+        if !is_witness(paths) {
+            firewall::warn_of_closed(paths, &NeededPorts::of_services(self.spec.services.values()));
+        }
+    }
+
+    /// Says what happens to the services whose images it changes.
+    pub fn changed_images(&self, args: &ChangedImageArgs) -> Result<ChangedImages, CommandError> {
+        ChangedImages::shown(&self.state, &self.spec, args)
+    }
+
+    /// New ports that another program has on this machine. `status` shows those of all radiators later.
+    fn blocked_ports(&self) -> Vec<String> {
+        let ports = |spec: &HomeSpec| {
+            let each = spec.services.iter().flat_map(|(name, service)| {
+                // An app's port 53 is opened beside the machine's own name servers.
+                let ports = recipe::ports(service).into_iter().map(|port| port.published);
+                let ports =
+                    ports.filter(|port| service.app.is_none() || *port != thermidor_network::DNS_PORT);
+                ports.map(|port| (port, name.to_string())).collect::<Vec<_>>()
+            });
+            each.collect::<BTreeMap<u16, String>>()
+        };
+        let known = self.state.spec().map(ports).unwrap_or_default();
+        // `import` stops the project that has their ports.
+        let mut starting = self.spec.clone();
+        starting.services.retain(|name, service| {
+            !service
+                .app
+                .as_ref()
+                .is_some_and(|app| needs_import(&app.awaited(self.state.settled_contents(name))))
+        });
+        let new = ports(&starting).into_iter().filter(|(port, _)| !known.contains_key(port));
+        let words = |(port, service): (u16, String)| {
+            PortHolder::find(port)
+                .map(|holder| format!("port {port} of {service} can't be opened here: {holder}"))
+        };
+        new.filter_map(words).collect()
+    }
+
+    /// That of the declaration with which it was compared.
+    pub fn revision(&self) -> u64 {
+        self.state.declared.as_ref().map_or(0, |declared| declared.revision)
+    }
+
+    pub fn ensure_not_refused(&self) -> Result<(), CommandError> {
+        match self.difference.refusals.is_empty() {
+            true => Ok(()),
+            false => Err(CommandError::new("the home refuses this home.yaml; nothing was changed")),
+        }
+    }
+
+    /// Fails if it can't be applied, or if a person does not agree.
+    pub fn confirm(&self, consent: &Consent) -> Result<(), CommandError> {
+        self.ensure_not_refused()?;
+        let question =
+            if self.copies.has_media { "Apply, and copy those folders all the same?" } else { "Apply?" };
+        if !consent.yes && !agreed(question, !self.difference.needs_consent())? {
+            return Err(CommandError::new("nothing was changed"));
+        }
+        Ok(())
+    }
+
+    /// For files that were written out from the home: their place is still where they were first applied from.
+    pub fn keep_folder(&mut self) {
+        if let Some(kept) = &self.kept_sources {
+            self.sources.folder.clone_from(&kept.folder);
+        }
+    }
+
+    pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
+        certificates::seal(paths, &self.keys)?;
+        let apply = request::Apply {
+            revision_was: self.revision(),
+            text: self.text.clone(),
+            spec: Box::new(self.spec),
+            keep_overrides: self.keep_overrides,
+            contexts: self.contexts,
+            sources: Some(Box::new(self.sources)),
+        };
+        // Passing build contexts to the other radiators may take minutes.
+        client::wait_for(paths, apply)?;
+        note_applied(paths, &self.file, &self.text);
+        certificates::delete_unused(paths, &self.state, &self.keys)
+    }
+
+    /// Where nothing changes, the files may still be new to the home: a comment differs, or an earlier version has applied
+    /// them. The declaration is sent again as it is, so nothing restarts. A failure is only a warning, because an `apply`
+    /// that changes nothing succeeds without a majority too. Returns whether the home has the files.
+    fn keep_sources(mut self, paths: &Paths) -> bool {
+        // The paths in the declaration are of that folder.
+        self.keep_folder();
+        let Self { file, text, sources, kept_sources, state, .. } = self;
+        let is_possible = state.seals_declarations() && !is_witness(paths);
+        let Some(declared) = state.declared.filter(|_| is_possible) else { return false };
+        if declared.text == text && kept_sources.as_ref() == Some(&sources) {
+            note_applied(paths, &file, &text);
+            return true;
+        }
+        let again = request::Apply {
+            revision_was: declared.revision,
+            text: text.clone(),
+            spec: Box::new(declared.spec),
+            keep_overrides: true,
+            contexts: BTreeMap::new(),
+            sources: Some(Box::new(sources)),
+        };
+        let sent = client::wait_for(paths, again);
+        match &sent {
+            Ok(_) => {
+                eprintln!("The home keeps a sealed copy of these files now.");
+                note_applied(paths, &file, &text);
+            }
+            Err(e) => eprintln!("warning: the home has no copy of these files yet: {}", e.text),
+        }
+        sent.is_ok()
+    }
+}
+
+pub fn read(file: &Path) -> Result<String, CommandError> {
+    if file.is_dir() {
+        let name = file.display();
+        return Err(CommandError::new(format!("can't read {name}: it is a folder")).with_hint(format!(
+            "give the path of a home.yaml; a Compose project is named in that, as in `apps: {{ NAME: {name} }}`"
+        )));
+    }
+    text_file::read(file).map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))
+}
+
+/// Checks the text of a file, with the variables and the files beside it; prints every error at once, each with its line.
+pub fn validate(file: &Path, text: &str) -> Result<(HomeSpec, Vec<Notice>), CommandError> {
+    HomeReader::new(file)?.parse(text).map(|parsed| (parsed.spec, parsed.notices))
+}
+
+/// Fails with the errors of a text, without the lines around them, which may have passwords.
+pub fn without_excerpts(file: &Path, text: &str) -> Result<(), CommandError> {
+    HomeReader::new(file)?.check_briefly(text)
+}
+
+/// Packs every `build:` folder, so that each radiator that may run the service can build its image.
+pub fn pack_contexts(
+    file: &Path,
+    spec: &mut HomeSpec,
+) -> Result<BTreeMap<String, SharedBytes>, CommandError> {
+    let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
+    let mut packed = BTreeMap::new();
+    let builds = spec.services.iter_mut().flat_map(|(name, service)| {
+        let of_parts = service
+            .app
+            .iter_mut()
+            .flat_map(|app| app.parts.values_mut().chain(app.on_demand.values_mut()))
+            .map(|part| &mut part.build);
+        of_parts.chain([&mut service.build]).flatten().map(move |build| (name, build))
+    });
+    for (name, build) in builds {
+        let context = folder.join(&build.context);
+        let refused = |e: std::io::Error| {
+            let refused =
+                CommandError::new(format!("{name}: can't read the build context {}: {e}", context.display()));
+            match e.kind() {
+                std::io::ErrorKind::FileTooLarge => refused
+                    .with_hint("list what the image does not need in a file `.dockerignore` in that folder"),
+                _ => refused,
+            }
+        };
+        let bytes = thermidor_services::docker::pack_context(&context).map_err(refused)?;
+        let hash = blake3::hash(&bytes).to_hex().to_string();
+        build.hash = Some(hash.clone());
+        packed.insert(hash, SharedBytes::from(bytes));
+    }
+    Ok(packed)
+}
+
+fn changes_overridden_comfort(state: &State, new: &HomeSpec) -> bool {
+    state.overrides.targets_c.keys().any(|room| {
+        let [old, new] = [state.spec(), Some(new)].map(|spec| spec?.radiators.get(room)?.comfort.as_ref());
+        old != new
+    })
+}
+
+/// The changes that the new declaration makes. Overrides that are kept are none of them.
+fn compared(
+    old: Option<&HomeSpec>,
+    new: &HomeSpec,
+    state: &State,
+    home: &HomeStatus,
+    keep_overrides: bool,
+) -> Difference {
+    let mut now = state.clone();
+    if keep_overrides {
+        now.overrides = Overrides::default();
+    }
+    for line in &home.volumes {
+        if let (Some(volume), Some(has_bytes)) =
+            (now.volumes.get_mut(line.name.as_str()), line.not_grown_bytes)
+        {
+            // A size that was declared and never reached can be taken back.
+            volume.size_bytes = has_bytes;
+        }
+    }
+    let mut difference = thermidor_yaml::difference(old, new, &now);
+    difference.refusals.extend(oversized_volumes(new, state, home));
+    difference.refusals.extend(new.backup_refusals(state));
+    difference
+}
+
+fn agreed(question: &str, plain: bool) -> Result<bool, CommandError> {
+    if !std::io::stdin().is_terminal() {
+        return match plain {
+            true => Ok(true),
+            false => Err(CommandError::new("nothing was changed: these changes need your confirmation").with_hint(
+                "if they are right, add `--yes`; `--keep-overrides` also keeps what was set on the command line",
+            )),
+        };
+    }
+    confirmed(question)
+}
+
+/// Volumes that are new or to grow, and would be larger than the disk of every radiator.
+fn oversized_volumes(new: &HomeSpec, state: &State, home: &HomeStatus) -> Vec<String> {
+    let disk = |radiator: &RadiatorLine| Some((radiator.disk_size_bytes?, radiator.name.clone()));
+    let radiators = home.radiators.iter().filter(|r| r.address.is_some() && r.heats != RadiatorUse::Witness);
+    // A radiator that is silent may have a larger disk.
+    let disks: Option<Vec<(u64, String)>> = radiators.map(disk).collect();
+    let Some((most_bytes, largest)) = disks.and_then(|disks| disks.into_iter().max()) else { return vec![] };
+    let grows = |name: &VolumeName, wanted_bytes| {
+        state.volumes.get(name).is_none_or(|volume| wanted_bytes > volume.size_bytes)
+    };
+    let refused = new.volumes.iter().filter(|(name, volume)| {
+        !volume.driver.is_folder() && volume.size_bytes > most_bytes && grows(name, volume.size_bytes)
+    });
+    let words = |(name, volume): (&VolumeName, &VolumeSpec)| {
+        format!(
+            "volume {name} can't have {}: the largest disk, that of {largest}, has {} in all; give it a smaller `size:`",
+            bytes(volume.size_bytes),
+            bytes(most_bytes)
+        )
+    };
+    refused.map(words).collect()
+}

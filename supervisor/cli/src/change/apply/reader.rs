@@ -1,0 +1,198 @@
+//! Reads a home.yaml with the files and variables that it leads to, and remembers which those were.
+
+use crate::change::home_yaml::local_files::whole;
+use crate::console::terminal::has_colour;
+use crate::console::text_file;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use thermidor_api::CommandError;
+use thermidor_api::format::bytes;
+use thermidor_api::sources::{SOURCES_MAX_BYTES, SourceFiles};
+use thermidor_model::spec::{HomeSpec, RecipeSpec, SHELL_FILE, UsedVariables};
+use thermidor_yaml::{EnvFileError, FileError, HOME_FOLDER_VARIABLE, Notice, ReadFile, SpecErrors, no_files};
+
+type ShellVariables = BTreeMap<String, String>;
+
+/// Paths begin at these, so the values in [`SHELL_FILE`] count even where the shell has others.
+const FOLDER_VARIABLES: [&str; 2] = ["HOME", HOME_FOLDER_VARIABLE];
+
+pub struct ParsedHome {
+    pub spec: HomeSpec,
+    pub notices: Vec<Notice>,
+    pub variables: UsedVariables,
+}
+
+enum UnreadableHome {
+    EnvFile(EnvFileError),
+    Spec(SpecErrors),
+}
+
+pub struct HomeReader<'a> {
+    file: &'a Path,
+    folder: PathBuf,
+    /// The absolute path of that folder.
+    whole: String,
+    shell: ShellVariables,
+    /// By the path from the folder: the text, or why there is none.
+    read: RefCell<BTreeMap<String, Result<String, FileError>>>,
+}
+
+impl<'a> HomeReader<'a> {
+    pub fn new(file: &'a Path) -> Result<Self, CommandError> {
+        let is_text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+            name.into_string().ok().zip(value.into_string().ok())
+        };
+        Self::in_shell(file, std::env::vars_os().filter_map(is_text).collect())
+    }
+
+    pub fn in_shell(file: &'a Path, mut shell: ShellVariables) -> Result<Self, CommandError> {
+        let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
+        let whole = std::path::absolute(folder.join("."))
+            .map_err(|e| CommandError::new(format!("can't find the folder of {}: {e}", file.display())))?;
+        let whole = whole.display().to_string();
+        shell.insert(HOME_FOLDER_VARIABLE.to_owned(), whole.clone());
+        let kept = match text_file::read(&folder.join(SHELL_FILE)) {
+            Err(e) if e.kind() == ErrorKind::NotFound => Ok(ShellVariables::new()),
+            text => text
+                .map_err(|e| e.to_string())
+                .and_then(|text| thermidor_yaml::parse_env_file(&text, &shell).map_err(|e| e.to_string())),
+        };
+        for (name, value) in kept.map_err(|e| CommandError::new(format!("can't read {SHELL_FILE}: {e}")))? {
+            if FOLDER_VARIABLES.contains(&name.as_str()) || !shell.contains_key(&name) {
+                shell.insert(name, value);
+            }
+        }
+        Ok(Self { file, folder, whole, shell, read: RefCell::default() })
+    }
+
+    fn beside(&self, path: &str) -> Result<String, FileError> {
+        let whole = self.folder.join(path);
+        let read = || text_file::read(&whole).map_err(|e| FileError::new(&whole, &e));
+        self.read.borrow_mut().entry(path.to_owned()).or_insert_with(read).clone()
+    }
+
+    fn parse_in(
+        &self,
+        text: &str,
+        shell: &ShellVariables,
+        files: ReadFile<'_>,
+    ) -> Result<ParsedHome, UnreadableHome> {
+        let of_file = files(".env").map(|dotenv| thermidor_yaml::parse_env_file(&dotenv, shell));
+        let mut env = of_file.ok().transpose().map_err(UnreadableHome::EnvFile)?.unwrap_or_default();
+        env.extend(shell.clone());
+        let parsed =
+            thermidor_yaml::parse_with_variables(text, &self.file.display().to_string(), &env, files);
+        let (spec, notices, variables) = parsed.map_err(UnreadableHome::Spec)?;
+        Ok(ParsedHome { spec, notices, variables })
+    }
+
+    /// Checks a text as the content of the file; prints every error at once, each with its line.
+    pub fn parse(&self, text: &str) -> Result<ParsedHome, CommandError> {
+        if let Some(why) = self.beside(".env").err().filter(|_| self.folder.join(".env").is_file()) {
+            eprintln!("warning: .env is left out: {why}");
+        }
+        self.parse_in(text, &self.shell, &|path| self.beside(path)).map_err(|unreadable| match unreadable {
+            UnreadableHome::EnvFile(why) => CommandError::new(format!("can't read .env: {why}")),
+            UnreadableHome::Spec(errors) => {
+                eprint!("{}", errors.render(has_colour(&std::io::stderr())));
+                let (name, n) = (self.file.display(), errors.problems.len());
+                CommandError::new(format!(
+                    "{name}: {n} error{}; nothing was changed",
+                    if n == 1 { "" } else { "s" }
+                ))
+            }
+        })
+    }
+
+    /// The same with one line for each error, and nothing printed.
+    pub fn check_briefly(&self, text: &str) -> Result<(), CommandError> {
+        match self.parse_in(text, &self.shell, &|path| self.beside(path)) {
+            Ok(_) => Ok(()),
+            Err(UnreadableHome::EnvFile(_)) => Err(CommandError::new("can't read .env")),
+            Err(UnreadableHome::Spec(errors)) => Err(CommandError::new(errors.to_string())),
+        }
+    }
+
+    pub fn has_looked_in(&self, folder: &Path) -> bool {
+        self.read
+            .borrow()
+            .keys()
+            .any(|path| whole(&self.folder.join(path)).is_ok_and(|it| it.starts_with(folder)))
+    }
+
+    /// Whether it has looked in vain for one of these files.
+    pub fn has_missed_one_of(&self, kept: &SourceFiles) -> bool {
+        self.read.borrow().iter().any(|(path, text)| text.is_err() && kept.files.contains_key(path))
+    }
+
+    /// What the home has to keep so that this text can be applied again elsewhere.
+    pub fn sources(&self, text: &str, parsed: &ParsedHome) -> SourceFiles {
+        let shell = self.needed_of_shell(text, parsed);
+        // `apply` reads these after the declaration.
+        for service in parsed.spec.services.values() {
+            let of_parts = service.app.iter().flat_map(|app| app.all_parts()).map(|part| &part.build);
+            let builds = of_parts.chain([&service.build]).flatten();
+            let key = match &service.recipe {
+                Some(RecipeSpec::Mail(mail)) => {
+                    mail.certificate.as_ref().and_then(|given| given.key_file.clone())
+                }
+                _ => None,
+            };
+            for path in builds.map(|build| format!("{}/.dockerignore", build.context)).chain(key) {
+                // Whoever needs the file reports why it can't be read.
+                self.beside(&path).ok();
+            }
+        }
+        let read = self.read.borrow();
+        let files = read.iter().filter(|(path, _)| !path.starts_with("/dev/"));
+        let files = files.filter_map(|(path, text)| Some((path.clone(), text.clone().ok()?))).collect();
+        let name = self.file.file_name().and_then(|name| name.to_str());
+        let name =
+            name.filter(|name| name.ends_with(".yaml") || name.ends_with(".yml")).unwrap_or("home.yaml");
+        let (name, folder, variables) = (name.to_owned(), self.whole.clone(), parsed.variables.clone());
+        within_limit(SourceFiles { name, folder, files, shell, variables })
+    }
+
+    /// Finds the variables of the shell that matter by reading the same files without each. The shell's other variables,
+    /// such as the passwords of other programs, are none of the home's business.
+    fn needed_of_shell(&self, text: &str, parsed: &ParsedHome) -> ShellVariables {
+        let read = self.read.borrow();
+        let is_named =
+            |name: &str| text.contains(name) || read.values().flatten().any(|text| text.contains(name));
+        let mut needed = self.shell.clone();
+        needed.retain(|name, _| FOLDER_VARIABLES.contains(&name.as_str()) || is_named(name));
+        let files = |path: &str| read.get(path).cloned().unwrap_or_else(|| no_files(path));
+        for name in Vec::from_iter(needed.keys().cloned()) {
+            let mut without = needed.clone();
+            without.remove(&name);
+            let mut elsewhere = without.clone();
+            elsewhere.entry(HOME_FOLDER_VARIABLE.to_owned()).or_insert_with(|| "/some/other/place".into());
+            let other = self.parse_in(text, &elsewhere, &files);
+            if other.is_ok_and(|other| other.spec == parsed.spec && other.variables == parsed.variables) {
+                needed = without;
+            }
+        }
+        needed
+    }
+}
+
+/// Leaves out what does not fit, the largest file first.
+fn within_limit(mut sources: SourceFiles) -> SourceFiles {
+    let fits =
+        |sources: &SourceFiles| serde_json::to_vec(sources).is_ok_and(|json| json.len() <= SOURCES_MAX_BYTES);
+    while !fits(&sources) {
+        let largest = sources.files.iter().max_by_key(|(_, text)| text.len()).map(|(path, _)| path.clone());
+        match &largest {
+            Some(path) => drop(sources.files.remove(path)),
+            None => (sources.shell, sources.variables) = Default::default(),
+        }
+        eprintln!(
+            "warning: the home keeps at most {} of source files, and so no copy of {}",
+            bytes(SOURCES_MAX_BYTES as u64),
+            largest.as_deref().unwrap_or("the variables")
+        );
+    }
+    sources
+}

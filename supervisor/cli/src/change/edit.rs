@@ -1,0 +1,216 @@
+//! `thermidor edit`: changes the home's own home.yaml in an editor, on any radiator.
+
+use crate::arguments::refused;
+use crate::change::add::draft::Draft;
+use crate::change::apply::{self, Consent};
+use crate::change::home_yaml::local_files::LocalFiles;
+use crate::change::home_yaml::{self, HomeCopy};
+use crate::console::outcome::Wait;
+use crate::console::output::confirmed;
+use clap::Args;
+use std::io::{IsTerminal, Write as _};
+use std::path::Path;
+use std::process::Command;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::ComfortSpec;
+use thermidor_model::state::Declared;
+use thermidor_model::{Problem, ProblemCode, RadiatorName, ServiceName, State};
+use thermidor_yaml::{Change, EditRefusal, Kind, edited_on_page, with_comfort, without_app};
+
+const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
+
+#[derive(Debug, Args)]
+pub struct EditArgs {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+    /// Keep what was set on the command line, such as target temperatures, where home.yaml differs.
+    #[arg(long)]
+    keep_overrides: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let declared = home_yaml::declared(&state)?;
+    home_yaml::ensure_no_witness(paths)?;
+    let (of_home, scratch) = (HomeCopy::of(paths, &state)?, home_yaml::scratch_folder(paths)?);
+    let own = of_home.file_here()?.or(of_home.own_file()?);
+    let file = match &own {
+        Some(file) => file.clone(),
+        None => {
+            of_home.outside_of(scratch.path())?.replace_clashing(args.yes)?;
+            of_home.write_scratch(scratch.path())?
+        }
+    };
+    let complete = |file: &Path| {
+        let files = LocalFiles::of(&of_home, file)?;
+        files.replace_clashing(args.yes)?;
+        files.catch_up()?;
+        files.borrow(|_| true)
+    };
+    let mut draft =
+        tempfile::Builder::new().prefix("home-").suffix(".yaml").tempfile_in(&paths.run).map_err(refused)?;
+    draft.write_all(declared.text.as_bytes()).map_err(refused)?;
+    let consent = Consent { dry_run: false, yes: args.yes, keep_overrides: args.keep_overrides };
+    let error = loop {
+        let text = match edited(draft.path()) {
+            Ok(text) if text == declared.text => {
+                eprintln!("No changes.");
+                if declared.spec.services.values().any(|it| it.app.is_some()) {
+                    eprintln!(
+                        "If you have changed an app's own files, run `thermidor apply` in the folder of your home.yaml."
+                    );
+                }
+                return Ok(());
+            }
+            Ok(text) => text,
+            Err(error) => break error,
+        };
+        let copy = match own.as_deref().map(|file| Draft::of(file, &text)).transpose() {
+            Ok(copy) => copy,
+            Err(error) => break error,
+        };
+        let borrowed = own.as_deref().map(complete).transpose();
+        let proposal =
+            borrowed.and_then(|_borrowed| apply::Proposal::of(paths, &file, text, args.keep_overrides));
+        let why = match proposal {
+            Ok(proposal) if proposal.revision() != declared.revision => break CommandError::new(STALE),
+            Ok(mut proposal) => {
+                proposal.keep_folder();
+                let mut is_applied = false;
+                let save = || {
+                    is_applied = true;
+                    copy.map_or(Ok(()), Draft::save)
+                };
+                match apply::carry_out(paths, proposal, &consent, &Default::default(), args.wait, save) {
+                    Err(error) if !is_applied => error.text,
+                    Ok(()) if !is_applied => break CommandError::new("the home does not have your text"),
+                    done => return done,
+                }
+            }
+            Err(error) => {
+                if own.is_none() {
+                    eprintln!(
+                        "Relative paths lead into the home's copy here. To add a project, run `thermidor home-yaml --update` in the folder that has it, and edit from there."
+                    );
+                }
+                error.text
+            }
+        };
+        if !std::io::stdin().is_terminal() {
+            break CommandError::new(why);
+        }
+        eprintln!("{why}");
+        if !confirmed("Edit it again?")? {
+            break CommandError::new("your changes are not applied");
+        }
+    };
+    let (_, path) = draft.keep().map_err(refused)?;
+    Err(error.with_hint(format!("your text is in {} until this machine restarts", path.display())))
+}
+
+pub fn elsewhere(text: &str) -> CommandError {
+    CommandError::new(text).with_hint("run `thermidor edit` on a radiator")
+}
+
+/// Shows the plan for a text from the web page's editor, or applies it.
+pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> Result<(), CommandError> {
+    change_for_page(paths, is_final, takes_something_away, |declared| {
+        if declared.revision != revision {
+            return Err(CommandError::new(STALE).with_hint("copy your changes, and open the editor again"));
+        }
+        edited_on_page(&declared.text, typed).map_err(|why| match why {
+            EditRefusal::Unreadable { .. } => CommandError::new(why.to_string()),
+            _ => elsewhere(&why.to_string()),
+        })
+    })
+}
+
+pub fn set_schedule(
+    paths: &Paths,
+    radiator: &RadiatorName,
+    comfort: &ComfortSpec,
+) -> Result<(), CommandError> {
+    change_for_page(paths, true, takes_something_away, |declared| {
+        with_comfort(&declared.text, radiator.as_str(), comfort)
+            .ok_or_else(|| elsewhere(&format!("{radiator} has no `comfort:` of its own in home.yaml")))
+    })
+}
+
+/// A shared folder is refused, because the mounts of other apps would change with it.
+pub fn remove_app(paths: &Paths, name: &ServiceName, is_final: bool) -> Result<(), CommandError> {
+    let loses_data = |change: &Change| change.loses;
+    change_for_page(paths, is_final, loses_data, |declared| {
+        let app = declared.spec.services.get(name).and_then(|service| service.app.as_ref());
+        if app.is_none_or(|app| app.is_folder) {
+            return Err(Problem::new(ProblemCode::UnknownName, format!("the home has no app {name}")).into());
+        }
+        without_app(&declared.text, name.as_str())
+            .ok_or_else(|| elsewhere(&format!("other lines of home.yaml depend on those of {name}")))
+    })
+}
+
+/// Shows the plan for the text that `new_text` makes, or applies it. It is read beside the files that the home keeps, so
+/// nothing that has changed on this machine since gets in with it.
+pub fn change_for_page(
+    paths: &Paths,
+    is_final: bool,
+    is_refused: impl Fn(&Change) -> bool,
+    new_text: impl FnOnce(&Declared) -> Result<String, CommandError>,
+) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let declared = home_yaml::declared(&state)?;
+    let text = new_text(declared)?;
+    let of_home = HomeCopy::of(paths, &state)?;
+    let (_scratch, file) = of_home.enter("run `thermidor edit` on a radiator")?;
+    apply::without_excerpts(&file, &text)?;
+    let own = if is_final { of_home.own_file()? } else { None };
+    let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
+    let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
+    if proposal.revision() != declared.revision {
+        return Err(CommandError::new(STALE).with_hint("try again"));
+    }
+    if let Some(change) = proposal.difference.changes.iter().find(|change| is_refused(change)) {
+        return Err(elsewhere(&format!("the page may not make this change: {change}")));
+    }
+    proposal.keep_folder();
+    let consent = Consent { dry_run: !is_final, yes: true, keep_overrides: true };
+    apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || {
+        copy.map_or(Ok(()), Draft::save)?;
+        if let Some(file) = &own {
+            LocalFiles::of(&of_home, file)?.catch_up()?;
+            home_yaml::note_applied(paths, file, &text);
+        }
+        Ok(())
+    })
+}
+
+/// Whether it loses data, or removes a radiator, a volume or a service's backups.
+pub fn takes_something_away(change: &Change) -> bool {
+    let steps: Vec<&str> = change.what.split('.').collect();
+    change.loses
+        || (change.kind == Kind::Removed
+            && matches!(steps[..], ["radiators" | "volumes", _] | [_, _, "backup"]))
+}
+
+/// As with git, the variable may have arguments.
+fn edited(file: &Path) -> Result<String, CommandError> {
+    let chosen =
+        ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
+    let editor = chosen
+        .unwrap_or_else(|| if Path::new("/usr/bin/editor").exists() { "editor" } else { "vi" }.to_owned());
+    let status = Command::new("sh")
+        .args(["-c", &format!("{editor} \"$1\""), "sh"])
+        .arg(file)
+        .status()
+        .map_err(refused)?;
+    if !status.success() {
+        return Err(CommandError::new(format!(
+            "the editor `{editor}` has failed ({status}); EDITOR names another one"
+        )));
+    }
+    apply::read(file)
+}

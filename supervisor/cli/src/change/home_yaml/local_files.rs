@@ -1,0 +1,369 @@
+//! The files around a home.yaml on this machine, compared with the home's copy, which is the truth.
+
+use super::HomeCopy;
+use super::borrowed_files::{BorrowedFiles, is_missing};
+use super::common_versions::{CommonVersions, hash, line_hashes};
+use super::source_tree::{TreeEntry, cleaned};
+use crate::arguments::refused;
+use crate::change::add::draft::Draft;
+use crate::change::apply;
+use crate::console::output::confirmed;
+use crate::every_day::checks::is_witness;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::IsTerminal;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+use thermidor_api::CommandError;
+use thermidor_app_data::archive::EntryBody;
+use thermidor_app_data::origins::resolve;
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+use thermidor_model::spec::SHELL_FILE;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Same,
+    /// Only this machine's has changed.
+    Edited,
+    Deleted,
+    /// Only the home's has.
+    Behind,
+    NeverHere,
+    BothChanged,
+    /// It differs, and nothing is known of its past.
+    Unknown,
+}
+
+pub struct LocalFiles<'a> {
+    paths: &'a Paths,
+    state: &'a State,
+    /// The absolute path of home.yaml.
+    file: PathBuf,
+    /// What the home keeps beside home.yaml, by its place on this machine.
+    entries: BTreeMap<PathBuf, &'a TreeEntry>,
+    /// The folder that gets the copies of files that are replaced.
+    pub(super) aside_in: PathBuf,
+    known: CommonVersions,
+}
+
+pub fn whole(path: &Path) -> Result<PathBuf, CommandError> {
+    std::path::absolute(path).map(|path| cleaned(&path)).map_err(refused)
+}
+
+fn unwritable(path: &Path) -> impl Fn(std::io::Error) -> CommandError {
+    move |e| CommandError::new(format!("can't write {}: {e}", path.display()))
+}
+
+/// The folders of the home's apps.
+fn projects(state: &State, file: &Path) -> Vec<PathBuf> {
+    let apps =
+        state.spec().into_iter().flat_map(|spec| spec.services.values()).filter_map(|it| it.app.as_ref());
+    apps.filter_map(|app| whole(&resolve(file.parent()?, &app.folder)).ok()).collect()
+}
+
+pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
+    projects(state, file).into_iter().filter(|folder| is_missing(folder)).collect()
+}
+
+/// `None`: one of the two times is unknown.
+pub fn predates_last_apply(state: &State, file: &Path) -> Option<bool> {
+    let applied = UNIX_EPOCH + Duration::from_millis(state.last_told("apply")?.at_ms);
+    Some(file.metadata().ok()?.modified().ok()? < applied)
+}
+
+/// Whether nothing was applied since these files were last found up to date. It reads none of them.
+pub fn is_current(paths: &Paths, state: &State, file: &Path) -> bool {
+    let known = whole(file).ok().and_then(|file| CommonVersions::load(paths, state).revisions.remove(&file));
+    known == state.declared.as_ref().map(|it| it.revision)
+}
+
+impl<'a> LocalFiles<'a> {
+    pub fn of(copy: &'a HomeCopy<'_>, file: &Path) -> Result<Self, CommandError> {
+        let (paths, state, file) = (copy.paths, copy.state, whole(file)?);
+        let mut entries = BTreeMap::new();
+        if let Some(tree) = &copy.tree {
+            let others = tree.entries.iter().filter(|(path, _)| path.as_path() != Path::new(&tree.name));
+            entries.extend(others.map(|(path, entry)| (cleaned(&file.with_file_name(path)), entry)));
+            entries.remove(&file);
+        }
+        let aside_in = file.with_file_name("");
+        Ok(Self { paths, state, file, entries, aside_in, known: CommonVersions::load(paths, state) })
+    }
+
+    /// Whether this home.yaml was ever applied or updated.
+    pub fn is_tracked(&self) -> bool {
+        self.known.texts.contains_key(&self.file)
+    }
+
+    /// The text of home.yaml with the home's changes, if they can be merged.
+    pub fn merged(&self, text: &str) -> Option<String> {
+        let declared = self.state.declared.as_ref().filter(|_| !is_witness(self.paths))?;
+        self.known.merged(&self.file, text, &declared.text)
+    }
+
+    fn is_outside(&self, path: &Path) -> bool {
+        !path.starts_with(self.file.with_file_name(""))
+            && !projects(self.state, &self.file).iter().any(|folder| path.starts_with(folder))
+    }
+
+    /// Earlier versions recorded only home.yaml. If the home still has that text, the other files are judged by their dates.
+    fn is_edit_after_upgrade(&self, path: &Path) -> bool {
+        !self.known.revisions.contains_key(&self.file)
+            && self.known.texts.get(&self.file)
+                == self.state.declared.as_ref().map(|it| line_hashes(&it.text)).as_ref()
+            && predates_last_apply(self.state, path) == Some(false)
+    }
+
+    fn standing(&self, path: &Path, entry: &TreeEntry) -> Standing {
+        let is_as_known = |known: &String| {
+            fs::read(path).is_ok_and(|it| hash(it) == *known)
+                || apply::read(path).is_ok_and(|it| hash(it) == *known)
+        };
+        match (self.known.files.get(path), &entry.body) {
+            _ if entry.is_at(path) => Standing::Same,
+            (None, _) if is_missing(path) => Standing::NeverHere,
+            _ if is_missing(path) => Standing::Deleted,
+            // A link, or something of another kind, is never replaced.
+            (_, EntryBody::Folder | EntryBody::Link(_)) => Standing::Edited,
+            _ if !path.is_file() || path.is_symlink() => Standing::Edited,
+            // It may belong to the machine, as a certificate in /etc does.
+            (None, _) if self.is_outside(path) => Standing::Edited,
+            (None, _) if self.is_edit_after_upgrade(path) => Standing::Edited,
+            (None, _) => Standing::Unknown,
+            (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
+            (_, EntryBody::File(bytes)) if self.known.former.get(path) == Some(&hash(&bytes[..])) => {
+                Standing::BothChanged
+            }
+            (Some(known), _) if is_as_known(known) => Standing::Behind,
+            _ => Standing::BothChanged,
+        }
+    }
+
+    fn those(&self, wanted: &[Standing]) -> Vec<&Path> {
+        let found = self.entries.iter().filter(|(path, entry)| wanted.contains(&self.standing(path, entry)));
+        found.map(|(path, _)| path.as_path()).collect()
+    }
+
+    /// Whether this text of home.yaml may lack a change of the home that can't be merged into it.
+    pub fn clashes_with(&self, text: &str) -> bool {
+        self.state.declared.is_some() && !is_witness(self.paths) && self.merged(text).is_none()
+    }
+
+    /// The other files of that kind.
+    pub fn clashing(&self) -> Vec<&Path> {
+        self.those(&[Standing::BothChanged, Standing::Unknown])
+    }
+
+    /// Sets those aside, and takes the home's.
+    pub fn replace_clashing(&self, yes: bool) -> Result<(), CommandError> {
+        let clashing = self.clashing();
+        self.displace(&clashing, yes)?;
+        clashing.into_iter().try_for_each(|path| self.replace(path))
+    }
+
+    /// Saves files that are about to be replaced. A person is asked first, unless `yes` is given.
+    fn displace(&self, files: &[&Path], yes: bool) -> Result<(), CommandError> {
+        if !files.is_empty() && !yes && std::io::stdin().is_terminal() {
+            eprintln!("These files differ from the home's, and may undo a change that was made elsewhere:");
+            files.iter().for_each(|file| eprintln!("  {}", file.display()));
+            if !confirmed("Set them aside, and continue with the home's?")? {
+                return Err(CommandError::new("nothing was changed").with_hint(
+                    "if your files are right, first run `thermidor apply` in the folder of your home.yaml",
+                ));
+            }
+        }
+        self.set_aside(files, "can't be merged with the home's")
+    }
+
+    /// The files that were added elsewhere to a project that is here.
+    fn added_elsewhere(&self) -> Vec<&Path> {
+        let (mut all, missing) =
+            (self.those(&[Standing::NeverHere]), missing_projects(self.state, &self.file));
+        all.retain(|path| {
+            self.is_tracked()
+                && matches!(self.entries[*path].body, EntryBody::File(_))
+                && !path.ends_with(SHELL_FILE)
+                && !missing.iter().any(|it| path.starts_with(it))
+        });
+        all
+    }
+
+    /// The files that were deleted elsewhere, and that `apply` would take in again merely because they are here.
+    fn deleted_elsewhere(&self) -> Vec<&Path> {
+        let would_be_read = |path: &Path| match path
+            .file_stem()
+            .is_some_and(|it| it.as_encoded_bytes().ends_with(b"compose.override"))
+        {
+            true => self.entries.keys().any(|it| it.parent() == path.parent()),
+            false => path.ancestors().skip(1).any(|it| self.entries.contains_key(it)),
+        };
+        let gone =
+            self.known.files.keys().filter(|path| !self.entries.contains_key(*path) && **path != self.file);
+        gone.map(PathBuf::as_path).filter(|path| would_be_read(path) && path.is_file()).collect()
+    }
+
+    /// The files that would undo a change if they were applied as they are.
+    pub fn outdated(&self) -> Vec<&Path> {
+        [
+            self.those(&[Standing::Behind, Standing::BothChanged]),
+            self.added_elsewhere(),
+            self.deleted_elsewhere(),
+        ]
+        .concat()
+    }
+
+    fn replace(&self, path: &Path) -> Result<(), CommandError> {
+        let entry = self.entries[path];
+        if let EntryBody::File(bytes) = &entry.body {
+            Draft::of(path, &bytes[..])?.save()?;
+            eprintln!("Updated {} from the home's copy.", path.display());
+        }
+        entry.set_attributes(path).map_err(unwritable(path))
+    }
+
+    /// Follows the changes that only the home has made. Files that it has deleted are set aside.
+    pub fn catch_up(&self) -> Result<(), CommandError> {
+        self.those(&[Standing::Behind]).into_iter().try_for_each(|path| self.replace(path))?;
+        let (added, deleted) = (self.added_elsewhere(), self.deleted_elsewhere());
+        self.add(|path| added.iter().any(|it| it.starts_with(path)))?;
+        self.set_aside(&deleted, "is no longer in the home's copy")?;
+        deleted.into_iter().try_for_each(|path| fs::remove_file(path).map_err(unwritable(path)))
+    }
+
+    /// Writes the files that are missing here and wanted.
+    pub fn borrow(&self, is_wanted: impl Fn(&Path) -> bool) -> Result<BorrowedFiles, CommandError> {
+        let mut made = BorrowedFiles::default();
+        let missing =
+            Vec::from_iter(self.entries.iter().filter(|(path, _)| is_missing(path) && is_wanted(path)));
+        for (path, entry) in &missing {
+            made.create(path, entry).map_err(unwritable(path))?;
+        }
+        missing
+            .iter()
+            .rev()
+            .try_for_each(|(path, entry)| entry.set_attributes(path).map_err(unwritable(path)))?;
+        Ok(made)
+    }
+
+    /// The same for good. Those that no app mounts belong to the owner of their folder, who may keep them in git.
+    fn add(&self, is_wanted: impl Fn(&Path) -> bool) -> Result<(), CommandError> {
+        for path in self.borrow(is_wanted)?.keep() {
+            if self.entries.get(&path).is_none_or(|entry| entry.attributes.is_none()) {
+                let above = path.with_file_name(".").metadata().map_err(unwritable(&path))?;
+                lchown(&path, Some(above.uid()), Some(above.gid())).map_err(unwritable(&path))?;
+            }
+            if !path.is_dir() {
+                eprintln!("Added {}.", path.display());
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that home.yaml has all of this text of the home, and which of the other files are the home's.
+    pub fn note(mut self, text: &str) -> Result<(), CommandError> {
+        for (path, entry) in &self.entries {
+            if let EntryBody::File(bytes) = &entry.body
+                && entry.is_at(path)
+            {
+                let new = hash(&bytes[..]);
+                let old = self.known.files.insert(path.clone(), new.clone());
+                self.known.former.extend(old.filter(|it| *it != new).map(|it| (path.clone(), it)));
+            }
+        }
+        // They were left out from here, as by a .dockerignore.
+        for path in Vec::from_iter(self.deleted_elsewhere().into_iter().map(PathBuf::from)) {
+            self.known.files.remove(&path);
+        }
+        let old = self.known.texts.insert(self.file.clone(), line_hashes(text));
+        self.known.former.extend(old.filter(|it| *it != line_hashes(text)).map(|it| (self.file.clone(), it)));
+        if let Some(declared) =
+            self.state.declared.as_ref().filter(|it| it.text == text && self.outdated().is_empty())
+        {
+            self.known.revisions.insert(self.file.clone(), declared.revision);
+        }
+        self.known.save(self.paths).map_err(unwritable(&self.paths.data))
+    }
+
+    /// Brings all files up to date, and keeps edits that are not applied yet. A file whose edits can't be kept is first
+    /// copied to a new folder. Returns whether there was none.
+    pub fn update(self, yes: bool) -> Result<bool, CommandError> {
+        let (file, of_home) = (&self.file, &super::declared(self.state)?.text);
+        let own = (!is_missing(file)).then(|| apply::read(file)).transpose()?;
+        let merged = self.merged(own.as_ref().unwrap_or(of_home));
+        let text = merged.as_ref().unwrap_or(of_home);
+        let clashing = self.clashing();
+        let displaced =
+            Vec::from_iter(clashing.iter().copied().chain(merged.is_none().then_some(file.as_path())));
+        let is_clean = displaced.is_empty();
+        self.displace(&displaced, yes)?;
+        let draft = (own.as_ref() != Some(text)).then(|| Draft::of(file, text)).transpose()?;
+        clashing.into_iter().try_for_each(|path| self.replace(path))?;
+        self.catch_up()?;
+        // Whoever applies from here has the shell's variables, which may be passwords.
+        self.add(|path| !(self.is_tracked() && path.ends_with(SHELL_FILE)))?;
+        if let Some(draft) = draft {
+            draft.save()?;
+            eprintln!("Updated {} from the home's copy.", file.display());
+        }
+        for path in
+            self.those(&[Standing::Edited]).into_iter().chain((text != of_home).then_some(file.as_path()))
+        {
+            eprintln!(
+                "{} still differs from the home's, because you have changed it. To drop that change, delete the file and run this again.",
+                path.display()
+            );
+        }
+        self.note(of_home)?;
+        Ok(is_clean)
+    }
+
+    fn set_aside(&self, files: &[&Path], why: &str) -> Result<(), CommandError> {
+        if files.is_empty() {
+            return Ok(());
+        }
+        let top = &self.aside_in;
+        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+        let folder = tempfile::Builder::new()
+            .prefix("replaced-")
+            .permissions(mode)
+            .tempdir_in(top)
+            .map_err(unwritable(top))?
+            .keep();
+        // They may have passwords.
+        fs::write(folder.join(".gitignore"), "*\n").map_err(unwritable(&folder))?;
+        for file in files {
+            let copy = folder.join(file.strip_prefix(top).or(file.strip_prefix("/")).map_err(refused)?);
+            let copied = fs::create_dir_all(copy.with_file_name("")).and_then(|()| fs::copy(file, &copy));
+            copied.and_then(|_| fs::File::open(&copy)?.sync_all()).map_err(unwritable(&copy))?;
+            eprintln!("warning: {} {why}; your version is now {}", file.display(), copy.display());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_api::sources::SourceFiles;
+
+    #[test]
+    fn an_edit_in_the_folder_from_which_an_earlier_version_has_applied_is_no_clash() {
+        let dir = tempfile::tempdir().unwrap();
+        let (paths, state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        let (file, env) = (dir.path().join("home.yaml"), dir.path().join(".env"));
+        let files = BTreeMap::from([(".env".to_owned(), "A=1".to_owned())]);
+        let sources = SourceFiles { name: "home.yaml".into(), files, ..SourceFiles::default() };
+        let tree = Some(crate::change::home_yaml::tree(&paths, &state, &sources).unwrap());
+        let copy = HomeCopy { paths: &paths, state: &state, tree };
+        let clashes = || LocalFiles::of(&copy, &file).unwrap().clashing().len();
+        fs::write(&env, "A=2").unwrap();
+        assert_eq!(clashes(), 1, "it may be a fresh clone of old files");
+        let record = BTreeMap::from([(&file, hash(&state.declared.as_ref().unwrap().text))]);
+        fs::write(paths.data.join("applied-files.json"), serde_json::to_vec(&record).unwrap()).unwrap();
+        assert_eq!(clashes(), 0);
+        fs::File::open(&env).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        assert_eq!(clashes(), 1, "the home's version was applied later, from elsewhere");
+    }
+}

@@ -1,0 +1,210 @@
+//! `thermidor home-yaml`: prints the home.yaml that was applied last, or writes it out with all that `apply` has read.
+
+pub(crate) mod borrowed_files;
+mod common_versions;
+pub(crate) mod local_files;
+pub(crate) mod source_tree;
+
+use super::apply::{self, Proposal};
+use crate::arguments::refused;
+use crate::standard_streams::{quietly, write_output};
+use clap::Args;
+use local_files::{LocalFiles, is_current};
+use source_tree::SourceTree;
+use std::path::{Path, PathBuf};
+use thermidor_api::sources::SourceFiles;
+use thermidor_api::{CommandError, client, request};
+use thermidor_app_data::context_files::ContextFiles;
+use thermidor_host::paths::Paths;
+use thermidor_model::State;
+use thermidor_model::spec::is_sealed_text;
+use thermidor_model::state::Declared;
+
+#[derive(Debug, Args)]
+pub struct HomeYamlArgs {
+    /// Write it into this new folder instead, with the Compose files, env files and all else that `apply` has read. A
+    /// file that is named by an absolute path goes back there, unless one is there already.
+    #[arg(long, value_name = "FOLDER")]
+    to: Option<PathBuf>,
+    /// Bring this home.yaml and its projects up to date instead. Edits that you have not applied yet are kept, and
+    /// missing files are added.
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "home.yaml", conflicts_with = "to")]
+    update: Option<PathBuf>,
+}
+
+pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let declared = declared(&state)?;
+    if let Some(file) = &args.update {
+        ensure_no_witness(paths)?;
+        let file = if file.is_dir() { file.join("home.yaml") } else { file.clone() };
+        LocalFiles::of(&HomeCopy::of(paths, &state)?, &file)?.update(true)?;
+        eprintln!("The files have all changes of the home. Keep those with passwords out of git.");
+        return Ok(());
+    }
+    match &args.to {
+        Some(folder) => write_out(paths, &state, folder),
+        None => {
+            if is_sealed_text(&declared.text) {
+                eprintln!(
+                    "warning: a witness lacks the values of the variables: run this on a radiator to get them"
+                );
+            }
+            write_output(declared.text.as_bytes());
+            Ok(())
+        }
+    }
+}
+
+pub fn ensure_no_witness(paths: &Paths) -> Result<(), CommandError> {
+    match crate::every_day::checks::is_witness(paths) {
+        true => {
+            Err(CommandError::new("a witness can't open the home's files")
+                .with_hint("run this on a radiator"))
+        }
+        false => Ok(()),
+    }
+}
+
+/// Records that the home has got this text, and the files around it, from `file`.
+pub fn note_applied(paths: &Paths, file: &Path, text: &str) {
+    let noted = client::ask(paths, request::State).and_then(|state| match is_current(paths, &state, file) {
+        true => Ok(()),
+        false => LocalFiles::of(&HomeCopy::of(paths, &state)?, file)?.note(text),
+    });
+    noted.unwrap_or_else(warn_of_no_note);
+}
+
+fn warn_of_no_note(error: CommandError) {
+    eprintln!("warning: can't note which files are the home's: {}", error.text);
+}
+
+pub fn declared(state: &State) -> Result<&Declared, CommandError> {
+    state.declared.as_ref().ok_or_else(|| {
+        CommandError::new("no home.yaml was applied yet").with_hint(
+            "`thermidor add mail` writes and applies the first one, `thermidor apply home.yaml` one of yours",
+        )
+    })
+}
+
+fn tree(paths: &Paths, state: &State, sources: &SourceFiles) -> Result<SourceTree, CommandError> {
+    let packed = |hash: &str| match state.contexts.get(hash) {
+        Some(bytes) => Some(bytes.to_vec()),
+        None => ContextFiles::of(paths).read(hash),
+    };
+    SourceTree::of(declared(state)?, sources, &packed).map_err(refused)
+}
+
+/// The run folder is in memory, and the home's files have passwords in clear.
+pub fn scratch_folder(paths: &Paths) -> Result<tempfile::TempDir, CommandError> {
+    tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)
+}
+
+/// The files that the home keeps, unpacked.
+pub struct HomeCopy<'a> {
+    paths: &'a Paths,
+    state: &'a State,
+    /// A witness and a home of an earlier version have none.
+    tree: Option<SourceTree>,
+}
+
+impl<'a> HomeCopy<'a> {
+    pub fn of(paths: &'a Paths, state: &'a State) -> Result<Self, CommandError> {
+        let may_have_files = state.declared.is_some() && !crate::every_day::checks::is_witness(paths);
+        let sources = if may_have_files { apply::kept_sources(paths, state)? } else { None };
+        Ok(Self { paths, state, tree: sources.map(|it| tree(paths, state, &it)).transpose()? })
+    }
+
+    /// Returns the path of home.yaml.
+    fn write(&self, folder: &Path) -> Result<PathBuf, CommandError> {
+        let written = match &self.tree {
+            Some(tree) => tree.write(folder),
+            None => {
+                // A witness gets its refusal here.
+                let sources = apply::kept_sources(self.paths, self.state)?
+                    .unwrap_or_else(|| SourceFiles { name: "home.yaml".into(), ..SourceFiles::default() });
+                eprintln!(
+                    "warning: an earlier version has applied home.yaml, and has kept no Compose files or env files. \
+                     The next `thermidor apply` keeps them"
+                );
+                tree(self.paths, self.state, &sources)?.write(folder)
+            }
+        };
+        let file = written.map_err(refused)?;
+        LocalFiles::of(self, &file)?.note(&declared(self.state)?.text).unwrap_or_else(warn_of_no_note);
+        Ok(file)
+    }
+
+    /// The files with absolute paths, which a home.yaml in a scratch folder reads in their places.
+    pub fn outside_of(&self, scratch: &Path) -> Result<LocalFiles<'_>, CommandError> {
+        let mut files = LocalFiles::of(self, &scratch.join("home/home.yaml"))?;
+        // A file that was set aside in the scratch folder would be lost with it.
+        files.aside_in.clone_from(&self.paths.data);
+        Ok(files)
+    }
+
+    /// Returns the path of home.yaml.
+    pub fn write_scratch(&self, scratch: &Path) -> Result<PathBuf, CommandError> {
+        self.outside_of(scratch)?.catch_up()?;
+        self.write(&scratch.join("home"))
+    }
+
+    /// The file that was applied last, if it is on this machine and has no edits of its own. It may be out of date.
+    pub fn own_file(&self) -> Result<Option<PathBuf>, CommandError> {
+        self.tree.as_ref().map_or(Ok(None), |it| self.if_unedited(Path::new(&it.folder).join(&it.name)))
+    }
+
+    /// The same for the home.yaml in the working folder, if it was ever applied or updated.
+    pub fn file_here(&self) -> Result<Option<PathBuf>, CommandError> {
+        match local_files::whole(Path::new("home.yaml")) {
+            Ok(file) if LocalFiles::of(self, &file)?.is_tracked() => self.if_unedited(file),
+            _ => Ok(None),
+        }
+    }
+
+    fn if_unedited(&self, file: PathBuf) -> Result<Option<PathBuf>, CommandError> {
+        let (declared, Ok(text)) = (declared(self.state)?, apply::read(&file)) else { return Ok(None) };
+        let files = LocalFiles::of(self, &file)?;
+        let is_unedited = files.merged(&text).is_some_and(|text| text == declared.text);
+        Ok((is_unedited && files.clashing().is_empty()).then_some(file))
+    }
+
+    /// Writes the files into a scratch folder, and makes theirs the working folder, so that messages have short paths.
+    /// Returns the path of home.yaml too. Fails with `hint` if applying them would change something.
+    pub fn enter(&self, hint: &str) -> Result<(tempfile::TempDir, PathBuf), CommandError> {
+        let scratch = scratch_folder(self.paths)?;
+        let Some(declared) = &self.state.declared else {
+            let first = scratch.path().join("home.yaml");
+            return Ok((scratch, first));
+        };
+        let written = self.write_scratch(scratch.path())?;
+        std::env::set_current_dir(written.parent().unwrap_or(scratch.path())).map_err(refused)?;
+        let file = PathBuf::from(written.file_name().unwrap_or_default());
+        let unchanged = quietly(|| Proposal::of(self.paths, &file, declared.text.clone(), true));
+        if !unchanged.is_ok_and(|proposal| proposal.difference.is_empty()) {
+            return Err(refused("the home's copy of its files would change more than you have asked for")
+                .with_hint(hint));
+        }
+        Ok((scratch, file))
+    }
+}
+
+fn write_out(paths: &Paths, state: &State, folder: &Path) -> Result<(), CommandError> {
+    let file = HomeCopy::of(paths, state)?.write(folder)?;
+    println!("{}", file.display());
+
+    let unfit = |why: CommandError| {
+        CommandError::new(format!("the files are written, but `apply` would not take them: {}", why.text))
+    };
+    let proposal = Proposal::of(paths, &file, apply::read(&file)?, true).map_err(unfit)?;
+    if proposal.difference.is_empty() {
+        eprintln!(
+            "`thermidor apply {}` changes nothing. These files have your passwords in clear.",
+            file.display()
+        );
+    } else {
+        eprint!("warning: `thermidor apply {}` would change this:\n{}", file.display(), proposal.difference);
+        proposal.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! `thermidor secret set` and `secret rm`, with what home.yaml says of that secret.
+
+use crate::console::output::confirmed;
+use crate::console::secret_input::{ensure_long_enough, read_value};
+use std::io::IsTerminal;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::{ServiceName, State};
+
+pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
+    let value = read_value(&format!("value of {name}: "))?;
+    let state: State = client::ask(paths, request::State)?;
+    if state.mail_services().flat_map(|(_, mail)| mail.accounts.values()).any(|own| own.password.0 == name) {
+        ensure_long_enough(&value)?;
+    }
+    client::ask(paths, request::SetSecret { name: name.clone(), value: Some(value) })?;
+    for (service, settings) in state.mail_services() {
+        for (account, _) in settings.accounts.iter().filter(|(_, declared)| declared.password.0 == name) {
+            print_lost_app_passwords(&state, service, account);
+        }
+    }
+    // Before the first `apply` nothing can refer to it.
+    if let Some(words) = state.spec().and_then(|spec| spec.unused_secret(&name)) {
+        eprintln!("{name} is set, but {words}");
+    }
+    Ok(())
+}
+
+/// Names the app passwords that a new password takes with it, by the state before that was set.
+pub fn print_lost_app_passwords(before: &State, service: &ServiceName, account: &str) {
+    if let Some(own) = before.mail.get(service).and_then(|records| records.people.app_passwords.get(account))
+    {
+        let labels = Vec::from_iter(own.keys().cloned()).join(", ");
+        eprintln!(
+            "unless the password is the same as before, the app passwords of {account} were deleted: {labels}"
+        );
+    }
+}
+
+pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    // Without a terminal it never asked, and scripts rely on that.
+    let asks = !yes && std::io::stdin().is_terminal();
+    let users = state.spec().and_then(|spec| spec.secrets().remove(name.as_str()));
+    if let Some(users) = users.filter(|_| asks && state.secrets.contains_key(&name)) {
+        eprintln!("`{}` needs {name}: without it the service can't start again.", users.join("`, `"));
+        if !confirmed("Delete it?")? {
+            return Err(CommandError::new("nothing was changed").with_hint(format!(
+                "take it out of home.yaml first, or delete it nevertheless: `thermidor secret rm {name} --yes`"
+            )));
+        }
+    }
+    if asks && state.secrets.contains_key(&name) && state.dkim_secrets().contains(&name) {
+        eprintln!("{name} is a DKIM key. The home will make another, which needs new DNS records.");
+        if !confirmed("Delete it?")? {
+            return Err(CommandError::new("nothing was changed"));
+        }
+    }
+    client::ask(paths, request::SetSecret { name, value: None }).map(drop)
+}

@@ -1,0 +1,211 @@
+//! On a terminal a command waits until its change has happened, and ends with what is then true.
+
+use crate::every_day::checks::print_step;
+use crate::every_day::show;
+use clap::Args;
+use std::io::{IsTerminal, stderr, stdin};
+use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
+use thermidor_api::format::listed;
+use thermidor_api::status::{HomeStatus, ServiceLine};
+use thermidor_api::verdict::{Condition, merged_problems};
+use thermidor_host::paths::Paths;
+use thermidor_model::{Problem, ProblemCode, ProblemSubject};
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// A result must hold for so long: reports come twice a second, and a program may end just after its start.
+const STEADY: Duration = Duration::from_millis(2500);
+
+/// A failure must last for so long: the home may still move the service, or this radiator has not heard of the change.
+const FAILING: Duration = Duration::from_secs(8);
+
+/// Building an image takes minutes on a small machine.
+const WAIT_MAX: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct Wait {
+    /// Return at once. Without a terminal the command never waits.
+    #[arg(long)]
+    pub no_wait: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Progress {
+    Waiting(String),
+    Done(String),
+    Failed(CommandError),
+}
+
+impl Wait {
+    /// Otherwise prints `unwaited`.
+    pub fn until(
+        self,
+        paths: &Paths,
+        unwaited: &str,
+        progress: impl Fn(&HomeStatus) -> Progress,
+    ) -> Result<(), CommandError> {
+        if self.no_wait || !stdin().is_terminal() || !stderr().is_terminal() {
+            eprintln!("{unwaited}");
+            return Ok(());
+        }
+        let began = Instant::now();
+        let (mut last, mut since) = (Progress::Waiting(String::new()), began);
+        loop {
+            let now = progress(&show::home(paths)?);
+            if let Progress::Waiting(words) = &now
+                && now != last
+            {
+                eprintln!("  {words} …");
+            }
+            if std::mem::discriminant(&now) != std::mem::discriminant(&last) {
+                since = Instant::now();
+            }
+            last = match now {
+                Progress::Done(words) if since.elapsed() >= STEADY => {
+                    print_step(&format!("{words} ({:.0} s)", (since - began).as_secs_f64()));
+                    return Ok(());
+                }
+                Progress::Failed(error) if since.elapsed() >= FAILING => return Err(error),
+                Progress::Waiting(words) if began.elapsed() > WAIT_MAX => {
+                    let late = CommandError::new(format!("the change has not finished: {words}"));
+                    return Err(
+                        late.with_hint("the home keeps trying; `thermidor status` shows how far it is")
+                    );
+                }
+                now => now,
+            };
+            std::thread::sleep(LOOK_EVERY);
+        }
+    }
+}
+
+fn failed(problem: &Problem) -> Progress {
+    Progress::Failed(CommandError { hint: problem.hint.clone(), ..CommandError::new(&problem.text) })
+}
+
+fn line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {
+    home.services.iter().find(|line| line.name == name)
+}
+
+/// Until a service answers, on the radiator `on` if one is given.
+pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
+    let Some(line) = line(home, name) else {
+        return Progress::Waiting(format!("{name} is not declared yet"));
+    };
+    let (condition, active) = (Condition::of(home, line), line.active.as_deref());
+    let problems = merged_problems(home);
+    let about = |codes: &[ProblemCode]| {
+        problems.iter().find(|it| it.service() == Some(name) && codes.contains(&it.code))
+    };
+    use ProblemCode::*;
+    if let Some(problem) =
+        about(&[ServiceDown, ServiceEnded, ServiceSick, PartUnwell, StepFailed, DataAwaited])
+            .filter(|_| condition != Condition::Running)
+            .or(about(&[SiteFailing]).filter(|_| condition == Condition::Unhealthy))
+    {
+        return failed(problem);
+    }
+    let place = active.map(|radiator| format!(" on {radiator}")).unwrap_or_default();
+    match condition {
+        Condition::Running if about(&[ImageAwaited]).is_some() => {
+            Progress::Waiting(format!("{name} waits for its new image"))
+        }
+        Condition::Running if on.is_none_or(|on| active == Some(on)) => {
+            Progress::Done(format!("{name} is running{place}"))
+        }
+        Condition::Starting | Condition::Unhealthy if !line.detail.is_empty() => {
+            Progress::Waiting(format!("{name} is {}{place}: {}", condition.word(), line.detail))
+        }
+        Condition::Running => Progress::Waiting(format!("{name} is still running{place}")),
+        _ if active.is_none()
+            && matches!(condition, Condition::Down | Condition::Stopped | Condition::Starting) =>
+        {
+            Progress::Waiting(format!("{name} waits for a radiator that is ready"))
+        }
+        other => Progress::Waiting(format!("{name} is {}{place}", other.predicate())),
+    }
+}
+
+pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
+    match line(home, name).and_then(|line| line.active.as_ref()) {
+        Some(radiator) => Progress::Waiting(format!("{name} is stopping on {radiator}")),
+        None => Progress::Done(format!("{name} is stopped. `thermidor start {name}` starts it again")),
+    }
+}
+
+/// Until a service answers with its present definition. Whether the old containers work says nothing about that.
+fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
+    let Some(line) = line(home, name).filter(|line| line.outdated) else { return runs(home, name, None) };
+    let problems = merged_problems(home);
+    let service = ProblemSubject::Service { name: name.to_owned() };
+    if let Some(problem) =
+        problems.iter().find(|it| it.code == ProblemCode::SecretMissing && it.concerns(&service))
+    {
+        return failed(problem);
+    }
+    let is_stuck = problems.iter().any(|it| it.service() == Some(name) && it.code == ProblemCode::StepFailed);
+    let is_of_old =
+        !is_stuck && matches!(Condition::of(home, line), Condition::Crashing | Condition::Unhealthy);
+    match runs(home, name, None) {
+        failed @ Progress::Failed(_) if !is_of_old => failed,
+        waiting @ Progress::Waiting(_) => waiting,
+        _ => Progress::Waiting(format!("{name} still has its old containers")),
+    }
+}
+
+/// Until all of these answer that no person has stopped.
+pub fn all_run(home: &HomeStatus, names: &[String]) -> Progress {
+    let is_wanted = |name: &&String| line(home, name).is_none_or(|line| line.down_on_purpose != Some(true));
+    let mut done = Vec::new();
+    for name in names.iter().filter(is_wanted) {
+        match runs_as_declared(home, name) {
+            Progress::Done(words) => done.push(words),
+            other => return other,
+        }
+    }
+    Progress::Done(listed(&done))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_api::states::{RadiatorState, ServiceState};
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn a_service_counts_once_it_answers_where_it_should_and_a_crash_is_an_error() {
+        let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(3, 1), None) };
+        home.radiators.iter_mut().for_each(|line| line.state = RadiatorState::On);
+        (home.services[0].state, home.services[0].awaits_answer) = (ServiceState::Runs, true);
+        assert_eq!(runs(&home, "mail", None), Progress::Waiting("mail is starting on salon".into()));
+        home.services[0].awaits_answer = false;
+        assert_eq!(all_run(&home, &["mail".into()]), Progress::Done("mail is running on salon".into()));
+        assert_eq!(
+            runs(&home, "mail", Some("cave")),
+            Progress::Waiting("mail is still running on salon".into())
+        );
+        home.services[0].state = ServiceState::Starts;
+        home.add_problems([Problem::new(ProblemCode::ServiceEnded, "mail has ended")
+            .about(&mail())
+            .advise(". ", "look")]);
+        assert_eq!(
+            runs(&home, "mail", None),
+            Progress::Failed(CommandError::new("mail has ended").with_hint("look"))
+        );
+    }
+
+    #[test]
+    fn old_containers_that_stay_for_lack_of_a_secret_are_no_success() {
+        let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(3, 1), None) };
+        home.radiators.iter_mut().for_each(|line| line.state = RadiatorState::On);
+        (home.services[0].state, home.services[0].outdated) = (ServiceState::Runs, true);
+        assert!(matches!(runs_as_declared(&home, "mail"), Progress::Waiting(_)));
+        home.add_problems([Problem::new(
+            ProblemCode::SecretMissing,
+            "`services.mail.environment.KEY`: there is no secret key",
+        )
+        .affecting([&mail()])]);
+        assert!(matches!(runs_as_declared(&home, "mail"), Progress::Failed(_)));
+    }
+}

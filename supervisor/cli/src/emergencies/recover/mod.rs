@@ -1,0 +1,225 @@
+//! `recover`: recreates the home on a bare machine, from the recovery kit and a backup.
+
+mod paper;
+mod places;
+mod search;
+mod shares;
+
+pub(crate) use paper::read_paper;
+pub(crate) use places::connect_to_place;
+
+use crate::arguments::{listen_address, refused};
+use crate::backups::place_login::PlaceLogin;
+use crate::backups::restore::mail_devices;
+use crate::console::output::print_line;
+use clap::Args;
+use search::{ExportSearch, FoundExport};
+use std::cell::Cell;
+use std::io::IsTerminal;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use thermidor_api::CommandError;
+use thermidor_app_data::context_files::ContextFiles;
+use thermidor_backup::recovery_kit::{EnteredKit, Friend, Kit};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_model::name::HomeName;
+use thermidor_model::place_address::PlaceAddress;
+use thermidor_model::spec::VolumeDriver;
+use thermidor_model::timing::CLOCKS_APART_MAX_MS;
+use thermidor_model::{RadiatorName, State};
+use thermidor_raft::{ExportedKeys, RecoverOptions};
+
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// File with the recovery kit's page or words; `-` reads them from the terminal or standard input.
+    #[arg(long, value_name = "FILE", required_unless_present = "share")]
+    kit: Option<PathBuf>,
+    /// File with a share of a split recovery kit, instead of --kit; repeat for each share, or use `-`.
+    #[arg(long, value_name = "FILE", conflicts_with = "kit")]
+    share: Vec<PathBuf>,
+    /// Address of a place with the backups, as for `add backup --to`, or the folder of a friend's vault; repeat for
+    /// several. A password or a private key is read from standard input.
+    #[arg(long, value_name = "ADDRESS")]
+    from: Vec<String>,
+    /// Address of a friend who keeps the backups; repeat for several. Friends on the kit's page are asked too.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    friend: Vec<String>,
+    /// Name of this radiator.
+    #[arg(long, value_name = "NAME")]
+    radiator: RadiatorName,
+    /// Address of this radiator in the home's network, with an optional port; detected if omitted.
+    #[arg(long, value_name = "IP[:PORT]")]
+    listen: Option<String>,
+    /// Use the backups as they were at this time: a date like 2026-11-25, or a duration ago like 3d.
+    #[arg(long, value_name = "TIME")]
+    as_of: Option<String>,
+    /// Confirm that no radiator of the old home runs, and that none will return as it was.
+    #[arg(long)]
+    others_are_unplugged: bool,
+    /// Accept the newest backup that is available, even if an unreachable place or friend may have a newer one.
+    #[arg(long)]
+    accept_older: bool,
+}
+
+pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
+    if thermidor_raft::Identity::exists(&paths.data) {
+        return Err(refused(thermidor_raft::RecoverError::Already(paths.data.clone())));
+    }
+    if !args.others_are_unplugged {
+        return Err(refused(
+            "this creates the home again; if a radiator of the old one still ran, both homes would run \
+             at once",
+        )
+        .with_hint("unplug all old radiators, then add `--others-are-unplugged`"));
+    }
+    let listen = listen_address(args.listen.as_deref())?;
+    let as_of = args.as_of.as_deref().map(crate::backups::restore::moment_s).transpose()?;
+    let addresses: Vec<_> = args.from.iter().map(|it| place_address(it)).collect::<Result<_, _>>()?;
+    let paper = match &args.kit {
+        Some(kit) => EnteredKit::read(&read_paper(kit)?).map_err(refused)?,
+        None => shares::read_kit(&args.share, paper::typed)?,
+    };
+    if addresses.is_empty() && args.friend.is_empty() && paper.friends.is_empty() {
+        return Err(refused("no address of a place or friend that keeps the backups is known")
+            .with_hint("give one with `--from ADDRESS` or `--friend HOST[:PORT]`"));
+    }
+    paths.create().map_err(|e| refused(format!("can't create {}: {e}", paths.data.display())))?;
+    let wanted = RecoverGoal {
+        kit: paper.kit,
+        friends: args.friend.iter().map(|address| vec![address.clone()]).collect(),
+        listed: paper.friends,
+        places: addresses.into_iter().map(|it| PlaceLogin::asked(it, false)).collect::<Result<_, _>>()?,
+        as_of,
+        accept_older: args.accept_older,
+        radiator: args.radiator.clone(),
+        listen,
+        is_asked: std::io::stdin().is_terminal(),
+    };
+    let awaited = crate::machines::waiting_daemon::daemon_is_waiting(paths);
+    crate::machines::listen_address::save_listen_address(paths, listen)?;
+    let done = crate::arguments::runtime()?.block_on(recover(paths, wanted))?;
+    print_line(&done);
+    eprintln!(
+        "{}",
+        crate::machines::waiting_daemon::next_steps(
+            paths,
+            awaited,
+            "run `thermidor invite` for each further machine"
+        )
+    );
+    Ok(())
+}
+
+struct RecoverGoal {
+    kit: Kit,
+    /// Addresses of friends whose names are not known yet.
+    friends: Vec<Vec<String>>,
+    /// Friends that the kit's page names.
+    listed: Vec<Friend>,
+    places: Vec<PlaceLogin>,
+    as_of: Option<u64>,
+    accept_older: bool,
+    radiator: RadiatorName,
+    listen: SocketAddr,
+    /// Whether a person can answer questions.
+    is_asked: bool,
+}
+
+/// Finds the home's export and recreates the home here. Returns the report for the user.
+async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandError> {
+    let RecoverGoal { kit, friends, listed, places, as_of, accept_older, radiator, listen, is_asked } =
+        wanted;
+    let desk = ExportSearch {
+        dir: paths.data.join("recover"),
+        kit: &kit,
+        as_of,
+        accept_older,
+        last_generation: Cell::new(0),
+    };
+    let found = desk.find(&places, &friends, &listed).await;
+    // The folder holds the home's state unencrypted.
+    let cleaned = std::fs::remove_dir_all(&desk.dir);
+    let FoundExport { home: mut found, from, now, logins } = found?;
+    if let Err(e) = cleaned {
+        eprintln!(
+            "warning: can't delete {}, which holds the home's secrets; delete it by hand: {e}",
+            desk.dir.display()
+        );
+    }
+    if unix_ms().saturating_sub(now) > CLOCKS_APART_MAX_MS {
+        eprintln!(
+            "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
+        );
+    }
+    if found.state.mail_volumes().next().is_some() {
+        mail_devices::warn(&mail_devices::before_loss("the last backup"), is_asked)?;
+    }
+    // An export from before an earlier recovery must not found that generation a second time.
+    found.state.generation = found.state.generation.max(desk.last_generation.get());
+    move_contexts_to_files(paths, &mut found.state);
+    let mut notes = Vec::new();
+    for (name, login) in &logins {
+        notes.extend(
+            places::adopt(&mut found, &paths.data, name, login).map_err(|e| refused(format!("{e:#}")))?,
+        );
+    }
+    let options = RecoverOptions {
+        data: paths.data.clone(),
+        keys: ExportedKeys { authority_key_pem: found.authority_key_pem, home_keys: found.home_keys },
+        state: found.state,
+        radiator: radiator.clone(),
+        address: listen,
+    };
+    let begins = thermidor_raft::recover_at(options, now).await.map_err(refused)?;
+    Ok([vec![next(&begins, &radiator, &from)], notes].concat().join("\n"))
+}
+
+/// A folder may be given by a relative path.
+pub(crate) fn place_address(given: &str) -> Result<PlaceAddress, CommandError> {
+    let folder =
+        Some(Path::new(given)).filter(|path| path.is_relative()).and_then(|path| path.canonicalize().ok());
+    folder.as_deref().and_then(Path::to_str).unwrap_or(given).parse().map_err(refused)
+}
+
+/// An export has the build contexts inside its state. One that can't be stored as a file stays there, and works as well.
+fn move_contexts_to_files(paths: &Paths, state: &mut State) {
+    let files = ContextFiles::of(paths);
+    state.contexts.retain(|hash, bytes| files.write(hash, &bytes[..]).is_err());
+}
+
+/// The report for the user: what was recovered, and what to do next.
+fn next(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
+    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut lines = vec![format!("{home} is recovered from {from}: {radiator} is now its only radiator.")];
+    let declared: Vec<String> =
+        state.spec().map(|s| s.radiators.keys().map(ToString::to_string).collect()).unwrap_or_default();
+    if !declared.is_empty() && !declared.contains(&radiator.to_string()) {
+        lines.push(format!(
+            "home.yaml names {} and not {radiator}, so no service can run here: add it and run \
+             `thermidor apply home.yaml`.",
+            declared.join(", ")
+        ));
+    }
+    for service in state.services.keys() {
+        let own =
+            |(_, v): (_, &thermidor_model::state::Volume)| !matches!(v.driver, VolumeDriver::Shared { .. });
+        if state.blocked_by_restore(service).is_some() {
+            lines.push(format!(
+                "{service} starts once its data is restored; `thermidor status` shows the progress."
+            ));
+        } else if state.volumes_of(service).any(own) {
+            lines.push(format!("{service} was never backed up: it starts with empty volumes."));
+        }
+    }
+    for friend in state.friends.keys() {
+        let there = state.name_at(friend).map(ToString::to_string).unwrap_or_default();
+        lines.push(format!(
+            "Backups at {friend} continue once its admin has run `thermidor friend confirm {there}` there."
+        ));
+    }
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,90 @@
+//! `thermidor rescue` and `thermidor resume`: a home goes on without its majority, or beside a thief's copy of it.
+
+use crate::arguments::{refused, runtime};
+use crate::backups::restore::mail_devices::before_loss;
+use thermidor_api::{CommandError, client, refusal, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::VolumeName;
+use thermidor_volume::control::{ControlError, VolumeControl};
+
+pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandError> {
+    let options = thermidor_raft::RescueOptions { data: paths.data.clone(), confirmed: others_are_unplugged };
+    let runtime = runtime()?;
+    let report = match runtime.block_on(thermidor_raft::rescue(&options)) {
+        Err(thermidor_raft::RescueError::Unconfirmed(others)) if others.is_empty() => {
+            return Err(CommandError::new(
+                "this radiator is the home's only member, so there is nothing to rescue",
+            )
+            .with_hint("run `systemctl start thermidor`; `journalctl -u thermidor` shows why it stopped"));
+        }
+        Err(e @ thermidor_raft::RescueError::Unconfirmed(_)) => {
+            return Err(CommandError::new(e.to_string()).with_hint(
+                "if they can be switched on again, do that and run `systemctl start thermidor` instead: the home then \
+                 goes on as it was. If they are gone for good, run `thermidor rescue --others-are-unplugged`",
+            ));
+        }
+        Err(e @ thermidor_raft::RescueError::Io(_)) => {
+            return Err(refused(e).with_hint("run `systemctl stop thermidor`, then this again"));
+        }
+        report => report.map_err(refused)?,
+    };
+    runtime.block_on(end_volumes(paths));
+    refusal::forget(paths);
+    eprintln!("Rescued the home: this is now its only member.");
+    for kept in &report.kept {
+        eprintln!(
+            "Only {kept} holds the latest data of some volumes: see `thermidor volume ls` and \
+             `thermidor volume promote`."
+        );
+    }
+    for later in &report.later {
+        eprintln!("warning: {later}");
+    }
+    if report.has_mail {
+        eprintln!("warning: {}", before_loss("this radiator's replica"));
+    }
+    if report.uncertain > 0 {
+        eprintln!(
+            "{} of the last changes were kept, although a majority may never have had them.",
+            report.uncertain
+        );
+    }
+    for (friend, there) in &report.friends {
+        eprintln!(
+            "Backups at {friend} continue once its admin has run `thermidor friend confirm {there}` there."
+        );
+    }
+    eprintln!("Next: start it with `systemctl start thermidor`, then see `thermidor status`.");
+    Ok(())
+}
+
+/// Stops the volume processes, which know only the old generation: the daemon starts them again.
+async fn end_volumes(paths: &Paths) {
+    let folders = std::fs::read_dir(paths.data.join("volumes")).into_iter().flatten().flatten();
+    for volume in folders.filter_map(|f| VolumeName::new(f.file_name().to_str()?).ok()) {
+        match VolumeControl::new(&paths.run, volume.clone()).quit().await {
+            Ok(()) | Err(ControlError::Absent { .. }) => {}
+            Err(e) => eprintln!("warning: can't stop the process of volume {volume}, stop it by hand: {e}"),
+        }
+    }
+}
+
+/// Restarts the home's services although a later generation of it exists.
+pub fn resume(paths: &Paths, kit_was_stolen: bool) -> Result<(), CommandError> {
+    if !kit_was_stolen {
+        return Err(CommandError::new(
+            "this home and its newer copy would both run, and mail would be split between them",
+        )
+        .with_hint(
+            "only if the newer copy was made by a thief with your recovery kit, run \
+             `thermidor resume --kit-was-stolen`",
+        ));
+    }
+    client::ask(paths, request::Resume)?;
+    eprintln!("This home's services are starting again.");
+    eprintln!(
+        "The thief can read every backup at your friends. Run `thermidor kit replace`, and call your friends. A friend \
+         who has confirmed the thief's home accepts no backups from here until you pair again."
+    );
+    Ok(())
+}

@@ -1,0 +1,70 @@
+//! `thermidor page-deed`: carries out what a button of the web page stands for.
+
+use crate::arguments::refused;
+use crate::change::add::{backup, store_page};
+use crate::change::{edit, notify};
+use crate::mail::accounts;
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use thermidor_api::CommandError;
+use thermidor_api::page::deed::Deed;
+use thermidor_host::paths::Paths;
+
+/// Standard input is a socket, which brings the deed and takes the result. `run` runs a command line.
+pub fn main(
+    paths: &Paths,
+    run: impl FnOnce(Vec<String>) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let channel = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned().map_err(refused)?);
+    // The daemon's priority is not for this.
+    rustix::process::setpriority_process(None, 0).map_err(refused)?;
+    let done = match serde_json::from_reader(std::io::BufReader::new(&channel)).map_err(refused)? {
+        Deed::Edit { revision, text, apply } => edit::from_page(paths, revision, &text, apply),
+        Deed::SetSchedule { radiator, comfort } => edit::set_schedule(paths, &radiator, &comfort),
+        Deed::RemoveApp { service, apply } => edit::remove_app(paths, &service, apply),
+        Deed::SearchStores { text } => store_page::search(paths, &text),
+        Deed::ShowOffer { id } => store_page::offer(paths, &id),
+        Deed::AddApp { order, apply } => store_page::add(paths, *order, apply),
+        Deed::AddMailAccount { service, account, password } => {
+            accounts::add_from_page(paths, service, account, password)
+        }
+        Deed::AddBackup { service, place } => backup::from_page(paths, &service, &place),
+        Deed::SetNtfy { url, token } => notify::set_ntfy(paths, url, token),
+        deed => run(["thermidor".to_owned()].into_iter().chain(deed.arguments()).collect()),
+    };
+    serde_json::to_writer(&channel, &done).map_err(refused)
+}
+
+pub fn wrong_usage(error: clap::Error) -> CommandError {
+    let text = error.to_string();
+    let first = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+    CommandError { exit: 2, ..CommandError::new(first) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Cli;
+    use clap::Parser;
+    use serde_json::json;
+
+    #[test]
+    fn every_deed_is_a_command() {
+        let kinds = "target follow-schedule set-mode set-heat off on test-sensors start stop restart move check-update \
+                     add-mail-account add-backup set-ntfy \
+                     update undo-update back-up restore undo-restore check-mail retry-queue show-imports \
+                     test-notifications doctor revoke edit search-stores show-offer add-app";
+        for kind in kinds.split(' ') {
+            let all = json!({
+                "do": kind, "radiator": "salon", "service": "post", "celsius": 20.5, "until": "2h", "mode": "away",
+                "password": "sesame", "place": "disk", "url": "sesame", "token": "sesame",
+                "on": true, "power_off": true, "path": "-a b", "as_of": "3d", "account": "marie", "who": "-7",
+                "revision": 1, "text": "", "apply": false, "id": "-a", "order": { "id": "notes", "name": "-b" },
+            });
+            let deed: Deed = serde_json::from_value(all).unwrap();
+            assert!(!deed.command().contains("sesame"), "the events show this command");
+            let parsed = Cli::try_parse_from(["thermidor".to_owned()].into_iter().chain(deed.arguments()));
+            assert!(parsed.is_ok(), "{}: {}", deed.command(), parsed.unwrap_err());
+        }
+    }
+}

@@ -1,0 +1,374 @@
+//! Commands that only read: tables for people, JSON and YAML for programs.
+
+use super::details;
+use crate::console::output::{
+    Format, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table, watts,
+};
+use crate::heat::heat_text;
+use serde::Serialize;
+use thermidor_api::format::bytes;
+use thermidor_api::status::{EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
+use thermidor_api::verdict::{Condition, merged_problems};
+use thermidor_api::{CommandError, client, recovery, refusal, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::unknown_name_hint;
+
+/// Fails with exit code 3 if the home has no quorum: what was printed may be out of date.
+pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
+    if let Some(why) = &home.refused {
+        return Err(CommandError { exit: 3, ..refusal::error(why) });
+    }
+    match home.quorum {
+        true => Ok(()),
+        false => Err(CommandError::no_quorum("this may be out of date, because the home has no quorum")
+            .with_hint("switch on more radiators: more than half of those that vote must answer")),
+    }
+}
+
+pub fn home(paths: &Paths) -> Result<HomeStatus, CommandError> {
+    client::ask(paths, request::Status)
+}
+
+/// `thermidor status --wide`
+pub fn status_text(home: &HomeStatus) -> String {
+    let mut head = format!("{} (generation {})", home.home, home.generation);
+    if let Some(leader) = &home.leader {
+        head.push_str(&format!(", led by {leader}"));
+    }
+    if let Some(address) = &home.address {
+        let holder = address.holder.as_deref().unwrap_or("nobody");
+        let place = match address.trouble {
+            Some(_) => "is not there".into(),
+            None if home.quorum => format!("held by {holder}"),
+            None => format!("last held by {holder}"),
+        };
+        head.push_str(&format!(", {} {place}", address.address));
+    }
+    head.push_str(&heat_text::mode(home));
+    let problems = thermidor_model::problem::sentences_of(&merged_problems(home));
+    let mut parts = vec![head, radiator_table(&home.radiators)];
+    if !home.services.is_empty() {
+        parts.push(service_table(home, &without_repeated_reasons(&home.services, &problems)));
+    }
+    parts.extend(part_table(&home.services));
+    if !home.volumes.is_empty() {
+        parts.push(volume_table(&home.volumes));
+    }
+    let backups = home.backups.iter().filter(|b| !b.is_warning()).map(|b| format!("backup: {}", b.text));
+    let restores = home.restores.iter().map(recovery::restore_text);
+    let updates = home.updates.iter().map(|update| format!("update: {}", update.text));
+    let kept: Vec<String> = backups
+        .chain(restores)
+        .chain(updates)
+        .chain(home.kit.as_ref().map(crate::backups::kit::status_text))
+        .collect();
+    if !kept.is_empty() {
+        parts.push(kept.join("\n"));
+    }
+    let words: Vec<String> = problems.iter().map(|problem| format!("! {problem}")).collect();
+    if !words.is_empty() {
+        parts.push(words.join("\n"));
+    }
+    parts.join("\n\n")
+}
+
+/// The services, each with a pointer in place of a reason that one of the problems gives in full.
+fn without_repeated_reasons(services: &[ServiceLine], problems: &[String]) -> Vec<ServiceLine> {
+    let mut services = services.to_vec();
+    for service in &mut services {
+        if !service.reason.is_empty() && problems.iter().any(|line| line.starts_with(&service.reason)) {
+            service.reason = "see below".into();
+        }
+    }
+    services
+}
+
+fn radiator_table(lines: &[RadiatorLine]) -> String {
+    let row = |r: &RadiatorLine| {
+        let votes = if r.votes { "votes" } else { "-" };
+        [
+            r.name.clone(),
+            r.heats.to_string(),
+            details::radiator_state(r),
+            votes.into(),
+            celsius(r.temperature_c),
+            celsius(r.target_c),
+            watts(r.demand_w),
+            watts(r.power_w),
+        ]
+    };
+    let header = ["RADIATOR", "HEATS", "STATE", "VOTE", "TEMP", "TARGET", "DEMAND", "POWER"];
+    format!("{}{}", table(header, lines.iter().map(row)), heat_text::below_table(lines))
+}
+
+fn service_table(home: &HomeStatus, lines: &[ServiceLine]) -> String {
+    let row = |s: &ServiceLine| {
+        let active = s.active.clone().unwrap_or("-".into());
+        let ready = if s.ready.is_empty() { "-".into() } else { s.ready.join(" ") };
+        let probe = probe_text(s.probe.as_ref());
+        let state = Condition::of(home, s).word().to_owned();
+        [s.name.clone(), active, state, s.epoch.to_string(), ready, probe, s.reason.clone()]
+    };
+    table(["SERVICE", "ACTIVE", "STATE", "EPOCH", "READY ON", "PROBE", "WHY"], lines.iter().map(row))
+}
+
+/// `None` if no app is active.
+fn part_table(lines: &[ServiceLine]) -> Option<String> {
+    let mut rows = Vec::new();
+    for service in lines {
+        let parts = service.app.iter().flat_map(|app| &app.parts);
+        rows.extend(parts.map(|part| [format!("{}/{}", service.name, part.name), part.report.with_ends()]));
+    }
+    (!rows.is_empty()).then(|| table(["PART", "STATE"], rows))
+}
+
+fn volume_table(lines: &[VolumeLine]) -> String {
+    let row = |v: &VolumeLine| {
+        let replicas = v.replicas.iter().map(|r| {
+            let behind =
+                if r.behind_bytes > 0 { format!(" {}", bytes(r.behind_bytes)) } else { String::new() };
+            let end = if r.in_sync { "" } else { " (not in sync)" };
+            format!("{} {}{behind}{end}", r.radiator, replica_state(&r.state))
+        });
+        let replicas = replicas.collect::<Vec<_>>().join(", ");
+        [
+            v.name.clone(),
+            v.service.clone(),
+            v.state.word(),
+            bytes(v.size_bytes),
+            v.epoch.to_string(),
+            replicas,
+        ]
+    };
+    table(["VOLUME", "SERVICE", "STATE", "SIZE", "EPOCH", "REPLICAS"], lines.iter().map(row))
+}
+
+fn pick<T>(
+    lines: Vec<T>,
+    name: Option<&str>,
+    of: impl Fn(&T) -> &str,
+    kind: &str,
+) -> Result<Vec<T>, CommandError> {
+    let Some(name) = name else { return Ok(lines) };
+    if !lines.iter().any(|line| of(line) == name) {
+        let hint = unknown_name_hint(kind, name, lines.iter().map(&of));
+        return Err(CommandError::new(format!("there is no {kind} {name}")).with_hint(hint));
+    }
+    Ok(lines.into_iter().filter(|line| of(line) == name).collect())
+}
+
+pub fn radiators(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
+    let home = home(paths)?;
+    let lines = pick(home.radiators.clone(), name, |r| &r.name, "radiator")?;
+    let hosts = |r: &RadiatorLine| -> Vec<String> {
+        let here = home.services.iter().filter(|s| s.active.as_deref() == Some(&r.name));
+        here.map(|s| s.name.clone()).collect()
+    };
+    let hint =
+        lines.first().filter(|_| name.is_some() && format == Format::Table).and_then(heat_text::cold_hint);
+    show(lines, name, format, |r| details::radiator(r, &hosts(r)), radiator_table)?;
+    if let Some(hint) = hint {
+        eprintln!("\nhint: {hint}");
+    }
+    require_quorum(&home)
+}
+
+/// Prints one named item in detail, or a table of all; or JSON or YAML.
+fn show<T: Serialize>(
+    lines: Vec<T>,
+    name: Option<&str>,
+    format: Format,
+    one: impl FnOnce(&T) -> String,
+    all: impl FnOnce(&[T]) -> String,
+) -> Result<(), CommandError> {
+    match (format, name, lines.as_slice()) {
+        (Format::Table, Some(_), [line]) => print_line(&one(line)),
+        (Format::Table, ..) => print_line(&all(&lines)),
+        (format, ..) => print_list(lines, format)?,
+    }
+    Ok(())
+}
+
+pub fn services(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
+    let home = home(paths)?;
+    let lines = pick(home.services.clone(), name, |s| &s.name, "service")?;
+    show(lines, name, format, |s| details::service(&home, s), |all| service_table(&home, all))?;
+    require_quorum(&home)
+}
+
+pub fn volumes(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
+    let home = home(paths)?;
+    let lines = pick(home.volumes.clone(), name, |v| &v.name, "volume")?;
+    show(lines, name, format, details::volume, volume_table)?;
+    require_quorum(&home)
+}
+
+pub fn secrets(paths: &Paths, format: Format) -> Result<(), CommandError> {
+    let names: Vec<String> = client::ask(paths, request::Secrets)?;
+    match format {
+        Format::Table => print_line(&table(["SECRET"], names.into_iter().map(|n| [n]))),
+        format => print_list(names, format)?,
+    }
+    Ok(())
+}
+
+pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
+    let explained: Explanation = client::ask(paths, request::Explain { service })?;
+    if format != Format::Table {
+        return print(&explained, format);
+    }
+    print_line(&explained.reason.sentence);
+    for sentence in &explained.obstacles {
+        print_line(sentence);
+    }
+    let rows = explained.reason.ranks.iter().enumerate().map(|(i, r)| {
+        let place = if r.rank.is_some() { (i + 1).to_string() } else { "-".into() };
+        [place, r.name.to_string(), r.words.clone()]
+    });
+    print_line(&table(["RANK", "RADIATOR", "BECAUSE"], rows));
+    if !explained.containers.is_empty() {
+        let rows = explained.containers.into_iter().map(|(part, container)| [part, container]);
+        print_line(&format!("\n{}", table(["PART", "CONTAINER (for `docker exec` on that radiator)"], rows)));
+    }
+    Ok(())
+}
+
+/// `SERVICE`, `APP` or `APP/PART`.
+#[derive(Debug, Clone)]
+pub struct LogSource {
+    service: ServiceName,
+    part: Option<String>,
+}
+
+impl std::str::FromStr for LogSource {
+    type Err = <ServiceName as std::str::FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (service, part) = text.split_once('/').map_or((text, None), |(app, part)| (app, Some(part)));
+        Ok(Self { service: service.parse()?, part: part.map(str::to_owned) })
+    }
+}
+
+pub fn logs(
+    paths: &Paths,
+    source: LogSource,
+    follow: bool,
+    tail: u32,
+    since: Option<&str>,
+) -> Result<(), CommandError> {
+    let since_ms = since.map(crate::arguments::past_moment_ms).transpose()?;
+    let LogSource { service, part } = source;
+    client::follow(paths, request::Logs { service, part, follow, tail, since_ms }, None, |line| {
+        print_line(&line);
+        true
+    })
+    .map(drop)
+}
+
+/// Whether a sentence has this name as a word: `mail`, but not `mail-old`.
+fn names(text: &str, name: &str) -> bool {
+    text.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).any(|word| word == name)
+}
+
+pub fn events(
+    paths: &Paths,
+    name: Option<&str>,
+    follow: bool,
+    tail: Option<usize>,
+    format: Format,
+) -> Result<(), CommandError> {
+    let mut printed = Ok(());
+    let mut show = |line: String| {
+        match (format, serde_json::from_str::<EventLine>(&line)) {
+            (Format::Table, Ok(event)) => print_line(&format!("{}  {}", local_time(event.at_ms), event.text)),
+            (Format::Yaml, Ok(event)) => {
+                print_line("---");
+                printed = print(&event, format);
+            }
+            // One line for each event, so that a program can read them one by one.
+            _ => print_line(&line),
+        }
+        printed.is_ok()
+    };
+    let mut all = Vec::new();
+    let is_other = |line: &str| {
+        name.is_some_and(|name| serde_json::from_str(line).is_ok_and(|it: EventLine| !names(&it.text, name)))
+    };
+    client::follow(paths, request::Events { follow }, None, |line| match tail {
+        _ if is_other(&line) => true,
+        None => show(line),
+        Some(_) => {
+            all.push(line);
+            true
+        }
+    })?;
+    all.split_off(all.len().saturating_sub(tail.unwrap_or(0))).into_iter().all(show);
+    printed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_that_could_not_be_added_is_not_called_held() {
+        let mut home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
+        let (address, trouble) = ("10.99.0.50/24".to_string(), Some("no interface".to_string()));
+        home.address = Some(thermidor_api::status::AddressLine { address, holder: None, trouble });
+        assert!(status_text(&home).contains(", 10.99.0.50/24 is not there\n"));
+    }
+
+    #[test]
+    fn a_failed_build_is_shown_once() {
+        let mut home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
+        let failed = |id: usize| format!("the build returned code 7; last output: Running in {id}");
+        for (id, radiator) in home.radiators.iter_mut().enumerate() {
+            radiator.troubles = vec![format!("mail: {}", failed(id))];
+        }
+        let text = status_text(&home);
+        assert_eq!(text.matches("code 7").count(), 1, "an earlier image still runs: {text}");
+        home.services[0].reason = format!("mail is down: bureau, cave, salon: {}", failed(9));
+        let down = thermidor_model::Problem::new(
+            thermidor_model::ProblemCode::ServiceDown,
+            &home.services[0].reason,
+        );
+        home.add_problems([down.about(&thermidor_model::testing::mail()).advise(". ", "it is tried again")]);
+        let text = status_text(&home);
+        assert_eq!(text.matches("code 7").count(), 1, "{text}");
+        assert!(text.contains("see below") && text.contains("! mail is down: "), "{text}");
+    }
+
+    #[test]
+    fn an_event_is_about_a_name_only_as_a_whole_word() {
+        let about = ["mail's copy is old", "wiki/mail keeps crashing", "mail-old starts", "it was mailed"];
+        assert_eq!(about.map(|text| names(text, "mail")), [true, true, false, false]);
+    }
+
+    #[test]
+    fn sizes_have_a_unit() {
+        assert_eq!(bytes(12), "12 B");
+        assert_eq!(bytes(1536), "1.5 KiB");
+        assert_eq!(bytes(50 << 30), "50.0 GiB");
+    }
+
+    #[test]
+    fn a_radiator_that_is_off_for_a_while_is_shown_with_the_end() {
+        let mut state = thermidor_model::testing::serving_home(3, 1);
+        let until_ms = 1_795_629_600_000;
+        let off = thermidor_model::state::Off { until_ms: Some(until_ms), power_off: false };
+        state.members.get_mut(&2).unwrap().off = Some(off);
+        let text = status_text(&HomeStatus::of(&state, None));
+        assert!(text.contains(&format!("off until {}", local_time(until_ms))), "{text}");
+    }
+
+    #[test]
+    fn a_status_without_quorum_shows_that() {
+        let state = thermidor_model::testing::serving_home(3, 1);
+        let text = status_text(&HomeStatus::of(&state, None));
+        assert!(text.contains("no quorum"), "{text}");
+        assert!(text.contains("salon") && text.contains("mail") && text.contains("box"), "{text}");
+        let named = pick(HomeStatus::of(&state, None).volumes, Some("nope"), |v| &v.name, "volume");
+        assert!(named.unwrap_err().hint.unwrap().contains("thermidor volume ls"));
+    }
+}

@@ -1,0 +1,254 @@
+//! `thermidor status`: the verdict, what needs a person, radiators and services, and what is left to do.
+
+#[cfg(test)]
+mod tests;
+
+use crate::console::output::{Format, Output, print, print_line, time_of_day};
+use crate::console::terminal::{Colour, Column, Terminal};
+use crate::every_day::show;
+use clap::Args;
+use thermidor_api::states::{RadiatorState, RadiatorUse};
+use thermidor_api::status::{HomeStatus, RadiatorLine, ServiceLine};
+use thermidor_api::verdict::{Condition, Level, Verdict, copies, is_unreachable};
+use thermidor_api::{CommandError, recovery};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_model::name::UnixMs;
+use thermidor_model::problem::{Severity, with_full_stop};
+use thermidor_model::spec::units::rounded_duration;
+use thermidor_model::{Problem, ServiceName};
+
+#[derive(Debug, Args)]
+pub struct StatusArgs {
+    /// Show only this service, in detail.
+    #[arg(conflicts_with_all = ["wide", "check"])]
+    service: Option<ServiceName>,
+    /// Show the details: votes, probes, replicas, and why each service runs where it does.
+    #[arg(long, short)]
+    wide: bool,
+    /// Exit with 1 if a person is needed, for monitors and scripts.
+    #[arg(long)]
+    check: bool,
+    #[command(flatten)]
+    output: Output,
+}
+
+pub fn main(paths: &Paths, args: &StatusArgs) -> Result<(), CommandError> {
+    if let Some(name) = &args.service {
+        return show::services(paths, Some(name.as_str()), args.output.format);
+    }
+    let (home, now) = (show::home(paths)?, unix_ms());
+    let verdict = Verdict::in_status(&home, now);
+    match args.output.format {
+        Format::Table if args.wide => print_line(&show::status_text(&home)),
+        Format::Table => print_line(&screen(&home, &verdict, Terminal::of_output(), now)),
+        format => print(&home, format)?,
+    }
+    show::require_quorum(&home)?;
+    match args.check && verdict.needs_a_person() {
+        true => Err(CommandError::new(format!("{} needs attention", home.home))),
+        false => Ok(()),
+    }
+}
+
+/// `thermidor ps`
+pub fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
+    if format != Format::Table {
+        return show::services(paths, None, format);
+    }
+    let home = show::home(paths)?;
+    match home.services.is_empty() {
+        true => eprintln!("No service is declared yet."),
+        false => print_line(&services(&home, Terminal::of_output())),
+    }
+    show::require_quorum(&home)
+}
+
+pub fn screen(home: &HomeStatus, verdict: &Verdict, terminal: Terminal, now: UnixMs) -> String {
+    let mut parts = vec![headline(home, verdict, terminal)];
+    parts.extend(problems(verdict, terminal, now));
+    parts.push(radiators(home, terminal));
+    parts.extend((!home.services.is_empty()).then(|| services(home, terminal)));
+    let notes: Vec<String> =
+        notes(home, now).into_iter().map(|note| terminal.marked(' ', Colour::Plain, &[note])).collect();
+    parts.extend((!notes.is_empty()).then(|| notes.join("\n")));
+    parts.extend(to_do(verdict, terminal));
+    parts.join("\n\n")
+}
+
+pub fn headline(home: &HomeStatus, verdict: &Verdict, terminal: Terminal) -> String {
+    let (mark, colour) = match verdict.level {
+        Level::Good => ('✓', Colour::Green),
+        Level::Changing => ('…', Colour::Yellow),
+        Level::Attention | Level::Other(_) => ('!', Colour::Yellow),
+        Level::Down => ('✗', Colour::Red),
+    };
+    let mut lines = vec![format!("{}: {}", home.home, verdict.text)];
+    lines.extend(verdict.plugs.iter().map(|plugs| plugs.text()));
+    terminal.marked(mark, colour, &lines)
+}
+
+/// Each cause, with its consequences.
+pub fn problems(verdict: &Verdict, terminal: Terminal, now: UnixMs) -> Vec<String> {
+    let text = |problem: &Problem| {
+        let (mark, colour) = match verdict.worst_of(problem) {
+            Severity::Error => ('✗', Colour::Red),
+            Severity::Notice => ('·', Colour::Dim),
+            _ => ('!', Colour::Yellow),
+        };
+        let title = problem.heading();
+        let since =
+            problem.since_ms.map(|at| format!(" (since {})", time_of_day(at, now))).unwrap_or_default();
+        let mut lines = vec![format!("{title}{since}")];
+        lines.extend(problem.meaning.clone());
+        lines.extend((problem.text != title).then(|| format!("Details: {}", with_full_stop(&problem.text))));
+        lines.extend(verdict.consequences(problem).into_iter().map(|it| {
+            format!("As a result: {}.", if it.heading() == title { &it.text } else { it.heading() })
+        }));
+        lines.dedup();
+        lines.extend(problem.remedy());
+        terminal.marked(mark, colour, &lines)
+    };
+    verdict.causes().into_iter().map(text).collect()
+}
+
+pub fn to_do(verdict: &Verdict, terminal: Terminal) -> Option<String> {
+    let item = |it: &Problem| {
+        terminal.marked('-', Colour::Dim, &[format!("{}. {}", it.text, it.remedy().unwrap_or_default())])
+    };
+    let items: Vec<String> = verdict.to_do.iter().map(item).collect();
+    (!items.is_empty()).then(|| format!("To do (`silence:` in home.yaml hides items)\n{}", items.join("\n")))
+}
+
+fn plain(text: impl Into<String>) -> (String, Colour) {
+    (text.into(), Colour::Plain)
+}
+
+fn heat_w(line: &RadiatorLine) -> Option<f64> {
+    line.heat.as_ref().map(|heat| heat.given.total()).or(line.power_w)
+}
+
+fn radiator_state(line: &RadiatorLine) -> (String, Colour) {
+    match (&line.state, &line.heats) {
+        _ if is_unreachable(line) => ("unreachable".into(), Colour::Red),
+        (RadiatorState::Off | RadiatorState::PoweredOff, _) => ("off".into(), Colour::Dim),
+        (RadiatorState::Expected, _) => ("not joined".into(), Colour::Yellow),
+        (_, RadiatorUse::Witness) => ("witness".into(), Colour::Dim),
+        (_, RadiatorUse::NotDeclared) => ("not declared".into(), Colour::Yellow),
+        _ => plain(""),
+    }
+}
+
+fn radiators(home: &HomeStatus, terminal: Terminal) -> String {
+    let column = |title, spare, cell: &dyn Fn(&RadiatorLine) -> (String, Colour)| Column {
+        title,
+        spare,
+        cells: home.radiators.iter().map(cell).collect(),
+    };
+    let celsius = |value: Option<f64>| plain(value.map(|c| format!("{c:.1} °C")).unwrap_or_default());
+    let heat = |line: &RadiatorLine| {
+        let mark = if line.is_estimated() { "~" } else { "" };
+        plain(heat_w(line).map(|w| format!("{mark}{w:.0} W")).unwrap_or_default())
+    };
+    let runs = |line: &RadiatorLine| {
+        let here = home.services.iter().filter(|service| place(home, service) == Some(&line.name));
+        plain(here.map(|service| service.name.as_str()).collect::<Vec<_>>().join(", "))
+    };
+    terminal.table(vec![
+        column("RADIATOR", 0, &|line| plain(&line.name)),
+        column("STATE", 0, &radiator_state),
+        column("TEMP", 1, &|line| celsius(line.temperature_c)),
+        column("TARGET", 2, &|line| celsius(line.target_c)),
+        column("HEAT", 3, &heat),
+        column("RUNS", 4, &runs),
+    ])
+}
+
+/// Without a majority the state only says where it was.
+fn place<'a>(home: &HomeStatus, line: &'a ServiceLine) -> Option<&'a String> {
+    line.active.as_ref().filter(|_| home.quorum)
+}
+
+fn services(home: &HomeStatus, terminal: Terminal) -> String {
+    let column = |title, spare, cell: &dyn Fn(&ServiceLine) -> (String, Colour)| Column {
+        title,
+        spare,
+        cells: home.services.iter().map(cell).collect(),
+    };
+    let state = |line: &ServiceLine| match Condition::of(home, line) {
+        it if it.is_failure() => (it.word().to_owned(), Colour::Red),
+        it if it.is_passing() => (it.word().to_owned(), Colour::Yellow),
+        it => (it.word().to_owned(), if it == Condition::Running { Colour::Green } else { Colour::Dim }),
+    };
+    let volumes =
+        |line: &ServiceLine| home.volumes.iter().filter(|it| it.service == line.name).collect::<Vec<_>>();
+    let fewest_copies = |line: &ServiceLine| {
+        plain(volumes(line).iter().filter_map(|it| copies(home, it)).min().unwrap_or_default())
+    };
+    let backup = |line: &ServiceLine| match home.backups.iter().find(|it| it.subject == line.name) {
+        None => plain(if volumes(line).is_empty() { "" } else { "none" }),
+        Some(backup) => {
+            let age =
+                backup.age_ms.map_or("not yet".to_owned(), |ms| format!("{} ago", rounded_duration(ms)));
+            (age, if backup.is_warning() { Colour::Yellow } else { Colour::Plain })
+        }
+    };
+    terminal.table(vec![
+        column("SERVICE", 0, &|line| plain(&line.name)),
+        column("STATE", 0, &state),
+        column("ON", 1, &|line| plain(place(home, line).cloned().unwrap_or_default())),
+        column("COPIES", 2, &fewest_copies),
+        column("BACKUP", 3, &backup),
+    ])
+}
+
+/// What is neither a problem nor in the tables.
+fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
+    let until =
+        |end: Option<UnixMs>| end.map(|at| format!(" until {}", time_of_day(at, now))).unwrap_or_default();
+    let address = home.address.as_ref().filter(|line| home.quorum && line.holder.is_some());
+    let ip = address.and_then(|line| line.address.split('/').next());
+    let mut notes = Vec::from_iter(ip.map(|ip| format!("Clients connect to {ip}.")));
+    notes.extend(home.mode.map(|set| format!("The mode is {}{}.", set.mode.word(), until(set.until_ms))));
+    for line in &home.radiators {
+        notes.extend(line.off_until_ms.map(|end| format!("{} is off{}.", line.name, until(Some(end)))));
+        let timed = line.target_until_ms.filter(|end| *end > now);
+        notes.extend(timed.map(|end| format!("The target of {} lasts{}.", line.name, until(Some(end)))));
+        let is_heat_off = line.heat.as_ref().is_some_and(|heat| heat.heat_off);
+        notes.extend(
+            is_heat_off
+                .then(|| format!("{0} heats only against frost until `thermidor heat on {0}`.", line.name)),
+        );
+        notes.extend(crate::heat::heat_text::pause_note(line));
+        let waits = line.heat.as_ref().is_some_and(|heat| heat.element_waits);
+        notes.extend(
+            waits.then(|| format!("The heater of {} waits: the house is at `energy.limit`.", line.name)),
+        );
+    }
+    for backup in home.backups.iter().filter(|it| !it.is_warning()) {
+        notes.extend(
+            backup.spread.iter().map(|words| format!("The backup of {} is spread: {words}.", backup.subject)),
+        );
+    }
+    notes.extend(crate::heat::heat_text::power_notes(&home.radiators, now));
+    let starting = home.services.iter().filter(|line| Condition::of(home, line) == Condition::Starting);
+    notes.extend(
+        starting
+            .filter(|line| !line.detail.is_empty())
+            .map(|line| format!("{} is starting: {}.", line.name, line.detail)),
+    );
+    notes.extend(
+        home.services
+            .iter()
+            .filter_map(|line| Some(crate::work::search::crawler_text(&line.name, line.crawler?))),
+    );
+    notes.extend(home.restores.iter().filter(|it| it.trouble.is_empty()).map(recovery::restore_text));
+    notes.extend(home.updates.iter().map(|update| format!("update: {}", update.text)));
+    notes.extend(
+        home.radiators
+            .iter()
+            .any(RadiatorLine::is_estimated)
+            .then(|| "~ marks watts that are estimated.".to_owned()),
+    );
+    notes
+}

@@ -1,0 +1,137 @@
+//! `thermidor top`: power, temperatures and services, drawn again every two seconds.
+
+use super::show::home;
+use crate::console::output::{Format, celsius, print, print_line, probe_text, table, watts};
+use crate::heat::heat_text;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
+use std::io::{IsTerminal, stdin};
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::verdict::Condition;
+use thermidor_host::paths::Paths;
+
+/// How often the screen is drawn.
+const EVERY: Duration = Duration::from_secs(2);
+
+/// Clears the screen and moves the cursor to its top left.
+const CLEAR: &str = "\x1b[2J\x1b[H";
+const CTRL_C: u8 = 3;
+
+/// Draws once if the output is for a program or a file, otherwise until `q` or Ctrl-C.
+pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandError> {
+    let once = once || format != Format::Table || !std::io::stdout().is_terminal();
+    let keys = if once { None } else { Keys::open() };
+    loop {
+        let home = home(paths)?;
+        match format {
+            Format::Table => {
+                let head = if once { "" } else { CLEAR };
+                print_line(&format!("{head}{}", text(&home)));
+            }
+            format => print(&home, format)?,
+        }
+        if once {
+            return super::show::require_quorum(&home);
+        }
+        match &keys {
+            Some(keys) if keys.is_quit_within(EVERY) => return Ok(()),
+            Some(_) => {}
+            None => std::thread::sleep(EVERY),
+        }
+    }
+}
+
+fn text(home: &HomeStatus) -> String {
+    let given = |r: &RadiatorLine| r.heat.as_ref().map(|heat| heat.given.total()).or(r.power_w);
+    let missing = |r: &RadiatorLine| Some(r.demand_w? - given(r)?);
+    let heat: f64 = home.radiators.iter().filter_map(given).fold(0.0, |sum, w| sum + w);
+    let wanted: f64 =
+        home.radiators.iter().filter_map(missing).filter(|w| *w > 0.0).fold(0.0, |sum, w| sum + w);
+    let leader = home.leader.as_deref().unwrap_or("none");
+    let about = if home.radiators.iter().any(RadiatorLine::is_estimated) { "about " } else { "" };
+    let head = match home.quorum {
+        true => format!(
+            "{}: heating with {about}{heat:.0} W, {wanted:.0} W more needed; leader: {leader}",
+            home.home
+        ),
+        false => format!("{}: without a majority, the heat of the other radiators is unknown", home.home),
+    };
+    let radiators = home.radiators.iter().map(|r| {
+        let hosts = home.services.iter().filter(|s| s.active.as_deref() == Some(&r.name));
+        let hosts: Vec<&str> = hosts.map(|s| s.name.as_str()).collect();
+        [
+            r.name.clone(),
+            r.state.word(),
+            celsius(r.temperature_c),
+            celsius(r.target_c),
+            watts(r.demand_w),
+            watts(r.power_w),
+            if hosts.is_empty() { "-".into() } else { hosts.join(" ") },
+        ]
+    });
+    let radiators = table(["RADIATOR", "STATE", "TEMP", "TARGET", "DEMAND", "POWER", "SERVICES"], radiators);
+    let services = home.services.iter().map(|s| {
+        let active = s.active.clone().unwrap_or("-".into());
+        let health = probe_text(s.probe.as_ref());
+        [s.name.clone(), active, Condition::of(home, s).word().to_owned(), watts(s.power_w), health]
+    });
+    let services = table(["SERVICE", "ACTIVE", "STATE", "POWER", "PROBE"], services);
+    let (mode, details) = (heat_text::mode(home), heat_text::below_table(&home.radiators));
+    format!("{head}{mode}\n\n{radiators}{details}\n\n{services}")
+}
+
+/// Single keys from the terminal, for a screen that is drawn again and again. It holds the terminal's settings as they
+/// were found.
+struct Keys(Termios);
+
+impl Keys {
+    /// `None` without a terminal, and in the background, where reading would stop the program.
+    fn open() -> Option<Self> {
+        let is_in_front = tcgetpgrp(stdin()).is_ok_and(|group| group == rustix::process::getpgrp());
+        tcgetattr(stdin()).ok().filter(|_| is_in_front).map(Self)
+    }
+
+    /// Waits for `q`. Ctrl-C ends the program as usual, but only once the settings are back.
+    fn is_quit_within(&self, time: Duration) -> bool {
+        let key = self.next(time);
+        if key == Ok(Some(CTRL_C)) {
+            std::process::exit(130);
+        }
+        // An error means that the terminal is gone.
+        matches!(key, Ok(Some(b'q' | b'Q')) | Err(_))
+    }
+
+    fn next(&self, time: Duration) -> rustix::io::Result<Option<u8>> {
+        let mut single = self.0.clone();
+        single.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
+        tcsetattr(stdin(), OptionalActions::Now, &single)?;
+        let (input, mut key) = (stdin(), [0]);
+        let limit = Timespec { tv_sec: time.as_secs() as _, tv_nsec: 0 };
+        let read = match poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&limit)) {
+            Ok(0) | Err(rustix::io::Errno::INTR) => Ok(None),
+            Ok(_) => {
+                rustix::io::read(&input, &mut key).map(|count| Some(if count == 0 { b'q' } else { key[0] }))
+            }
+            Err(why) => Err(why),
+        };
+        tcsetattr(stdin(), OptionalActions::Now, &self.0).and(read)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn power_is_summed_and_each_service_is_shown_with_its_radiator() {
+        let state = thermidor_model::testing::serving_home(3, 1);
+        let home = HomeStatus::of(&state, None);
+        assert!(text(&home).contains("the heat of the other radiators is unknown"));
+        let text = text(&HomeStatus { quorum: true, ..home });
+        assert!(text.starts_with("maison: heating with 0 W"), "{text}");
+        let salon = text.lines().find(|l| l.trim_start().starts_with("salon")).unwrap();
+        assert!(salon.ends_with("mail"), "{text}");
+    }
+}

@@ -1,0 +1,238 @@
+//! `thermidor off`, `on`, `target` and `radiator readdress`.
+
+use crate::arguments::{MemberAddress, moment_ms};
+use crate::console::outcome::{self, Progress, Wait};
+use crate::console::output::{confirmed, local_time, time_of_day};
+use crate::every_day::show;
+use clap::Args;
+use std::io::IsTerminal;
+use std::net::SocketAddr;
+use thermidor_api::states::RadiatorUse;
+use thermidor_api::status::{HomeStatus, RadiatorLine, VolumeLine};
+use thermidor_api::verdict::{failover_warning, is_unreachable, not_off_yet};
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_model::{RadiatorName, State};
+
+/// A number with a plus that is larger than this is a temperature, as it has always been, K.
+const CHANGE_MAX_K: f64 = 10.0;
+
+#[derive(Debug, Args)]
+pub struct TargetArgs {
+    /// Name of the radiator.
+    radiator: RadiatorName,
+    /// Temperature in °C, such as 20.5; a change, such as +2 or -1; or `auto` to follow home.yaml again.
+    #[arg(allow_hyphen_values = true)]
+    celsius: String,
+    /// When to follow home.yaml again: a duration like 2h, a time like 18:00, `tomorrow`, a date, or `next` for the schedule's next step.
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+}
+
+pub fn off(
+    paths: &Paths,
+    radiator: RadiatorName,
+    until: Option<&str>,
+    (power_off, yes): (bool, bool),
+    wait: Wait,
+) -> Result<(), CommandError> {
+    let until_ms = until.map(moment_ms).transpose()?;
+    let home = show::home(paths)?;
+    if power_off && let Some(warning) = failover_warning(&home, radiator.as_str()) {
+        eprintln!("warning: {warning}");
+        if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("Switch {radiator} off anyway?"))? {
+            return Err(CommandError::new("nothing was changed"));
+        }
+    }
+    client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
+    let (going, gone) = match power_off {
+        true => {
+            ("; cut its power once `thermidor status` shows no service active on it", "you can unplug it")
+        }
+        false => (": its services move away, and its computer keeps running", "it heats only against frost"),
+    };
+    let is_here =
+        |line: &&thermidor_api::status::ServiceLine| line.active.as_deref() == Some(radiator.as_str());
+    let moving: Vec<String> = home.services.iter().filter(is_here).map(|line| line.name.clone()).collect();
+    wait.until(paths, &format!("{radiator} is going off{going}."), |home| {
+        match (not_off_yet(home, radiator.as_str(), power_off), outcome::all_run(home, &moving)) {
+            (Some(why), _) => Progress::Waiting(why),
+            (_, Progress::Done(moved)) if moved.is_empty() => {
+                Progress::Done(format!("{radiator} is off: {gone}"))
+            }
+            (_, Progress::Done(moved)) => Progress::Done(format!("{moved}. {radiator} is off: {gone}")),
+            (_, other) => other,
+        }
+    })?;
+    if let Some(until_ms) = until_ms {
+        eprintln!("It counts as on again from {}.", local_time(until_ms));
+    }
+    Ok(())
+}
+
+pub fn on(paths: &Paths, radiator: RadiatorName, wait: Wait) -> Result<(), CommandError> {
+    client::ask(paths, request::On { radiator: radiator.clone() })?;
+    let name = radiator.as_str();
+    let unwaited = match show::home(paths).is_ok_and(|home| is_away(&home, name)) {
+        true => format!("{name} counts as on, but does not answer yet: plug it in."),
+        false => format!("{name} is on."),
+    };
+    wait.until(paths, &unwaited, |home| is_back(home, name))
+}
+
+fn is_away(home: &HomeStatus, name: &str) -> bool {
+    let is_silent = |line: &RadiatorLine| match line.heats {
+        RadiatorUse::Witness => is_unreachable(line),
+        _ => line.power_w.is_none(),
+    };
+    home.radiators.iter().any(|line| line.name == name && is_silent(line))
+}
+
+/// Until a radiator answers, and has fetched what it has missed.
+fn is_back(home: &HomeStatus, name: &str) -> Progress {
+    let lags = |volume: &&VolumeLine| {
+        volume.active.is_some() && volume.replicas.iter().any(|it| it.radiator == name && !it.in_sync)
+    };
+    match home.volumes.iter().find(lags) {
+        _ if is_away(home, name) => {
+            Progress::Waiting(format!("{name} counts as on, but does not answer yet: plug it in"))
+        }
+        Some(volume) => {
+            Progress::Waiting(format!("{name} is bringing its copy of {} up to date", volume.name))
+        }
+        None => Progress::Done(format!("{name} is on")),
+    }
+}
+
+#[derive(Debug, PartialEq)]
+enum TargetWish {
+    Schedule,
+    Celsius(f64),
+    Change(f64),
+}
+
+fn target_wish(text: &str) -> Result<TargetWish, CommandError> {
+    let number = text.trim_end_matches(['C', 'c', '°', ' ']).trim().replace(',', ".").parse::<f64>();
+    match number.ok().filter(|c| c.is_finite()) {
+        _ if ["yaml", "auto"].contains(&text) => Ok(TargetWish::Schedule),
+        Some(k) if text.starts_with(['+', '-']) && k <= CHANGE_MAX_K => Ok(TargetWish::Change(k)),
+        Some(c) => Ok(TargetWish::Celsius(c)),
+        None => Err(CommandError::new(format!("invalid temperature `{text}`"))
+            .with_hint("give °C such as 20.5, a change such as +2, or `auto` to follow home.yaml again")),
+    }
+}
+
+pub fn target(
+    paths: &Paths,
+    TargetArgs { radiator, celsius, until }: TargetArgs,
+) -> Result<(), CommandError> {
+    let is_until_next = until.as_deref() == Some("next");
+    let (wish, until_ms) =
+        (target_wish(&celsius)?, until.as_deref().filter(|_| !is_until_next).map(moment_ms).transpose()?);
+    let state: State = client::ask(paths, request::State)?;
+    let home = show::home(paths)?;
+    let line = home.radiators.iter().find(|line| line.name == radiator.as_str());
+    // The report may be older than the last such command.
+    let before_c = state.overrides.target_at(&radiator, unix_ms()).or(line.and_then(|line| line.target_c));
+    let celsius = match wish {
+        TargetWish::Schedule if until.is_some() => {
+            return Err(CommandError::new("`--until` needs a temperature"));
+        }
+        TargetWish::Schedule => {
+            client::ask(paths, request::Target { radiator: radiator.clone(), celsius: None })?;
+            eprintln!("{radiator} follows home.yaml again.");
+            return Ok(());
+        }
+        TargetWish::Celsius(c) if celsius.starts_with('+') && std::io::stdin().is_terminal() => {
+            let error =
+                CommandError::new(format!("a target changes by at most {CHANGE_MAX_K} degrees at a time"));
+            return Err(error.with_hint(format!("for {c} °C, leave the plus out")));
+        }
+        TargetWish::Celsius(c) => c,
+        TargetWish::Change(_) if line.is_none() => return Err(state.unknown_radiator(&radiator).into()),
+        TargetWish::Change(k) => before_c.map(|c| ((c + k) * 100.0).round() / 100.0).ok_or_else(|| {
+            CommandError::new(format!("the present target of {radiator} is unknown"))
+                .with_hint(format!("give a temperature: `thermidor target {radiator} 20`"))
+        })?,
+    };
+    let until_ms = match until_ms {
+        _ if is_until_next => {
+            client::ask(paths, request::Dial { radiator: radiator.clone(), celsius })?.until_ms
+        }
+        Some(until_ms) => {
+            client::ask(paths, request::TargetUntil { radiator: radiator.clone(), celsius, until_ms })?;
+            Some(until_ms)
+        }
+        None => {
+            client::ask(paths, request::Target { radiator: radiator.clone(), celsius: Some(celsius) })?;
+            None
+        }
+    };
+    if is_until_next && until_ms.is_none() {
+        eprintln!("warning: {radiator} has no schedule, so this target has no end");
+    }
+    let end = until_ms.map_or(format!("`thermidor target {radiator} auto`"), |until_ms| {
+        format!("{}, then it follows home.yaml again", time_of_day(until_ms, unix_ms()))
+    });
+    let from = before_c.filter(|c| *c != celsius).map(|c| format!("{c} → ")).unwrap_or_default();
+    eprintln!("{radiator}: {from}{celsius} °C until {end}.");
+    let declared = state.spec().and_then(|spec| spec.radiators.get(&radiator));
+    if declared.is_some_and(|it| it.sensor.is_none()) {
+        eprintln!(
+            "warning: {radiator} has no sensor, so nothing follows this target: add `sensor:` with `thermidor edit`"
+        );
+    } else if line.is_some_and(|line| line.has_filler == Some(false)) {
+        eprintln!(
+            "warning: only services heat {radiator}, so it may not get there: add `filler: [load]` with `thermidor edit`"
+        );
+    }
+    Ok(())
+}
+
+pub fn readdress(paths: &Paths, radiator: RadiatorName, address: MemberAddress) -> Result<(), CommandError> {
+    let MemberAddress { ip, port } = address;
+    client::ask(paths, request::TryAddress { radiator: radiator.clone(), ip, port })?;
+    let there = port.map_or_else(|| ip.to_string(), |port| SocketAddr::new(ip, port).to_string());
+    eprintln!(
+        "This machine now also looks for {radiator} at {there}. `thermidor status` shows when it answers."
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_radiator_is_on_once_it_answers_and_has_caught_up() {
+        let mut state = thermidor_model::testing::serving_home(3, 1);
+        state.volumes.values_mut().for_each(|volume| volume.in_sync = [1, 2].into());
+        let mut home = HomeStatus::of(&state, None);
+        assert!(matches!(is_back(&home, "cave"), Progress::Waiting(words) if words.ends_with("plug it in")));
+        home.radiators.iter_mut().for_each(|line| line.power_w = Some(10.0));
+        assert!(matches!(is_back(&home, "cave"), Progress::Waiting(words) if words.contains("copy of box")));
+        assert_eq!(is_back(&home, "bureau"), Progress::Done("bureau is on".into()));
+    }
+
+    #[test]
+    fn a_sign_means_a_change_and_a_temperature_is_read_as_people_type_it() {
+        use TargetWish::*;
+        let read = ["+2", "-0,5", "21,5", "21C", "21 °C", "+21", "auto", "yaml"]
+            .map(|text| target_wish(text).unwrap());
+        assert_eq!(
+            read,
+            [
+                Change(2.0),
+                Change(-0.5),
+                Celsius(21.5),
+                Celsius(21.0),
+                Celsius(21.0),
+                Celsius(21.0),
+                Schedule,
+                Schedule
+            ]
+        );
+        assert!(["warm", "NaN", "", "70F"].iter().all(|text| target_wish(text).is_err()));
+    }
+}

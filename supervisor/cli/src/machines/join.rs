@@ -1,0 +1,226 @@
+//! `thermidor join`: makes this machine a member of a home.
+
+use crate::arguments::{refused, runtime};
+use crate::every_day::checks;
+use crate::every_day::checks::{clock, firewall, print_obstacle, print_step};
+use crate::machines::earlier_home::{
+    EarlierHome, LocalMembership, choose_name, confirm_start_over, take_identity,
+};
+use crate::machines::join_code;
+use crate::machines::listen_address::{choose_address, is_own_port, print_ports, try_address};
+use clap::Args;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use thermidor_api::ports::NeededPorts;
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::state::Role;
+use thermidor_model::{RadiatorName, State};
+use thermidor_raft::{
+    Identity, IdentityStatus, JoinError, JoinOptions, Token, identity_status, join_on_own_port,
+    last_known_members,
+};
+
+/// How long a new member may take to hear of the home's state.
+const STATE_MAX: Duration = Duration::from_secs(10);
+
+const START_OVER: &str = "`thermidor join --start-over` gives that home up, and keeps its data aside";
+
+#[derive(Debug, Args)]
+pub struct JoinArgs {
+    /// Token that `thermidor invite` printed on a radiator of the home. Without it, the home is looked for in the local
+    /// network, and its code is asked for.
+    token: Option<String>,
+    /// Name of this radiator; if omitted, the one that it had before, or the machine's host name.
+    #[arg(long, value_name = "NAME")]
+    radiator: Option<RadiatorName>,
+    /// Address of this radiator in the home's network, with an optional port; detected if omitted.
+    #[arg(long, value_name = "IP[:PORT]")]
+    listen: Option<String>,
+    /// Join as a witness, which only votes: it needs no Docker and gets no keys. A token from `thermidor invite
+    /// --witness` implies this.
+    #[arg(long)]
+    witness: bool,
+    /// Give up this machine's present home, if it is the only member or reaches no majority. Its data are kept aside.
+    #[arg(long)]
+    start_over: bool,
+}
+
+pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
+    let earlier = EarlierHome::of(paths)?;
+    let is_member = earlier.as_ref().is_some_and(|earlier| earlier.membership == LocalMembership::Member);
+    let starts_over = args.start_over && (!is_member || is_alone(paths));
+    if is_member && !starts_over && args.token.is_none() {
+        return Err(already(paths));
+    }
+    let radiator = choose_name(args.radiator, earlier.as_ref())?;
+    let earlier_listen = earlier.as_ref().and_then(|earlier| earlier.listen);
+    let listen = choose_address(args.listen.as_deref(), earlier_listen)?;
+    let token = args.token.map_or_else(join_code::token, Ok).and_then(|text| parse_token(&text));
+    let token = match &earlier {
+        Some(earlier) if !starts_over => token_for_refused_machine(paths, earlier, token)?,
+        _ => token?,
+    };
+    let witness = args.witness || token.role == Role::Witness;
+    try_address(listen, earlier_listen)?;
+    if starts_over && earlier.is_some() {
+        confirm_start_over(paths)?;
+    }
+
+    let engine = (!witness).then(checks::own_engine);
+    checks::machine(paths, engine.as_deref()).iter().for_each(checks::Finding::print);
+    print_ports(listen, witness);
+    let awaited = take_identity(paths, listen, earlier.is_some(), |data| {
+        let (data, name) = (data.to_owned(), radiator.clone());
+        let options =
+            JoinOptions { data, token: token.text(), name, listen, advertise: Some(listen), witness };
+        let joined = match is_own_port(listen, earlier_listen) {
+            true => runtime()?.block_on(join_on_own_port(&options)),
+            false => runtime()?.block_on(thermidor_raft::join(&options)),
+        };
+        joined.map(drop).map_err(|e| not_joined(e, &token))
+    })?;
+    let role = if witness { " as a witness" } else { "" };
+    print_step(&format!("{radiator} has joined the home {}{role}, at {listen}", token.home));
+    match crate::machines::waiting_daemon::wait_for_daemon(paths, awaited, "see `thermidor status`") {
+        Some(words) => {
+            clock::check(&[]).print();
+            eprintln!("{words}");
+        }
+        None => print_arrival(paths, &radiator, listen, witness),
+    }
+    Ok(())
+}
+
+fn parse_token(text: &str) -> Result<Token, CommandError> {
+    let is_code = text.chars().all(|c| c.is_ascii_digit() || c == '-');
+    text.parse().map_err(|e| match is_code {
+        true => refused(e).with_hint("if this is a code, run `thermidor join` alone: it asks for one"),
+        false => refused(e),
+    })
+}
+
+fn already(paths: &Paths) -> CommandError {
+    let already = refused(JoinError::Already(paths.data.clone()));
+    match is_alone(paths) {
+        true => already.with_hint(START_OVER),
+        false => already.with_hint(
+            "if that is the home to join, nothing is left to do. It has other members, so only `thermidor leave` frees \
+             this machine for another one",
+        ),
+    }
+}
+
+fn is_alone(paths: &Paths) -> bool {
+    last_known_members(&paths.data).is_ok_and(|members| members.len() <= 1)
+}
+
+/// Passes the token on if this machine's identity no longer counts. The machine may not know that yet, or be wrong about
+/// it, so the home of the token is asked too.
+fn token_for_refused_machine(
+    paths: &Paths,
+    earlier: &EarlierHome,
+    token: Result<Token, CommandError>,
+) -> Result<Token, CommandError> {
+    let asked = token.and_then(|token| {
+        // An identity that can't be read counts for nobody.
+        let Ok(identity) = Identity::load(&paths.data) else { return Ok((IdentityStatus::Unknown, token)) };
+        let answer = runtime()?.block_on(identity_status(&identity, &token));
+        Ok((answer.map_err(|e| not_joined(e, &token))?, token))
+    });
+    let (why, token) = match (asked, &earlier.membership) {
+        (Ok((IdentityStatus::Refused(why), token)), _) => (why.to_string(), token),
+        (Ok((IdentityStatus::Unknown, token)), LocalMembership::Refused(why)) => (why.clone(), token),
+        (Err(e), LocalMembership::Refused(_)) => return Err(e),
+        (Err(e), LocalMembership::Unknown) => {
+            return Err(already(paths)
+                .with_hint(format!("the home could not be asked whether that is still so: {e}")));
+        }
+        (Ok((IdentityStatus::Unknown, _)), LocalMembership::Unknown) => {
+            return Err(already(paths).with_hint(START_OVER));
+        }
+        _ => return Err(already(paths)),
+    };
+    print_step(&format!("this machine may join again: {why}"));
+    Ok(token)
+}
+
+fn not_joined(error: JoinError, token: &Token) -> CommandError {
+    match (&error, token.addresses.first()) {
+        (JoinError::NameTaken(_), _) => {
+            refused(error).with_hint("`--radiator NAME` gives it one")
+        }
+        (JoinError::Unreachable(_), Some(address)) => refused(error).with_hint(format!(
+            "check that the radiator at {} is on, and that no firewall there blocks TCP {1}: with ufw, run `ufw allow \
+             {1}/tcp` on it",
+            address.ip(),
+            address.port()
+        )),
+        _ => refused(error),
+    }
+}
+
+/// The steps of a new member whose daemon runs. The last line is its address, which the home has tried.
+fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, witness: bool) {
+    print_step("its daemon runs");
+    let began = Instant::now();
+    // The leader sends the state to this address.
+    let arrived = loop {
+        let state = client::ask(paths, request::State).ok();
+        let address =
+            state.as_ref().and_then(|state| Some(state.members.get(&state.node(radiator)?)?.address));
+        match state.zip(address) {
+            None if began.elapsed() < STATE_MAX => std::thread::sleep(Duration::from_millis(200)),
+            arrived => break arrived,
+        }
+    };
+    let address = arrived.as_ref().map_or(listen, |(_, address)| *address);
+    let needed = match &arrived {
+        Some((state, _)) => NeededPorts::of_member(state, address.port(), witness),
+        None => NeededPorts::of_new_member(address.port(), witness),
+    };
+    let peers = checks::ask_peers(paths, &needed.to_try()).unwrap_or_default().peers;
+    clock::check(&peers).print();
+    firewall::check(&needed, address.ip(), &peers).iter().for_each(checks::Finding::print);
+    let next = match &arrived {
+        Some((state, _)) if !witness => to_declare(state, radiator),
+        _ => "see `thermidor status`".into(),
+    };
+    eprintln!("\nNext: {next}.\n");
+    match arrived.is_some() || peers.iter().any(|peer| !peer.blocked.contains(&address.port())) {
+        true => print_step(&format!("the home reaches {radiator} at {address}")),
+        false => print_obstacle(&format!(
+            "the home has not reached {radiator} at {address} yet; it keeps trying, and `thermidor doctor` checks again"
+        )),
+    }
+}
+
+/// What home.yaml lacks for a radiator to run services.
+fn to_declare(state: &State, radiator: &RadiatorName) -> String {
+    match state.spec() {
+        None => "`thermidor add mail`, here or on another radiator, gives the home a mail server, `thermidor mail setup DOMAIN` one for the internet".into(),
+        Some(spec) if spec.radiators.contains_key(radiator) => "see `thermidor status`".into(),
+        Some(_) => format!(
+            "add `{radiator}: {{ heats: room, power: WATTS }}` under `radiators:` with `thermidor edit`, so that it runs services"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::serving_home;
+
+    #[test]
+    fn joining_names_what_home_yaml_lacks() {
+        let (mut state, cave) = (serving_home(3, 1), "cave".parse().unwrap());
+        assert_eq!(to_declare(&state, &cave), "see `thermidor status`");
+        assert!(
+            to_declare(&state, &"grenier".parse().unwrap())
+                .contains("`grenier: { heats: room, power: WATTS }`")
+        );
+        state.declared = None;
+        let hint = to_declare(&state, &cave);
+        assert!(hint.contains("thermidor add mail") && hint.contains("thermidor mail setup"));
+    }
+}

@@ -1,0 +1,135 @@
+//! Commands for snapshots: take, list, mount, unmount and delete them.
+
+use crate::console::output::{Format, local_time, print_line, print_list, table};
+use thermidor_api::format::bytes;
+use thermidor_api::status::{SnapshotLine, SnapshotList};
+use thermidor_api::{CommandError, SnapshotCommand, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::{RadiatorName, SnapshotName, VolumeName};
+
+pub fn ask(
+    paths: &Paths,
+    volume: &VolumeName,
+    on: Option<RadiatorName>,
+    order: SnapshotCommand,
+) -> Result<SnapshotList, CommandError> {
+    client::ask(paths, request::Snapshot { volume: volume.clone(), on, order })
+}
+
+fn where_it_is(list: &SnapshotList) -> &str {
+    list.radiator.as_deref().unwrap_or("the radiator")
+}
+
+fn name_of_now() -> Result<SnapshotName, CommandError> {
+    let name = jiff::Timestamp::now().strftime("at-%Y-%m-%d-%H%M%S").to_string();
+    SnapshotName::new(name).map_err(|e| CommandError::new(e.to_string()))
+}
+
+pub fn take(
+    paths: &Paths,
+    volume: &VolumeName,
+    name: Option<SnapshotName>,
+    on: Option<RadiatorName>,
+) -> Result<(), CommandError> {
+    let name = name.map_or_else(name_of_now, Ok)?;
+    let list = ask(paths, volume, on, SnapshotCommand::Take { name: name.clone() })?;
+    list.warning.iter().for_each(|words| eprintln!("warning: {words}"));
+    eprintln!(
+        "Took the snapshot {name} of {volume} on {}; `thermidor volume mount-snapshot {volume} {name}` mounts it.",
+        where_it_is(&list)
+    );
+    print_line(name.as_str());
+    Ok(())
+}
+
+fn row(s: &SnapshotLine) -> [String; 6] {
+    let state = match (&s.lost, &s.mounted) {
+        (Some(why), _) => format!("lost: {why}"),
+        (None, Some(at)) => format!("mounted at {}", at.display()),
+        (None, None) => "ok".into(),
+    };
+    let kept = if s.kept_bytes > 0 { bytes(s.kept_bytes) } else { "-".into() };
+    [s.name.clone(), s.radiator.clone(), local_time(s.taken_ms), s.way.clone(), kept, state]
+}
+
+pub fn list(paths: &Paths, volume: &VolumeName, format: Format) -> Result<(), CommandError> {
+    let list = ask(paths, volume, None, SnapshotCommand::List)?;
+    for silent in &list.silent {
+        eprintln!("warning: no answer from {silent}; its snapshots are missing");
+    }
+    match format {
+        Format::Table => {
+            let header = ["SNAPSHOT", "RADIATOR", "TAKEN", "METHOD", "SPACE", "STATE"];
+            print_line(&table(header, list.items.iter().map(row)));
+            Ok(())
+        }
+        format => print_list(list.items, format),
+    }
+}
+
+/// Prints only the path to standard output, for scripts; the radiator's name goes to standard error.
+pub fn mount(
+    paths: &Paths,
+    volume: &VolumeName,
+    name: SnapshotName,
+    on: Option<RadiatorName>,
+) -> Result<(), CommandError> {
+    let list = ask(paths, volume, on, SnapshotCommand::Mount { name })?;
+    let Some(mount) = &list.mount else {
+        return Err(CommandError::new("the daemon's answer has no mount point"));
+    };
+    eprintln!("Mounted read-only on {}:", where_it_is(&list));
+    print_line(&mount.display().to_string());
+    Ok(())
+}
+
+pub fn unmount(
+    paths: &Paths,
+    volume: &VolumeName,
+    name: SnapshotName,
+    on: Option<RadiatorName>,
+) -> Result<(), CommandError> {
+    let list = ask(paths, volume, on, SnapshotCommand::Unmount { name: name.clone() })?;
+    eprintln!("Unmounted the snapshot {name} of {volume} on {}.", where_it_is(&list));
+    Ok(())
+}
+
+pub fn remove(
+    paths: &Paths,
+    volume: &VolumeName,
+    name: SnapshotName,
+    on: Option<RadiatorName>,
+) -> Result<(), CommandError> {
+    let list = ask(paths, volume, on, SnapshotCommand::Remove { name: name.clone() })?;
+    eprintln!("Deleted the snapshot {name} of {volume} on {}.", where_it_is(&list));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_name_is_the_current_time() {
+        assert!(name_of_now().unwrap().as_str().starts_with("at-2"));
+    }
+
+    #[test]
+    fn a_line_shows_the_state_of_a_snapshot() {
+        let mut line = SnapshotLine {
+            radiator: "salon".into(),
+            name: "s".into(),
+            taken_ms: 0,
+            way: "copy-on-write".into(),
+            epoch: 3,
+            kept_bytes: 1 << 20,
+            mounted: None,
+            lost: None,
+        };
+        assert_eq!(row(&line)[4..], ["1.0 MiB", "ok"]);
+        line.mounted = Some("/mnt".into());
+        assert_eq!(row(&line)[5], "mounted at /mnt");
+        line.lost = Some("the disk became short".into());
+        assert_eq!(row(&line)[5], "lost: the disk became short");
+    }
+}

@@ -1,0 +1,125 @@
+//! `thermidor volume trim`, `repair`, `promote` and `rm`.
+
+use crate::arguments::refused;
+use crate::backups::restore::mail_devices::before_loss;
+use crate::console::output::confirmed;
+use std::time::Duration;
+use thermidor_api::format::bytes;
+use thermidor_api::repair::{checked_text, damage_problem, snapshot_problem};
+use thermidor_api::status::{HomeStatus, Trimmed};
+use thermidor_api::{CommandError, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::unknown_name_hint;
+use thermidor_model::{RadiatorName, VolumeName};
+use thermidor_volume::health::{Damage, FullCheck};
+use thermidor_volume::image::header::DATA_OFFSET;
+
+const REPAIR_POLL: Duration = Duration::from_millis(500);
+
+pub fn trim(paths: &Paths, volume: VolumeName) -> Result<(), CommandError> {
+    let done: Trimmed = client::ask(paths, request::Trim { volume: volume.clone() })?;
+    eprintln!(
+        "Freed what {volume} does not use: {} take no disk space now, on {} and every other replica.",
+        bytes(done.bytes),
+        done.radiator
+    );
+    Ok(())
+}
+
+pub fn promote(
+    paths: &Paths,
+    volume: VolumeName,
+    radiator: RadiatorName,
+    accept_loss: bool,
+) -> Result<(), CommandError> {
+    let before: Result<thermidor_model::State, _> = client::ask(paths, request::State);
+    if before.as_ref().is_ok_and(|state| state.mail_volumes().any(|of_mail| *of_mail == volume)) {
+        eprintln!("warning: {}", before_loss(&format!("the replica on {radiator}")));
+    }
+    if !accept_loss {
+        return Err(CommandError::new(format!(
+            "{radiator} holds an older replica of {volume}; everything written later would be lost"
+        ))
+        .with_hint(
+            "`thermidor events` shows which radiator was in sync last: switch it on. If it is gone for good, add \
+             `--accept-loss`",
+        ));
+    }
+    let before = before?;
+    client::ask(paths, request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
+    eprintln!("{volume} continues with the replica of {radiator}.");
+    if let Some(left) =
+        before.node(&radiator).and_then(|node| before.images_with_missing_writes(&volume, node))
+    {
+        eprintln!("It lacks later writes, but {left}.");
+        eprintln!(
+            "To read them, copy that file elsewhere and mount the copy: `mount -o loop,offset={DATA_OFFSET} \
+             COPY /mnt`."
+        );
+    }
+    Ok(())
+}
+
+pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(), CommandError> {
+    let home: HomeStatus = client::ask(paths, request::Status)?;
+    let Some(line) = home.volumes.iter().find(|v| v.name == volume.as_str()) else {
+        let hint = unknown_name_hint("volume", volume.as_str(), home.volumes.iter().map(|v| v.name.as_str()));
+        return Err(refused(format!("there is no volume {volume}")).with_hint(hint));
+    };
+    // Nobody is asked about, or told to confirm, what is refused anyway.
+    let state: thermidor_model::State = client::ask(paths, request::State)?;
+    if let Some(why) = state.use_of_volume(&volume) {
+        return Err(refused(why));
+    }
+    if !yes {
+        let holders: Vec<String> = line.replicas.iter().map(|r| r.radiator.clone()).collect();
+        match holders.is_empty() {
+            true => eprintln!("This deletes {volume}, which has no data yet."),
+            false => eprintln!("This deletes {volume} and all its data on {}, for good.", holders.join(", ")),
+        }
+        if !confirmed("Delete it?")? {
+            return Err(refused("nothing was changed")
+                .with_hint(format!("`thermidor volume rm {volume} --yes` deletes it without asking")));
+        }
+    }
+    client::ask(paths, request::RemoveVolume { volume: volume.clone() })?;
+    eprintln!("Deleted {volume}. A radiator that is off deletes its replica when it returns.");
+    Ok(())
+}
+
+/// `thermidor volume repair`: has a volume's file system checked in full, and waits for the result.
+pub fn repair(paths: &Paths, volume: &VolumeName, accept_loss: bool) -> Result<(), CommandError> {
+    let ask = |begin| client::ask(paths, request::RepairVolume { volume: volume.clone(), begin });
+    let place = ask(Some(FullCheck { accept_loss }))?.map(|begun| begun.radiator);
+    eprintln!(
+        "Checking the file system of {volume}; its service is stopped meanwhile. Ctrl-C does not stop the check."
+    );
+    loop {
+        std::thread::sleep(REPAIR_POLL);
+        let Some(now) = ask(None)? else { continue };
+        let is_there = place.as_ref() == Some(&now.radiator);
+        match (&now.health.damage, now.health.checked, &now.lost_and_found) {
+            (Some(damage @ Damage::Unrepaired(_)), ..) => {
+                return Err(damage_problem(volume, &now.service, damage).into());
+            }
+            (Some(_), ..) | (.., None) if is_there => {}
+            (None, Some(checked), Some(found)) => {
+                println!("{}", checked_text(volume, checked));
+                if found.entries > 0 {
+                    let (path, count) = (found.path.display(), found.entries);
+                    println!(
+                        "Files and folders that have lost their names: {count}, in {path} on {}",
+                        now.radiator
+                    );
+                }
+                snapshot_problem(volume, &now.radiator, &now.health).inspect(|it| eprintln!("note: {it}"));
+                return Ok(());
+            }
+            _ => {
+                let text =
+                    format!("the check was interrupted, and {} has started on {}", now.service, now.radiator);
+                return Err(CommandError::new(text).with_hint("run this command again"));
+            }
+        }
+    }
+}

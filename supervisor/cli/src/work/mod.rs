@@ -1,0 +1,4 @@
+//! The commands that the help lists under "Useful work".
+
+pub mod job;
+pub mod search;
