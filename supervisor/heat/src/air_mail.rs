@@ -6,7 +6,7 @@ use thermidor_model::spec::AirMailSpec;
 use thermidor_model::telemetry::Report;
 use thermidor_model::{NodeId, State};
 use thermidor_radiator::leader::now;
-use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, all_gone};
+use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, all_gone};
 use thermidor_raft::Node;
 use tokio::sync::watch;
 

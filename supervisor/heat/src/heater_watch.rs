@@ -15,7 +15,7 @@ use thermidor_model::{Command, NodeId, State};
 use thermidor_radiator::empty_body;
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
-use thermidor_radiator::notifier;
+use thermidor_radiator::notify::notifier;
 use thermidor_raft::{CallError, Node};
 use thermidor_regulator::{DrawRound, HeaterMessage, HeaterNews, HeaterNotice, HeaterWatch};
 use tokio::task::JoinHandle;

@@ -88,7 +88,7 @@ pub async fn record(node: &Node, command: Command) -> anyhow::Result<()> {
 }
 
 /// Records something that has happened, or logs why it can't. Returns whether the home has the event. What lasts and
-/// ends goes to [`crate::problem_tracker`] instead.
+/// ends goes to [`crate::notify::problem_tracker`] instead.
 pub async fn tell(node: &Node, weight: Weight, key: String, text: String) -> bool {
     let told = propose_command(node, Command::Tell { weight, key, text: text.clone() }).await;
     told.inspect_err(|why| tracing::warn!("can't record the event \"{text}\": {}", why.text)).is_ok()

@@ -1,10 +1,10 @@
 //! The configuration of each container: what home.yaml declares, with this radiator's folders, secrets and images.
 
-use crate::build_contexts::BuildContexts;
 use crate::home_keys;
-use crate::image_trial::{ImageTrial, ImageTrials};
+use crate::images::build_contexts::BuildContexts;
+use crate::images::image_trial::{ImageTrial, ImageTrials};
+use crate::ingress::web_config::{WrittenRoots, roots_for_parts};
 use crate::sealed_declaration::SealedDeclaration;
-use crate::web_config::{WrittenRoots, roots_for_parts};
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

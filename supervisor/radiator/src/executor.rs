@@ -1,7 +1,8 @@
 //! Carries out one step. Decides nothing: the step and its epoch come from the reconciler.
 
 use super::containers::{Containers, KILL_MAX};
-use super::{app_steps, networks};
+use super::networks;
+use crate::apps::app_steps;
 use crate::volumes::{VolumeError, Volumes};
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
@@ -90,7 +91,7 @@ pub async fn execute(
                 if state.blocked_by_update(service).is_some() {
                     return Ok(());
                 }
-                super::image_versions::ensure_not_outdated(containers, &state, service).await?;
+                crate::images::image_versions::ensure_not_outdated(containers, &state, service).await?;
                 match app_steps::declared(&state, service) {
                     Some(_) => app_steps::start(containers, service, *epoch).await,
                     None => start(containers, service, *epoch, began).await,

@@ -1,8 +1,8 @@
 //! The daemon's side of the guard's socket: shows the guard that the daemon is alive, registers what to kill, gives
 //! leases back, and learns what was fenced.
 
-use super::address_release::AddressRelease;
 use super::observed::SharedObserved;
+use crate::ingress::address_release::AddressRelease;
 use anyhow::{Context as _, bail};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,8 +14,7 @@ use thermidor_ingress::IngressStatus;
 use thermidor_machine::guard::{Call, GuardClient, GuardReply, StatusReply, end_unguarded};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_planner::placement::START_GUARD;
-use thermidor_raft::Leadership;
-use thermidor_raft::StateWatch;
+use thermidor_raft::{Leadership, StateWatch};
 use tokio::sync::{Mutex, watch};
 use tracing::warn;
 

@@ -1,6 +1,6 @@
 //! The source files of the last `apply`, and of those before it to which an update may go back.
 
-use crate::export::RemovedProjects;
+use crate::apps::export::RemovedProjects;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use thermidor_api::sources::{SOURCES_MAX_BYTES, SourceFiles};

@@ -90,7 +90,7 @@ pub struct Observed {
 #[derive(Clone)]
 pub struct SharedObserved {
     found: Arc<Mutex<Observed>>,
-    pub tracker: crate::problem_tracker::ProblemTracker,
+    pub tracker: crate::notify::problem_tracker::ProblemTracker,
     /// Wakes the reconciler.
     pub wake: Arc<Notify>,
     /// Has a report sent now.

@@ -5,7 +5,7 @@ use super::containers::Containers;
 use super::executor;
 use super::lease_page::GuardLeasePage;
 use super::observed::SharedObserved;
-use super::part_health::PartTests;
+use crate::apps::part_health::PartTests;
 use crate::placement_changes::placement_changed;
 use crate::start_queue::StartQueue;
 use crate::volumes::Volumes;

@@ -1,9 +1,10 @@
 //! This radiator's reports to the leader: twice a second, and when something has happened.
 
-use super::blocked_ports::BlockedPorts;
 use super::observed::{Observed, SharedObserved};
 use super::thermostat_dial::{Measurements, ThermostatDial};
-use super::{image_age, own_volumes};
+use crate::health::own_volumes;
+use crate::images::image_age;
+use crate::ingress::blocked_ports::BlockedPorts;
 use crate::leader::Leader;
 use crate::member_call::call_leader;
 use std::collections::BTreeMap;

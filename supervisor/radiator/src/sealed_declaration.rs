@@ -1,9 +1,9 @@
 //! Seals the variables and the source files of a declaration before it goes into the home's log, and opens them for
 //! this radiator's containers and commands. What is opened here must never be proposed.
 
-use super::export::RemovedProjects;
 use super::home_keys;
 use super::kept_sources::KeptSources;
+use crate::apps::export::RemovedProjects;
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -240,8 +240,8 @@ impl SealedDeclaration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build_contexts::BuildContexts;
     use crate::container_specs::ContainerSpecs;
+    use crate::images::build_contexts::BuildContexts;
     use thermidor_model::testing::declare;
     use thermidor_model::update::{Update, UpdateStage, UpdateWish};
     use thermidor_model::{Command, Feature};

@@ -15,9 +15,11 @@ use thermidor_friends::restores::{Restores, to_folder, validate_request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::restore::RestoreOptions;
+use thermidor_radiator::apps::app_files;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
+use thermidor_radiator::images::image_versions;
 use thermidor_radiator::service_logs::{LINES_MAX, LogRequest, lines};
-use thermidor_radiator::{app_files, command_support, image_versions, user_commands};
+use thermidor_radiator::{command_support, user_commands};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use tokio::net::{UnixListener, UnixStream};
@@ -192,7 +194,7 @@ async fn events(node: &Node, line: &mut ApiConnection, follow: bool) -> anyhow::
         };
         for event in fresh {
             seen = event.number;
-            let mailed = thermidor_radiator::outbox::is_sent(&event);
+            let mailed = thermidor_radiator::notify::outbox::is_sent(&event);
             let event = EventLine {
                 version: VERSION,
                 number: event.number,

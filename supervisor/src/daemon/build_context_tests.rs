@@ -17,7 +17,7 @@ use thermidor_model::name::HomeName;
 use thermidor_model::spec::BuildSpec;
 use thermidor_model::testing::{RADIATORS, home_spec, mail};
 use thermidor_model::{RadiatorName, State};
-use thermidor_radiator::build_contexts::*;
+use thermidor_radiator::images::build_contexts::*;
 use thermidor_raft::{InitOptions, JoinOptions, Node, StartOptions};
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -22,13 +22,15 @@ use thermidor_model::spec::{
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State, VolumeName};
+use thermidor_radiator::apps::{container_names, host_folders};
 use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command};
+use thermidor_radiator::ingress::web_config;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::volumes::scrub::check_volume;
 use thermidor_radiator::volumes::snapshots::snapshot;
 use thermidor_radiator::volumes::trim::trim;
 use thermidor_radiator::volumes::{failed_volume, repair};
-use thermidor_radiator::{command_support, container_names, home_keys, host_folders, web_config};
+use thermidor_radiator::{command_support, home_keys};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use thermidor_yaml::unknown_to_a_member;
@@ -230,10 +232,12 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::SetHeat { radiator, on, reply } => reply.with(set_heat(node, radiator, on).await?),
         Request::TestSensors { radiator, reply } => reply.with(trial::ask(node, &state, radiator).await?),
-        Request::TryNtfy { url, token, reply } => {
-            reply.with(thermidor_radiator::notifier::try_ntfy(node, &state, &url, token.as_deref()).await?)
+        Request::TryNtfy { url, token, reply } => reply.with(
+            thermidor_radiator::notify::notifier::try_ntfy(node, &state, &url, token.as_deref()).await?,
+        ),
+        Request::NotifyTest(reply) => {
+            reply.with(thermidor_radiator::notify::notifier::test(node, &state).await?)
         }
-        Request::NotifyTest(reply) => reply.with(thermidor_radiator::notifier::test(node, &state).await?),
         Request::SetMode { mode, reply } => reply.with(set_mode(node, mode).await?),
         Request::AcceptFolders { app, reply } => {
             reply.with(host_folders::accept(&context.containers, app).await?)

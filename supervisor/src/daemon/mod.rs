@@ -36,11 +36,13 @@ use thermidor_heat::{air_mail, heater_watch, history, home_assistant};
 use thermidor_host::paths::Paths;
 use thermidor_machine::{filler_floors, systemd};
 use thermidor_model::state::Role;
+use thermidor_radiator::apps::{app_files, container_names, host_folders};
+use thermidor_radiator::health::{disk_space, firewall_watch};
+use thermidor_radiator::images::{image_age, image_versions};
+use thermidor_radiator::ingress::{routes, web_config};
 use thermidor_radiator::member_call::Handlers;
-use thermidor_radiator::{
-    app_files, container_names, containers, disk_space, firewall_watch, host_folders, image_age,
-    image_versions, networks, notifier, reconciler, reporter, routes, volumes, web_config,
-};
+use thermidor_radiator::notify::notifier;
+use thermidor_radiator::{containers, networks, reconciler, reporter, volumes};
 use thermidor_raft::{Handler, Node, StartOptions};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
@@ -152,15 +154,15 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
         Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), heat.clone(), thermostat_stop);
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
-    tasks.spawn(thermidor_radiator::silent_services::run(node.clone(), shared.clone()));
-    tasks.spawn(thermidor_radiator::restart_events::run(node.clone(), shared.clone()));
-    tasks.spawn(thermidor_radiator::site_errors::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::health::silent_services::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::notify::restart_events::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::health::site_errors::run(node.clone(), shared.clone()));
     tasks.spawn(router_forwards::run(node.clone(), shared.clone()));
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
     tasks.spawn(volumes::repair::run(node.clone(), shared.clone()));
-    tasks.spawn(thermidor_radiator::left_out::run(node.clone(), paths.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::notify::left_out::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));
     tasks.spawn(updates::nightly::run(updates.clone()));

@@ -20,8 +20,8 @@ const ALLOWED: [(&str, &str); 11] = [
     ("model/yaml/src/diff/mounts.rs", "it says that the data is kept until then"),
     ("model/yaml/src/diff/volumes.rs", "it says that the data is kept until then"),
     ("supervisor/api/src/repair.rs", "it deletes only a snapshot, and says first to check the files"),
-    ("supervisor/radiator/src/own_volumes.rs", "it says first how to get the data back"),
-    ("supervisor/radiator/src/disk_space.rs", "it says first how to get the data back"),
+    ("supervisor/radiator/src/health/own_volumes.rs", "it says first how to get the data back"),
+    ("supervisor/radiator/src/health/disk_space.rs", "it says first how to get the data back"),
 ];
 
 #[test]

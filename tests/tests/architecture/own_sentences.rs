@@ -19,7 +19,8 @@ const FOREIGN_OUTPUT: [&str; 8] = [
 ];
 
 /// Files that show events to people, or mail them.
-const SHOW_EVENTS: [&str; 2] = ["supervisor/radiator/src/outbox.rs", "supervisor/src/daemon/api_server.rs"];
+const SHOW_EVENTS: [&str; 2] =
+    ["supervisor/radiator/src/notify/outbox.rs", "supervisor/src/daemon/api_server.rs"];
 
 const SEARCHES: [&str; 8] =
     ["contains", "starts_with", "ends_with", "strip_prefix", "strip_suffix", "split_once", "split", "find"];

@@ -9,7 +9,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{HOME_EVERY_MS, Subject};
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::state::State;
-use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, all_gone};
+use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, all_gone};
 use thermidor_raft::Node;
 
 const LOOK_EVERY_MS: u64 = 5 * 60_000;

@@ -12,7 +12,7 @@ use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::durable_file;
 use thermidor_model::backup::Subject;
 use thermidor_model::state::State;
-use thermidor_radiator::build_contexts::BuildContexts;
+use thermidor_radiator::images::build_contexts::BuildContexts;
 use thermidor_raft::Node;
 
 /// Emptied when it is dropped.

@@ -12,7 +12,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::reconcile::Device;
 use thermidor_model::restore::{Restore, RestoreStage};
 use thermidor_model::{ServiceName, State, VolumeName};
-use thermidor_radiator::app_files::tell_restored;
+use thermidor_radiator::apps::app_files::tell_restored;
 
 /// How long a service must have been stopped before its files are exchanged.
 pub(super) const SETTLED: Duration = Duration::from_millis(700);

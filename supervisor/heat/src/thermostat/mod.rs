@@ -29,8 +29,10 @@ use thermidor_model::state::Role;
 use thermidor_model::{RadiatorName, State};
 use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::now;
+use thermidor_radiator::notify::problem_tracker::{
+    Episodes, ProblemTracker, Sighting, Sightings, open_under,
+};
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_radiator::problem_tracker::{Episodes, ProblemTracker, Sighting, Sightings, open_under};
 use thermidor_radiator::thermostat_dial::{Measurements, ThermostatDial, declared};
 use thermidor_raft::Node;
 use thermidor_regulator::{Draw, DrawRound, HouseShare};

@@ -9,7 +9,8 @@ use thermidor_dns::{DnsError, Kind, Resolver};
 use thermidor_host::ticks::tick;
 use thermidor_model::mail::caa::{ACCOUNT_SECRET, CaaBinding, CaaStanding, is_open};
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, State};
-use thermidor_radiator::{home_keys, web_config};
+use thermidor_radiator::home_keys;
+use thermidor_radiator::ingress::web_config;
 use tokio::time::Instant;
 use tracing::warn;
 

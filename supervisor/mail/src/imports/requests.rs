@@ -12,7 +12,7 @@ use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, imp
 use thermidor_model::{Feature, ServiceName, State};
 use thermidor_radiator::command_support::older_member;
 use thermidor_radiator::home_keys;
-use thermidor_radiator::routes::client_address;
+use thermidor_radiator::ingress::routes::client_address;
 use thermidor_raft::Node;
 use thermidor_services::mail_import::MailboxAccess;
 use thermidor_services::recipe::mail::PROXY_OFFSET;

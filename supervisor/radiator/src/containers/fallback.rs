@@ -2,7 +2,7 @@
 
 use super::Containers;
 use crate::command_support::tell;
-use crate::image_trial::{ImageTrial, TrialFinding};
+use crate::images::image_trial::{ImageTrial, TrialFinding};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_host::threads::blocking;

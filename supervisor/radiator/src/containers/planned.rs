@@ -1,7 +1,7 @@
 //! Lets the planned container of a service and those of an app be treated alike.
 
-use crate::build_contexts::ON_ITS_WAY;
 use crate::container_specs::{AppPlans, ContainerPlans};
+use crate::images::build_contexts::ON_ITS_WAY;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use thermidor_model::ServiceName;

@@ -2,8 +2,8 @@
 
 use super::Observed;
 use super::service::STEADY;
-use crate::probe_health::Health;
-use crate::silence::NoAnswer;
+use crate::health::probe_health::Health;
+use crate::health::silence::NoAnswer;
 use std::collections::BTreeMap;
 use std::time::Instant;
 use thermidor_model::telemetry::{Instance, Serving};

@@ -1,7 +1,7 @@
 //! The record of a service's life on this radiator.
 
-use crate::probe_health::Health;
-use crate::silence::NoAnswer;
+use crate::health::probe_health::Health;
+use crate::health::silence::NoAnswer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Connects the command line with a session on the radiator that has the service.
 
 use super::sessions::{POLL_MAX, SILENT_MAX, SessionCall, failure};
-use crate::app_holds::AppHolds;
+use crate::apps::app_holds::AppHolds;
 use crate::command_support::{ApiConnection, COMMAND_TIMEOUT, older_member};
 use crate::leader::Leader;
 use crate::member_call::call;

@@ -1,7 +1,9 @@
 //! Starts a person's command on the radiator that has its service.
 
+use crate::apps::{app_files, app_steps};
 use crate::containers::Containers;
-use crate::{app_files, app_steps, image_versions, networks};
+use crate::images::image_versions;
+use crate::networks;
 use anyhow::{Context as _, anyhow, bail};
 use thermidor_api::CommandError;
 use thermidor_api::command_stream::{CommandOrder, CommandPlace};

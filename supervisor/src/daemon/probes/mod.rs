@@ -18,10 +18,10 @@ use thermidor_model::spec::{
 use thermidor_model::state::Weight;
 use thermidor_model::{ServiceName, State};
 use thermidor_radiator::command_support::tell;
+use thermidor_radiator::health::probe_health::{Health, ProbeSchedule};
+use thermidor_radiator::ingress::routes::client_address;
+use thermidor_radiator::notify::problem_tracker::{Episodes, Sighting, Sightings, all_gone};
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_radiator::probe_health::{Health, ProbeSchedule};
-use thermidor_radiator::problem_tracker::{Episodes, Sighting, Sightings, all_gone};
-use thermidor_radiator::routes::client_address;
 use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};
@@ -433,7 +433,7 @@ mod tests {
         for command in Episodes::default().due(&state, gone, Instant::now()).into_values() {
             state.apply(&Proposal { at_ms, command });
         }
-        let sent = thermidor_radiator::outbox::due_mail(&state, u64::MAX).unwrap().body;
+        let sent = thermidor_radiator::notify::outbox::due_mail(&state, u64::MAX).unwrap().body;
         assert!(sent.starts_with("this no longer applies: the certificate of"), "{sent}");
     }
 

@@ -13,7 +13,7 @@ use thermidor_friends::recovery_kit::kit;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
-use thermidor_radiator::routes::client_address;
+use thermidor_radiator::ingress::routes::client_address;
 use thermidor_services::probe::{Leg, Probed};
 
 /// How long the vault may take to answer: longer than connections are parked during a move.

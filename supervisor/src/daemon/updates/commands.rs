@@ -11,7 +11,7 @@ use thermidor_model::state::Role;
 use thermidor_model::update::{UpdateOrder, VersionChange};
 use thermidor_model::{Command, Feature, ServiceName, State};
 use thermidor_radiator::command_support::{current_state, older_member, propose_command};
-use thermidor_radiator::image_versions::images_of;
+use thermidor_radiator::images::image_versions::images_of;
 use thermidor_services::docker::ImageSource;
 
 impl Updates {

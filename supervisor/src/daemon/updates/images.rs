@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{NodeId, ServiceName, State};
-use thermidor_radiator::image_versions::images_of;
+use thermidor_radiator::images::image_versions::images_of;
 use thermidor_radiator::member_call::{MemberCall, call};
 use tracing::{debug, info};
 

@@ -10,7 +10,7 @@ use thermidor_model::spec::PartName;
 use thermidor_model::state::ImageVersion;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::update::{StageResult, Update};
-use thermidor_radiator::image_versions::images_of;
+use thermidor_radiator::images::image_versions::images_of;
 use thermidor_radiator::member_call::MemberCall;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);

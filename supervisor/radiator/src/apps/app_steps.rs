@@ -1,9 +1,9 @@
 //! Carries out the steps of an app. Which parts they concern is decided in `thermidor_model::app_start`.
 
-use super::containers::Containers;
-use super::networks;
-use super::observed::uptime_ms;
-use crate::{app_files, part_gates};
+use crate::apps::{app_files, part_gates};
+use crate::containers::Containers;
+use crate::networks;
+use crate::observed::uptime_ms;
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! Writes the routing table of the ingress whenever it changes, and notices an ingress that is missing or too old.
 
 use super::address_release::EarlyDrain;
-use super::guard_client::GuardConnection;
 use super::hung_ingress;
-use super::observed::SharedObserved;
 use super::part_routes::{PartRoutes, RunningPart};
+use crate::guard_client::GuardConnection;
+use crate::observed::SharedObserved;
 use crate::placement_changes::placement_changed;
 use rustix::process::{Signal, kill_process};
 use std::net::{IpAddr, SocketAddr};

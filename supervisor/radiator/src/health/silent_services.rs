@@ -1,10 +1,10 @@
 //! Watches whether the services that are active here answer their clients, and restarts one that has fallen silent.
 
 use crate::command_support::tell;
+use crate::health::port_watches::{PortFindings, Served, Watches};
+use crate::health::silence::{NoAnswer, restart_key};
+use crate::ingress::part_routes::RunningPart;
 use crate::observed::{Observed, SharedObserved};
-use crate::part_routes::RunningPart;
-use crate::port_watches::{PortFindings, Served, Watches};
-use crate::silence::{NoAnswer, restart_key};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;

@@ -1,6 +1,6 @@
 //! Reads the ports of the containers to which clients are led: which are silent, and which for too long.
 
-use crate::silence::{NoAnswer, PortWatch, RESTART_AFTER};
+use crate::health::silence::{NoAnswer, PortWatch, RESTART_AFTER};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_host::cgroup::children;

@@ -1,8 +1,8 @@
 //! One radiator pulls or builds an image and hands it on. Whoever lacks one asks the others of its architecture first, waits
 //! while one of them is getting it, and pulls or builds it only if none has it.
 
-use super::home_keys;
 use crate::containers::Containers;
+use crate::home_keys;
 use crate::member_call::{Acknowledged, MemberCall, MemberError, RawBytes, call};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};

@@ -2,12 +2,11 @@
 
 use crate::command_support::tell;
 use crate::home_keys::open_named;
-use crate::http_notifications::Endpoint;
 use crate::leader::Leader;
-use crate::mail_notifications;
+use crate::notify::http_notifications::Endpoint;
+use crate::notify::outbox::{self, Digest, SentFailures};
+use crate::notify::{mail_notifications, typed_url};
 use crate::observed::SharedObserved;
-use crate::outbox::{self, Digest, SentFailures};
-use crate::typed_url;
 use anyhow::{anyhow, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;

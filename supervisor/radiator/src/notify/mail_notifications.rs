@@ -1,7 +1,7 @@
 //! Mails important events to the user, through an SMTP server outside the home, because the home's own may be what
 //! failed.
 
-use crate::outbox::Digest;
+use crate::notify::outbox::Digest;
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;

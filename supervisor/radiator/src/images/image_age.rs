@@ -1,8 +1,8 @@
 //! Finds out how old the images of the recipes are that this radiator builds. They get no security updates until they are
 //! built again, so `status` warns about old ones.
 
-use super::containers::Containers;
-use super::observed::Observed;
+use crate::containers::Containers;
+use crate::observed::Observed;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_model::ServiceName;
@@ -59,7 +59,7 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
 }
 
 /// The ages for a report. They are computed each time, so a wrong clock has no effect once it is corrected.
-pub(super) fn days(found: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u64> {
+pub(crate) fn days(found: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u64> {
     let running = found.containers.iter().filter(|(_, container)| container.found.running);
     let ages = running.filter_map(|(service, container)| {
         let installed_ms = found.packages_installed_ms.get(&container.found.image)?;
@@ -70,8 +70,8 @@ pub(super) fn days(found: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u6
 
 #[cfg(test)]
 mod tests {
-    use super::super::observed::ObservedContainer;
     use super::*;
+    use crate::observed::ObservedContainer;
     use thermidor_model::testing::mail;
     use thermidor_services::docker::ContainerStatus;
 

@@ -1,6 +1,6 @@
 //! Warns before a volume that is mounted here runs out of bytes or of room for files.
 
-use crate::fill_rate::FillRate;
+use crate::health::fill_rate::FillRate;
 use crate::volumes::write_back::served_by;
 use std::collections::BTreeMap;
 use std::time::Instant;

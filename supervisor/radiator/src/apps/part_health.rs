@@ -1,7 +1,7 @@
 //! Runs the health test of a part for which another one waits. The engine would run it only after its `interval`.
 //! It also finds out what the test of an unhealthy part says.
 
-use super::containers::Containers;
+use crate::containers::Containers;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;

@@ -62,7 +62,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
 fn server_here(state: &State, node: &Node) -> Option<SocketAddr> {
     let (_, spec, _) =
         state.spec()?.web_server().filter(|(name, ..)| active(state, name) == Some(node.id()))?;
-    crate::routes::client_address(state, node.address().ip(), spec, &[WEB_HTTPS])
+    crate::ingress::routes::client_address(state, node.address().ip(), spec, &[WEB_HTTPS])
 }
 
 fn active(state: &State, service: &ServiceName) -> Option<NodeId> {

@@ -1,11 +1,11 @@
 //! Keeps the home on one version of each image. The radiator that runs a service tells the home which version that is, and
 //! all others get the same one. `thermidor apply --pull` changes the home to the newest versions.
 
-use super::containers::Containers;
-use super::observed::ObservedContainer;
 use crate::command_support::{
     ApiConnection, COMMAND_TIMEOUT, current_state, older_member, propose_command, send_reply,
 };
+use crate::containers::Containers;
+use crate::observed::ObservedContainer;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_api::{CommandError, Expected, Reply};
@@ -113,7 +113,7 @@ fn container_of<'a>(whole: &'a ContainerStatus, part: &str) -> Option<&'a Contai
 
 /// Keeps a container from starting that counts as current only because it was listed before an update changed the
 /// versions. Once an update has gone back, the new version would change the old data again.
-pub(super) async fn ensure_not_outdated(
+pub(crate) async fn ensure_not_outdated(
     containers: &Containers,
     state: &State,
     service: &ServiceName,

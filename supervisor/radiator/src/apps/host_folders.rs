@@ -1,9 +1,9 @@
 //! Looks at the folders that apps have under `host:`. The home learns a folder from the app that runs on it; of one that no
 //! app uses yet, the leader gets this radiator's look with its report.
 
-use super::containers::Containers;
+use crate::apps::host_mounts::MountWatch;
 use crate::command_support::{COMMAND_TIMEOUT, current_state, older_member, propose_command};
-use crate::host_mounts::MountWatch;
+use crate::containers::Containers;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;

@@ -1,11 +1,11 @@
 //! Free space on the disk that holds everything of this radiator: warns before it runs out and when it has, and refills
 //! the log's reserve once there is enough again. The container engine's disk is watched too.
 
-use super::observed::SharedObserved;
 use super::volume_space;
-use crate::app_files::{apps_here, kept_warnings};
+use crate::apps::app_files::{apps_here, kept_warnings};
 use crate::containers::Containers;
-use crate::fill_rate::FillRate;
+use crate::health::fill_rate::FillRate;
+use crate::observed::SharedObserved;
 use crate::volumes::former_images;
 use crate::volumes::write_back::served_by;
 use std::collections::BTreeMap;

@@ -212,7 +212,7 @@ fn service_as_part(spec: &ServiceSpec, container: &ContainerSpec) -> PartSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build_contexts::BuildContexts;
+    use crate::images::build_contexts::BuildContexts;
     use std::sync::Arc;
     use thermidor_model::testing::declare;
     use thermidor_testing::small_home::SmallHome;

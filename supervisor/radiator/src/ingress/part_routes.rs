@@ -1,6 +1,6 @@
 //! What apps and the web server add to the routing table, and what their containers need so that they see their clients.
 
-use super::observed::Observed;
+use crate::observed::Observed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

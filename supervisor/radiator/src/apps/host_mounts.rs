@@ -2,7 +2,7 @@
 //! was started with, even once that is dead and the radiator has a new one.
 
 use crate::containers::Containers;
-use crate::silent_services::restart;
+use crate::health::silent_services::restart;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Data that images keep in volumes of their own (`VOLUME`), where home.yaml mounts none. Nothing replicates it, and
 //! only the service's container on this radiator leads to it.
 
-use super::observed::Observed;
+use crate::observed::Observed;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, LABEL_SERVICE, SET_ASIDE};
 
@@ -9,7 +9,7 @@ use thermidor_services::docker::{ContainerStatus, LABEL_SERVICE, SET_ASIDE};
 const IDLE: &str = "entrypoint: sh -c \"sleep infinity\"";
 
 /// The services that have left the home and whose containers can be removed without a loss.
-pub(super) fn strays_without_data(observed: &Observed, state: &State) -> Vec<ServiceName> {
+pub(crate) fn strays_without_data(observed: &Observed, state: &State) -> Vec<ServiceName> {
     let all = observed.containers.values().map(|container| &container.found);
     let unused = all.filter(|found| is_stray(found, state) && found.unkept.is_empty());
     unused.map(|found| found.service.clone()).collect()
@@ -20,7 +20,7 @@ fn is_stray(found: &ContainerStatus, state: &State) -> bool {
 }
 
 /// What `status` says about such data.
-pub(super) fn warnings(observed: &Observed, state: &State) -> Vec<String> {
+pub(crate) fn warnings(observed: &Observed, state: &State) -> Vec<String> {
     let mut lines = Vec::new();
     for found in observed.containers.values().map(|container| &container.found) {
         if is_stray(found, state) {
@@ -95,8 +95,8 @@ fn copy_command(service: &ServiceName, folder: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::observed::ObservedContainer;
     use super::*;
+    use crate::observed::ObservedContainer;
     use thermidor_model::testing::{mail, serving_home};
     use thermidor_services::docker::OwnVolume;
 

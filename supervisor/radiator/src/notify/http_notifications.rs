@@ -1,7 +1,7 @@
 //! Notifications by ntfy and by a webhook, and the heartbeat. No error repeats a URL: it often contains a key.
 
-use crate::outbox::Digest;
-use crate::typed_url;
+use crate::notify::outbox::Digest;
+use crate::notify::typed_url;
 use anyhow::Context as _;
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Url};

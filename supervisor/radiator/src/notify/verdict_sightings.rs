@@ -1,7 +1,7 @@
 //! The problems of the verdict, as the member that speaks for the home publishes them to the tracker.
 
-use crate::outbox::{is_folded, may_be_folded, stand_in_key};
-use crate::problem_tracker::{Sighting, Sightings, all_gone, open_under};
+use crate::notify::outbox::{is_folded, may_be_folded, stand_in_key};
+use crate::notify::problem_tracker::{Sighting, Sightings, all_gone, open_under};
 use std::time::Duration;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::verdict::{Condition, Verdict};
@@ -261,8 +261,8 @@ fn has_failing_backup(state: &State, key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outbox::{SentFailures, due_mail, last_word, late_notes};
-    use crate::problem_tracker::Episodes;
+    use crate::notify::outbox::{SentFailures, due_mail, last_word, late_notes};
+    use crate::notify::problem_tracker::Episodes;
     use thermidor_api::verdict::Level;
     use thermidor_model::spec::{RecipeSpec, ServiceSpec};
     use thermidor_model::testing::{box_volume, flood, mail, mail_on, serving_home};
@@ -421,7 +421,7 @@ mod tests {
         assert_eq!(watched.pass(5, false), ["this no longer applies: it fails: full"]);
         watched.state.volumes.get_mut(&volume).unwrap().durability = 1;
         assert_eq!(watched.pass(5, false).len(), 1);
-        assert!(crate::outbox::is_sent(watched.state.events.back().unwrap()));
+        assert!(crate::notify::outbox::is_sent(watched.state.events.back().unwrap()));
     }
 
     #[test]

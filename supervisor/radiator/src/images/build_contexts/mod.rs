@@ -3,7 +3,7 @@
 
 mod transfer;
 
-use super::command_support::COMMAND_TIMEOUT;
+use crate::command_support::COMMAND_TIMEOUT;
 use crate::observed::SharedObserved;
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! Passes the requests of a copy from the command line on to the radiator that has the app now.
 
 use super::receive::EncodedCopyRequest;
-use crate::app_holds::{AppHolds, HeldApp};
+use crate::apps::app_holds::{AppHolds, HeldApp};
 use crate::command_support::{ApiConnection, COMMAND_TIMEOUT};
 use crate::leader::Leader;
 use crate::member_call::call;

@@ -126,7 +126,7 @@ impl ProblemTracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outbox::due_mail;
+    use crate::notify::outbox::due_mail;
     use thermidor_model::testing::{done, flood, home_of};
 
     const MINUTE: Duration = Duration::from_secs(60);

@@ -1,0 +1,11 @@
+//! What Compose apps need beyond a service with one container.
+
+pub mod app_files;
+pub mod app_holds;
+pub(crate) mod app_steps;
+pub mod container_names;
+pub mod export;
+pub mod host_folders;
+pub(crate) mod host_mounts;
+pub(crate) mod part_gates;
+pub(crate) mod part_health;

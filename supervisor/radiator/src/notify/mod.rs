@@ -1,0 +1,11 @@
+//! Turns problems into events, and sends events to the household.
+
+pub(crate) mod http_notifications;
+pub mod left_out;
+pub mod mail_notifications;
+pub mod notifier;
+pub mod outbox;
+pub mod problem_tracker;
+pub mod restart_events;
+pub(crate) mod typed_url;
+pub mod verdict_sightings;
