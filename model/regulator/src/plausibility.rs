@@ -267,7 +267,7 @@ impl Plausibility {
 /// When a reading is new. A sensor's last reading is handed in again at every step, so only its changes tell how often
 /// it reports.
 #[derive(Debug, Clone, Default)]
-struct Cadence {
+pub(crate) struct Cadence {
     /// The shortest of the recent times between two changes, s.
     every_s: f64,
     /// Time since the sensor has probably reported, s.
