@@ -58,7 +58,9 @@ pub(super) fn port_line(
     let [ip, published, protocol] =
         ["host_ip", "published", "protocol"].map(|key| word(&mut fields, key, findings).unwrap_or_default());
     close(fields, known, findings);
-    let line = format!("{ip}:{published}:{}/{protocol}", target?.0);
+    let (target, _) = target?;
+    let target = target.strip_suffix(&format!("/{protocol}")).unwrap_or(&target);
+    let line = format!("{ip}:{published}:{target}/{protocol}");
     let line = if ip.is_empty() { line.trim_start_matches(':') } else { line.as_str() };
     Some(line.trim_end_matches('/').to_string())
 }

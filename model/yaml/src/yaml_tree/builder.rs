@@ -229,12 +229,16 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
             if matches!(event, Event::MappingEnd) {
                 break;
             }
-            let is_quoted = matches!(&event, Event::Scalar(_, style, ..) if *style != ScalarStyle::Plain);
+            let may_merge = match &event {
+                Event::Scalar(.., Some(tag)) => tag.suffix() == "merge",
+                Event::Scalar(_, style, ..) => *style == ScalarStyle::Plain,
+                _ => true,
+            };
             let (name, _) = self.node(event, place, depth + 1)?;
             let (event, place) = self.event()?;
             let (node, tag) = self.node(event, place, depth + 1)?;
             let key = self.key(name)?;
-            if key.text == "<<" && (self.is_compose() || !is_quoted) {
+            if key.text == "<<" && (self.is_compose() || may_merge) {
                 self.merge_into(&mut merged, node, key.place)?;
             } else if let Some(first) = seen.insert(key.text.clone(), key.place)
                 && self.is_compose()

@@ -271,6 +271,18 @@ fn a_service_shares_the_syntax_of_apps_but_not_their_rules() {
 }
 
 #[test]
+fn a_long_port_may_repeat_its_protocol() {
+    let port = |keys: &str| service(&format!("    ports: [ {{ published: 8080, {keys} }} ]\n"));
+    assert_eq!(good(&port("target: 80/tcp, protocol: tcp")).services["web"].ports[0].target, 80);
+    assert!(read(&port("target: 80/udp, protocol: tcp")).is_err());
+}
+
+#[test]
+fn a_tag_decides_whether_a_key_merges() {
+    good("!!merge '<<': { home: maison }\nx-a: { !!str <<: 1 }\n");
+}
+
+#[test]
 fn long_and_short_compose_forms_are_equal() {
     let short = good(&format!(
         "{}volumes: {{ data: }}\n",
