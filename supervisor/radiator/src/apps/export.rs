@@ -159,14 +159,18 @@ fn planned<T: Clone>(
     plans.get(name).context("it has just been removed")?.clone().map_err(anyhow::Error::msg)
 }
 
-fn as_it_runs(mut part: PartSpec, container: ContainerSpec) -> PartSpec {
-    part.image = Some(match &container.image {
+fn pinned(image: &ImageSource) -> String {
+    match image {
         // The tag tells a person what to update to.
         ImageSource::Pull { reference, version: Some(digest), .. } if !reference.contains('@') => {
             format!("{reference}@{digest}")
         }
         image => image.reference(),
-    });
+    }
+}
+
+fn as_it_runs(mut part: PartSpec, container: ContainerSpec) -> PartSpec {
+    part.image = Some(pinned(&container.image));
     part.environment =
         container.environment.into_iter().map(|(name, value)| (name, EnvValue::Plain(value))).collect();
     // Some programs, such as RabbitMQ, find their data by the host's name.
@@ -267,5 +271,13 @@ mod tests {
         assert_eq!(specs.export_plan(&state, &notes).await.unwrap().project, Some(project));
         state.volumes.clear();
         assert!(specs.removed_after(&state, &without).is_empty());
+    }
+
+    #[test]
+    fn an_image_is_pinned_to_the_version_that_runs() {
+        let running = |image: &str| pinned(&ImageSource::pull(image).at_version(Some("sha256:ab".into())));
+        assert_eq!(running("nas:5000/db:1"), "nas:5000/db:1@sha256:ab");
+        assert_eq!(running("db@sha256:ab"), "db@sha256:ab");
+        assert_eq!(pinned(&ImageSource::pull("db")), "db:latest");
     }
 }

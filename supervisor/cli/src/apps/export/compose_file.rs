@@ -19,8 +19,8 @@ const RENAMED: [(&str, &str); 5] = [
     ("shm_size_bytes", "shm_size"),
 ];
 
-/// The texts of compose.yaml and of the seccomp profiles that it names.
-pub fn files(project: &str, mut app: AppSpec) -> BTreeMap<String, String> {
+/// The texts of the Compose file and of the seccomp profiles that it names.
+pub fn files(project: &str, file_name: &str, mut app: AppSpec) -> BTreeMap<String, String> {
     let (mut files, mut volumes) = (BTreeMap::new(), BTreeMap::new());
     for (name, part) in app.parts.iter_mut().chain(&mut app.on_demand) {
         for option in &mut part.options.security_opt {
@@ -52,7 +52,7 @@ pub fn files(project: &str, mut app: AppSpec) -> BTreeMap<String, String> {
     let mut text =
         "# Written by `thermidor export`. It has passwords in clear, with each $ doubled.".to_owned();
     thermidor_app_store::append(&file, 0, &mut text);
-    files.insert("compose.yaml".into(), text + "\n");
+    files.insert(file_name.into(), text + "\n");
     files
 }
 
@@ -270,7 +270,7 @@ networks:
     #[test]
     fn the_file_means_what_the_app_did() {
         let app = read(&format!("name: wiki{PROJECT}"));
-        assert_eq!(read(&files("wiki", app.clone())["compose.yaml"]), app);
+        assert_eq!(read(&files("wiki", "compose.yaml", app.clone())["compose.yaml"]), app);
         assert_eq!(
             Vec::from_iter(left_out(&app)),
             ["/dev/bus/usb of the host is not copied, and is mounted as before"]
@@ -284,7 +284,7 @@ networks:
              web: { image: a, container_name: old, volumes: [ 'db:/db' ], depends_on: [ seed ] }\n",
         );
         app.once.insert("seed".into());
-        let again = read(&files("new", app)["compose.yaml"]);
+        let again = read(&files("new", "compose.yaml", app)["compose.yaml"]);
         assert_eq!((again.project.as_str(), again.parts.len()), ("new", 1));
         assert_eq!(again.parts["web"].options.container_name, None);
         assert!(again.contents.keys().all(|at| at.starts_with("folder/data/volumes/")));

@@ -31,6 +31,9 @@ use thermidor_volume::host_path::copy_folder;
 /// The folder of an export that has one folder for each volume.
 const DATA: &str = "data";
 
+/// The name of a Compose file that would start its app without an image or some of its data. Compose does not look for it.
+const INCOMPLETE: &str = "compose.incomplete.yaml";
+
 /// A copy that was just killed may keep a snapshot busy for a moment.
 const UNMOUNT_RETRIES: usize = 10;
 
@@ -53,6 +56,12 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     export.run().map_err(|e| refused(format!("{e:#}; nothing was exported")))?;
     export.plan.warnings.iter().for_each(|words| eprintln!("warning: {words}"));
     let (app, folder) = (&args.app, args.folder.display());
+    if args.folder.join(INCOMPLETE).exists() {
+        return Err(CommandError::new(format!(
+            "{folder} has all data of {app}, but {INCOMPLETE} can't run it as it was"
+        ))
+        .with_hint("export it again where its images are, or after `docker pull` or `docker load`"));
+    }
     if export.plan.project.is_some() {
         eprintln!("Exported {app}, with its passwords in clear. `docker compose up` in {folder} runs it.");
         return Ok(());
@@ -187,13 +196,18 @@ impl Export<'_> {
     }
 
     async fn write_project(&self, engine: &Engine, mut project: AppSpec, to: &Path) -> anyhow::Result<()> {
-        for (name, part) in &mut project.parts {
+        let mut file_name = "compose.yaml";
+        let active = project.parts.iter_mut().map(|it| (it, true));
+        for ((name, part), is_active) in active.chain(project.on_demand.iter_mut().map(|it| (it, false))) {
             let image = part.image.clone().unwrap_or_default();
             let Some(declared) = engine.volumes_of_image(&image).await? else {
-                eprintln!(
-                    "warning: this radiator lacks the image {image}, so {name} gets none of the volumes that only its \
-                     image declares. Pull or load it, and export again"
-                );
+                let unnamed = to.join(DATA).join(self.args.app.as_str()).join(UNNAMED).join(name);
+                if let Some(loss) = loss_without(&image, &unnamed) {
+                    eprintln!("warning: this radiator lacks the image {image} of {name}, {loss}");
+                    if is_active {
+                        file_name = INCOMPLETE;
+                    }
+                }
                 continue;
             };
             for path in declared {
@@ -210,7 +224,9 @@ impl Export<'_> {
             }
         }
         compose_file::left_out(&project).iter().for_each(|words| eprintln!("warning: {words}"));
-        for (file, text) in compose_file::files(&format!("{}-{}", self.args.app, self.name), project) {
+        for (file, text) in
+            compose_file::files(&format!("{}-{}", self.args.app, self.name), file_name, project)
+        {
             durable_file::write_atomic_with_mode(&to.join(file), text.as_bytes(), 0o600)?;
         }
         Ok(())
@@ -233,6 +249,14 @@ impl Export<'_> {
             eprintln!("warning: {path} of {name} is left out, because it is in no volume of the home");
         }
     }
+}
+
+/// What an export loses if an image is not here. `unnamed` is the folder of its part's volumes without a name.
+fn loss_without(image: &str, unnamed: &Path) -> Option<&'static str> {
+    if unnamed.exists() {
+        return Some("which alone says where its volumes are mounted");
+    }
+    (!image.contains('@')).then_some("which has no digest in a registry")
 }
 
 /// Nobody else may enter it: it gets passwords, and an app's files with their set-ID bits.
@@ -279,4 +303,18 @@ async fn save_image(engine: &Engine, image: &str, to: &Path) -> anyhow::Result<(
         anyhow::Ok(())
     };
     tokio::try_join!(sent, written).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_image_is_harmless_only_with_a_digest_and_without_volumes() {
+        let folder = tempfile::tempdir().unwrap();
+        let none = folder.path().join("none");
+        assert_eq!(loss_without("db:1@sha256:ab", &none), None);
+        assert!(loss_without("db:1@sha256:ab", folder.path()).is_some());
+        assert!(loss_without("built:1", &none).is_some());
+    }
 }
