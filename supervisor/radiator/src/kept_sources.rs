@@ -46,7 +46,10 @@ impl KeptSources {
         self.earlier.sort_by_key(|(files, _)| files.declaration != in_force);
         let mut seen = BTreeSet::new();
         self.earlier.retain(|(files, _)| seen.len() < EARLIER_MAX && seen.insert(files.declaration.clone()));
-        let fits = |it: &Self| serde_json::to_vec(it).is_ok_and(|json| json.len() <= SOURCES_MAX_BYTES);
+        // Removed projects have a limit of their own.
+        let fits = |it: &Self| {
+            serde_json::to_vec(&(&it.last, &it.earlier)).is_ok_and(|json| json.len() <= SOURCES_MAX_BYTES)
+        };
         while !fits(self) && self.earlier.pop().is_some() {}
     }
 
@@ -83,5 +86,15 @@ mod tests {
         }
         assert_eq!(kept.earlier.len(), EARLIER_MAX);
         assert_eq!(kept.of(&running), (sources, Some("text 0".into())));
+    }
+
+    #[test]
+    fn removed_projects_leave_an_update_its_way_back() {
+        let half = "a".repeat(SOURCES_MAX_BYTES / 2);
+        let ((running, sources), (next, _)) = (version(0), version(1));
+        let mut kept = KeptSources::new(&next, SourceFiles::default());
+        kept.removed.entry(mail()).or_default().project.clone_from(&half);
+        kept.add_earlier(KeptSources::new(&running, sources), half, &running);
+        assert_eq!(kept.earlier.len(), 1);
     }
 }
