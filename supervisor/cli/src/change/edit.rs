@@ -134,10 +134,16 @@ pub fn set_schedule(
     radiator: &RadiatorName,
     comfort: &ComfortSpec,
 ) -> Result<(), CommandError> {
-    change_for_page(paths, true, takes_something_away, |declared| {
+    change_for_page(paths, true, is_beyond_heating, |declared| {
         with_comfort(&declared.text, radiator.as_str(), comfort)
             .ok_or_else(|| elsewhere(&format!("{radiator} has no `comfort:` of its own in home.yaml")))
     })
+}
+
+/// The kept files may differ from what runs, as after an upgrade. The family must not apply that with a schedule.
+fn is_beyond_heating(change: &Change) -> bool {
+    takes_something_away(change)
+        || matches!(change.what.split('.').next(), Some("apps" | "services" | "volumes"))
 }
 
 /// A shared folder is refused, because the mounts of other apps would change with it.
@@ -213,4 +219,28 @@ fn edited(file: &Path) -> Result<String, CommandError> {
         )));
     }
     apply::read(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schedule_changes_no_service() {
+        let is_refused = |what: &str| {
+            let (from, to, consequence) = Default::default();
+            is_beyond_heating(&Change {
+                kind: Kind::Changed,
+                what: what.into(),
+                from,
+                to,
+                consequence,
+                loses: false,
+            })
+        };
+        assert_eq!(
+            ["radiators.salon.comfort", "services.notes.image", "apps.wiki"].map(is_refused),
+            [false, true, true]
+        );
+    }
 }

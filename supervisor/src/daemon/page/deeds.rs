@@ -87,6 +87,11 @@ fn new_targets_c(new: &ComfortSpec, old: Option<&ComfortSpec>) -> Vec<f64> {
     spans.map(|span| span.target_c).chain(usual).collect()
 }
 
+/// A new schedule is applied with all of home.yaml, whose warnings are for an admin.
+fn may_read_output(viewer: &Viewer, deed: &Deed) -> bool {
+    viewer.has(Right::Manage) || !matches!(deed, Deed::SetSchedule { .. })
+}
+
 pub(super) async fn run(
     node: &Node,
     paths: &Paths,
@@ -96,6 +101,7 @@ pub(super) async fn run(
 ) -> Result<DeedReport, CommandError> {
     let deed = permitted(&node.state().borrow(), &viewer, deed)?;
     let (command, output) = (deed.command(), Arc::new(Mutex::new(Vec::new())));
+    let is_shown = may_read_output(&viewer, &deed);
     let running = tokio::spawn({
         let (node, paths, output) = (node.clone(), paths.clone(), output.clone());
         async move {
@@ -116,7 +122,8 @@ pub(super) async fn run(
     let ended = tokio::time::timeout(WAIT_MAX, running).await.ok();
     let ended =
         ended.transpose().map_err(|why| CommandError::new(format!("can't run the command: {why}")))?;
-    let output = String::from_utf8_lossy(&output.lock()).trim_end().to_owned();
+    let output =
+        if is_shown { String::from_utf8_lossy(&output.lock()).trim_end().to_owned() } else { String::new() };
     Ok(DeedReport { command, output, has_ended: ended.is_some(), error: ended.and_then(Result::err) })
 }
 
@@ -212,5 +219,13 @@ mod tests {
         assert!(may("salon", comfort(21.0, 1320, 12.0)) && may("salon", comfort(20.0, 600, 16.0)));
         assert!(!may("salon", comfort(25.0, 1320, 12.0)) && !may("salon", comfort(20.0, 600, 12.0)));
         assert!(!may("bureau", comfort(21.0, 1320, 20.0)));
+    }
+
+    #[test]
+    fn the_family_reads_no_warnings_about_home_yaml() {
+        let comfort = ComfortSpec { target_c: 20.0, schedule: Vec::new() };
+        let deed = Deed::SetSchedule { radiator: "salon".parse().unwrap(), comfort };
+        let may = |role| may_read_output(&Viewer { person: "marie".into(), role, is_secure: true }, &deed);
+        assert!(may(PageRole::Admin) && !may(PageRole::Family));
     }
 }
