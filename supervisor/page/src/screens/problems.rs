@@ -204,7 +204,13 @@ pub(super) fn to_do(scene: &Scene<'_>) -> Markup {
                     @for item in &scene.verdict.to_do {
                         li { div {
                             span.tile { (icon("info")) }
-                            span { (sentence(&item.text)) small { (sentence(item.hint.as_deref().unwrap_or("see `thermidor status`"))) } }
+                            span {
+                                (sentence(&item.text))
+                                small {
+                                    (sentence(item.hint.as_deref().unwrap_or("see `thermidor status`")))
+                                    @if item.code == ProblemCode::NobodyToNotify { " You can also " a href="/system#notifications" { "set up ntfy on this page" } "." }
+                                }
+                            }
                         } }
                     }
                 }

@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use thermidor_api::page::Right;
 use thermidor_api::page::deed::Deed;
 use thermidor_model::page::PageRole::{self, Admin, Family, Read};
+use thermidor_model::{Problem, ProblemCode};
 use thermidor_page::screens::ASSETS;
 use thermidor_page::screens::Language::{self, English, French, German};
 
@@ -291,4 +292,13 @@ fn estimates_are_marked_and_an_idle_machine_does_nothing_useful() {
         let house = between(&html, "id=\"house\"", "</section>").next().unwrap();
         assert_eq!(house.matches('~').count(), if is_metered { 0 } else { 5 }, "the roof and four rooms");
     }
+}
+
+#[test]
+fn the_to_do_about_notifications_leads_to_their_form() {
+    let mut home = states::all().into_iter().find(|home| home.name == "restore").unwrap();
+    home.view.status.verdict.as_mut().unwrap().to_do =
+        vec![Problem::new(ProblemCode::NobodyToNotify, "nobody")];
+    let (_, html) = home.pages(Some(Admin), English).into_iter().find(|(path, _)| path == "/").unwrap();
+    assert!(html.contains("href=\"/system#notifications\""), "{html}");
 }
