@@ -54,7 +54,7 @@ pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
     sheet(&lines)
 }
 
-pub fn service(home: &HomeStatus, s: &ServiceLine) -> String {
+pub fn service(home: &HomeStatus, s: &ServiceLine, ports: &[String]) -> String {
     let legs = s.probe.iter().flat_map(|p| &p.legs);
     let legs: Vec<String> = legs.map(|l| format!("{} {} ms", l.name, l.took_ms)).collect();
     let mut lines = vec![
@@ -70,6 +70,7 @@ pub fn service(home: &HomeStatus, s: &ServiceLine) -> String {
         ("last message", or_dash(Some(&s.detail))),
         ("why here", or_dash(Some(&s.reason))),
     ];
+    lines.extend((!ports.is_empty()).then(|| ("ports", ports.join(" "))));
     if let Some(app) = &s.app {
         let parts: Vec<String> =
             app.parts.iter().map(|part| format!("{} {}", part.name, part.report.with_ends())).collect();
@@ -169,7 +170,8 @@ mod tests {
         assert!(text.contains("volume      box"), "{text}");
         assert!(text.contains("replicas    salon: in sync, no answer"), "{text}");
         assert!(text.contains("\n            bureau: in sync"), "one line each: {text}");
-        assert!(service(&home, &home.services[0]).contains("active        salon"));
+        let text = service(&home, &home.services[0], &["8081".into(), "53/udp".into()]);
+        assert!(text.contains("active        salon") && text.contains("ports         8081 53/udp"), "{text}");
         assert!(radiator(&home.radiators[0], &["mail".into()]).contains("services     mail"));
     }
 }

@@ -7,6 +7,7 @@ use crate::console::output::{
 use crate::heat::heat_text;
 use serde::Serialize;
 use thermidor_api::format::bytes;
+use thermidor_api::page::view::AppFacts;
 use thermidor_api::status::{EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
 use thermidor_api::verdict::{Condition, merged_problems};
 use thermidor_api::{CommandError, client, recovery, refusal, request};
@@ -193,7 +194,12 @@ fn show<T: Serialize>(
 pub fn services(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
     let home = home(paths)?;
     let lines = pick(home.services.clone(), name, |s| &s.name, "service")?;
-    show(lines, name, format, |s| details::service(&home, s), |all| service_table(&home, all))?;
+    let declared = match (name, format) {
+        (Some(name), Format::Table) => AppFacts::of_home(&client::ask(paths, request::State)?).remove(name),
+        _ => None,
+    };
+    let ports = declared.map(|it| it.ports).unwrap_or_default();
+    show(lines, name, format, |s| details::service(&home, s, &ports), |all| service_table(&home, all))?;
     require_quorum(&home)
 }
 
