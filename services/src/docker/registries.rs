@@ -316,11 +316,11 @@ fn login_command(registry: &str) -> String {
 }
 
 fn limit_text(registry: &str, known: &KnownRegistry) -> String {
-    let (title, command) = (title(registry), login_command(registry));
+    let title = title(registry);
     let more = match known.login {
         Some(_) if known.is_declared => "The account of `registries:` has used up its limit".to_owned(),
         Some(_) => "The account with which root is logged in has used up its limit".to_owned(),
-        None => format!("`{command}` as root on this radiator raises the limit"),
+        None => "An account under `registries:` in home.yaml raises the limit".to_owned(),
     };
     format!(
         "{title} allows no more downloads for now. It is asked again after pauses of up to an hour. {more}"
@@ -339,8 +339,8 @@ fn denied_text(registry: &str, known: &KnownRegistry) -> String {
              or run `{command}` as root again"
         ),
         None => format!(
-            "it does not exist, or {title} wants a login: check the image's name, or run `{command}` as root on each \
-             radiator that may run the service"
+            "it does not exist, or {title} wants a login: check the image's name, or add an account under \
+             `registries:` in home.yaml"
         ),
     }
 }

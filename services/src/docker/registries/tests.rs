@@ -80,7 +80,7 @@ fn pauses_after_download_limits_get_longer() {
         let pause = Duration::from_secs(minutes * 60);
         let why = registries.check("other/image", now + pause - BACKOFF.first / 2).unwrap_err().to_string();
         assert!(
-            why.contains("Docker Hub allows no more downloads") && why.contains("`docker login`"),
+            why.contains("Docker Hub allows no more downloads") && why.contains("`registries:`"),
             "{why}"
         );
         assert!(registries.check("ghcr.io/me/app", now).is_ok(), "another registry");
@@ -111,7 +111,7 @@ fn a_refusal_of_a_registry_is_explained_with_a_remedy() {
     let explained = |why: &str| registries.explain("ghcr.io/me/app:1", refused(500, why), Instant::now());
     let denied = "Head \"https://ghcr.io/v2/me/app/manifests/1\": denied";
     let why = explained(denied).to_string();
-    assert!(why.contains("does not exist") && why.contains("`docker login ghcr.io`"), "{why}");
+    assert!(why.contains("does not exist") && why.contains("`registries:`"), "{why}");
     assert!(why.ends_with(denied), "{why}");
     registries.note_login("ghcr.io", Some(&DockerCredentials::default()));
     let why = explained("unauthorized").to_string();
