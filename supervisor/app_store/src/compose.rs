@@ -19,14 +19,16 @@ pub(crate) struct MainPart {
     pub port: String,
 }
 
-pub(crate) fn main_part(compose: &Value) -> Option<MainPart> {
+/// `usual_port` is for a main part that names none.
+pub(crate) fn main_part(compose: &Value, usual_port: Option<u16>) -> Option<MainPart> {
     entries(&compose["services"]).find_map(|(name, service)| {
         let marked = Some(&service["x-runtipi"]).filter(|own| own["is_main"] == "true");
         let port = marked
             .and_then(|own| own["internal_port"].as_str())
             .or_else(|| items(&service["ports"]).find_map(main_port));
         let on_host = (marked.is_some() && service["network_mode"] == "host").then_some("${APP_PORT}");
-        Some(MainPart { name: name.clone(), port: port.or(on_host)?.to_owned() })
+        let usual = marked.and(usual_port).map(|port| port.to_string());
+        Some(MainPart { name: name.clone(), port: port.or(on_host).map(str::to_owned).or(usual)? })
     })
 }
 

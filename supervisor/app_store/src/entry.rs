@@ -35,7 +35,10 @@ pub(crate) struct EntryConfig {
     deprecated: bool,
     dynamic_config: Option<bool>,
     no_gui: bool,
+    /// Stores also say this of games and databases, so it does not mean HTTP.
     exposable: bool,
+    /// It works only behind a web server.
+    force_expose: bool,
     /// Where Runtipi publishes the main port.
     pub port: Option<u16>,
     /// Whether that port speaks TLS.
@@ -73,7 +76,7 @@ impl StoreEntry {
         }
         config.form_fields.iter().try_for_each(FormField::ensure_valid)?;
         let compose = compose_of(&files, &config)?;
-        let main = main_part(&compose);
+        let main = main_part(&compose, config.port.filter(|_| config.exposable || !config.no_gui));
         let mut hash = blake3::Hasher::new();
         for (path, content) in &files {
             hash.update(path.as_bytes()).update(blake3::hash(content).as_bytes());
@@ -83,7 +86,7 @@ impl StoreEntry {
             store: printable(store),
             version: printable(&config.version),
             fingerprint: hash.finalize().to_hex().to_string(),
-            has_site: main.is_some() && (config.exposable || !config.no_gui),
+            has_site: main.is_some() && (config.force_expose || !config.no_gui),
             has_media: compose.to_string().contains("${ROOT_FOLDER_HOST}/media"),
             shared_folders: Vec::new(),
             questions: config.form_fields.iter().filter_map(FormField::question).collect(),

@@ -306,3 +306,19 @@ fn a_repository_stands_for_its_archive_and_plain_http_is_refused() {
     assert_eq!(archive_url("https://github.com/a/b/tree/next").unwrap().path(), "/a/b/archive/next.tar.gz");
     assert!(archive_url("http://store.example/a.tar.gz").is_err());
 }
+
+#[test]
+fn an_app_without_pages_publishes_its_port_unless_it_needs_a_web_server() {
+    let compose = json!({ "services": [{ "name": "main", "image": "notes", "isMain": true }] }).to_string();
+    for needs_site in [false, true] {
+        let config = json!({ "port": 6167, "no_gui": true, "exposable": true, "force_expose": needs_site })
+            .to_string();
+        let store = store_with(json!([]), &[("config.json", &config), ("docker-compose.json", &compose)]);
+        let entry = Store::open(".", store.path(), store.path()).unwrap().entry("notes").unwrap().unwrap();
+        assert_eq!(entry.offer.has_site, needs_site);
+        let choices = AppChoices { site: needs_site.then(|| "notes.lan".into()), ..choices(&[]) };
+        let service = declared(&project(&store, &choices).unwrap(), store.path());
+        let port = if needs_site { service.web[0].port } else { main_part(&service).ports[0].target };
+        assert_eq!(port, 6167);
+    }
+}
