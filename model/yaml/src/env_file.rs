@@ -35,11 +35,25 @@ pub fn parse_env_file(
     Ok(parse_env_file_after(text, env, &BTreeMap::new())?.variables)
 }
 
-/// The same for a file that follows others: `earlier` has their variables, which count like earlier lines.
+/// Reads such a file without variables and escapes, so that a password stays as it is written.
+pub fn parse_literal_file(text: &str) -> Result<BTreeMap<String, String>, EnvFileError> {
+    Ok(read(text, &BTreeMap::new(), &BTreeMap::new(), true)?.variables)
+}
+
+/// Reads a file that follows others: `earlier` has their variables, which count like earlier lines.
 pub(super) fn parse_env_file_after(
     text: &str,
     env: &BTreeMap<String, String>,
     earlier: &BTreeMap<String, String>,
+) -> Result<EnvFileContent, EnvFileError> {
+    read(text, env, earlier, false)
+}
+
+fn read(
+    text: &str,
+    env: &BTreeMap<String, String>,
+    earlier: &BTreeMap<String, String>,
+    is_literal: bool,
 ) -> Result<EnvFileContent, EnvFileError> {
     let mut content = EnvFileContent::default();
     let mut all_bytes = 0;
@@ -57,14 +71,18 @@ pub(super) fn parse_env_file_after(
             content.variables.extend(scope.get(name).map(|value| (name.to_string(), value.clone())));
             continue;
         };
+        let is_literal = is_literal || written.starts_with('\'');
         let raw = match written.chars().next() {
             Some(quote @ ('\'' | '"')) => {
                 let mut further = lines.by_ref().map(|(_, line)| line);
-                quoted(&written[1..], quote, &mut further).map_err(|what| wrong(&what))?
+                quoted(&written[1..], quote, is_literal, &mut further).map_err(|what| wrong(&what))?
+            }
+            _ if is_literal && written.contains(" #") => {
+                return Err(wrong("put the value between quotes, to show whether the # belongs to it"));
             }
             _ => written.split(" #").next().unwrap_or("").trim_end().to_string(),
         };
-        let value = if written.starts_with('\'') {
+        let value = if is_literal {
             raw
         } else {
             let escaped = escape_lone_dollars(&raw);
@@ -117,10 +135,11 @@ fn name_and_value(line: &str) -> Result<(&str, Option<&str>), &'static str> {
 }
 
 /// The value in `inner`, the rest of a line after its opening quote, and in as many `further` lines as it has. As in
-/// Compose, a backslash that begins no escape stays, and between single quotes the only escape is that of the quote.
+/// Compose, a backslash that begins no escape stays, and in a literal value the only escape is that of the quote.
 fn quoted<'t>(
     inner: &'t str,
     quote: char,
+    is_literal: bool,
     further: &mut impl Iterator<Item = &'t str>,
 ) -> Result<String, String> {
     let mut out = String::new();
@@ -135,7 +154,7 @@ fn quoted<'t>(
             Some('\\') => match chars.next() {
                 None => out.push('\\'),
                 Some(c) if c == quote => out.push(c),
-                Some(c) if quote == '\'' => out.extend(['\\', c]),
+                Some(c) if is_literal => out.extend(['\\', c]),
                 Some('a') => out.push('\x07'),
                 Some('b') => out.push('\x08'),
                 Some('f') => out.push('\x0c'),
@@ -219,5 +238,14 @@ mod tests {
             let why = parse_env_file(&format!("\nP={written}"), &env()).unwrap_err().to_string();
             assert!(why.starts_with(&format!("line 2: {words}")), "{written}: {why}");
         }
+    }
+
+    #[test]
+    fn a_literal_value_loses_only_its_quotes() {
+        let value = r"Sommer$Regen42$$${A}\n\$#";
+        for quote in ["", "'", "\""] {
+            assert_eq!(parse_literal_file(&format!("A=1\nP={quote}{value}{quote}")).unwrap()["P"], value);
+        }
+        assert_eq!(parse_literal_file("P='a #b' # c\nQ=a #b").unwrap_err().line, 2);
     }
 }

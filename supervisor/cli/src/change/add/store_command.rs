@@ -195,7 +195,7 @@ impl StoreFlags {
 fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
     let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
     let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
-    thermidor_yaml::parse_env_file(&text, &BTreeMap::new()).map_err(|e| failed(e.to_string()))
+    thermidor_yaml::parse_literal_file(&text).map_err(|e| failed(e.to_string()))
 }
 
 fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandError> {
