@@ -75,6 +75,11 @@ pub enum ProjectMount {
     Volume(String),
 }
 
+/// What Compose calls a part's container, and what its first version did.
+pub fn container_names(project: &str, part: &str) -> [String; 2] {
+    [format!("{project}-{part}-1"), format!("{project}_{part}_1")]
+}
+
 impl Engine {
     /// The containers of the project with this name, else those that were started in this folder under another name.
     /// The volumes are theirs and the `named` ones.

@@ -65,6 +65,7 @@ pub fn resolve(
         parts,
         on_demand,
         project: None,
+        name_prefix: app.project.clone(),
         networks: app.networks.clone(),
         folder: place.folder.clone(),
         mountpoint: place.mountpoint.clone(),

@@ -78,6 +78,7 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     let said = radiator_of(&home, "notes")?
         .run("docker", &["inspect", "-f", labels, &container_of("notes", "db")])?;
     assert_eq!(said.trim(), "notes db");
+    shell(&home, "$T exec notes/web getent hosts notes-db-1 notes_db_1 db.notes_default")?;
     a_variable_restarts_only_its_part(&home)?;
     a_stopped_app_starts_only_dependencies(&home)?;
     no_command_is_left_behind(&home)?;

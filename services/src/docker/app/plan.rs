@@ -40,6 +40,8 @@ pub struct AppPlan {
     pub on_demand: BTreeMap<PartName, PartPlan>,
     /// For Compose's labels. It is in no hash, so containers from before an upgrade stay.
     pub project: Option<String>,
+    /// What Compose's names of its containers and networks begin with. It is in no hash either.
+    pub name_prefix: String,
     pub networks: BTreeMap<String, AppNetwork>,
     /// The root of its volume.
     pub folder: PathBuf,

@@ -393,3 +393,14 @@ fn parts_in_a_chain_get_a_network_holder_unless_it_could_be_noticed() {
     assert_eq!(held(|app| part(app, "web").options.labels = [("caddy".into(), "a".into())].into()), "db");
     assert_eq!(held(|app| app.networks.get_mut("default").unwrap().shared = Some("proxy".into())), "");
 }
+
+#[test]
+fn a_part_has_the_names_that_compose_gives_and_is_not_replaced_for_them() {
+    let plan = planned(&AppSpec { project: "wiki".into(), ..app(&["db"]) });
+    assert_eq!(plan.hash(), planned(&app(&["db"])).hash());
+    let networks = BTreeMap::from([("default".to_owned(), network("10.0.0.0/24"))]);
+    let wired = wire(&plan.for_test_restore(), &networks, false).unwrap();
+    for name in ["db", "wiki-db-1", "wiki_db_1", "db.wiki_default", "wiki-db-1.wiki_default"] {
+        assert!(wired["db"].endpoints[0].attachment.names.contains(name), "{name}");
+    }
+}
