@@ -43,10 +43,11 @@ impl AppSpec {
         unmet.map(|(other, _)| other)
     }
 
-    /// Whether the Compose file shows that a part is meant to end.
+    /// Whether the Compose file or `once:` shows that a part is meant to end.
     pub fn is_job(&self, name: &str) -> bool {
         let mut dependencies = self.parts.values().filter_map(|part| part.depends_on.get(name));
         self.parts.get(name).is_some_and(|part| part.restart == Restart::No)
+            || self.once.contains(name)
             || dependencies.any(|dependency| dependency.condition == Condition::Completed)
     }
 

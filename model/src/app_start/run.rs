@@ -210,6 +210,13 @@ impl AppRun {
         !self.is_stopping && self.record(part).stage == PartStage::Succeeded
     }
 
+    /// Whether a part runs, or may be about to: the engine can carry out a start long after it was asked.
+    pub fn is_under_way(&self, part: &str) -> bool {
+        let record = self.record(part);
+        let is_due = record.stage == PartStage::Unstarted && record.crashes == 0;
+        record.stage == PartStage::Running || (is_due && !self.is_stopping)
+    }
+
     /// Names the present start of a part that runs.
     pub fn running_since(&self, part: &str) -> Option<&str> {
         let record = self.record(part);

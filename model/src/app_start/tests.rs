@@ -447,3 +447,14 @@ fn a_job_that_is_stopped_with_its_app_has_not_succeeded() {
         assert_eq!(tried.run.has_succeeded("job"), !is_stopped);
     }
 }
+
+#[test]
+fn a_job_under_once_completes_although_the_engine_is_slow() {
+    let mut tried = TriedApp::of([("seed", part(Restart::OnFailure, &[]))]);
+    tried.app.once.insert("seed".into());
+    assert!(tried.run.is_under_way("seed"));
+    tried.obey();
+    tried.end("seed", 0);
+    tried.run.observe(&tried.app, &tried.seen, true, tried.now_ms);
+    assert!(tried.run.has_succeeded("seed") && !tried.run.is_under_way("seed"));
+}

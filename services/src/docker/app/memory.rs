@@ -49,6 +49,8 @@ pub(in crate::docker) struct AppMemory {
     pub(super) were_empty: Mutex<HashMap<String, Vec<BindMount>>>,
     /// By the name of a part's container: when it last failed to start with its log driver.
     pub(super) failed_log_drivers: Mutex<HashMap<String, Instant>>,
+    /// By the id of a part's container whose start got no answer: when it had last started before that.
+    pub(super) unanswered_starts: Mutex<HashMap<String, Option<String>>>,
     locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 

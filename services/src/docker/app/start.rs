@@ -46,6 +46,10 @@ impl Engine {
             let started =
                 self.start_on_checked_mounts(plan, &parts, &found.inspected, &shown, has_lease).await;
             drop(holder);
+            if started.as_ref().is_err_and(EngineError::is_temporary) {
+                let before = found.inspected.started_at().cloned();
+                self.apps.unanswered_starts.lock().insert(found.inspected.id.clone(), before);
+            }
             if matches!(started, Err(EngineError::Refused { .. })) {
                 self.suspend_log_driver(&plan.service, &found);
             }
@@ -72,7 +76,17 @@ impl Engine {
         blocking(move || !were_empty.unwrap_or_default().iter().all(is_empty_folder)).await
     }
 
-    /// Does all that precedes a start, for one part at a time. Returns it and all parts; `None`: it runs already.
+    /// Whether the engine has carried out a start that it did not answer. A job may have completed since, and must not run
+    /// again. Unlike a list, an inspection waits for a start that is under way.
+    async fn has_started_late(&self, id: &str) -> Result<bool, EngineError> {
+        let before = self.apps.unanswered_starts.lock().get(id).cloned();
+        let Some(before) = before else { return Ok(false) };
+        let found = self.inspect_named(id).await?;
+        self.apps.unanswered_starts.lock().remove(id);
+        Ok(found.is_some_and(|found| found.started_at() != before.as_ref()))
+    }
+
+    /// Does all that precedes a start, for one part at a time. Returns it and all parts; `None`: it has started already.
     async fn ready_to_start(
         &self,
         plan: &AppPlan,
@@ -93,7 +107,7 @@ impl Engine {
                 wanted: epoch,
             });
         }
-        if part.inspected.state.running {
+        if self.has_started_late(&part.inspected.id).await? || part.inspected.state.running {
             return Ok(None);
         }
         self.ready_volume(plan, name, &app, &parts).await?;

@@ -502,3 +502,24 @@ async fn a_taken_name_or_a_failing_log_driver_keeps_no_part_from_running() {
     assert!(engine.start_part(&plan, "web", 2).await.unwrap().running);
     engine.kill(diary).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_job_runs_once_although_its_start_gets_no_answer() {
+    let stage = set().await;
+    let (plan, found) = prepared(&stage, &app(&[("job", "echo ran >> /data/runs")])).await;
+    let (host, id) =
+        (format!("--host=unix://{}", stage.config.socket.display()), found.parts["job"].id.clone());
+    let start_in_silence = move |request: &str| {
+        request.contains(&format!("{id}/start")).then(|| {
+            for verb in ["start", "wait"] {
+                let args = [host.as_str(), verb, id.as_str()];
+                assert!(std::process::Command::new("docker").args(args).status().unwrap().success());
+            }
+            String::new()
+        })
+    };
+    let engine = stage.behind_proxy(start_in_silence).await;
+    assert!(engine.start_part(&plan, "job", 1).await.unwrap_err().is_temporary());
+    engine.start_part(&plan, "job", 1).await.unwrap();
+    assert_eq!(written(&plan, "runs").await, "ran");
+}

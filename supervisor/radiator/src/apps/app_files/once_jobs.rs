@@ -71,7 +71,7 @@ fn run_is(containers: &Containers, app: &ServiceName, test: impl FnOnce(&AppRun)
 }
 
 async fn record_completion(containers: &Containers, app: &ServiceName, job: &str) -> anyhow::Result<()> {
-    while run_is(containers, app, |run| run.running_since(job).is_some()) {
+    while run_is(containers, app, |run| run.is_under_way(job)) {
         tokio::time::sleep(LOOK_EVERY).await;
     }
     if !run_is(containers, app, |run| run.has_succeeded(job)) {
