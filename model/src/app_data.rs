@@ -4,7 +4,7 @@
 
 use crate::name::ServiceName;
 use crate::problem::{Problem, ProblemCode};
-use crate::spec::{AppSpec, Arrival, Content, Origin};
+use crate::spec::{AppNetwork, AppSpec, Arrival, Content, Origin};
 use crate::state::{State, Volume};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -89,6 +89,13 @@ impl State {
     /// Whether an app can't have run yet, because it has waited for data from the start.
     pub fn awaits_first_data(&self, app: &ServiceName) -> bool {
         self.awaits_data(app) && !self.settled_contents(app).contains_key(UNNAMED)
+    }
+
+    /// Whether every app on this network of `app` has yet to be imported. Compose may have its subnet until then.
+    pub fn network_awaits_import(&self, app: &ServiceName, network: &AppNetwork) -> bool {
+        let joins = |other: &AppSpec| other.shared_networks().any(|it| Some(it) == network.shared.as_deref());
+        let others = self.services.keys().filter(|other| self.declared_app(other).is_some_and(joins));
+        others.chain([app]).all(|it| self.awaits_first_data(it) && needs_import(&self.awaited_contents(it)))
     }
 
     /// "waits for ./data: …", with the commands that end the wait.

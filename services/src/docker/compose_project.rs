@@ -1,8 +1,9 @@
-//! What Docker Compose has left of a project on this machine, for `thermidor import`. Nothing here deletes anything.
+//! What Docker Compose has left of a project on this machine, for `thermidor import`. Nothing here deletes data.
 
 use super::{Engine, EngineError, ImageSource, LABEL_HOME};
 use bollard::models::{
-    ContainerInspectResponse, ContainerUpdateBody, MountPoint, RestartPolicy, RestartPolicyNameEnum, Volume,
+    ContainerInspectResponse, ContainerSummary, ContainerSummaryStateEnum, ContainerUpdateBody, MountPoint,
+    RestartPolicy, RestartPolicyNameEnum, Volume,
 };
 use bollard::query_parameters::{
     InspectContainerOptions, ListContainersOptionsBuilder, StartContainerOptions, StopContainerOptionsBuilder,
@@ -37,6 +38,8 @@ pub struct ComposeProject {
     pub volumes: BTreeMap<String, Result<PathBuf, NoFolder>>,
     /// The options of those that are shares of a NAS.
     pub shares: BTreeMap<String, BTreeMap<String, String>>,
+    /// The networks of its containers, each with the other containers that run on it.
+    pub networks: BTreeMap<String, BTreeSet<String>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -106,7 +109,7 @@ impl Engine {
         if let Some(folder) = folder.filter(|_| ids.is_empty()) {
             ids = labelled(LABEL_FOLDER, folder);
         }
-        let mut project = ComposeProject::default();
+        let mut project = ComposeProject { networks: neighbours(&listed, &ids), ..ComposeProject::default() };
         for id in ids {
             let inspect = || client.inspect_container(&id, None::<InspectContainerOptions>);
             match self.ask_about_containers(&what, limit, inspect).await {
@@ -192,6 +195,12 @@ impl Engine {
         }
     }
 
+    /// Its stopped containers can't start afterwards until Compose creates them again.
+    pub async fn remove_project_network(&self, name: &str) -> Result<(), EngineError> {
+        let (client, what) = (self.client().await?, format!("remove the network {name}"));
+        self.call(&what, self.config.limits.act, client.remove_network(name)).await
+    }
+
     /// Keeps a container from starting with the engine.
     pub async fn turn_restart_off(&self, container: &ProjectContainer) -> Result<(), EngineError> {
         let client = self.client().await?;
@@ -200,6 +209,24 @@ impl Engine {
         let what = format!("turn off the restart policy of {}", container.name);
         self.call(&what, self.config.limits.act, client.update_container(&container.id, body)).await
     }
+}
+
+/// No name resolves on the engine's own networks, so they are left out.
+fn neighbours(listed: &[ContainerSummary], ids: &[String]) -> BTreeMap<String, BTreeSet<String>> {
+    fn networks(container: &ContainerSummary) -> impl Iterator<Item = &String> {
+        let joined = container.network_settings.iter().flat_map(|it| &it.networks).flat_map(|it| it.keys());
+        joined.filter(|name| !["bridge", "host", "none", "podman"].contains(&name.as_str()))
+    }
+    let (own, mut others): (Vec<_>, Vec<_>) =
+        listed.iter().partition(|it| it.id.as_ref().is_some_and(|id| ids.contains(id)));
+    others.retain(|it| it.state == Some(ContainerSummaryStateEnum::RUNNING));
+    let mut all = BTreeMap::new();
+    for network in own.into_iter().flat_map(networks) {
+        let members = others.iter().filter(|other| networks(other).any(|it| it == network));
+        let names = members.filter_map(|it| it.names.as_ref()?.first());
+        all.insert(network.clone(), names.map(|name| name.trim_start_matches('/').to_owned()).collect());
+    }
+    all
 }
 
 fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {

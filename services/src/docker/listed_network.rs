@@ -21,6 +21,14 @@ impl ListedNetwork {
         self.labels.as_ref()?.get(name)
     }
 
+    /// A subnet of IPv6 counts only if it is written alike.
+    pub(super) fn overlaps(&self, subnet: &str) -> bool {
+        match Subnet::parse(subnet) {
+            Some(wanted) => self.subnets().any(|(used, _)| used.overlaps(wanted)),
+            None => self.addresses.config.iter().flatten().any(|it| it.subnet.eq_ignore_ascii_case(subnet)),
+        }
+    }
+
     /// Its subnets of IPv4, each with the radiator's address in it.
     pub(super) fn subnets(&self) -> impl Iterator<Item = (Subnet, Ipv4Addr)> {
         self.addresses.config.iter().flatten().filter_map(|listed| {

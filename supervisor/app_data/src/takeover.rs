@@ -5,8 +5,8 @@ use super::sender::Destination;
 use anyhow::bail;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use thermidor_model::spec::AppSpec;
-use thermidor_services::docker::compose_project::ProjectContainer;
+use thermidor_model::spec::{AppSpec, PartNetwork};
+use thermidor_services::docker::compose_project::{ComposeProject, ProjectContainer, container_names};
 
 /// The containers of a Compose project.
 pub trait OldContainers {
@@ -18,6 +18,30 @@ pub trait OldContainers {
 
     /// Turns its restart policy off, or warns.
     fn keep_stopped(&self, container: &ProjectContainer);
+}
+
+/// What works under Compose and will not after the import, in sentences.
+pub fn lost_connections(app: &AppSpec, project: &ComposeProject) -> Vec<String> {
+    let mut all = Vec::new();
+    for (network, others) in project.networks.iter().filter(|(_, others)| !others.is_empty()) {
+        let others = Vec::from_iter(others.iter().cloned()).join(", ");
+        all.push(format!(
+            "the app will be cut off from {others} on the network {network}: import their projects too, or use \
+             published ports"
+        ));
+    }
+    for ProjectContainer { name, part, .. } in &project.containers {
+        if let Some((part, declared)) = part.as_ref().and_then(|part| app.parts.get_key_value(part))
+            && let PartNetwork::Joined(joined) = &declared.network
+            && !container_names(&app.project, part).contains(name)
+            && joined.values().all(|it| !it.names.contains(name))
+        {
+            all.push(format!(
+                "the name {name} will not resolve: if the app uses it, add it to the `aliases:` of {part}"
+            ));
+        }
+    }
+    all
 }
 
 /// Each container before those that it depends on; first those that are no part of the app.

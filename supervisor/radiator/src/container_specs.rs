@@ -129,7 +129,8 @@ impl ContainerSpecs {
         for folder in folders.filter_map(|folder| state.spec()?.services.get(folder)) {
             places.extend(self.places(folder)?);
         }
-        let plan = self.app_plan_on(state, name, spec, &places, [&config, &run])?;
+        let mut plan = self.app_plan_on(state, name, spec, &places, [&config, &run])?;
+        plan.leave_out_subnets(|network| state.network_awaits_import(name, network));
         let project = state.spec().and_then(|home| home.unique_project(spec.app.as_deref()?));
         Ok(AppPlan { project, host_folders: state.least_in_host_folders(name, self.node.id()), ..plan })
     }

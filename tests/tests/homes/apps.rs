@@ -252,6 +252,10 @@ fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
         let text = fs::read_to_string(in_projects(home, &format!("guestbook/{file}"))?)?;
         write_project_file(home, &format!("diary/{file}"), &text.replace("8080:", &format!("{PORT}:")))?;
     }
+    let fixed = "services: { web: { networks: { default: { ipv4_address: 10.42.42.42 } } } }
+networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
+";
+    write_project_file(home, "diary/compose.override.yaml", fixed)?;
     let (salon, folder) = (home.lab.radiator(home.current_radiator())?, in_projects(home, "diary")?);
     docker_compose(salon, &folder, &["up", "--detach"])?;
     // The lab's engines publish no ports.
@@ -270,8 +274,26 @@ fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
     let warned = String::from_utf8(salon.thermidor(&["import", "diary", "--dry-run"], 120)?.stderr)?;
     assert!(warned.contains(&format!("the firewall closes TCP {PORT}")), "{warned}");
     salon.run("nft", &["delete table inet own"])?;
+    salon.run(
+        "docker",
+        &[
+            "run",
+            "--detach",
+            "--name=neighbour",
+            "--network=diary_default",
+            "--entrypoint=sleep",
+            "redis:7",
+            "infinity",
+        ],
+    )?;
+    let told = home.expect_refusal_on(salon.name(), &["import", "diary", "--yes"])?;
+    assert!(told.contains("stop neighbour first"), "{told}");
+    salon.on_network(|| request_page(web, "/", None))??;
+    salon.run("docker", &["rm", "--force", "--volumes", "neighbour"])?;
     home.run_here(&["import", "diary", "--yes"])?;
     wait_for_entries(home, PORT, &["dear diary"])?;
+    let found = home.run_here(&["exec", "diary/db", "getent", "hosts", "diary-web-1"])?;
+    assert!(found.contains("10.42.42.42"), "{found}");
     assert_eq!(docker_compose(salon, &folder, &["ps", "--quiet"])?.trim(), "");
     sign(home, PORT, "at home")?;
     wait_for_entries(home, PORT, &["dear diary", "at home"])?;

@@ -6,7 +6,7 @@ use crate::docker::network::{NewNetwork, routes, used_subnets, with_gateway};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PLAN, LABEL_SERVICE};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{AppNetwork, AppSubnet};
+use thermidor_model::spec::{AppNetwork, AppSpec, AppSubnet};
 use thermidor_network::{KernelRoute, Subnet, free_subnet_of};
 use tokio::sync::OwnedMutexGuard;
 
@@ -56,6 +56,33 @@ impl Engine {
             own.insert(key.clone(), self.create_network(&wanted, what).await?);
         }
         Ok(own)
+    }
+
+    /// The networks among the `old` ones of a Compose project that have a subnet of its app. Fails if anything else here
+    /// has one, because the app could not start after the project has stopped.
+    pub async fn networks_in_the_way(
+        &self,
+        service: &ServiceName,
+        app: &AppSpec,
+        old: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, EngineError> {
+        let (mut in_the_way, mut others, mut routes) = (BTreeSet::new(), Vec::new(), routes()?);
+        for network in self.networks().await? {
+            let is_of_app = network.label(LABEL_SERVICE).is_some_and(|it| it == service.as_str())
+                || network.label(LABEL_SHARED).is_some_and(|name| app.shared_networks().any(|it| it == name));
+            if !is_of_app && !old.contains(&network.name) {
+                others.push(network);
+                continue;
+            }
+            routes.retain(|route| network.subnets().all(|(subnet, _)| !subnet.overlaps(route.to)));
+            if !is_of_app
+                && app.networks.values().flat_map(|it| &it.subnets).any(|it| network.overlaps(&it.subnet))
+            {
+                in_the_way.insert(network.name);
+            }
+        }
+        app.networks.iter().try_for_each(|(key, declared)| check_subnets(key, declared, &others, &routes))?;
+        Ok(in_the_way)
     }
 
     /// Removes the networks of one app, or of all.
@@ -139,12 +166,15 @@ pub(super) fn check_subnets(
         let network = others.iter().find(|other| other.subnets().any(|(used, _)| used.overlaps(wanted)));
         let route = routes.iter().find(|route| route.on_link && route.to.overlaps(wanted));
         let taken_by = match (network, route) {
-            (Some(network), _) => format!("the engine's network {}", network.name),
-            (None, Some(route)) => format!("this radiator's network {}", route.to),
+            (Some(network), _) => format!(
+                "the engine's network {0}: run `docker network rm {0}` if that is no longer needed, or",
+                network.name
+            ),
+            (None, Some(route)) => format!("this radiator's network {}:", route.to),
             (None, None) => continue,
         };
         return Err(EngineError::Unfit(format!(
-            "the subnet {wanted} of its network {key} overlaps {taken_by}: give it another one in the Compose file"
+            "the subnet {wanted} of its network {key} overlaps {taken_by} choose another subnet in the Compose file"
         )));
     }
     Ok(())

@@ -155,11 +155,26 @@ impl AppPlan {
         32 - addresses.trailing_zeros() as u8
     }
 
+    /// Lets the radiator choose the subnets of these networks, and the addresses in them.
+    pub fn leave_out_subnets(&mut self, is_chosen: impl Fn(&AppNetwork) -> bool) {
+        for (key, network) in self.networks.iter_mut().filter(|(_, network)| is_chosen(network)) {
+            network.subnets.clear();
+            for part in self.parts.values_mut() {
+                if let PartNetwork::Joined(joined) = &mut part.spec.network
+                    && let Some(attachment) = joined.get_mut(key)
+                {
+                    (attachment.ipv4_address, attachment.ipv6_address) = (None, None);
+                }
+            }
+        }
+    }
+
     /// The same app with nothing of the radiator, on networks that lead nowhere. Declared subnets and addresses are left
     /// out, because the app itself has them.
     pub fn for_test_restore(mut self) -> Self {
         (self.host_folders, self.sync_writes) = (BTreeMap::new(), false);
         self.project = None;
+        self.leave_out_subnets(|_| true);
         for part in self.parts.values_mut() {
             let spec = &mut part.spec;
             spec.mounts.retain(|mount| {
@@ -168,11 +183,6 @@ impl AppPlan {
             if spec.network == PartNetwork::Host {
                 spec.network = PartNetwork::Joined(BTreeMap::from([("host".to_owned(), Default::default())]));
                 self.networks.entry("host".to_owned()).or_default();
-            }
-            if let PartNetwork::Joined(joined) = &mut spec.network {
-                for attachment in joined.values_mut() {
-                    (attachment.ipv4_address, attachment.ipv6_address) = (None, None);
-                }
             }
             let options = &mut spec.options;
             options.privileged = false;

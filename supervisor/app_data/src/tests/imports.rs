@@ -2,12 +2,12 @@
 
 use super::arrivals::{AppliedApp, mounting};
 use super::fixture::{TwoEnds, put, text};
-use crate::takeover::{OldContainers, stop_order, take_over};
+use crate::takeover::{OldContainers, lost_connections, stop_order, take_over};
 use std::cell::RefCell;
 use std::path::PathBuf;
 use thermidor_model::app_data::{UNNAMED, needs_import};
 use thermidor_model::spec::{
-    AppSpec, Arrival, Condition, Content, Dependency, MountSource, Origin, PartSpec,
+    AppSpec, Arrival, Condition, Content, Dependency, MountSource, Origin, PartNetwork, PartSpec,
 };
 use thermidor_services::docker::compose_project::{ProjectContainer, ProjectMount};
 
@@ -202,4 +202,19 @@ fn each_instance_gets_its_own_unnamed_volume() {
     for (at, volume) in [("unnamed/db/var/cache", "3f9a"), ("unnamed/db-2/var/cache", "77aa")] {
         assert!(copy.sources.iter().any(|it| it.at == at && it.origin.ends_with(volume)), "{at}");
     }
+}
+
+#[test]
+fn neighbours_and_names_that_would_be_lost_are_named() {
+    let (mut app, mut project) = (AppSpec { project: "wiki".into(), ..wiki() }, held().1.project);
+    for part in app.parts.values_mut() {
+        part.network = PartNetwork::Joined([("default".to_owned(), Default::default())].into());
+    }
+    project.containers[0].name = "wiki-db-1".into();
+    project.containers[1].name = "other-web-1".into();
+    project.networks.insert("wiki_default".into(), Default::default());
+    project.networks.insert("proxy".into(), ["caddy".to_owned()].into());
+    let lost = lost_connections(&app, &project);
+    assert_eq!(lost.len(), 2, "{lost:?}");
+    assert!(lost[0].contains("caddy on the network proxy") && lost[1].contains("other-web-1"), "{lost:?}");
 }

@@ -8,6 +8,7 @@ use crate::arguments::{refused, until_signal};
 use crate::console::output::{confirmed, print_line};
 use anyhow::ensure;
 use clap::Args;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,13 +22,13 @@ use thermidor_app_data::media::media_advice;
 use thermidor_app_data::origins::AppOrigins;
 use thermidor_app_data::project_images::{FirstVersions, first_versions};
 use thermidor_app_data::sender::{CopyInterrupted, Destination};
-use thermidor_app_data::takeover::{OldContainers, stop_order, take_over};
+use thermidor_app_data::takeover::{OldContainers, lost_connections, stop_order, take_over};
 use thermidor_host::paths::Paths;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::spec::{AppSpec, nearest};
 use thermidor_model::update::UpdateOrder;
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::compose_project::ProjectContainer;
+use thermidor_services::docker::compose_project::{ComposeProject, ProjectContainer};
 
 /// After a first pass that took so long, a second one is made while the project still runs.
 const LONG_PASS: Duration = Duration::from_secs(60);
@@ -94,6 +95,19 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     for words in &first.unlike {
         say(&format!("warning: {name} may open its data with another version: {words}\n"));
     }
+    let old = DockerContainers {
+        engine: &engine,
+        name,
+        app: &state.spec().map_or_else(|| app.clone(), |home| home.on_shared_networks(app)),
+    };
+    for network in old.networks_in_the_way(&project).map_err(refused)? {
+        print_line(&format!(
+            "- network {network}  (is removed once {name} has its data, to free its subnet)"
+        ));
+    }
+    for words in lost_connections(app, &project) {
+        say(&format!("warning: {words}\n"));
+    }
     let declared = state.spec().and_then(|spec| spec.services.get(name));
     crate::every_day::checks::firewall::warn_of_closed(paths, &NeededPorts::of_services(declared));
     let question = match (undeclared.is_empty(), first.unlike.is_empty()) {
@@ -108,7 +122,6 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     if !first.versions.is_empty() {
         send_order(paths, name, UpdateOrder::Adopt { versions: first.versions.clone() })?;
     }
-    let old = DockerContainers { engine: &engine, app };
     let mut to = CopyConnection::new(paths, name, &copy);
     let imported =
         import(&mut copy, &mut to, &old, &project.containers, |to| until_prepared(paths, name, &first, to));
@@ -235,7 +248,8 @@ fn import(
     }
     to.end_stage();
     // That may have taken hours.
-    let now = old.containers()?;
+    let project = old.project()?;
+    let (networks, now) = (old.networks_in_the_way(&project)?, project.containers);
     ensure!(
         now.iter()
             .map(|it| (&it.mounts, &it.image_id))
@@ -245,15 +259,44 @@ fn import(
     to.patience = STOPPED_PATIENCE;
     old.cancel_at_signals(&to.is_cancelled)?;
     say("Stopping the project. Everything is checked, and only the difference is copied.\n");
-    take_over(copy, to, old, &stop_order(old.app, now))
+    take_over(copy, to, old, &stop_order(old.app, now))?;
+    // Only now, because the old containers can't start without their networks.
+    for network in networks {
+        if let Err(e) = old.engine.runtime.block_on(old.engine.engine.remove_project_network(&network)) {
+            say(&format!("warning: {e}. The app can't start here before `docker network rm {network}`\n"));
+        }
+    }
+    Ok(())
 }
 
 struct DockerContainers<'a> {
     engine: &'a ProjectEngine,
+    name: &'a ServiceName,
     app: &'a AppSpec,
 }
 
 impl DockerContainers<'_> {
+    fn project(&self) -> anyhow::Result<ComposeProject> {
+        self.engine.project(self.app, Some(Path::new(&self.app.folder)))
+    }
+
+    /// The project's networks whose subnets the app needs. Fails if one could not be removed.
+    fn networks_in_the_way(&self, project: &ComposeProject) -> anyhow::Result<BTreeSet<String>> {
+        let old: BTreeSet<String> = project.networks.keys().cloned().collect();
+        let networks = self
+            .engine
+            .runtime
+            .block_on(self.engine.engine.networks_in_the_way(self.name, self.app, &old))?;
+        for network in &networks {
+            let others = Vec::from_iter(project.networks[network].iter().cloned()).join(", ");
+            ensure!(
+                others.is_empty(),
+                "the app needs the subnet of the network {network}, which other containers use: stop {others} first"
+            );
+        }
+        Ok(networks)
+    }
+
     /// From now on Ctrl-C, or the end of the terminal, lets the command start the containers again before it ends.
     fn cancel_at_signals(&self, is_cancelled: &Arc<AtomicBool>) -> anyhow::Result<()> {
         let (interrupted, is_cancelled) = (until_signal(&self.engine.runtime)?, is_cancelled.clone());
@@ -267,7 +310,7 @@ impl DockerContainers<'_> {
 
 impl OldContainers for DockerContainers<'_> {
     fn containers(&self) -> anyhow::Result<Vec<ProjectContainer>> {
-        Ok(self.engine.project(self.app, Some(Path::new(&self.app.folder)))?.containers)
+        Ok(self.project()?.containers)
     }
 
     fn stop(&self, container: &ProjectContainer) -> anyhow::Result<()> {

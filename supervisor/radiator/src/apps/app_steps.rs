@@ -47,6 +47,9 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     let due = decision(containers, service, epoch).filter(|(decided, _)| !decided.start.is_empty());
     let Some((mut decided, is_first)) = due else { return Ok(()) };
     if is_first {
+        if is_outdated(containers, plan).await {
+            return Ok(());
+        }
         containers.shared.lock().services.edit(service).is_stopping = false;
     }
     if running_parts(containers, service).is_empty() {
@@ -85,6 +88,16 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     }
     register_group(containers, service, epoch).await?;
     if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("; ")) }
+}
+
+/// The end of an import lets an app start and gives it its subnets at once, so the last list may be of the former plan.
+async fn is_outdated(containers: &Containers, plan: &AppPlan) -> bool {
+    let (service, hash) = (&plan.service, plan.hash());
+    if containers.shared.lock().containers.get(service).is_none_or(|seen| seen.found.plan_hash == hash) {
+        return false;
+    }
+    containers.refresh().await;
+    containers.shared.lock().containers.get(service).is_some_and(|seen| !seen.current && !seen.found.running)
 }
 
 /// Once the container has started only `post_start:` is left, for which no stop waits.
