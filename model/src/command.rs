@@ -162,6 +162,12 @@ pub enum Command {
         service: ServiceName,
         stopped: bool,
     },
+    /// From [`crate::Feature::StoppedParts`] on.
+    SetPartStopped {
+        app: ServiceName,
+        part: crate::spec::PartName,
+        stopped: bool,
+    },
     /// From [`crate::Feature::LivingApps`] on.
     HoldApp {
         id: u64,

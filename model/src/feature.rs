@@ -94,6 +94,8 @@ pub enum Feature {
     EventTurns,
     /// Events about a DKIM key ask only for its RSA record.
     OneSignature,
+    /// A person can stop one part of an app.
+    StoppedParts,
     /// An app password's label may have any printable character.
     FreeLabels,
 }
@@ -141,6 +143,7 @@ impl Feature {
             | Self::BackupPlaces
             | Self::EventTurns
             | Self::OneSignature
+            | Self::StoppedParts
             | Self::FreeLabels => 11,
         }
     }

@@ -333,6 +333,9 @@ pub struct Overrides {
     /// `thermidor service stop`
     #[serde(default)]
     pub stopped: BTreeSet<ServiceName>,
+    /// `thermidor stop APP/PART`. No set is empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stopped_parts: BTreeMap<ServiceName, BTreeSet<crate::spec::PartName>>,
     /// The commands that work on the volumes of apps, by random numbers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub holds: BTreeMap<u64, crate::app_hold::AppHold>,

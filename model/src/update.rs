@@ -425,6 +425,9 @@ impl State {
                 "{service} has yet to get its new volumes or its data: see `thermidor status`"
             ));
         }
+        if self.overrides.stopped_parts.contains_key(service) {
+            return Some(format!("a part of {service} is stopped: run `thermidor start {service}` first"));
+        }
         let runs = placed.active.is_some() && !self.overrides.stopped.contains(service);
         (!runs).then(|| format!("{service} runs nowhere: `thermidor explain {service}` says why"))
     }

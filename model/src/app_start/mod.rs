@@ -28,7 +28,7 @@ pub struct AppDecision {
 }
 
 impl AppDecision {
-    /// Whether every part runs and is not unhealthy, or has completed. `None` while some are on their way.
+    /// Whether every part runs and is not unhealthy, has completed, or was stopped. `None` while some are on their way.
     pub fn healthy(&self) -> Option<bool> {
         let states = || self.parts.values().map(|part| part.state);
         match states().any(PartState::is_trouble) {
@@ -39,7 +39,12 @@ impl AppDecision {
 
     /// Whether nothing runs, and nothing starts until the app does again.
     pub fn has_ended(&self) -> bool {
-        let is_over = |state| matches!(state, PartState::Completed | PartState::Failed | PartState::Blocked);
+        let is_over = |state| {
+            matches!(
+                state,
+                PartState::Completed | PartState::Failed | PartState::Blocked | PartState::Stopped
+            )
+        };
         self.parts.values().all(|part| is_over(part.state))
     }
 
@@ -82,7 +87,10 @@ pub fn decide_parts(app: &AppSpec, run: &AppRun, now_ms: u64) -> AppDecision {
         deciding.made.parts.insert(name.clone(), report);
     }
     let mut made = deciding.made;
-    if !made.parts.values().any(|part| matches!(part.state, PartState::Runs | PartState::Healthy)) {
+    // A part may crash for want of a stopped one, and would do so on any radiator.
+    if run.stopped.is_empty()
+        && !made.parts.values().any(|part| matches!(part.state, PartState::Runs | PartState::Healthy))
+    {
         let crashing = made.parts.iter().filter(|(_, part)| part.state == PartState::Crashing);
         made.crashes = crashing.map(|(name, _)| run.record(name).crashes).max().unwrap_or(0);
     }
@@ -98,6 +106,8 @@ enum PartProspect {
     OnItsWay,
     /// The other part has failed, but may recover.
     Doubtful,
+    /// Not until a person starts a part.
+    Stopped,
     Never,
 }
 
@@ -113,6 +123,14 @@ struct PartDecider<'a> {
 impl<'a> PartDecider<'a> {
     fn decide(&mut self, name: &'a PartName, part: &PartSpec) -> PartReport {
         let record = self.run.record(name);
+        if self.run.stopped.contains(name) {
+            self.held.insert(name, PartProspect::Stopped);
+            if record.stage != PartStage::Running {
+                return PartReport::new(PartState::Stopped, "");
+            }
+            self.made.stop.insert(name.clone());
+            return PartReport::new(PartState::Runs, "it is being stopped");
+        }
         if record.stage == PartStage::Running {
             return self.decide_running(name, part, record);
         }
@@ -124,8 +142,11 @@ impl<'a> PartDecider<'a> {
         }
         if let Some((prospect, words)) = self.worst_wait(part) {
             self.held.insert(name, prospect);
-            let state = if prospect == PartProspect::Never { PartState::Blocked } else { PartState::Waits };
-            return PartReport::new(state, &words);
+            return match prospect {
+                PartProspect::Never => PartReport::new(PartState::Blocked, &words),
+                PartProspect::Stopped => PartReport::new(PartState::Stopped, &format!("it waits {words}")),
+                _ => PartReport::new(PartState::Waits, &words),
+            };
         }
         let due_ms = record.due_ms();
         if due_ms <= self.now_ms {
@@ -186,7 +207,7 @@ impl<'a> PartDecider<'a> {
         }
         let needs_health = dependency.condition == Condition::Healthy;
         let (prospect, why) = match self.held.get(other) {
-            Some(PartProspect::OnItsWay) => (PartProspect::OnItsWay, String::new()),
+            Some(prospect @ (PartProspect::OnItsWay | PartProspect::Stopped)) => (*prospect, String::new()),
             Some(prospect) => (*prospect, ", which waits for a part that has failed".into()),
             None if is_over => (PartProspect::Never, format!(", which {}", record.last_end)),
             None if needs_health && record.lacks_test => (

@@ -37,6 +37,8 @@ pub enum PartState {
     Completed,
     /// It has ended otherwise, and stays ended.
     Failed,
+    /// A person has stopped it, or a part that it waits for.
+    Stopped,
     /// A state of a later version.
     #[serde(other)]
     Unknown,
@@ -44,7 +46,7 @@ pub enum PartState {
 
 impl PartState {
     pub fn is_well(self) -> bool {
-        matches!(self, Self::Runs | Self::Healthy | Self::Completed)
+        matches!(self, Self::Runs | Self::Healthy | Self::Completed | Self::Stopped)
     }
 
     /// Whether a person should look at it.
@@ -88,6 +90,7 @@ impl fmt::Display for PartReport {
             PartState::Crashing => "keeps crashing",
             PartState::Completed => "has completed",
             PartState::Failed => "has failed",
+            PartState::Stopped => "is stopped",
             PartState::Unknown => "is in a state that this version does not know",
         };
         if self.detail.is_empty() { f.write_str(verb) } else { write!(f, "{verb} ({})", self.detail) }

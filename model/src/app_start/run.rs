@@ -3,7 +3,7 @@
 use crate::Backoff;
 use crate::spec::{AppSpec, PartName, Restart};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// First and longest pause before a part that has ended is started again.
 pub(super) const RESTART_BACKOFF: Backoff = Backoff::from_millis(500, 30_000);
@@ -139,6 +139,8 @@ pub struct AppRun {
     epoch: u64,
     is_stopping: bool,
     starts: u64,
+    /// The parts that a person has stopped.
+    pub(super) stopped: BTreeSet<PartName>,
     parts: BTreeMap<PartName, PartRecord>,
 }
 
@@ -174,6 +176,16 @@ impl AppRun {
         if let Some(record) = self.parts.get_mut(part).filter(|record| record.stage == PartStage::Running) {
             record.is_being_stopped = true;
         }
+    }
+
+    /// Takes the parts that a person has stopped. Each starts again when it is no longer among them, also a job.
+    pub fn keep_stopped(&mut self, parts: BTreeSet<PartName>) {
+        for (name, record) in &mut self.parts {
+            if parts.contains(name) && record.stage != PartStage::Running {
+                record.interrupt();
+            }
+        }
+        self.stopped = parts;
     }
 
     /// A part's container is to be replaced: it starts again, also if it had ended for good.
@@ -213,7 +225,8 @@ impl AppRun {
     /// Whether a part runs, or may be about to: the engine can carry out a start long after it was asked.
     pub fn is_under_way(&self, part: &str) -> bool {
         let record = self.record(part);
-        let is_due = record.stage == PartStage::Unstarted && record.crashes == 0;
+        let is_due =
+            record.stage == PartStage::Unstarted && record.crashes == 0 && !self.stopped.contains(part);
         record.stage == PartStage::Running || (is_due && !self.is_stopping)
     }
 

@@ -458,3 +458,29 @@ fn a_job_under_once_completes_although_the_engine_is_slow() {
     tried.run.observe(&tried.app, &tried.seen, true, tried.now_ms);
     assert!(tried.run.has_succeeded("seed") && !tried.run.is_under_way("seed"));
 }
+
+#[test]
+fn a_stopped_part_is_no_trouble_and_starts_again_alone() {
+    let mut tried = TriedApp::running();
+    for name in ["cache", "migrate"] {
+        tried.run.keep_stopped([name.to_owned()].into());
+        tried.obey();
+        let decided = tried.decide();
+        assert_eq!((decided.parts[name].state, decided.healthy()), (PartState::Stopped, Some(true)));
+        assert!(decided.start.is_empty() && !tried.seen[name].running && tried.seen["web"].running);
+        tried.run.keep_stopped(BTreeSet::new());
+        assert_eq!(tried.obey(), [name]);
+    }
+}
+
+#[test]
+fn what_needs_a_stopped_part_waits_and_moves_nothing() {
+    let mut tried = TriedApp::usual(Restart::No);
+    tried.run.keep_stopped(["db".to_owned()].into());
+    assert_eq!(tried.obey(), ["cache"]);
+    assert_eq!(tried.decide().parts["web"].to_string(), "is stopped (it waits for migrate to complete)");
+    for _ in 0..6 {
+        tried.crash("cache");
+    }
+    assert_eq!(tried.decide().crashes, 0);
+}

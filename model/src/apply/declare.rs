@@ -84,6 +84,7 @@ impl State {
         self.rename_backups(spec);
         self.forget_removed_places(at, spec);
         self.rename_stopped(spec);
+        self.start_parts_of_changed_apps(spec);
         self.declare_services(at, spec);
         self.declare_volumes(spec);
         self.settle_declared_contents(spec);
@@ -321,6 +322,7 @@ impl State {
         if stopped {
             self.overrides.holds.retain(|_, hold| hold.app != *service);
         }
+        self.overrides.stopped_parts.remove(service);
         let changed = match stopped {
             true => self.overrides.stopped.insert(service.clone()),
             false => self.overrides.stopped.remove(service),

@@ -30,6 +30,7 @@ mod placement;
 mod replicas;
 mod restore;
 mod spread;
+mod stopped_parts;
 mod superseded;
 mod update;
 mod volume_deletion;
@@ -137,6 +138,7 @@ impl State {
             Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
+            Command::SetPartStopped { app, part, stopped } => self.set_part_stopped(at, app, part, *stopped),
             Command::HoldApp { id, hold } => self.hold_app(*id, hold),
             Command::ReleaseApp { id } => self.release_app(*id),
             Command::AgreeImageVersion { service, epoch, image } => {

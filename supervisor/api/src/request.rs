@@ -129,6 +129,8 @@ requests! {
         Move { service: ServiceName, radiator: RadiatorName } -> Done,
         /// Stops a service until a person starts it again, or starts it.
         SetStopped { service: ServiceName, stopped: bool } -> Done,
+        /// The same for one part. An older daemon would ignore a further field, and stop the whole app.
+        SetPartStopped { app: ServiceName, part: String, stopped: bool } -> Done,
         /// Takes an app's folders under `host:` as they are on this radiator. Answered with a sentence for each change.
         AcceptFolders { app: ServiceName } -> Vec<String>,
         SetSecret {

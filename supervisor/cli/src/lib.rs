@@ -207,7 +207,7 @@ enum CliCommand {
     /// Show a service's logs.
     Logs {
         /// Name of the service or app, or APP/PART for one part.
-        service: every_day::show::LogSource,
+        service: apps::service_control::ServiceOrPart,
         /// Follow the log.
         #[arg(short, long)]
         follow: bool,

@@ -249,6 +249,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::SetStopped { service, stopped, reply } => {
             reply.with(propose(set_stopped(&state, service, stopped)?).await?)
         }
+        Request::SetPartStopped { app, part, stopped, reply } => {
+            reply.with(propose(set_part_stopped(&state, app, part, stopped)?).await?)
+        }
         Request::SetSecret { name, value, reply } => {
             reply.with(propose(set_secret(node, &state, name, value)?).await?)
         }
@@ -311,6 +314,22 @@ fn set_stopped(state: &State, service: ServiceName, stopped: bool) -> Result<Com
             .with_hint(format!("wait for its end, or run `thermidor restore {service} --cancel` first")));
     }
     Ok(Command::SetStopped { service, stopped })
+}
+
+fn set_part_stopped(
+    state: &State,
+    app: ServiceName,
+    part: String,
+    stopped: bool,
+) -> Result<Command, CommandError> {
+    if !state.has(Feature::StoppedParts) {
+        return Err(older_member());
+    }
+    if stopped && state.is_between_versions(&app) {
+        return Err(CommandError::new(format!("an update of {app} is under way, and needs all its parts"))
+            .with_hint("wait for its end, which `thermidor status` shows"));
+    }
+    Ok(Command::SetPartStopped { app, part, stopped })
 }
 
 fn set_secret(

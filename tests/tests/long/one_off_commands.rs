@@ -80,6 +80,7 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     assert_eq!(said.trim(), "notes db");
     shell(&home, "$T exec notes/web getent hosts notes-db-1 notes_db_1 db.notes_default")?;
     a_variable_restarts_only_its_part(&home)?;
+    one_part_stops_and_restarts(&home)?;
     a_stopped_app_starts_only_dependencies(&home)?;
     no_command_is_left_behind(&home)?;
     let seeded =
@@ -138,6 +139,26 @@ fn streams_and_codes_arrive(home: &Home, verb: &str) -> Result<()> {
     let script =
         format!("echo '{typed}' | script -qec 'stty rows 31 cols 97; {web} sh' /dev/null >&2; echo $?");
     assert_eq!(shell(home, &script)?, "9");
+    Ok(())
+}
+
+fn one_part_stops_and_restarts(home: &Home) -> Result<()> {
+    let active = radiator_of(home, "notes")?;
+    let started = |part: &str| {
+        active.run("docker", &["inspect", "-f", "{{.State.StartedAt}}", &container_of("notes", part)])
+    };
+    let db = started("db")?;
+    shell(home, "$T stop notes/web")?;
+    eventually("the stop to show", || shell(home, "$T status | grep 'web is stopped'"))?;
+    for verb in ["start", "restart"] {
+        let before = started("web")?;
+        shell(home, &format!("$T {verb} notes/web"))?;
+        eventually("web to run again", || {
+            shell(home, "$T exec notes/web true && ! $T status | grep 'web is stopped'")
+        })?;
+        assert_ne!(started("web")?, before);
+    }
+    assert_eq!(started("db")?, db);
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! `thermidor move`, `service stop`, `service start`, `service restart` and `service accept-folders`.
 
 use crate::arguments::refused;
-use crate::console::outcome::{self, Wait};
+use crate::console::outcome::{self, Progress, Wait};
 use crate::console::output::confirmed;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -14,10 +14,47 @@ use tokio::signal::unix::{SignalKind, signal};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
+/// `SERVICE`, `APP` or `APP/PART`.
+#[derive(Debug, Clone)]
+pub struct ServiceOrPart {
+    pub service: ServiceName,
+    pub part: Option<String>,
+}
+
+impl std::str::FromStr for ServiceOrPart {
+    type Err = <ServiceName as std::str::FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (service, part) = text.split_once('/').map_or((text, None), |(app, part)| (app, Some(part)));
+        Ok(Self { service: service.parse()?, part: part.map(str::to_owned) })
+    }
+}
+
+impl std::fmt::Display for ServiceOrPart {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.part {
+            Some(part) => write!(f, "{}/{part}", self.service),
+            None => write!(f, "{}", self.service),
+        }
+    }
+}
+
+impl ServiceOrPart {
+    /// Until it is stopped, or else until it runs.
+    fn progress(&self, home: &HomeStatus, stopped: bool) -> Progress {
+        let service = self.service.as_str();
+        match &self.part {
+            Some(part) => outcome::part_follows(home, service, part, stopped),
+            None if stopped => outcome::is_stopped(home, service),
+            None => outcome::runs(home, service, None),
+        }
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct ServiceArgs {
-    /// Name of the service.
-    name: ServiceName,
+    /// Name of the service, or APP/PART.
+    name: ServiceOrPart,
     #[command(flatten)]
     wait: Wait,
 }
@@ -53,18 +90,18 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
         ServiceVerb::Stop(ServiceArgs { name, wait }) => {
             set_stopped(paths, &name, true)?;
             let stopping = format!("{name} is stopping. `thermidor start {name}` starts it again.");
-            wait.until(paths, &stopping, |home| outcome::is_stopped(home, name.as_str()))?;
+            wait.until(paths, &stopping, |home| name.progress(home, true))?;
         }
         ServiceVerb::Start(ServiceArgs { name, wait }) => {
-            let needless = needless_start(paths, &name);
+            let needless = if name.part.is_none() { needless_start(paths, &name.service) } else { None };
             // Sent in any case: this radiator may not have heard of a stop yet.
             set_stopped(paths, &name, false)?;
             let said = needless.unwrap_or_else(|| starts(&name));
-            wait.until(paths, &said, |home| outcome::runs(home, name.as_str(), None))?;
+            wait.until(paths, &said, |home| name.progress(home, false))?;
         }
         ServiceVerb::Restart(ServiceArgs { name, wait }) => {
             let home = client::ask(paths, request::Status).ok();
-            if let Some(why) = home.and_then(|home| would_wait(&home, &name)) {
+            if let Some(why) = home.and_then(|home| would_wait(&home, &name.service)) {
                 eprintln!("warning: {why}");
                 if !confirmed(&format!("Stop {name} anyway?"))? {
                     eprintln!(
@@ -75,7 +112,7 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             }
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(refused)?.block_on(restart(paths, &name))?;
-            wait.until(paths, &starts(&name), |home| outcome::runs(home, name.as_str(), None))?;
+            wait.until(paths, &starts(&name), |home| name.progress(home, false))?;
         }
         ServiceVerb::AcceptFolders { name } => {
             let changes: Vec<String> = client::ask(paths, request::AcceptFolders { app: name.clone() })?;
@@ -90,11 +127,15 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Result<(), CommandError> {
-    client::ask(paths, request::SetStopped { service: service.clone(), stopped }).map(drop)
+fn set_stopped(paths: &Paths, name: &ServiceOrPart, stopped: bool) -> Result<(), CommandError> {
+    let ServiceOrPart { service, part } = name.clone();
+    match part {
+        Some(part) => client::ask(paths, request::SetPartStopped { app: service, part, stopped }).map(drop),
+        None => client::ask(paths, request::SetStopped { service, stopped }).map(drop),
+    }
 }
 
-fn starts(service: &ServiceName) -> String {
+fn starts(service: &ServiceOrPart) -> String {
     format!("{service} is starting. `thermidor status` shows where.")
 }
 
@@ -109,7 +150,7 @@ fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
 /// What to say of a service that nobody has stopped, if that can be found out.
 fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
     let state: State = client::ask(paths, request::State).ok()?;
-    if state.overrides.stopped.contains(service) {
+    if state.overrides.stopped.contains(service) || !state.stopped_parts(service).is_empty() {
         return None;
     }
     let home: HomeStatus = client::ask(paths, request::Status).ok()?;
@@ -122,7 +163,7 @@ fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
     })
 }
 
-async fn restart(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+async fn restart(paths: &Paths, service: &ServiceOrPart) -> Result<(), CommandError> {
     let listen = |kind| signal(kind).map_err(refused);
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
@@ -138,15 +179,18 @@ async fn restart(paths: &Paths, service: &ServiceName) -> Result<(), CommandErro
 }
 
 /// Also ends if somebody else starts the service meanwhile.
-async fn wait_until_stopped(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+async fn wait_until_stopped(paths: &Paths, name: &ServiceOrPart) -> Result<(), CommandError> {
+    let ServiceOrPart { service, part } = name;
     // This radiator may hear of the stop a moment after the leader.
     let mut has_heard = false;
     loop {
         let state: State = client::ask(paths, request::State)?;
-        let is_asked = state.overrides.stopped.contains(service);
+        let is_asked = state.overrides.stopped.contains(service)
+            || part.as_ref().is_some_and(|part| state.stopped_parts(service).contains(part));
         has_heard |= is_asked;
-        let has_active = state.services.get(service).is_some_and(|placed| placed.active.is_some());
-        if has_heard && !(is_asked && has_active) {
+        let has_stopped =
+            matches!(name.progress(&client::ask(paths, request::Status)?, true), Progress::Done(_));
+        if has_heard && (has_stopped || !is_asked) {
             return Ok(());
         }
         tokio::time::sleep(LOOK_EVERY).await;

@@ -10,6 +10,7 @@ use thermidor_api::format::listed;
 use thermidor_api::status::{HomeStatus, ServiceLine};
 use thermidor_api::verdict::{Condition, merged_problems};
 use thermidor_host::paths::Paths;
+use thermidor_model::app_start::PartState;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -131,6 +132,24 @@ pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
     match line(home, name).and_then(|line| line.active.as_ref()) {
         Some(radiator) => Progress::Waiting(format!("{name} is stopping on {radiator}")),
         None => Progress::Done(format!("{name} is stopped. `thermidor start {name}` starts it again")),
+    }
+}
+
+/// Until a part is stopped, or else until it runs or has completed.
+pub fn part_follows(home: &HomeStatus, app: &str, part: &str, stopped: bool) -> Progress {
+    let mut parts = line(home, app).into_iter().flat_map(|line| &line.app).flat_map(|app| &app.parts);
+    let Some(report) = parts.find(|it| it.name == part).map(|it| &it.report) else {
+        return if stopped { is_stopped(home, app) } else { runs(home, app, None) };
+    };
+    let words = format!("{app}/{part} {report}");
+    if report.state.is_well() && (report.state == PartState::Stopped) == stopped {
+        Progress::Done(words)
+    } else if report.state.is_trouble() && !stopped {
+        Progress::Failed(
+            CommandError::new(words).with_hint(format!("`thermidor logs {app}/{part}` may show why")),
+        )
+    } else {
+        Progress::Waiting(words)
     }
 }
 

@@ -5,6 +5,7 @@ use crate::console::output::{
     Format, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table, watts,
 };
 use crate::heat::heat_text;
+use crate::apps::service_control::ServiceOrPart;
 use serde::Serialize;
 use thermidor_api::format::bytes;
 use thermidor_api::page::view::AppFacts;
@@ -240,31 +241,15 @@ pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<()
     Ok(())
 }
 
-/// `SERVICE`, `APP` or `APP/PART`.
-#[derive(Debug, Clone)]
-pub struct LogSource {
-    service: ServiceName,
-    part: Option<String>,
-}
-
-impl std::str::FromStr for LogSource {
-    type Err = <ServiceName as std::str::FromStr>::Err;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (service, part) = text.split_once('/').map_or((text, None), |(app, part)| (app, Some(part)));
-        Ok(Self { service: service.parse()?, part: part.map(str::to_owned) })
-    }
-}
-
 pub fn logs(
     paths: &Paths,
-    source: LogSource,
+    source: ServiceOrPart,
     follow: bool,
     tail: u32,
     since: Option<&str>,
 ) -> Result<(), CommandError> {
     let since_ms = since.map(crate::arguments::past_moment_ms).transpose()?;
-    let LogSource { service, part } = source;
+    let ServiceOrPart { service, part } = source;
     client::follow(paths, request::Logs { service, part, follow, tail, since_ms }, None, |line| {
         print_line(&line);
         true

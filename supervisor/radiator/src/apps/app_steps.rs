@@ -160,7 +160,7 @@ pub fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap
     parts.filter(|(_, part)| part.running).map(|(name, part)| (name.clone(), part.clone())).collect()
 }
 
-/// Stops the parts that start again with one that they depend on.
+/// Stops the parts that a person has stopped, and those that start again with one that they depend on.
 pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let Some((decided, _)) = decision(containers, service, epoch) else { return Ok(()) };
     let state = containers.node.state().borrow();

@@ -129,7 +129,8 @@ fn is_coming_up(
     let found = containers.shared.lock();
     let report = found.apps.decisions().get(service).and_then(|decided| decided.parts.get(part));
     if report.is_none_or(|it| {
-        it.state.is_trouble() || matches!(it.state, PartState::Completed | PartState::Healthy)
+        it.state.is_trouble()
+            || matches!(it.state, PartState::Completed | PartState::Healthy | PartState::Stopped)
     }) {
         return false;
     }

@@ -89,7 +89,7 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
                 pid: running.pid?,
                 ports,
                 has_udp,
-                may_restart: may_restart && !is_starting,
+                may_restart: may_restart && !is_starting && state.stopped_parts(service).is_empty(),
                 probe_silent_since: health.and_then(|health| health.fell_silent()),
                 is_told,
             })

@@ -75,5 +75,8 @@ fn sites(state: &State) -> impl Iterator<Item = (&ServiceName, &WebSite)> {
         .spec()
         .into_iter()
         .flat_map(|home| home.sites().filter(|(app, _)| home.services[*app].recipe.is_none()));
-    all.filter(|(app, _)| active(state, app).is_some())
+    all.filter(|(app, site)| {
+        active(state, app).is_some()
+            && !site.part.as_ref().is_some_and(|part| state.needs_stopped_part(app, part))
+    })
 }

@@ -117,7 +117,9 @@ impl AppRuns {
     /// An app's instance for the report, on its active. `trouble` is that of its last step.
     pub(super) fn instance(&self, found: &ContainerStatus, trouble: Option<&String>) -> Option<Instance> {
         let (run, decided) = (self.runs.get(&found.service)?, self.decisions.get(&found.service)?);
-        let is_up = run.has_started() && !run.is_stopping();
+        let is_stopped =
+            decided.has_ended() && decided.parts.values().any(|it| it.state == PartState::Stopped);
+        let is_up = (run.has_started() || is_stopped) && !run.is_stopping();
         Some(Instance {
             epoch: if found.running { found.epoch } else { run.epoch() },
             running: found.running,
@@ -174,7 +176,8 @@ impl Observed {
                     .for_each(|part| next.note_replacement(part));
                 run = Some(next);
             }
-            let Some(run) = run else { continue };
+            let Some(mut run) = run else { continue };
+            run.keep_stopped(state.stopped_parts(name));
             let mut decided = decide_parts(app, &run, now_ms);
             decided.start.retain(|part| state.may_start_part(name, part));
             decisions.insert(name.clone(), decided);
