@@ -11,8 +11,8 @@ use thermidor_tests::homes::mail_clients::{PASSWORD, USER};
 const CLIENTS: usize = 4;
 /// Messages that each client sends in a round.
 const MESSAGES: usize = 75;
-/// How often each client fetches each of its messages.
-const READINGS: usize = 5;
+/// How often each client fetches its messages. It asks for them as one range, as mail programs do.
+const READINGS: usize = 25;
 /// Messages of a round that are sent alone, and timed.
 const SINGLE: usize = 50;
 const DELIVERY_MAX: Duration = Duration::from_secs(60);
@@ -97,9 +97,11 @@ pub fn round(server: Ipv4Addr) -> Result<MailRound> {
     }
     let began = Instant::now();
     side_by_side(readers, |(mut reader, first)| {
-        for number in (first..first + MESSAGES).cycle().take(READINGS * MESSAGES) {
-            let lines = reader.ask(&format!("FETCH {number} BODY.PEEK[]")).map_err(failed)?;
-            ensure!(lines.len() > LINES, "message {number} has only {} lines", lines.len());
+        let range = format!("{first}:{}", first + MESSAGES - 1);
+        for _ in 0..READINGS {
+            let answer = reader.ask(&format!("FETCH {range} BODY.PEEK[]")).map_err(failed)?;
+            let lines = answer.iter().filter(|line| line.as_str() == LINE).count();
+            ensure!(lines == MESSAGES * LINES, "the messages {range} have {lines} lines of text");
         }
         Ok(())
     })?;
