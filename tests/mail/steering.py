@@ -112,7 +112,7 @@ def send(
     )
     route = f"TCP6 {client} ::1" if ":" in client else f"TCP4 {client} 127.0.0.1"
     with smtplib.SMTP(local_hostname="out.example.com") as smtp:
-        smtp.sock = socket.create_connection(("127.0.0.1", 20025), 120)
+        smtp.sock = socket.create_connection(("127.0.0.1", 10025), 120)
         smtp.sock.sendall(f"PROXY {route} 4711 25\r\n".encode())
         assert smtp.getreply()[0] == 220
         smtp.sendmail(sender or author, f"{to}@example.org", text)

@@ -57,6 +57,7 @@ pub fn mail_image() -> ImageSource {
             asset!("hooks.sh"),
             asset!("mark-delivered"),
             asset!("after-dovecot"),
+            asset!("proxy-gate"),
             asset!("features/calendars.sh"),
             asset!("features/calendars/dovecot_login.py"),
             asset!("features/calendars/serve.py"),

@@ -113,7 +113,7 @@ async fn relaying_needs_a_password_from_every_address() {
     let lines = stage.engine.logs(&name("stranger"), false, None).await.unwrap();
     let said = lines.map(|l| l.unwrap().text).collect::<Vec<_>>().await.join("\n");
     assert!(said.contains("Relay access denied"), "{said}");
-    assert_eq!(said.matches("deaf").count(), 2, "both gates are shut: {said}");
+    assert_eq!(said.matches("deaf").count(), 2, "the gate closes both ports: {said}");
     assert!(said.contains("imaps: 1"), "Dovecot hangs up: {said}");
     assert_eq!(said.matches("220 ").count(), 1, "{said}\n{}", log(&stage).await);
 }
@@ -229,7 +229,16 @@ async fn the_mail_server_reads_the_clients_address_from_the_ingress() {
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
     let proxied = SocketAddr::new(ip, 10025);
-    let mut sender = Sender::connect(proxied, Some(&header([192, 0, 2, 55]))).await.unwrap();
+    // A client that comes before Postfix listens waits for it.
+    let socket = stage.folder("volume").join("queue/private/proxy-10025");
+    let hidden = socket.with_extension("hidden");
+    std::fs::rename(&socket, &hidden).unwrap();
+    let client = header([192, 0, 2, 55]);
+    let (sender, ()) = tokio::join!(Sender::connect(proxied, Some(&client)), async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        std::fs::rename(&hidden, &socket).unwrap();
+    });
+    let mut sender = sender.unwrap();
     assert!(sender.deliver("marie@example.org", "<proxied@test>").await.starts_with("250"));
     let mut imap = inbox(ip, &paper, "marie", "sesame").await.unwrap();
     let number = arrives(&mut imap, "<proxied@test>").await;
@@ -479,7 +488,7 @@ async fn the_container_ends_when_one_of_its_daemons_does_and_without_a_configura
     let paper = paper();
     let mail = name("mail");
     serve(&stage, &household(&paper)).await;
-    for (epoch, daemon) in [(1, "dovecot"), (2, "master")] {
+    for (epoch, daemon) in [(1, "dovecot"), (2, "master"), (3, "proxy-gate")] {
         if epoch > 1 {
             start(&stage, epoch).await;
         }
@@ -494,7 +503,7 @@ async fn the_container_ends_when_one_of_its_daemons_does_and_without_a_configura
         assert_eq!(ended.exit_code, Some(1), "{daemon}: {}", log(&stage).await);
     }
     std::fs::remove_file(config_folder(&stage).join("current")).unwrap();
-    stage.engine.start(&mail, 3).await.unwrap();
+    stage.engine.start(&mail, 4).await.unwrap();
     let ended = stage.until(&mail, "ended", |found| !found.running).await;
     assert_eq!(ended.exit_code, Some(78), "{}", log(&stage).await);
     assert!(log(&stage).await.contains("no usable configuration"));

@@ -109,7 +109,8 @@ pub async fn start(stage: &TestEngine, epoch: u64) -> IpAddr {
     let begun = Instant::now();
     let greeted = || async {
         Sender::connect(SocketAddr::new(ip, 25), None).await?;
-        // Dovecot may start after Postfix.
+        // The gate and Dovecot may start after Postfix.
+        Sender::connect(SocketAddr::new(ip, 10025), Some(&header([192, 0, 2, 250]))).await?;
         TcpStream::connect((ip, 993)).await.map(drop).map_err(|e| format!("IMAP: {e}"))
     };
     while let Err(why) = greeted().await {

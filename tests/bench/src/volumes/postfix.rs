@@ -47,7 +47,7 @@ postconf -c /run/edited -e \
 cp /run/edited/main.cf /run/thermidor/current/
 {
   echo 'smtp inet n - n - - smtpd'
-  grep '^[a-z]' /usr/share/thermidor/master.cf | grep -v ' inet '
+  grep '^[a-z]' /usr/share/thermidor/master.cf | grep -Ev ' (inet|pass) '
   echo 'virtual unix - n n - - virtual'
 } >/etc/postfix/master.cf
 # The recipe's queue manager waits for Dovecot.
