@@ -1,4 +1,4 @@
-# A home of three with the Compose projects in apps/. docs/reference/apps.md explains them.
+# A home of three with the Compose projects in apps/. See docs/guides/apps.md.
 # First: `thermidor secret set guestbook-db`
 
 home: maison

@@ -1,4 +1,4 @@
-# Alert rules for a home that Prometheus scrapes as the job `thermidor`. See docs/guides/page.md.
+# Alert rules for a home that Prometheus scrapes as the job `thermidor`. See docs/reference/page.md.
 groups:
   - name: thermidor
     rules:
