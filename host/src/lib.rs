@@ -1,4 +1,4 @@
-//! What several crates need of the operating system. Each module has one job; DESIGN.md lists them.
+//! What several crates need of the operating system. Each module has one job.
 
 #![forbid(unsafe_code)]
 

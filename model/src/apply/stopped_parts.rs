@@ -1,9 +1,9 @@
 //! The parts of apps that a person has stopped.
 
 use super::{Applied, invalid};
-use crate::UnixMs;
 use crate::command::Outcome;
 use crate::name::ServiceName;
+use crate::name::UnixMs;
 use crate::spec::{HomeSpec, PartName};
 use crate::state::{State, Weight};
 use std::collections::BTreeSet;

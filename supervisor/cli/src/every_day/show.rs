@@ -1,11 +1,11 @@
 //! Commands that only read: tables for people, JSON and YAML for programs.
 
 use super::details;
+use crate::apps::service_control::ServiceOrPart;
 use crate::console::output::{
     Format, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table, watts,
 };
 use crate::heat::heat_text;
-use crate::apps::service_control::ServiceOrPart;
 use serde::Serialize;
 use thermidor_api::format::bytes;
 use thermidor_api::page::view::AppFacts;
