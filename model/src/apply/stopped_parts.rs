@@ -2,8 +2,7 @@
 
 use super::{Applied, invalid};
 use crate::command::Outcome;
-use crate::name::ServiceName;
-use crate::name::UnixMs;
+use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, PartName};
 use crate::state::{State, Weight};
 use std::collections::BTreeSet;

@@ -230,8 +230,8 @@ fn a_declared_subnet_that_is_taken_is_named() {
     check_subnets("back", &declared, &[network("172.21.0.0/16")], &[]).unwrap();
     assert_eq!(
         check_subnets("back", &declared, &[network("172.20.0.0/16")], &[]).unwrap_err().to_string(),
-        "the subnet 172.20.0.0/24 of its network back overlaps the engine's network net: give it another one in the \
-         Compose file"
+        "the subnet 172.20.0.0/24 of its network back overlaps the engine's network net: run `docker network rm net` \
+         if that is no longer needed, or choose another subnet in the Compose file"
     );
 }
 

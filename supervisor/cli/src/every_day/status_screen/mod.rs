@@ -13,6 +13,7 @@ use thermidor_api::verdict::{Condition, Level, Verdict, copies, is_unreachable};
 use thermidor_api::{CommandError, recovery};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
+use thermidor_model::app_start::PartState;
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Severity, with_full_stop};
 use thermidor_model::spec::units::rounded_duration;
@@ -210,6 +211,11 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
     let ip = address.and_then(|line| line.address.split('/').next());
     let mut notes = Vec::from_iter(ip.map(|ip| format!("Clients connect to {ip}.")));
     notes.extend(home.mode.map(|set| format!("The mode is {}{}.", set.mode.word(), until(set.until_ms))));
+    for line in &home.services {
+        let parts = line.app.iter().flat_map(|app| &app.parts);
+        let stopped = parts.filter(|part| part.report.state == PartState::Stopped);
+        notes.extend(stopped.map(|part| format!("{}/{} {}.", line.name, part.name, part.report)));
+    }
     for line in &home.radiators {
         notes.extend(line.off_until_ms.map(|end| format!("{} is off{}.", line.name, until(Some(end)))));
         let timed = line.target_until_ms.filter(|end| *end > now);
