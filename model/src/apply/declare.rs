@@ -84,7 +84,7 @@ impl State {
         self.rename_backups(spec);
         self.forget_removed_places(at, spec);
         self.rename_stopped(spec);
-        self.start_parts_of_changed_apps(spec);
+        self.declare_stopped_parts(spec);
         self.declare_services(at, spec);
         self.declare_volumes(spec);
         self.settle_declared_contents(spec);

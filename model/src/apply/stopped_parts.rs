@@ -1,6 +1,6 @@
 //! The parts of apps that a person has stopped.
 
-use super::{Applied, invalid};
+use super::{Applied, advise, invalid};
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, PartName};
@@ -43,6 +43,13 @@ impl State {
             parts.retain(|other| other != part && !needed.contains(other));
         }
         if parts != before {
+            if self.is_update_undecided(app) && !parts.is_subset(&self.stopped_parts(app)) {
+                return advise(
+                    format!("an update of {app} is under way, and needs all its parts"),
+                    ": ",
+                    format!("let all of {app} run until the update ends, which `thermidor status` shows"),
+                );
+            }
             self.overrides.stopped.remove(app);
             self.overrides.stopped_parts.insert(app.clone(), parts);
             self.overrides.stopped_parts.retain(|_, parts| !parts.is_empty());
@@ -53,10 +60,16 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// As `docker compose up` does. Otherwise a new version would pass its trial without having run.
-    pub(super) fn start_parts_of_changed_apps(&mut self, spec: &HomeSpec) {
-        let Some(before) = &self.declared else { return };
-        self.overrides.stopped_parts.retain(|app, _| before.spec.services.get(app) == spec.services.get(app));
+    /// Only an update ends the stops, because its new version would otherwise pass the trial without having run.
+    pub(super) fn declare_stopped_parts(&mut self, spec: &HomeSpec) {
+        for (old, mut parts) in std::mem::take(&mut self.overrides.stopped_parts) {
+            let name = self.renamed(spec).remove(&old).unwrap_or(old);
+            let app = spec.services.get(&name).and_then(|it| it.app.as_deref());
+            parts.retain(|part| app.is_some_and(|app| app.parts.contains_key(part)));
+            if !parts.is_empty() && !self.awaits_snapshot(&name) {
+                self.overrides.stopped_parts.insert(name, parts);
+            }
+        }
     }
 }
 
@@ -68,7 +81,7 @@ mod tests {
     use crate::testing::{declare, done, home_with_app, joined};
 
     #[test]
-    fn a_part_stays_stopped_until_its_app_is_started_or_changed() {
+    fn a_part_stays_stopped_until_its_app_is_started() {
         let (mut state, wiki) = (joined(1), ServiceName::new("wiki").unwrap());
         let apply = |state: &mut State, names: &[&str]| {
             let parts = names.iter().map(|name| (name.to_string(), PartSpec::default())).collect();
@@ -87,7 +100,34 @@ mod tests {
             assert_eq!(String::from_iter(state.stopped_parts(&wiki)), stopped);
         }
         assert!(state.overrides.stopped.is_empty() && state.needs_stopped_part(&wiki, "web"));
+        apply(&mut state, &["cache", "db", "web"]);
+        assert!(state.needs_stopped_part(&wiki, "web"));
         apply(&mut state, &["db"]);
         assert!(state.overrides.stopped_parts.is_empty());
+    }
+
+    #[test]
+    fn a_stop_outlasts_a_rename_but_an_update_has_all_parts() {
+        let mut state = joined(1);
+        let [wiki, notes] = ["wiki", "notes"].map(|name| ServiceName::new(name).unwrap());
+        let apply = |state: &mut State, name: &ServiceName, image: &str| {
+            let part = PartSpec { image: Some(image.into()), ..PartSpec::default() };
+            let parts = ["db", "web"].map(|name| (name.to_owned(), part.clone())).into();
+            let mut spec = home_with_app("wiki", AppSpec { parts, ..AppSpec::default() });
+            let service = spec.services.remove(&wiki).unwrap();
+            spec.services.insert(name.clone(), service);
+            let command = declare(state, spec);
+            done(state, command);
+        };
+        apply(&mut state, &wiki, "wiki:1");
+        assert!(state.set_part_stopped(0, &wiki, "web", true).is_ok());
+        apply(&mut state, &notes, "wiki:1");
+        assert!(state.needs_stopped_part(&notes, "web"));
+        state.services.get_mut(&notes).unwrap().epoch = 1;
+        apply(&mut state, &notes, "wiki:2");
+        assert!(state.awaits_snapshot(&notes) && state.overrides.stopped_parts.is_empty());
+        assert!(state.set_part_stopped(0, &notes, "web", true).is_err());
+        done(&mut state, Command::SetStopped { service: notes.clone(), stopped: true });
+        assert!(state.set_part_stopped(0, &notes, "db", false).is_err());
     }
 }

@@ -325,10 +325,6 @@ fn set_part_stopped(
     if !state.has(Feature::StoppedParts) {
         return Err(older_member());
     }
-    if stopped && state.is_between_versions(&app) {
-        return Err(CommandError::new(format!("an update of {app} is under way, and needs all its parts"))
-            .with_hint("wait for its end, which `thermidor status` shows"));
-    }
     Ok(Command::SetPartStopped { app, part, stopped })
 }
 

@@ -103,8 +103,11 @@ impl Containers {
             };
             s.iter().map(summary).collect::<Vec<_>>()
         };
-        let matched =
-            current.into_iter().filter(|it| !to_replace.contains_key(it)).map(|it| (it, revision)).collect();
+        // A stopped part gets its new container when it starts, and `apply` does not wait for that.
+        current.retain(|app| {
+            to_replace.get(app).into_iter().flatten().all(|part| state.stopped_parts(app).contains(part))
+        });
+        let matched = current.into_iter().map(|it| (it, revision)).collect();
         found.services.replace(|it| &mut it.matched_revision, matched);
         let has_other_parts = found.services.replace(|it| &mut it.parts_to_replace, to_replace);
         let news =
