@@ -116,6 +116,16 @@ lab.run({
     assert.match(await thermidor("mail", "alias", "ls"), /family +lea marie/);
   },
 
+  async "the mailbox of a removed account stays closed"() {
+    const page = await adminAt("Mail");
+    const add = () => press(page, "Add the account", { "Name before the @": "luc", "First password": PASSWORD });
+    assert.match(await add(), /the account luc was added/);
+    await opens(`luc@maison.example:${PASSWORD}`);
+    await thermidor("mail", "account", "rm", "luc");
+    assert.match(await add(), /still has its mailbox/);
+    assert.doesNotMatch(await thermidor("mail", "account", "ls"), /luc@/);
+  },
+
   async "mail that was deleted since yesterday comes back"() {
     const page = await adminAt("Mail");
     await until("one message", async () => (await inbox(MARIE)) === 1);

@@ -72,6 +72,8 @@ pub(super) enum Tool {
     },
     /// Prints a new pair of keys for `age`.
     DrawSealingKey,
+    /// Prints the name of each mailbox on the volume. Dovecot lists only those that have an account.
+    ListMailboxes,
 }
 
 impl Tool {
@@ -79,6 +81,7 @@ impl Tool {
         let (fixed, values): (&[&str], Vec<String>) = match self {
             Self::ListPackages => (&["cat", DPKG_STATUS], Vec::new()),
             Self::UsedSpace => (&USED_SPACE, Vec::new()),
+            Self::ListMailboxes => (&["ls", "-1A", "/srv/mail/boxes"], Vec::new()),
             Self::ListImportClients => (&["cat", "/run/thermidor/current/importers"], Vec::new()),
             Self::SendPasswordNotice { to, client, deed } => {
                 (&[PASSWORD_NOTICE], vec![to, client.to_string(), deed])

@@ -59,6 +59,10 @@ pub(super) async fn answer(
             let said = run_in(parts, &service, Tool::UsedSpace).await?;
             return reply.with(used_bytes(&said));
         }
+        PeopleRequest::StoredMailboxes(reply) => {
+            let said = run_in(parts, &service, Tool::ListMailboxes).await?;
+            return reply.with(said.lines().map(str::to_owned).collect::<BTreeSet<_>>());
+        }
         PeopleRequest::AddAppPassword { account, label, reply } => {
             return reply.with(add_app_password(parts, &service, account, label).await?);
         }

@@ -17,6 +17,8 @@ requests! {
         SetQuota { account: String, bytes: Option<u64> } -> Done,
         /// Bytes by account. Only a service with a quota counts them.
         UsedSpace -> BTreeMap<String, u64>,
+        /// The names of the mailboxes on the volume, also those of removed accounts.
+        StoredMailboxes -> BTreeSet<String>,
         AppPasswords -> Vec<AppPasswordLine>,
         /// Answered with the password.
         AddAppPassword { account: String, label: String } -> String,

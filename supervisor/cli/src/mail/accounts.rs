@@ -7,7 +7,7 @@ use clap::Subcommand;
 use std::convert::Infallible;
 use thermidor_api::mail::people::{
     AddAlias, AddAppPassword, AliasLine, Aliases, AppPasswordLine, AppPasswords, RemoveAlias,
-    RemoveAppPassword, SetQuota, UsedSpace,
+    RemoveAppPassword, SetQuota, StoredMailboxes, UsedSpace,
 };
 use thermidor_api::status::AccountLine;
 use thermidor_api::{CommandError, client, format, request};
@@ -176,6 +176,16 @@ pub fn add_from_page(
     }
     if password.chars().count() < PASSWORD_MIN {
         return Err(CommandError::new(format!("the password must have at least {PASSWORD_MIN} characters")));
+    }
+    if client::ask(paths, request::Mail { service: service.clone(), ask: StoredMailboxes })?
+        .contains(&account)
+    {
+        return Err(CommandError::new(format!(
+            "a removed account {account} still has its mailbox; nothing was changed"
+        ))
+        .with_hint(format!(
+            "choose another name, or reopen it with `thermidor mail account add {account}`"
+        )));
     }
     let done = format!("the account {account} was added");
     let (password, aliases) = (Some(password), Some(Vec::new()));
