@@ -101,6 +101,11 @@ pub fn records(root: &OpenFolder) -> anyhow::Result<OpenFolder> {
     make_folder(root, Path::new(APP_RECORDS)).with_context(|| format!("can't create {APP_RECORDS}"))
 }
 
+/// The name of the record that says whether a job under `once:` has completed.
+pub fn completion_record(job: &str) -> String {
+    format!("completed-1-{job}.json")
+}
+
 /// The default if there is none.
 pub fn read_record<T: DeserializeOwned + Default>(root: &OpenFolder, name: &str) -> anyhow::Result<T> {
     let unreadable = || format!("can't read {APP_RECORDS}/{name}");

@@ -8,6 +8,7 @@ use crate::change::home_yaml;
 use crate::volumes::snapshots;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -17,6 +18,8 @@ use thermidor_api::export::{ExportPlan, ExportSource};
 use thermidor_api::format::bytes;
 use thermidor_api::status::SnapshotList;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
+use thermidor_app_data::volume_files::{completion_record, read_record};
+use thermidor_backup::restore::OpenFolder;
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::paths::Paths;
 use thermidor_host::{clock, durable_file};
@@ -176,9 +179,13 @@ impl Export<'_> {
         );
         eprintln!("Copying {}.", bytes(needed));
         fs::create_dir(to.join(DATA))?;
+        let mut project = self.plan.project.clone();
         for ((volume, kind), source) in self.plan.volumes.iter().zip(&sources) {
             let copy = to.join(DATA).join(volume.as_str());
             copy_folder(source, &copy).await.with_context(|| format!("can't copy volume {volume}"))?;
+            if let Some(project) = project.as_mut().filter(|_| volume.as_str() == self.args.app.as_str()) {
+                project.once = completed(&project.once, &copy)?;
+            }
             remove_records(&copy)?;
             if *kind == ExportSource::Snapshot {
                 // One that was given up leaves an empty folder, which is copied without an error.
@@ -189,7 +196,7 @@ impl Export<'_> {
                 self.ensure_unchanged()?;
             }
         }
-        match self.plan.project.clone() {
+        match project {
             Some(project) => self.write_project(engine, project, to).await,
             None => Ok(()),
         }
@@ -278,6 +285,17 @@ async fn used_bytes(folder: &Path) -> anyhow::Result<u64> {
     Ok(String::from_utf8_lossy(&done.stdout).split('\t').next().unwrap_or_default().parse()?)
 }
 
+/// The jobs whose completion is recorded in this copy of their app's volume. Compose must still run the others.
+fn completed(jobs: &BTreeSet<String>, copy: &Path) -> anyhow::Result<BTreeSet<String>> {
+    let (root, mut done) = (OpenFolder::open(copy)?, BTreeSet::new());
+    for job in jobs {
+        if read_record::<bool>(&root, &completion_record(job))? {
+            done.insert(job.clone());
+        }
+    }
+    Ok(done)
+}
+
 /// Removes what the home keeps at the top of a volume, such as the files from before a restore.
 fn remove_records(copy: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(copy)? {
@@ -308,6 +326,17 @@ async fn save_image(engine: &Engine, image: &str, to: &Path) -> anyhow::Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_job_with_a_record_has_completed() {
+        let copy = tempfile::tempdir().unwrap();
+        let jobs = BTreeSet::from(["migrate", "seed"].map(String::from));
+        assert!(completed(&jobs, copy.path()).unwrap().is_empty());
+        let records = copy.path().join(APP_RECORDS);
+        fs::create_dir(&records).unwrap();
+        fs::write(records.join(completion_record("seed")), "true").unwrap();
+        assert_eq!(Vec::from_iter(completed(&jobs, copy.path()).unwrap()), ["seed"]);
+    }
 
     #[test]
     fn a_missing_image_is_harmless_only_with_a_digest_and_without_volumes() {

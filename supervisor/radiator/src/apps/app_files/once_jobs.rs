@@ -6,7 +6,7 @@ use crate::containers::Containers;
 use anyhow::ensure;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use thermidor_app_data::volume_files::{read_record, sync_volume, write_record};
+use thermidor_app_data::volume_files::{completion_record, read_record, sync_volume, write_record};
 use thermidor_backup::restore::OpenFolder;
 use thermidor_model::ServiceName;
 use thermidor_model::app_start::AppRun;
@@ -16,10 +16,6 @@ use tracing::warn;
 
 /// How often a running job is checked for its end.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-fn record_name(job: &str) -> String {
-    format!("completed-1-{job}.json")
-}
 
 fn listed(containers: &Containers, app: &ServiceName, parts: &BTreeSet<PartName>) -> BTreeSet<PartName> {
     let state = containers.node.state().borrow();
@@ -35,7 +31,7 @@ pub async fn skip_completed_jobs(
 ) -> anyhow::Result<()> {
     let app = &plan.service;
     for job in listed(containers, app, due) {
-        let name = record_name(&job);
+        let name = completion_record(&job);
         if !in_volume(&containers.paths, app, move |root: &OpenFolder| read_record::<bool>(root, &name))
             .await?
         {
@@ -85,6 +81,6 @@ async fn record_completion(containers: &Containers, app: &ServiceName, job: &str
             && run_is(containers, app, |run| run.has_succeeded(job)),
         "the app is being stopped"
     );
-    let name = record_name(job);
+    let name = completion_record(job);
     in_volume(&containers.paths, app, move |root: &OpenFolder| write_record(root, &name, &true)).await
 }
