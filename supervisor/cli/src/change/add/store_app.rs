@@ -108,7 +108,7 @@ pub fn print_origin(entry: &StoreEntry) {
 }
 
 /// The places and friends that have other backups of the home, or else all.
-fn backup_line(old: &HomeSpec, state: &State) -> Option<String> {
+fn backup_line(old: &HomeSpec, state: &State, notes: &mut Vec<String>) -> String {
     let confirmed =
         state.friends.iter().filter(|(_, friend)| friend.is_confirmed()).map(|(name, _)| name.clone());
     let (to, spread) = match old.services.values().find_map(|service| service.backup.clone()) {
@@ -123,7 +123,13 @@ fn backup_line(old: &HomeSpec, state: &State) -> Option<String> {
         ),
     };
     let keys = key("to", to) + &key("spread", spread);
-    (!keys.is_empty()).then(|| format!("backup: {{ every: 6h{keys} }}"))
+    if keys.is_empty() {
+        notes.push(
+            "It gets no backup yet: `thermidor add backup` sets up a disk, a server or a friend.".into(),
+        );
+        return "# backup: { every: 6h, to: [ PLACE ] }".to_owned();
+    }
+    format!("backup: {{ every: 6h{keys} }}")
 }
 
 pub struct NewApp {
@@ -146,13 +152,7 @@ impl NewApp {
     ) -> Result<Self, CommandError> {
         let (mut project, name) = (NewProject::of(entry, &choices)?, choices.name);
         let size = size(name.as_str(), state, &client::ask(paths, request::Status)?, SIZE_GIB);
-        let backup = backup_line(old, state).unwrap_or_else(|| {
-            project.notes.push(
-                "It gets no backup, because the home has no friend yet: see `thermidor friend invite`."
-                    .into(),
-            );
-            "# backup: { every: 6h, to: [ FRIEND ] }".to_owned()
-        });
+        let backup = backup_line(old, state, &mut project.notes);
         let own = [backup, remarked(&format!("size: {size}"), "it can grow, but not shrink")];
         let mut lines = vec![format!("{name}:")];
         lines.extend(project.lines.iter().chain(&own).map(|line| format!("  {line}")));
@@ -226,5 +226,18 @@ impl NewApp {
         let hint =
             "if `thermidor status` shows the app, `thermidor home-yaml --to FOLDER` writes out its files";
         execute_with_secrets(paths, proposal, &self.text, &secrets, Some(&self.name), Some(hint.into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::home_of;
+
+    #[test]
+    fn a_home_without_backups_is_told_of_places_too() {
+        let (state, mut notes) = (home_of(1), Vec::new());
+        assert!(backup_line(state.spec().unwrap(), &state, &mut notes).starts_with('#'));
+        assert!(notes[0].contains("`thermidor add backup`"));
     }
 }
