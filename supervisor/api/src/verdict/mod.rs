@@ -12,7 +12,7 @@ mod wording;
 
 pub use condition::{Condition, copies, is_unreachable};
 pub use merged::merged_problems;
-pub use plugs::{failover_warning, not_off_yet};
+pub use plugs::{failover_warning, not_off_yet, unplugging_caveat};
 pub use wording::titles;
 
 use crate::format::listed;

@@ -83,6 +83,18 @@ pub fn not_off_yet(home: &HomeStatus, radiator: &str, power_off: bool) -> Option
     }
 }
 
+/// Continues "you can unplug it" if the radiator has data that no other one has. Otherwise it is empty.
+pub fn unplugging_caveat(home: &HomeStatus, radiator: &str) -> String {
+    let only_here = home.volumes.iter().filter(|volume| {
+        volume.replicas.iter().filter(|it| it.in_sync).map(|it| it.radiator.as_str()).eq([radiator])
+    });
+    let names: Vec<String> = only_here.map(|volume| volume.name.clone()).collect();
+    match names.is_empty() {
+        true => String::new(),
+        false => format!(", but the home then has no up-to-date copy of {}", listed(&names)),
+    }
+}
+
 /// The radiators that answer after `off --power-off`.
 pub(super) fn still_off(home: &HomeStatus) -> impl Iterator<Item = Problem> {
     let back =

@@ -192,6 +192,17 @@ fn a_radiator_that_answers_after_a_power_off_is_offered_to_be_switched_on() {
 }
 
 #[test]
+fn the_last_copy_is_named_before_its_radiator_is_unplugged() {
+    let (mut state, view) = healthy();
+    let caveat = |state: &State, name| unplugging_caveat(&HomeStatus::of(state, Some(&view)), name);
+    state.volumes.get_mut("box").unwrap().in_sync = [1, 2].into();
+    assert_eq!(caveat(&state, "salon"), "");
+    state.volumes.get_mut("box").unwrap().in_sync = [1].into();
+    assert_eq!(caveat(&state, "salon"), ", but the home then has no up-to-date copy of box");
+    assert_eq!(caveat(&state, "bureau"), "");
+}
+
+#[test]
 fn a_channel_through_the_home_itself_does_not_count() {
     use thermidor_model::spec::{AddressSpec, EnvValue, NotifySpec, NotifyUrl};
     let (mut state, view) = healthy();

@@ -9,7 +9,7 @@ use std::io::IsTerminal;
 use std::net::SocketAddr;
 use thermidor_api::states::RadiatorUse;
 use thermidor_api::status::{HomeStatus, RadiatorLine, VolumeLine};
-use thermidor_api::verdict::{failover_warning, is_unreachable, not_off_yet};
+use thermidor_api::verdict::{failover_warning, is_unreachable, not_off_yet, unplugging_caveat};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
@@ -56,12 +56,15 @@ pub fn off(
         |line: &&thermidor_api::status::ServiceLine| line.active.as_deref() == Some(radiator.as_str());
     let moving: Vec<String> = home.services.iter().filter(is_here).map(|line| line.name.clone()).collect();
     wait.until(paths, &format!("{radiator} is going off{going}."), |home| {
+        let caveat = if power_off { unplugging_caveat(home, radiator.as_str()) } else { String::new() };
         match (not_off_yet(home, radiator.as_str(), power_off), outcome::all_run(home, &moving)) {
             (Some(why), _) => Progress::Waiting(why),
             (_, Progress::Done(moved)) if moved.is_empty() => {
-                Progress::Done(format!("{radiator} is off: {gone}"))
+                Progress::Done(format!("{radiator} is off: {gone}{caveat}"))
             }
-            (_, Progress::Done(moved)) => Progress::Done(format!("{moved}. {radiator} is off: {gone}")),
+            (_, Progress::Done(moved)) => {
+                Progress::Done(format!("{moved}. {radiator} is off: {gone}{caveat}"))
+            }
             (_, other) => other,
         }
     })?;

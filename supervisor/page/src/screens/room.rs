@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use thermidor_api::page::deed::Deed;
 use thermidor_api::states::RadiatorState;
 use thermidor_api::status::RadiatorLine;
-use thermidor_api::verdict::{failover_warning, not_off_yet};
+use thermidor_api::verdict::{failover_warning, not_off_yet, unplugging_caveat};
 use thermidor_model::heat::Air;
 use thermidor_model::spec::{ComfortSpec, DAY_MINUTES};
 use thermidor_model::{ProblemSubject, RadiatorName};
@@ -174,7 +174,10 @@ fn switch_off_progress(scene: &Scene<'_>, line: &RadiatorLine) -> String {
     match (not_off_yet(scene.home, &line.name, true), needed) {
         (Some(why), _) => format!("Leave it plugged in for now: {why}."),
         (None, Some(plugs)) => plugs.text(),
-        (None, None) => "It can be unplugged. To bring it back, plug it in and switch it on here.".to_owned(),
+        (None, None) => format!(
+            "It can be unplugged{}. To bring it back, plug it in and switch it on here.",
+            unplugging_caveat(scene.home, &line.name)
+        ),
     }
 }
 
