@@ -77,9 +77,6 @@ fn read(
                 let mut further = lines.by_ref().map(|(_, line)| line);
                 quoted(&written[1..], quote, is_literal, &mut further).map_err(|what| wrong(&what))?
             }
-            _ if is_literal && written.contains(" #") => {
-                return Err(wrong("put the value between quotes, to show whether the # belongs to it"));
-            }
             _ => written.split(" #").next().unwrap_or("").trim_end().to_string(),
         };
         let value = if is_literal {
@@ -246,6 +243,7 @@ mod tests {
         for quote in ["", "'", "\""] {
             assert_eq!(parse_literal_file(&format!("A=1\nP={quote}{value}{quote}")).unwrap()["P"], value);
         }
-        assert_eq!(parse_literal_file("P='a #b' # c\nQ=a #b").unwrap_err().line, 2);
+        let commented = parse_literal_file("P='a #b' # c\nQ=a #b").unwrap();
+        assert_eq!(Vec::from_iter(commented.into_values()), ["a #b", "a"]);
     }
 }

@@ -195,7 +195,16 @@ impl StoreFlags {
 fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
     let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
     let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
-    thermidor_yaml::parse_literal_file(&text).map_err(|e| failed(e.to_string()))
+    let answers = thermidor_yaml::parse_literal_file(&text).map_err(|e| failed(e.to_string()))?;
+    for (name, value) in &answers {
+        if text.contains(&format!("{name}={value} #")) {
+            eprintln!("warning: a comment follows the answer {name}; use quotes if the # belongs to it");
+        }
+        if value.contains("$$") {
+            eprintln!("warning: the answer {name} keeps both signs of `$$`");
+        }
+    }
+    Ok(answers)
 }
 
 fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandError> {
