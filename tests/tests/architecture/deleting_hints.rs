@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
 
 /// The files that may name them, and why.
-const ALLOWED: [(&str, &str); 11] = [
+const ALLOWED: [(&str, &str); 12] = [
     ("supervisor/api/src/status/behind.rs", "it says first how to keep the data of a removed service"),
     ("supervisor/api/src/verdict/table.rs", "it has the usual words of those problems"),
     ("model/src/problem/mod.rs", "it lists the commands that a problem never names"),
@@ -19,6 +19,7 @@ const ALLOWED: [(&str, &str); 11] = [
     ),
     ("model/yaml/src/diff/mounts.rs", "it says that the data is kept until then"),
     ("model/yaml/src/diff/volumes.rs", "it says that the data is kept until then"),
+    ("supervisor/page/src/screens/store.rs", "it says that the data is kept until then"),
     ("supervisor/api/src/repair.rs", "it deletes only a snapshot, and says first to check the files"),
     ("supervisor/radiator/src/health/own_volumes.rs", "it says first how to get the data back"),
     ("supervisor/radiator/src/health/disk_space.rs", "it says first how to get the data back"),

@@ -83,10 +83,10 @@ fn the_schema_has_the_keys_that_are_read() {
         ("/$defs/PlaceShape", service(&format!("place: {{ {z} }}")), "services.w.place"),
         ("/$defs/Build", service(&format!("build: {{ {z} }}")), "services.w.build"),
         ("/$defs/PortLong", service(&format!("ports: [{{ {z} }}]")), "services.w.ports"),
-        ("/$defs/Mount", service(&format!("volumes: [{{ {z} }}]")), "services.w.volumes"),
+        ("/$defs/Mount", service(&format!("volumes: [{{ target: /d, {z} }}]")), "services.w.volumes"),
         (
             "/$defs/MountOptions",
-            service(&format!("volumes: [{{ volume: {{ {z} }} }}]")),
+            service(&format!("volumes: [{{ target: /d, volume: {{ {z} }} }}]")),
             "services.w.volumes.volume",
         ),
         ("/$defs/EnvFile", service(&format!("env_file: [{{ {z} }}]")), "services.w.env_file"),

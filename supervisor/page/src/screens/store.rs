@@ -157,7 +157,7 @@ pub fn removal(
             @if let Some(error) = &report.error { (of_error(error, &locale.in_english())) }
             @else {
                 h2 { (heading) }
-                p { "Its data stay on the radiators, without new backups, until you run " code { "thermidor volume rm " (name) } "." }
+                p { "Its data stays on the radiators, without new backups, until you run " code { "thermidor volume rm " (name) } "." }
             }
             (output(report))
             .do { @if is_offered { button.first { "Remove it" } } a.button href="/apps" { "Apps" } }

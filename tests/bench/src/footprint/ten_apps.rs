@@ -24,7 +24,7 @@ const WINDOWS_UNPLUGGED: usize = 2;
 const SETTLE: Duration = Duration::from_secs(15);
 
 /// One value for each window.
-struct Samples {
+struct IdleSamples {
     wakeups: Vec<f64>,
     cpu: Vec<f64>,
     standby_mib: Vec<f64>,
@@ -41,7 +41,7 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     Ok(figures(&own, released.as_ref()))
 }
 
-fn figures(own: &Samples, released: Option<&Samples>) -> Vec<Figure> {
+fn figures(own: &IdleSamples, released: Option<&IdleSamples>) -> Vec<Figure> {
     let figure = |name, unit, samples: &[f64], baseline: Option<(&str, &Vec<f64>)>, ratio_max| {
         let figure = Figure::new(name, unit, quantile(samples, 0.5), samples.to_vec());
         let Some((other, samples)) = baseline else { return figure };
@@ -66,7 +66,7 @@ fn figures(own: &Samples, released: Option<&Samples>) -> Vec<Figure> {
     ]
 }
 
-fn sample(ground: &BenchEnvironment, label: &str, program: &Path) -> Result<Samples> {
+fn sample(ground: &BenchEnvironment, label: &str, program: &Path) -> Result<IdleSamples> {
     let mut home = form(label, program)?;
     let status = wait_until_healthy(&home)?;
     let leads = |name: &&str| status.leader.as_deref() == Some(*name);
@@ -100,7 +100,7 @@ fn sample(ground: &BenchEnvironment, label: &str, program: &Path) -> Result<Samp
     let sums = |windows: &[Vec<Usage>], of: fn(&Usage) -> f64| -> Vec<f64> {
         windows.iter().map(|usages| usages.iter().map(of).sum::<f64>()).collect()
     };
-    Ok(Samples {
+    Ok(IdleSamples {
         wakeups: sums(&on, |usage| usage.wakeups_per_s),
         cpu: sums(&on, |usage| usage.cpu_percent),
         standby_mib: on.iter().map(|usages| usages[standby].memory_mib).collect(),
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn the_home_is_compared_with_the_release_and_the_leader_with_itself() {
-        let samples = |value: f64| Samples {
+        let samples = |value: f64| IdleSamples {
             wakeups: vec![value],
             cpu: vec![value],
             standby_mib: vec![30.0],

@@ -161,7 +161,7 @@ fn every_screen_fits_its_terminal_and_is_as_in_the_file() {
             all += &format!("{:=<width$}\n{text}\n\n", format!("== {name} "));
         }
     }
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/status_screen/screens.txt");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/every_day/status_screen/screens.txt");
     if std::env::var_os("UPDATE_EXPECT").is_some() {
         std::fs::write(file, &all).unwrap();
     }
