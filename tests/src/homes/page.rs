@@ -92,7 +92,7 @@ impl<'h> PageClient<'h> {
 
     pub fn curl(&self, path: &str) -> Command {
         let mut curl = self.home.lab.client("curl");
-        curl.args(["-sS", "--noproxy", "*", "--path-as-is", "-H", "Expect:"])
+        curl.args(["-sS", "--no-buffer", "--noproxy", "*", "--path-as-is", "-H", "Expect:"])
             .args(&self.arguments)
             .arg(format!("{}{path}", self.origin));
         curl
