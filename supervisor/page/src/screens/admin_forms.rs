@@ -37,7 +37,7 @@ pub(super) fn deleted_mail(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
         section.card #{ "deleted-" (service) } lang="en" {
             h2 { "Get deleted mail back" }
             @if is_backed_up {
-                p.soft { "Messages that a backup has return to their folders. Nothing else changes." }
+                p.soft { "Deleted messages come back from the backups into their folders. Nothing else changes." }
                 (action_with(scene, "Bring it back", &deed, &deed.command(), html! {
                     label { "Mailbox" select name="path" required { @for account in &mailbox.accounts { option #{ "deleted-" (service) "-" (account.address) } { (account.address) } } } }
                     label { "Deleted since" select name="deleted_since" { option { "yesterday" } option value="7d" { "a week ago" } option value="30d" { "a month ago" } } }
