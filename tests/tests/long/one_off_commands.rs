@@ -14,11 +14,11 @@ use thermidor_tests::homes::apps::{
 const APP: &str = "notes: { compose: ./apps/notes, size: 128m, on_demand: setup, once: seed }";
 const SEAT: &str = "salon";
 
-/// `web` crashes until it has a key.
+/// `web` crashes until it has a key. If it finds the file `slow`, it renames that some seconds after SIGTERM.
 const COMPOSE: &str = r#"services:
   web:
     image: debian:trixie-slim
-    command: sh -c 'test -s /data/key && exec sleep infinity'
+    command: sh -c 'test -s /data/key || exit 1; trap "test -e /data/slow && sleep 4 && mv /data/slow /data/last; exit 0" TERM; sleep infinity & wait'
     environment: { COLOUR: red }
     volumes: [ "data:/data" ]
     depends_on: { db: { condition: service_healthy } }
@@ -81,6 +81,7 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     shell(&home, "$T exec notes/web getent hosts notes-db-1 notes_db_1 db.notes_default")?;
     a_variable_restarts_only_its_part(&home)?;
     one_part_stops_and_restarts(&home)?;
+    an_export_right_after_a_stop_has_the_last_write(&home)?;
     a_stopped_app_starts_only_dependencies(&home)?;
     no_command_is_left_behind(&home)?;
     let seeded =
@@ -175,8 +176,15 @@ fn a_variable_restarts_only_its_part(home: &Home) -> Result<()> {
     Ok(())
 }
 
+fn an_export_right_after_a_stop_has_the_last_write(home: &Home) -> Result<()> {
+    let folder = home.lab.radiator(SEAT)?.dir().join("export").display().to_string();
+    shell(home, "$T exec notes/web sh -c 'echo goodbye > /data/slow'")?;
+    shell(home, &format!("$T stop notes && $T export notes {folder}"))?;
+    assert_eq!(shell(home, &format!("cat {folder}/data/notes/volumes/*/last"))?, "goodbye");
+    shell(home, &format!("grep notes-db-1 {folder}/compose.yaml")).map(drop)
+}
+
 fn a_stopped_app_starts_only_dependencies(home: &Home) -> Result<()> {
-    shell(home, "$T stop notes")?;
     let stopped = || {
         home.wait(APP_PATIENCE_S, "the stop", |s| s.service("notes").is_some_and(|it| it.active.is_none()))
     };

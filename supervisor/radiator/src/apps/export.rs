@@ -1,10 +1,10 @@
 //! The daemon's share of `thermidor export`: it says where a service's data is, and what runs on it.
 
 use crate::container_specs::ContainerSpecs;
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeMap;
 use thermidor_api::CommandError;
-use thermidor_api::export::{ExportPlan, ExportSource};
+use thermidor_api::export::{ExportPlan, ExportSource, still_ending_on};
 use thermidor_api::sources::SOURCES_MAX_BYTES;
 use thermidor_model::restore::RestoreStage;
 use thermidor_model::spec::{
@@ -31,6 +31,12 @@ impl ContainerSpecs {
     }
 
     async fn plan_export(&self, state: &State, name: &ServiceName) -> anyhow::Result<ExportPlan> {
+        if let Some(radiator) = still_ending_on(state, name) {
+            bail!(
+                "it has not ended on {radiator} yet, so its last writes would be missing. Check that {radiator} is \
+                 reachable and that no `thermidor run` uses {name}, and try again"
+            );
+        }
         let declared = state.spec().and_then(|home| home.services.get(name));
         let project = match declared {
             Some(spec) => self.project(name, spec)?,
@@ -258,6 +264,16 @@ mod tests {
             project.parts["notes"].mounts[0].source,
             MountSource::Volume { at: "text/".into(), seed: true }
         );
+
+        let (mut stopping, mut leaving) = (state.clone(), state.clone());
+        stopping.overrides.stopped.insert(notes.clone());
+        leaving.declared.as_mut().unwrap().spec = parsed("");
+        for mut ending in [stopping, leaving] {
+            ending.services.get_mut(&notes).unwrap().active = Some(me);
+            assert!(
+                specs.export_plan(&ending, &notes).await.is_err_and(|e| e.text.contains("has not ended"))
+            );
+        }
 
         let mut without = parsed("");
         let removed = specs.removed_after(&state, &without);

@@ -9,6 +9,7 @@ use thermidor_model::spec::{
     AppNetwork, AppPort, AppSpec, Condition, EngineOptions, EnvValue, HealthSpec, Hook, MountSource,
     PartMount, PartNetwork, PartSpec, Restart,
 };
+use thermidor_services::docker::compose_project::container_names;
 
 /// The fields of [`EngineOptions`] that Compose calls otherwise.
 const RENAMED: [(&str, &str); 5] = [
@@ -54,6 +55,32 @@ pub fn files(project: &str, file_name: &str, mut app: AppSpec) -> BTreeMap<Strin
     thermidor_app_store::append(&file, 0, &mut text);
     files.insert(file_name.into(), text + "\n");
     files
+}
+
+/// The export has another project name, so the host names that Compose derives from the old one become aliases.
+pub fn keep_names(app: &mut AppSpec) {
+    let project = &app.project;
+    for (name, part) in app.parts.iter_mut().chain(&mut app.on_demand) {
+        let PartNetwork::Joined(joined) = &mut part.network else { continue };
+        for (key, attachment) in joined.iter_mut().filter(|(_, it)| !it.names.is_empty()) {
+            attachment.names.extend(container_names(project, name));
+            let shared = app.networks.get(key).and_then(|it| it.shared.clone());
+            let network = shared.unwrap_or_else(|| format!("{project}_{key}"));
+            let qualified = Vec::from_iter(attachment.names.iter().map(|it| format!("{it}.{network}")));
+            attachment.names.extend(qualified);
+        }
+    }
+}
+
+/// What Compose can't have on a radiator until the app has left the home.
+pub fn held_by_home(app: &AppSpec) -> Option<&'static str> {
+    let has_ports = !app.loopback_ports.is_empty() || app.parts.values().any(|part| !part.ports.is_empty());
+    match (has_ports, app.networks.values().any(|it| !it.subnets.is_empty())) {
+        (true, true) => Some("ports and subnets"),
+        (true, false) => Some("ports"),
+        (false, true) => Some("subnets"),
+        (false, false) => None,
+    }
 }
 
 /// What the app uses and the export lacks.
@@ -265,6 +292,22 @@ networks:
         let home = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./compose.yaml }\n";
         let (mut home, _) = crate::change::apply::validate(&folder.path().join("home.yaml"), home).unwrap();
         *home.services.remove("wiki").unwrap().app.unwrap()
+    }
+
+    #[test]
+    fn a_part_keeps_the_names_that_it_had_in_the_old_project() {
+        let mut app = read(&format!("name: wiki{PROJECT}"));
+        keep_names(&mut app);
+        let text = files("new", "compose.yaml", app).remove("compose.yaml").unwrap();
+        for name in ["wiki-db-1", "wiki_web_1", "sql.wiki_default"] {
+            assert!(text.contains(name), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_ports_and_fixed_subnets_are_held_by_the_home() {
+        assert_eq!(held_by_home(&read(&format!("name: wiki{PROJECT}"))), Some("ports and subnets"));
+        assert_eq!(held_by_home(&read("name: wiki\nservices: { web: { image: a } }\n")), None);
     }
 
     #[test]

@@ -13,8 +13,8 @@ use std::fs::{self, File, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use thermidor_api::export::{ExportPlan, ExportSource};
+use std::time::{Duration, Instant};
+use thermidor_api::export::{ExportPlan, ExportSource, still_ending_on};
 use thermidor_api::format::bytes;
 use thermidor_api::status::SnapshotList;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
@@ -43,6 +43,13 @@ const UNMOUNT_RETRIES: usize = 10;
 /// How long the disk may take for a piece of an image.
 const WRITE_MAX: Duration = Duration::from_secs(600);
 
+/// How long a stopped or removed service may take to end.
+const ENDING_MAX: Duration = Duration::from_secs(600);
+
+/// The folders of a mail volume in which Postfix has one file for each undelivered message.
+const MAIL_QUEUES: [&str; 5] =
+    ["queue/maildrop", "queue/incoming", "queue/active", "queue/deferred", "queue/hold"];
+
 #[derive(Debug, Args)]
 pub struct ExportArgs {
     /// Name of the app or service; also of one that was removed, if its volume is kept.
@@ -53,7 +60,9 @@ pub struct ExportArgs {
 
 pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     home_yaml::ensure_no_witness(paths)?;
-    let plan = client::ask(paths, request::Export { service: args.app.clone() })?;
+    let ask = || client::ask(paths, request::Export { service: args.app.clone() });
+    // The daemon refuses while the app is ending. Any other refusal comes again at once.
+    let plan = ask().or_else(|_| wait_for_end(paths, &args.app).and_then(|()| ask()))?;
     let name = SnapshotName::new(format!("export-{}", clock::unix_ms())).map_err(refused)?;
     let export = Export { paths, args, plan, name };
     export.run().map_err(|e| refused(format!("{e:#}; nothing was exported")))?;
@@ -65,17 +74,58 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
         ))
         .with_hint("export it again where its images are, or after `docker pull` or `docker load`"));
     }
-    if export.plan.project.is_some() {
+    if let Some(project) = &export.plan.project {
         eprintln!("Exported {app}, with its passwords in clear. `docker compose up` in {folder} runs it.");
+        if let Some(held) = compose_file::held_by_home(project) {
+            eprintln!(
+                "On a radiator that fails while the home has the app's {held}. Remove {app} with `thermidor edit` if \
+                 you haven't yet; they are free some seconds later."
+            );
+        }
         return Ok(());
     }
     eprintln!("Exported the data of {app} to {folder}.");
-    let boxes =
-        export.plan.volumes.keys().map(|it| args.folder.join(DATA).join(it.as_str()).join(MAIL_BOXES));
-    for boxes in boxes.filter(|boxes| boxes.is_dir()) {
-        eprintln!("Each account's mail is in {}/ACCOUNT/Maildir.", boxes.display());
+    let copies = export.plan.volumes.keys().map(|it| args.folder.join(DATA).join(it.as_str()));
+    for copy in copies.filter(|copy| copy.join(MAIL_BOXES).is_dir()) {
+        eprintln!("Each account's mail is in {}/ACCOUNT/Maildir.", copy.join(MAIL_BOXES).display());
+        match queued_messages(&copy) {
+            Ok(0) => {}
+            Ok(count) => eprintln!(
+                "warning: the queue has undelivered messages ({count}), which are in {}/queue in Postfix's format. Let \
+                 {app} run until `thermidor mail queue` lists none, and export it again",
+                copy.display()
+            ),
+            Err(e) => eprintln!("warning: can't tell whether the queue has undelivered messages: {e}"),
+        }
     }
     Ok(())
+}
+
+/// Also returns at the limit, after which the daemon refuses the export and says why.
+fn wait_for_end(paths: &Paths, app: &ServiceName) -> Result<(), CommandError> {
+    let ending_on = || client::ask(paths, request::State).map(|state| still_ending_on(&state, app));
+    let Some(radiator) = ending_on()? else { return Ok(()) };
+    eprintln!("Waiting until {app} has ended on {radiator}.");
+    let began = Instant::now();
+    while began.elapsed() < ENDING_MAX && ending_on()?.is_some() {
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    Ok(())
+}
+
+fn queued_messages(copy: &Path) -> std::io::Result<usize> {
+    let mut folders = Vec::from_iter(MAIL_QUEUES.iter().map(|it| copy.join(it)).filter(|it| it.is_dir()));
+    let mut count = 0;
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder)? {
+            let entry = entry?;
+            match entry.file_type()?.is_dir() {
+                true => folders.push(entry.path()),
+                false => count += 1,
+            }
+        }
+    }
+    Ok(count)
 }
 
 struct Export<'a> {
@@ -230,6 +280,7 @@ impl Export<'_> {
                     .with_context(|| format!("can't save {image}"))?;
             }
         }
+        compose_file::keep_names(&mut project);
         compose_file::left_out(&project).iter().for_each(|words| eprintln!("warning: {words}"));
         for (file, text) in
             compose_file::files(&format!("{}-{}", self.args.app, self.name), file_name, project)
@@ -326,6 +377,16 @@ async fn save_image(engine: &Engine, image: &str, to: &Path) -> anyhow::Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_messages_count_as_queued() {
+        let copy = tempfile::tempdir().unwrap();
+        for folder in ["queue/incoming", "queue/deferred/A", "queue/defer/A", "queue/pid"] {
+            fs::create_dir_all(copy.path().join(folder)).unwrap();
+            fs::write(copy.path().join(folder).join("A1"), "").unwrap();
+        }
+        assert_eq!(queued_messages(copy.path()).unwrap(), 2);
+    }
 
     #[test]
     fn only_a_job_with_a_record_has_completed() {
