@@ -35,6 +35,13 @@ pub struct StoreOffer {
     pub questions: Vec<StoreQuestion>,
 }
 
+impl StoreOffer {
+    /// An entry may have no version.
+    pub fn title_and_version(&self) -> String {
+        format!("{} {}", self.app.title, self.version).trim_end().to_owned()
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreQuestion {
     pub variable: String,
@@ -66,5 +73,18 @@ pub struct AppOrder {
 impl std::fmt::Debug for AppOrder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("AppOrder").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_version_leaves_no_gap() {
+        let app = StoreApp { title: "Game".into(), ..StoreApp::default() };
+        let offer = StoreOffer { app, ..StoreOffer::default() };
+        assert_eq!(offer.title_and_version(), "Game");
+        assert_eq!(StoreOffer { version: "2".into(), ..offer }.title_and_version(), "Game 2");
     }
 }

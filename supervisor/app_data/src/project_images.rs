@@ -66,6 +66,9 @@ pub fn first_versions(
             }
             Some(digest) if gets == Some(digest) => {}
             _ if is_tagged && (pinned.is_some() || (gets.is_none() && state.members.len() == 1)) => {}
+            _ if is_tagged && gets.is_none() => first.unlike.push(format!(
+                "{part} keeps {image} at {version} on this radiator, but others may have another image under that name"
+            )),
             _ => {
                 let instead = match (gets, &found.declared_id) {
                     (Some(digest), _) => format!("{image} at {}", short(digest)),
@@ -103,6 +106,16 @@ mod tests {
     fn ran(name: &str, digest: Option<&str>) -> Option<RanImage> {
         let digest = digest.map(String::from);
         Some(RanImage { name: name.into(), id: "sha256:aaaa".into(), digest, declared_id: None })
+    }
+
+    #[test]
+    fn an_image_that_still_has_its_tag_is_in_doubt_only_on_other_radiators() {
+        let same = RanImage { declared_id: Some("sha256:aaaa".into()), ..ran(IMAGE, None).unwrap() };
+        let (all, wiki) =
+            (BTreeMap::from([("web".to_owned(), same)]), "wiki".parse::<ServiceName>().unwrap());
+        let unlike = |members| first_versions(&joined(members), &wiki, &app_with_contents(&[]), &all).unlike;
+        assert!(unlike(1).is_empty());
+        assert!(unlike(2)[0].starts_with("web keeps example/web:1 at aaaa on this radiator"));
     }
 
     #[test]

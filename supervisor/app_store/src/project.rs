@@ -55,8 +55,9 @@ impl NewProject {
         let (name, offer) = (&choices.name, &entry.offer);
         let (mut substitution, compose) = substituted(entry, choices)?;
         let mut text = format!(
-            "# {} {}, from {}.\n# `thermidor add` has written this file. It is yours to change.\n",
-            offer.app.title, offer.version, offer.store
+            "# {}, from {}.\n# `thermidor add` has written this file. It is yours to change.\n",
+            offer.title_and_version(),
+            offer.store
         );
         append(&compose, 0, &mut text);
         let mut files = data_files(entry, &mut substitution)?;

@@ -58,6 +58,7 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
         | (VolumeDamaged | VolumeFull | DeviceMissing, StepFailed)
         | (StepFailed, NoStandby | ImageAwaited)
         | (PartUnwell | ServiceEnded, ClientsUnseen)
+        | (DataAwaited, PortBlocked)
         | (PortBlocked, ServiceSick) => same_services(),
         (VolumeDamaged | VolumeFull | RestoreStuck | DataAwaited | FolderAwaited | DeviceMissing, _) => {
             rank(effect).is_some() && same_services()

@@ -40,6 +40,15 @@ fn codes(problems: &[Problem]) -> Vec<String> {
 }
 
 #[test]
+fn the_taken_port_of_an_app_that_awaits_its_import_follows_from_that() {
+    let name = mail();
+    let mut problems = [ProblemCode::DataAwaited, ProblemCode::PortBlocked]
+        .map(|code| Problem::new(code, "it is so").about(&name));
+    causes::link(&mut problems, &HomeStatus::of(&healthy().0, None));
+    assert_eq!(problems[1].cause, Some(problems[0].id()));
+}
+
+#[test]
 fn a_healthy_home_has_no_problem_and_each_reminder_can_be_silenced() {
     let (mut state, view) = healthy();
     let found = verdict(&state, &view, NOW);

@@ -100,7 +100,7 @@ pub fn form(
         form.stack method="post" action={ "/add/" (id) "#plan" } {
             section.card.stack {
                 p { (offer.app.summary) }
-                p.soft { "Version " (offer.version) ", from the store " (offer.store) ". Thermidor has not tested it." }
+                p.soft { (offer.title_and_version()) ", from the store " (offer.store) ". Thermidor has not tested it." }
                 p { code { "thermidor add " (id) } }
                 label { "Name in this home" input name="name" value=(order.name) placeholder=(id) autocomplete="off" autocapitalize="none"; }
                 @if offer.has_site {

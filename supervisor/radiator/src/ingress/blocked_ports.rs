@@ -42,13 +42,21 @@ impl BlockedPorts {
                 *count += 1;
                 if *count <= NAMED_MAX {
                     let udp = if kind == PortKind::Udp { "/udp" } else { "" };
-                    let why = match needs_import(&state.awaited_contents(service)) {
+                    let awaits_import = needs_import(&state.awaited_contents(service));
+                    let why = match awaits_import {
                         true => {
                             format!("its project may have it until `thermidor import {service}` stops that")
                         }
                         false => why.clone(),
                     };
-                    add_trouble(report, service, format!("port {port}{udp} of {service} is not open: {why}"));
+                    let text = format!("port {port}{udp} of {service} is not open: {why}");
+                    let mut problem = Problem::new(ProblemCode::PortBlocked, text);
+                    if awaits_import {
+                        problem = problem.with_hint(format!(
+                            "leave the project running, and run `thermidor import {service}`"
+                        ));
+                    }
+                    add_trouble(report, service, problem);
                 }
                 let Some(why) = keeping_clients_out.get(&port).cloned() else { continue };
                 let why = if kind == PortKind::Udp { format!("over udp, {why}") } else { why };
@@ -112,11 +120,11 @@ fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<Pr
     Some(Problem::new(ProblemCode::PortBlocked, text))
 }
 
-fn add_trouble(report: &mut Report, service: &ServiceName, words: String) {
+fn add_trouble(report: &mut Report, service: &ServiceName, problem: Problem) {
     if let Some(instance) = report.instances.get_mut(service).filter(|instance| instance.running) {
-        (instance.healthy, instance.detail) = (Some(false), words.clone());
+        (instance.healthy, instance.detail) = (Some(false), problem.text.clone());
     }
-    report.add_problems([Problem::new(ProblemCode::PortBlocked, words).about(service)]);
+    report.add_problems([problem.about(service)]);
 }
 
 #[cfg(test)]

@@ -100,10 +100,7 @@ pub fn choices(
 
 pub fn print_origin(entry: &StoreEntry) {
     let offer = &entry.offer;
-    eprintln!(
-        "{} {}, from the store {}. Thermidor has not tested it.",
-        offer.app.title, offer.version, offer.store
-    );
+    eprintln!("{}, from the store {}. Thermidor has not tested it.", offer.title_and_version(), offer.store);
     entry.warnings().iter().for_each(|words| eprintln!("warning: {words}"));
 }
 
