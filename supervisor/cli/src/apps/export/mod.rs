@@ -78,7 +78,7 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
         eprintln!("Exported {app}, with its passwords in clear. `docker compose up` in {folder} runs it.");
         if let Some(held) = compose_file::held_by_home(project) {
             eprintln!(
-                "On a radiator that fails while the home has the app's {held}. Remove {app} with `thermidor edit` if \
+                "Compose can't start it on a radiator while the home has the app's {held}. Remove {app} with `thermidor edit` if \
                  you haven't yet; they are free some seconds later."
             );
         }
