@@ -299,8 +299,9 @@ impl Primary {
             true => peer.stream.as_ref().is_some_and(|stream| stream.is_complete()),
             false => peer.session.is_none(),
         };
-        let is_durable =
-            self.changed <= self.all_durable && self.waiting.is_empty() && self.flushes.is_empty();
+        // A flush without changes is answered at once, and an idle volume gets two a second.
+        let only_flushes_wait = self.waiting.iter().all(|(_, op)| matches!(op, DeviceOp::Flush));
+        let is_durable = self.changed <= self.all_durable && only_flushes_wait && self.flushes.is_empty();
         let set_changes = self.proposed.is_some() || self.maybe_in.is_some();
         is_durable
             && !set_changes
