@@ -78,6 +78,21 @@ pub enum ProjectMount {
     Volume(String),
 }
 
+/// Under Compose a part also answers to its container's name, and to each name followed by that of the network. The
+/// network has this `key` in the project, and maybe a `shared` name.
+pub fn add_compose_names(
+    names: &mut BTreeSet<String>,
+    project: &str,
+    part: &str,
+    key: &str,
+    shared: Option<&str>,
+) {
+    names.extend(container_names(project, part));
+    let network = shared.map_or_else(|| format!("{project}_{key}"), str::to_owned);
+    let qualified = Vec::from_iter(names.iter().map(|name| format!("{name}.{network}")));
+    names.extend(qualified);
+}
+
 /// What Compose calls a part's container, and what its first version did.
 pub fn container_names(project: &str, part: &str) -> [String; 2] {
     [format!("{project}-{part}-1"), format!("{project}_{part}_1")]

@@ -2,7 +2,7 @@
 
 use super::plan::{AppPlan, PartPlan};
 use crate::docker::EngineError;
-use crate::docker::compose_project::container_names;
+use crate::docker::compose_project::add_compose_names;
 use crate::docker::listed_network::ListedNetwork;
 use bollard::models::{EndpointIpamConfig, EndpointSettings};
 use serde::Serialize;
@@ -105,14 +105,10 @@ fn extra_hosts(part: &PartPlan, gateway: Option<Ipv4Addr>) -> Vec<String> {
     part.spec.options.extra_hosts.iter().map(entry).collect()
 }
 
-/// Under Compose a part also answers to its container's name, and to each name followed by that of the network.
 fn with_compose_names(plan: &AppPlan, part: &str, key: &str, mut attachment: Attachment) -> Attachment {
     let (project, names) = (&plan.name_prefix, &mut attachment.names);
     if !project.is_empty() && !names.is_empty() {
-        names.extend(container_names(project, part));
-        let network = plan.shared_name(key).map_or_else(|| format!("{project}_{key}"), str::to_owned);
-        let qualified = Vec::from_iter(names.iter().map(|name| format!("{name}.{network}")));
-        names.extend(qualified);
+        add_compose_names(names, project, part, key, plan.shared_name(key));
     }
     attachment
 }

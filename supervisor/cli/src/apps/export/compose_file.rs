@@ -9,7 +9,7 @@ use thermidor_model::spec::{
     AppNetwork, AppPort, AppSpec, Condition, EngineOptions, EnvValue, HealthSpec, Hook, MountSource,
     PartMount, PartNetwork, PartSpec, Restart,
 };
-use thermidor_services::docker::compose_project::container_names;
+use thermidor_services::docker::compose_project::add_compose_names;
 
 /// The fields of [`EngineOptions`] that Compose calls otherwise.
 const RENAMED: [(&str, &str); 5] = [
@@ -63,11 +63,8 @@ pub fn keep_names(app: &mut AppSpec) {
     for (name, part) in app.parts.iter_mut().chain(&mut app.on_demand) {
         let PartNetwork::Joined(joined) = &mut part.network else { continue };
         for (key, attachment) in joined.iter_mut().filter(|(_, it)| !it.names.is_empty()) {
-            attachment.names.extend(container_names(project, name));
-            let shared = app.networks.get(key).and_then(|it| it.shared.clone());
-            let network = shared.unwrap_or_else(|| format!("{project}_{key}"));
-            let qualified = Vec::from_iter(attachment.names.iter().map(|it| format!("{it}.{network}")));
-            attachment.names.extend(qualified);
+            let shared = app.networks.get(key).and_then(|it| it.shared.as_deref());
+            add_compose_names(&mut attachment.names, project, name, key, shared);
         }
     }
 }
