@@ -177,7 +177,8 @@ pub(super) struct WrittenEnvFile {
 }
 
 impl WrittenEnvFile {
-    pub fn read(item: &Node, path: &str, findings: &mut Findings) -> Option<Self> {
+    /// A message about an unknown key lists the `known` ones.
+    pub fn read(item: &Node, path: &str, known: &str, findings: &mut Findings) -> Option<Self> {
         if let Value::Text(file) = &item.value {
             return Some(Self { file: file.clone(), place: item.place, is_required: true, is_raw: false });
         }
@@ -185,7 +186,7 @@ impl WrittenEnvFile {
         let written = needed_word(&mut fields, "path", findings);
         let is_required = yes_or_no(&mut fields, "required", findings).unwrap_or(true);
         let raw = parsed(&mut fields, "format", "`raw`", |given| (given == "raw").then_some(()), findings);
-        close(fields, "path required format", findings);
+        close(fields, known, findings);
         written.map(|(file, place)| Self { file, place, is_required, is_raw: raw.is_some() })
     }
 }

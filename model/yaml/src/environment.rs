@@ -100,7 +100,7 @@ fn env_files(
     let one = std::slice::from_ref(node);
     let list = if matches!(node.value, Value::Map(_)) { one } else { items(node, path, findings) };
     for item in list {
-        let Some(written) = WrittenEnvFile::read(item, path, findings) else { continue };
+        let Some(written) = WrittenEnvFile::read(item, path, "path required", findings) else { continue };
         let (file, place) = (written.file.as_str(), written.place);
         if written.is_raw {
             findings.error(item.place, "`env_file.format` is refused").help("the format is Compose's .env");

@@ -113,7 +113,8 @@ fn env_file(
     project: &ComposeProject<'_>,
     findings: &mut Findings,
 ) -> Option<Variables> {
-    let WrittenEnvFile { file, is_required, is_raw, .. } = WrittenEnvFile::read(item, path, findings)?;
+    let WrittenEnvFile { file, is_required, is_raw, .. } =
+        WrittenEnvFile::read(item, path, "path required format", findings)?;
     let file = project.path(&file, item.place);
     project.env_files_of_parts.borrow_mut().insert(project.whole(&file));
     if !is_required && !project.has_file(&file) {
