@@ -94,8 +94,13 @@ pub fn add_compose_names(
 }
 
 /// What Compose calls a part's container, and what its first version did.
-pub fn container_names(project: &str, part: &str) -> [String; 2] {
-    [format!("{project}-{part}-1"), format!("{project}_{part}_1")]
+pub fn container_names(project: &str, part: &str) -> Vec<String> {
+    // The second instance of a scaled service `web` is the part `web-2`.
+    let instance = part.rsplit_once('-').filter(|(_, number)| number.parse::<u8>().is_ok_and(|it| it > 1));
+    let names = |(service, number)| {
+        [format!("{project}-{service}-{number}"), format!("{project}_{service}_{number}")]
+    };
+    [(part, "1")].into_iter().chain(instance).flat_map(names).collect()
 }
 
 impl Engine {

@@ -404,3 +404,11 @@ fn a_part_has_the_names_that_compose_gives_and_is_not_replaced_for_them() {
         assert!(wired["db"].endpoints[0].attachment.names.contains(name), "{name}");
     }
 }
+
+#[test]
+fn a_further_instance_has_the_number_that_compose_gives() {
+    let plan = planned(&AppSpec { project: "wiki".into(), ..app(&["db", "db-2"]) });
+    let networks = BTreeMap::from([("default".to_owned(), network("10.0.0.0/24"))]);
+    let wired = wire(&plan.for_test_restore(), &networks, false).unwrap();
+    assert!(wired["db-2"].endpoints[0].attachment.names.contains("wiki-db-2"));
+}
