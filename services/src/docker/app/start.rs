@@ -83,7 +83,10 @@ impl Engine {
         let Some(before) = before else { return Ok(false) };
         let found = self.inspect_named(id).await?;
         self.apps.unanswered_starts.lock().remove(id);
-        Ok(found.is_some_and(|found| found.started_at() != before.as_ref()))
+        // A run that was killed, such as at the end of a lease, has to be repeated.
+        const KILLED: i64 = 137;
+        Ok(found
+            .is_some_and(|found| found.started_at() != before.as_ref() && found.state.exit_code != KILLED))
     }
 
     /// Does all that precedes a start, for one part at a time. Returns it and all parts; `None`: it has started already.

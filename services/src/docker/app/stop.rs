@@ -71,6 +71,8 @@ impl Engine {
         if !inspected.state.running {
             return Ok(());
         }
+        // Its next start is a new one, and no retry.
+        self.apps.unanswered_starts.lock().remove(&inspected.id);
         let (shown, grace) = (format!("{service}/{}", part.name), own_grace(inspected).min(grace_max));
         if let Some(declared) = app.and_then(|app| app.parts.get(&part.name)) {
             inspected.lift_quota();

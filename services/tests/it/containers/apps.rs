@@ -505,8 +505,18 @@ async fn a_taken_name_or_a_failing_log_driver_keeps_no_part_from_running() {
 
 #[tokio::test]
 async fn a_job_runs_once_although_its_start_gets_no_answer() {
+    assert_eq!(runs_after_an_unanswered_start(0).await, 1);
+}
+
+#[tokio::test]
+async fn a_part_that_was_killed_after_an_unanswered_start_runs_again() {
+    assert_eq!(runs_after_an_unanswered_start(137).await, 2);
+}
+
+async fn runs_after_an_unanswered_start(exit_code: u8) -> usize {
+    let script = format!("echo ran >> /data/runs; exit {exit_code}");
     let stage = set().await;
-    let (plan, found) = prepared(&stage, &app(&[("job", "echo ran >> /data/runs")])).await;
+    let (plan, found) = prepared(&stage, &app(&[("job", script.as_str())])).await;
     let (host, id) =
         (format!("--host=unix://{}", stage.config.socket.display()), found.parts["job"].id.clone());
     let start_in_silence = move |request: &str| {
@@ -520,6 +530,6 @@ async fn a_job_runs_once_although_its_start_gets_no_answer() {
     };
     let engine = stage.behind_proxy(start_in_silence).await;
     assert!(engine.start_part(&plan, "job", 1).await.unwrap_err().is_temporary());
-    engine.start_part(&plan, "job", 1).await.unwrap();
-    assert_eq!(written(&plan, "runs").await, "ran");
+    assert_eq!(engine.start_part(&plan, "job", 1).await.is_ok(), exit_code == 0);
+    written(&plan, "runs").await.lines().count()
 }
