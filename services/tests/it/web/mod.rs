@@ -189,9 +189,13 @@ impl WebServer {
     async fn start_acme(&self, site: &str) -> (String, String) {
         let folder = self.stage.folder("acme");
         fs::write(folder.join("acme.json"), include_str!("acme.json")).unwrap();
+        // Caddy does not sign its own address: at its start it deletes empty folders, also the one that it has just made
+        // for that certificate, and would try again only after a minute.
         let run = format!(
             "read -r own _ < <(hostname -I); echo {} {site} >> /etc/hosts; sed -i s/OWN_ADDRESS/$own/ \
-             /srv/acme/acme.json; exec caddy run --config /srv/acme/acme.json",
+             /srv/acme/acme.json; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=Public \
+             -addext subjectAltName=IP:$own -keyout /srv/acme/root.key -out /srv/acme/root.crt \
+             && exec caddy run --config /srv/acme/acme.json",
             self.ip
         );
         let mount = BindMount {
@@ -211,7 +215,7 @@ impl WebServer {
         assert_eq!(self.stage.engine.prepare(&plan).await, Readiness::Ready);
         let ip = self.stage.engine.start(&name("acme"), 1).await.unwrap().address.unwrap();
         let directory = format!("https://{ip}:9443/acme/local/directory");
-        let root = folder.join("pki/authorities/local/root.crt");
+        let root = folder.join("root.crt");
         eventually(|| {
             let mut curl = Command::new("curl");
             let asked =
