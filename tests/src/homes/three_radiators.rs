@@ -32,7 +32,7 @@ pub struct RecordHome {
     pub home: Home,
     acknowledged: Vec<String>,
     rounds: u32,
-    timing: Timing,
+    pub timing: Timing,
 }
 
 /// The home's `home.yaml`, with additional services and volumes.
@@ -62,12 +62,20 @@ impl RecordHome {
 
     /// The same with long leases, for a test in which a stall of a second must cause no failover.
     pub fn form_patient(test: &str) -> Result<Self> {
-        Ok(Self { timing: Timing::default().slower(3), ..Self::form_on(test, &|_| {}, &["--slow=3"])? })
+        Self::form_patient_on(test, &|_| {})
+    }
+
+    pub fn form_patient_on(test: &str, change: &dyn Fn(&mut Options)) -> Result<Self> {
+        Ok(Self { timing: Timing::default().slower(3), ..Self::form_on(test, change, &["--slow=3"])? })
     }
 
     /// Runs a test in a new home, which must heal afterwards and report no problem.
     pub fn test(test: impl FnOnce(&mut Self)) {
-        let mut home = Self::form("record").expect("a home of three");
+        Self::test_in(Self::form("record").expect("a home of three"), test);
+    }
+
+    /// The same in a home that the caller has formed.
+    pub fn test_in(mut home: Self, test: impl FnOnce(&mut Self)) {
         test(&mut home);
         home.home
             .wait(HEAL_S, "all troubles to end", |s| s.radiators.iter().all(|m| m.troubles.is_empty()))

@@ -38,7 +38,7 @@ fn container(radiator: &Radiator) -> Vec<u32> {
 /// The daemon may be down for a while: the service keeps running, and no connection ends.
 #[test]
 fn the_actives_daemon_killed_interrupts_nothing() {
-    RecordHome::test(|home| {
+    RecordHome::test_in(RecordHome::form_patient("daemon").unwrap(), |home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let delivered = home.audit_during(|home| kill_unit(home.radiator(&active)?, "run")).unwrap();
@@ -65,7 +65,7 @@ fn a_leader_that_is_asked_to_stop_passes_the_leadership_on() {
 /// On a busy disk the engine answers a new daemon sooner than a volume's process does.
 #[test]
 fn a_new_daemon_waits_for_a_slow_volume_process_and_kills_nothing() {
-    RecordHome::test(|home| {
+    RecordHome::test_in(RecordHome::form_patient("slow-volume").unwrap(), |home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let radiator = home.radiator(&active).unwrap();
