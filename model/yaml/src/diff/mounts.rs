@@ -7,7 +7,7 @@ use thermidor_model::spec::{HomeSpec, MountSpec, ServiceSpec};
 use thermidor_model::state::declared_service_of;
 use thermidor_model::{Feature, ServiceName, State};
 
-/// Why a subfolder can't take the place of a volume's root. Version 0.1.0 ignored `subpath`, so a service that has one
+/// Why a subfolder can't take the place of a volume's root. Release 8816656 ignored `subpath`, so a service that has one
 /// may have its files in the root.
 pub(super) fn hidden_files(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Vec<String> {
     let before =
