@@ -17,7 +17,7 @@ KILLS ?= 200
 ARCH =
 NEXTEST = "$$(scripts/program cargo-nextest)" nextest run -p thermidor-libraries --status-level fail
 
-.PHONY: all check lints fix demo test test-all release-check t faults soak mutants bench package apt-repository clean
+.PHONY: all check lints fix demo test test-all release-check t faults soak mutants bench package apt-repository dist clean
 
 # tests/libraries says why it is selected too.
 all:
@@ -104,6 +104,16 @@ package:
 apt-repository:
 	scripts/setup --only reprepro:reprepro gpg:gpg
 	scripts/apt-repository
+
+# What a release publishes, in target/dist/: both packages, their checksums, and the repository. It needs a machine with amd64.
+dist:
+	rm -rf target/dist
+	PROFILE=release scripts/package amd64
+	PROFILE=release scripts/package arm64
+	$(MAKE) apt-repository
+	mkdir target/dist
+	cp -a target/package/*.deb target/apt target/dist/
+	cd target/dist && sha256sum *.deb >SHA256SUMS
 
 clean:
 	-target/debug/thermidor lab-sweep

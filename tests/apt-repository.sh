@@ -1,27 +1,33 @@
 #!/usr/bin/env bash
-# Makes an apt repository of tiny packages and installs from it as docs/reference/install.md says, in folders of its own: no
-# system is changed.
+# Runs `make dist` with tiny packages, and installs from its repository as docs/reference/install.md says, in folders of its
+# own: no system is changed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source=$PWD
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 export XDG_DATA_HOME=$dir/data
-unset KEY
+unset KEY MAKEFLAGS
 fail() { echo "$1"; cat "$dir/said" 2>/dev/null; exit 1; }
 
-# The script finds packages beside itself, and leaves the repository there.
-mkdir -p "$dir/tree/target/package" "$dir/tree/scripts"
+# The scripts work in the tree that they are in. A stand-in packs a file instead of the program.
+mkdir -p "$dir/tree/scripts"
+cp "$source/Makefile" "$dir/tree/"
 cp "$source/scripts/apt-repository" "$dir/tree/scripts/"
-repository=$dir/tree/target/apt
-for architecture in amd64 arm64; do
-  root=$dir/$architecture
-  mkdir -p "$root/DEBIAN" "$root/usr/share/thermidor"
-  echo "$architecture" >"$root/usr/share/thermidor/architecture"
-  printf '%s\n' "Package: thermidor" "Version: 1+20270101.abc" "Architecture: $architecture" "Section: admin" \
-    "Priority: optional" "Maintainer: a test <test@localhost>" "Description: a test" >"$root/DEBIAN/control"
-  dpkg-deb --root-owner-group --build "$root" "$dir/tree/target/package/thermidor_$architecture.deb" >/dev/null
-done
+ln -s /bin/true "$dir/tree/scripts/setup"
+cat >"$dir/tree/scripts/package" <<'END'
+#!/bin/sh -eu
+[ "$PROFILE" = release ]
+mkdir -p "$1/DEBIAN" "$1/usr/share/thermidor" target/package
+echo "$1" >"$1/usr/share/thermidor/architecture"
+printf '%s\n' "Package: thermidor" "Version: $VERSION" "Architecture: $1" "Section: admin" \
+  "Priority: optional" "Maintainer: a test <test@localhost>" "Description: a test" >"$1/DEBIAN/control"
+rm -f target/package/*_"$1.deb"
+dpkg-deb --root-owner-group --build "$1" target/package
+END
+chmod +x "$dir/tree/scripts/package"
+dist=$dir/tree/target/dist
+repository=$dist/apt
 
 # apt on a machine where nothing is installed but this source and its key.
 mkdir -p "$dir"/machine/{etc/apt/{apt.conf.d,preferences.d,sources.list.d,keyrings},var/lib/{dpkg,apt/lists/partial}} \
@@ -39,9 +45,13 @@ apt() { # architecture, arguments of apt-get...
   APT_CONFIG=$dir/apt.conf apt-get -o "APT::Architecture=$1" -o "APT::Architectures::=$1" "${@:2}" >"$dir/said" 2>&1
 }
 
-publish() { "$dir/tree/scripts/apt-repository" >"$dir/said" 2>&1 || fail "the repository can't be made"; }
+publish() { # version, arguments of make...
+  VERSION=$1 PROFILE=dev make -C "$dir/tree" dist "${@:2}" >"$dir/said" 2>&1 || fail "make dist has failed"
+  [ "$(cd "$dist" && LC_ALL=C sha256sum --check SHA256SUMS)" = "$(printf '%s: OK\n' "thermidor_$1"_{amd64,arm64}.deb)" ] ||
+    fail "the checksums are not those of this version's two packages"
+}
 
-publish
+publish 1+20270101.abc
 cp "$repository/thermidor.gpg" "$keyring"
 for architecture in amd64 arm64; do
   apt "$architecture" update || fail "apt refuses the repository"
@@ -50,13 +60,13 @@ for architecture in amd64 arm64; do
     tar -xO ./usr/share/thermidor/architecture | grep -qx "$architecture" || fail "that is not the one for $architecture"
 done
 
-publish
+publish 2
 apt amd64 update || fail "the next version has another key"
 
 export GNUPGHOME=$dir/gpg
 mkdir -m 700 "$GNUPGHOME"
 gpg --batch --quiet --passphrase "" --quick-generate-key somebody@localhost ed25519 sign never 2>"$dir/said"
-KEY=somebody@localhost publish
+publish 3 KEY=somebody@localhost
 gpgconf --kill all
 if apt amd64 update; then fail "apt accepts a key that nobody trusts"; fi
 grep -qE 'NO_PUBKEY|Missing key' "$dir/said" || fail "apt refuses it for another reason"
