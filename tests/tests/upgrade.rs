@@ -15,6 +15,7 @@ use thermidor_model::state::FEATURE_LEVEL;
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::image_context::{Asset, image};
 use thermidor_services::recipe::mail::mail_image;
+use thermidor_tests::homes::agreement::Sight;
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
 use thermidor_tests::homes::new_image::upgrade_without_mirror;
 use thermidor_tests::homes::packaged::outdated;
@@ -27,6 +28,9 @@ const RELEASED: &str = "THERMIDOR_RELEASED";
 
 /// The environment variable with its commit.
 const COMMIT: &str = "THERMIDOR_RELEASED_COMMIT";
+
+/// The releases after which docs/reference/compatibility.md leaves steps to a person.
+const WITH_STEPS_BY_HAND: [&str; 2] = ["8816656", "1b6871b"];
 
 /// The mail image of the released version. A lab's radiators can't build it themselves, for they have no internet.
 fn released_mail_image() -> Result<Image> {
@@ -156,6 +160,10 @@ impl Upgrade {
         let mail = clients.stop(&home.home.home.lab)?;
         ensure!(mail.messages > 20, "{mail:?}");
         println!("{} messages, none lost", mail.messages);
+        let commit = std::env::var(COMMIT)?;
+        if !WITH_STEPS_BY_HAND.iter().any(|release| commit.starts_with(release)) {
+            home.home.agrees("an upgrade that leaves nothing to a person", Sight::is_healthy)?;
+        }
         home.home.check_replicas()
     }
 }
