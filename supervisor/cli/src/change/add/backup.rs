@@ -110,8 +110,7 @@ impl AddBackup<'_> {
             return Err(CommandError::new(why)
                 .with_hint(format!("{hint}, and then `thermidor add backup --to {name}`")));
         }
-        let home_file =
-            HomeFile::complete(paths, file, &state, self.consent)?.with_machines(&state, self.consent)?;
+        let home_file = HomeFile::open(paths, file, &state, self.consent)?;
         let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
         let text = match &login {
             Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,
@@ -130,12 +129,7 @@ impl AddBackup<'_> {
         }
         prepare(paths, &state, &spec, name, password.as_ref().and_then(Password::text))?;
         if has_changes {
-            home_file.declare(
-                paths,
-                proposal,
-                &text,
-                password.as_ref().map(|it| (&secret, it)).as_slice(),
-            )?;
+            home_file.declare(paths, proposal, password.as_ref().map(|it| (&secret, it)).as_slice())?;
         }
         Ok(())
     }

@@ -78,13 +78,19 @@ impl<'a> HomeFile<'a> {
         Ok(Self { text, borrowed: files.borrow(|_| true)?, ..file })
     }
 
-    /// For the first home.yaml of a home, a person at a terminal says what its radiators are.
-    pub fn with_machines(mut self, state: &State, consent: &Consent) -> Result<Self, CommandError> {
-        if self.guesses_power && std::io::stdin().is_terminal() && !consent.yes && !consent.dry_run {
-            self.text = founded(state, &super::machine_kind::asked(&radiator_names(state))?);
-            self.guesses_power = false;
+    /// The file to add to. For the first home.yaml of a home, a person at a terminal says what its radiators are.
+    pub fn open(
+        paths: &Paths,
+        path: &'a Path,
+        state: &State,
+        consent: &Consent,
+    ) -> Result<Self, CommandError> {
+        let mut file = Self::complete(paths, path, state, consent)?;
+        if file.guesses_power && std::io::stdin().is_terminal() && !consent.yes && !consent.dry_run {
+            file.text = founded(state, &super::machine_kind::asked(&radiator_names(state))?);
+            file.guesses_power = false;
         }
-        Ok(self)
+        Ok(file)
     }
 
     /// The plan for a new text of this file.
@@ -117,10 +123,9 @@ impl<'a> HomeFile<'a> {
         &self,
         paths: &Paths,
         mut proposal: Proposal,
-        text: &str,
         secrets: &[(&FirstLogin, &Password)],
     ) -> Result<(), CommandError> {
-        let draft = self.draft(text)?;
+        let draft = self.draft(&proposal.text)?;
         let updates = proposal.changed_images(&Default::default())?;
         let copies = std::mem::take(&mut proposal.copies);
         let new =
@@ -128,7 +133,7 @@ impl<'a> HomeFile<'a> {
         let if_unknown = drawn(secrets).map(|(FirstLogin { user, .. }, drawn)| {
             format!("the home may have accepted it: `thermidor status` shows that. {user} then has the password {drawn}")
         });
-        execute_with_secrets(paths, proposal, text, &Vec::from_iter(new), None, if_unknown)?;
+        execute_with_secrets(paths, proposal, &Vec::from_iter(new), None, if_unknown)?;
         if let Some((login, password)) = drawn(secrets) {
             println!("{} has the password {password}", login.user);
             eprintln!("  It is shown only now. `thermidor secret set {}` changes it.", login.secret);
@@ -160,7 +165,6 @@ fn drawn<'s>(secrets: &[(&'s FirstLogin, &'s Password)]) -> Option<(&'s FirstLog
 pub fn execute_with_secrets(
     paths: &Paths,
     proposal: Proposal,
-    text: &str,
     secrets: &[(&str, &str)],
     app: Option<&ServiceName>,
     if_unknown: Option<String>,
@@ -169,6 +173,7 @@ pub fn execute_with_secrets(
         client::ask(paths, request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
             .map(drop)
     };
+    let text = proposal.text.clone();
     let sealed = secrets.iter().try_for_each(|&(name, value)| set(name, Some(value)));
     let Err(refused) = sealed.and_then(|()| proposal.execute(paths)) else { return Ok(()) };
     // An answer that came too late is no refusal.

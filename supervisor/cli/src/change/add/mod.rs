@@ -104,8 +104,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     let state: State = client::ask(paths, request::State)?;
     let home: HomeStatus = client::ask(paths, request::Status)?;
     let file = &args.file;
-    let home_file =
-        HomeFile::complete(paths, file, &state, &args.consent)?.with_machines(&state, &args.consent)?;
+    let home_file = HomeFile::open(paths, file, &state, &args.consent)?;
     let text = &home_file.text;
     let (old, _) = apply::validate(file, text)?;
     if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| recipe == Recipe::Gateway) {
@@ -120,7 +119,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
         }
         print_preflight(paths, &home, apply::validate(file, &text)?.0.services.get(vault));
         proposal.confirm(&args.consent)?;
-        home_file.declare(paths, proposal, &text, &[])?;
+        home_file.declare(paths, proposal, &[])?;
         println!("{}", passage.next_steps(&state));
         return Ok(());
     }
@@ -152,7 +151,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     print_preflight(paths, &home, new.services.get(&new_service.service));
     let password = login.map(|login| Password::of(login, &state)).transpose()?;
     proposal.confirm(&args.consent)?;
-    home_file.declare(paths, proposal, &text, &Vec::from_iter(login.zip(password.as_ref())))?;
+    home_file.declare(paths, proposal, &Vec::from_iter(login.zip(password.as_ref())))?;
     if let Some(domain) = login.and_then(|login| Some(login.user.split_once('@')?.1)) {
         eprintln!(
             "  `thermidor mail setup {domain}` adds DNS records, signatures, a certificate and the spam filter."

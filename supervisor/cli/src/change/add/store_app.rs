@@ -222,7 +222,7 @@ impl NewApp {
         let secrets = Vec::from_iter(secrets.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let hint =
             "if `thermidor status` shows the app, `thermidor home-yaml --to FOLDER` writes out its files";
-        execute_with_secrets(paths, proposal, &self.text, &secrets, Some(&self.name), Some(hint.into()))
+        execute_with_secrets(paths, proposal, &secrets, Some(&self.name), Some(hint.into()))
     }
 }
 

@@ -107,8 +107,7 @@ impl StoreFlags {
         wait: Wait,
     ) -> Result<(), CommandError> {
         let state: State = client::ask(paths, request::State)?;
-        let home_file = HomeFile::complete(paths, file, &state, consent)?;
-        let home_file = home_file.with_machines(&state, consent)?;
+        let home_file = HomeFile::open(paths, file, &state, consent)?;
         let (old, _) = apply::validate(file, &home_file.text)?;
         let entry = self.stores(paths, &home_file)?.entry(id)?;
         let name = free_name(self.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;

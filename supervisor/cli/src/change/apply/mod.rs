@@ -197,7 +197,7 @@ fn borrow_projects(
 /// The text of a home.yaml that was checked, and what it would change.
 pub struct Proposal {
     file: PathBuf,
-    text: String,
+    pub text: String,
     spec: HomeSpec,
     /// The packed build contexts that this machine does not have.
     contexts: BTreeMap<String, SharedBytes>,

@@ -77,8 +77,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
             .with_hint("upgrade those that `thermidor status` names"));
     }
     let home: HomeStatus = client::ask(paths, request::Status)?;
-    let home_file =
-        HomeFile::complete(paths, &args.file, &state, &args.consent)?.with_machines(&state, &args.consent)?;
+    let home_file = HomeFile::open(paths, &args.file, &state, &args.consent)?;
     let mut draft = MailDraft::of(&home_file.text, &service, &args, &state, &home)?;
     let spec = draft.add_features(&args)?;
     (draft.settings.text, _) =
@@ -115,7 +114,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
         }
         proposal.confirm(&args.consent)?;
         let secrets: Vec<_> = secrets.iter().map(|(login, password)| (*login, password)).collect();
-        home_file.declare(paths, proposal, text, &secrets)?;
+        home_file.declare(paths, proposal, &secrets)?;
     }
     if args.no_wait {
         eprintln!(
