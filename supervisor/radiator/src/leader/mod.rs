@@ -1,15 +1,13 @@
 //! The leader's loop: observe -> plan -> propose. Telemetry and granted leases stay in memory, so a new leader knows
 //! nothing, and the planner takes that into account.
 
-mod error;
-mod extension;
 mod moves;
 mod requests;
 
-pub use error::LeaderError;
-pub use requests::{RemoveMember, ShowView};
+pub use requests::{LeaderError, RemoveMember, ShowView};
 
 use crate::placement_changes::placement_changed;
+use anyhow::{bail, ensure};
 use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -21,7 +19,7 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::within;
 use thermidor_model::lease::{GrantedLeases, LeaseScope, TermStart};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed, Report};
-use thermidor_model::{Command, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
+use thermidor_model::{Command, Feature, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
 use thermidor_planner::placement::{Action, Now, Reason, UNREACHABLE_MAX_MS, plan, small_disks};
 use thermidor_planner::voters;
 use thermidor_raft::{Leadership, Node};
@@ -195,6 +193,24 @@ impl Leader {
         drop(book);
         if news {
             self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// The only voter extends the leases before its daemon stops, because no other member can renew them.
+    /// Returns once every guard has its long leases. Does nothing on other members.
+    pub async fn extend_leases(&self) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
+        let alone = self.leadership().ok().filter(|it| it.voters.iter().eq([&self.node.id()]));
+        let Some(leadership) = alone.filter(|_| state.has(Feature::LeaseExtension)) else { return Ok(()) };
+        let command = self.book(&leadership)?.ledger.begin_extension(&state);
+        let deadline = within(slowness::stretched(PROPOSE_MAX));
+        if let Outcome::Refused(refusal) = self.node.propose_as_leader(command, deadline).await? {
+            bail!("{refusal}");
+        }
+        while !self.book(&leadership)?.ledger.is_extension_confirmed() {
+            ensure!(tokio::time::Instant::now() < deadline, "a guard has not confirmed them");
+            tokio::time::sleep(Duration::from_millis(state.timing.renew_ms / 2)).await;
         }
         Ok(())
     }
