@@ -95,7 +95,7 @@ impl State {
             return Some(INBOX.into());
         }
         let name = name.strip_prefix('.')?;
-        let path = decode(name).unwrap_or_else(|| name.into()).replace('.', "/");
+        let path = decode(name).replace('.', "/");
         Some(if self.has_dots_in_folders(service) { unescape_folder(&path) } else { path })
     }
 
@@ -141,7 +141,7 @@ fn in_volume(mounts: &[MountSpec], path: &[&str]) -> Option<String> {
 }
 
 /// The name of a mail folder on the disk, in IMAP's modified UTF-7 (RFC 3501, section 5.1.3).
-fn encode(name: &str) -> String {
+pub fn encode(name: &str) -> String {
     let is_plain = |sign: &char| (' '..='~').contains(sign);
     let signs: Vec<char> = name.chars().collect();
     let runs = signs.chunk_by(|one, next| is_plain(one) == is_plain(next));
@@ -156,18 +156,23 @@ fn encode(name: &str) -> String {
     .collect()
 }
 
-fn decode(mut name: &str) -> Option<String> {
-    let mut text = String::new();
-    while let Some((plain, rest)) = name.split_once('&') {
-        let (encoded, rest) = rest.split_once('-')?;
-        let bytes = BASE64_STANDARD_NO_PAD.decode(encoded.replace(',', "/")).ok()?;
-        let units: Vec<u16> =
-            bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]])).collect();
-        text += plain;
-        text += &if encoded.is_empty() { "&".into() } else { String::from_utf16(&units).ok()? };
-        name = rest;
-    }
-    Some(text + name)
+/// From modified UTF-7. A name that is not in it is taken as it is.
+pub fn decode(name: &str) -> String {
+    let decoded = || {
+        let mut runs = name.split('&');
+        let mut text = runs.next()?.to_owned();
+        for run in runs {
+            let (coded, plain) = run.split_once('-')?;
+            let bytes = BASE64_STANDARD_NO_PAD.decode(coded.replace(',', "/")).ok()?;
+            let (pairs, rest) = bytes.as_chunks::<2>();
+            let units: Vec<u16> = pairs.iter().copied().map(u16::from_be_bytes).collect();
+            let run = String::from_utf16(&units).ok().filter(|_| rest.is_empty())?;
+            text.push_str(if coded.is_empty() { "&" } else { &run });
+            text.push_str(plain);
+        }
+        Some(text)
+    };
+    decoded().unwrap_or_else(|| name.to_owned())
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! What a folder from elsewhere is called here. Names have `/` between their levels.
 
 use crate::imap::ListedFolder;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
 use thermidor_model::restore_part::escape_level;
+
+pub use thermidor_model::restore_part::{decode, encode};
 
 pub const INBOX: &str = "INBOX";
 pub const ARCHIVE: &str = "Archive";
@@ -90,41 +90,6 @@ pub fn from_listed(folder: &ListedFolder, prefix: &str) -> String {
     let name = folder.name.strip_prefix(prefix).unwrap_or(&folder.name);
     let path: Vec<String> = name.split(|c: char| Some(c) == folder.separator).map(decode).collect();
     from_path(&path)
-}
-
-/// To IMAP's modified UTF-7.
-pub fn encode(name: &str) -> String {
-    let mut text = String::new();
-    let characters: Vec<char> = name.chars().collect();
-    for run in characters.chunk_by(|a, b| a.is_ascii() == b.is_ascii()) {
-        let run: String = run.iter().collect();
-        if run.is_ascii() {
-            text.push_str(&run.replace('&', "&-"));
-        } else {
-            let bytes: Vec<u8> = run.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            text.push_str(&format!("&{}-", STANDARD_NO_PAD.encode(bytes).replace('/', ",")));
-        }
-    }
-    text
-}
-
-/// From modified UTF-7. A name that is not in it is taken as it is.
-pub fn decode(name: &str) -> String {
-    let decoded = || {
-        let mut runs = name.split('&');
-        let mut text = runs.next()?.to_owned();
-        for run in runs {
-            let (coded, plain) = run.split_once('-')?;
-            let bytes = STANDARD_NO_PAD.decode(coded.replace(',', "/")).ok()?;
-            let (pairs, rest) = bytes.as_chunks::<2>();
-            let units: Vec<u16> = pairs.iter().copied().map(u16::from_be_bytes).collect();
-            let run = String::from_utf16(&units).ok().filter(|_| rest.is_empty())?;
-            text.push_str(if coded.is_empty() { "&" } else { &run });
-            text.push_str(plain);
-        }
-        Some(text)
-    };
-    decoded().unwrap_or_else(|| name.to_owned())
 }
 
 #[cfg(test)]

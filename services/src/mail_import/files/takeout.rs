@@ -183,7 +183,8 @@ impl TakeoutLabels {
         };
         message.flags.extend(is_read.then(|| "\\Seen".to_owned()));
         message.flags.extend((first == Some("Drafts")).then(|| "\\Draft".to_owned()));
-        message.flags.extend(own.iter().map(|label| folder_name::encode(label)));
+        let keywords = own.iter().map(|label| label.replace(|c: char| c.is_ascii_control(), "_"));
+        message.flags.extend(keywords.map(|keyword| folder_name::encode(&keyword)));
         message
     }
 }
