@@ -67,6 +67,19 @@ pub fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
+/// The entries of a folder; none if it does not exist.
+pub fn entries_in(dir: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    match fs::read_dir(dir) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.collect(),
+    }
+}
+
+/// The names in a folder; none if it does not exist.
+pub fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+    Ok(entries_in(dir)?.iter().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect())
+}
+
 /// Removes a file that may be gone already; returns whether it was there.
 pub fn remove_if_there(path: &Path) -> io::Result<bool> {
     was_there(fs::remove_file(path))

@@ -12,6 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use thermidor_host::disk_space::DiskSpace;
+use thermidor_host::durable_file::entries_in;
 
 /// A repository that was not opened for so long is no longer in use; longer than any interval of backups.
 const IDLE: Duration = Duration::from_secs(35 * 24 * 3600);
@@ -100,12 +101,7 @@ fn size(dir: &Path) -> io::Result<u64> {
 }
 
 fn list_files(dir: &Path, files: &mut Vec<Cached>) -> io::Result<()> {
-    let entries = match fs::read_dir(dir) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries?,
-    };
-    for entry in entries {
-        let entry = entry?;
+    for entry in entries_in(dir)? {
         let about = entry.metadata()?;
         if about.is_dir() {
             list_files(&entry.path(), files)?;

@@ -35,8 +35,8 @@ pub use set_aside::{carry_set_aside, keep_only_changes};
 pub use staging::{delete_kept_files, discard_restored, new_staging, staging, sync_staging};
 pub use swap::{ExchangeResult, exchange, finish, has_restored, next_files, source};
 pub use unchanged::link_unchanged;
-pub(crate) use volume_root::RESTORE_ENTRIES;
 pub use volume_root::{BEFORE, STAGING, is_not_service_data, remove};
+pub(crate) use volume_root::{RESTORE_ENTRIES, is_there};
 
 #[cfg(test)]
 mod mail_devices_tests;

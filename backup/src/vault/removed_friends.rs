@@ -3,11 +3,12 @@
 
 use super::Vault;
 use super::blob_store::make_dir;
+use crate::restore::is_there;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
-use thermidor_host::durable_file::sync_dir;
+use thermidor_host::durable_file::{entries_in, sync_dir};
 use thermidor_model::name::HomeName;
 
 /// Holds the folders that wait to be removed: FRIEND.NUMBER.
@@ -70,13 +71,7 @@ impl Vault {
     pub fn removed_data_sizes(&self) -> io::Result<BTreeMap<HomeName, u64>> {
         let mut left = BTreeMap::new();
         for folder in ["friends", GONE] {
-            let entries = match fs::read_dir(self.0.root.join(folder)) {
-                Ok(entries) => entries,
-                Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-                Err(e) => return Err(e),
-            };
-            for entry in entries {
-                let entry = entry?;
+            for entry in entries_in(&self.0.root.join(folder))? {
                 let name = entry.file_name();
                 let name = name.to_str().and_then(|name| HomeName::new(name.split('.').next()?).ok());
                 let Some(name) = name.filter(|name| folder == GONE || self.usage(name).is_none()) else {
@@ -86,14 +81,6 @@ impl Vault {
             }
         }
         Ok(left)
-    }
-}
-
-fn is_there(path: &Path) -> io::Result<bool> {
-    match fs::symlink_metadata(path) {
-        Ok(_) => Ok(true),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(e) => Err(e),
     }
 }
 

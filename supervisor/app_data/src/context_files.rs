@@ -67,10 +67,7 @@ impl ContextFiles {
 
     /// The names of all files, also of those that an interrupted write has left.
     pub fn names(&self) -> io::Result<Vec<String>> {
-        match fs::read_dir(self.folder()) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
-        }
+        durable_file::names_in(&self.folder())
     }
 
     /// Deletes a file that [`Self::names`] has listed.

@@ -14,6 +14,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use thermidor_host::durable_file::remove_dir_if_there;
 use thermidor_host::threads::blocking;
 use thermidor_model::spec::APP_RECORDS;
 use tokio::sync::mpsc;
@@ -91,10 +92,7 @@ impl Seeding {
     }
 
     fn discard(&self) -> io::Result<()> {
-        match fs::remove_dir_all(&self.unpacked) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        remove_dir_if_there(&self.unpacked).map(drop)
     }
 
     fn failed(&self, source: io::Error) -> EngineError {

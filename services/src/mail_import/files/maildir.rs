@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+use thermidor_host::durable_file::read_if_there;
 
 const LETTERS: [(char, &str); 6] = [
     ('D', "\\Draft"),
@@ -57,10 +58,7 @@ pub fn list(folder: &Path) -> io::Result<Vec<MaildirMessage>> {
 
 /// Dovecot's keywords by their letters.
 fn keywords(folder: &Path) -> io::Result<Vec<(char, String)>> {
-    let bytes = match fs::read(folder.join("dovecot-keywords")) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
-        other => other?,
-    };
+    let bytes = read_if_there(&folder.join("dovecot-keywords"))?.unwrap_or_default();
     let keyword = |line: &str| {
         let (number, name) = line.split_once(' ')?;
         Some((('a'..='z').nth(number.parse().ok()?)?, name.to_owned()))

@@ -5,6 +5,7 @@ use super::queue::BackupQueue;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
+use thermidor_host::durable_file::entries_in;
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
@@ -43,13 +44,7 @@ pub(super) fn delete_orphans(
 
 /// Removes the folders of all homes that are not among `friends`.
 fn forget_all_but(folder: &Path, friends: &BTreeSet<HomeName>) -> io::Result<()> {
-    let entries = match std::fs::read_dir(folder) {
-        Ok(entries) => entries,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(e) => return Err(e),
-    };
-    for entry in entries {
-        let entry = entry?;
+    for entry in entries_in(folder)? {
         let name = entry.file_name().to_str().and_then(|name| HomeName::new(name).ok());
         if name.is_none_or(|name| !friends.contains(&name)) {
             tracing::info!(

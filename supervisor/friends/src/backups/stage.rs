@@ -87,8 +87,5 @@ fn clear(stage: &Path) -> io::Result<()> {
 }
 
 fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    match std::fs::read_dir(dir) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
-    }
+    Ok(durable_file::entries_in(dir)?.iter().map(std::fs::DirEntry::path).collect())
 }

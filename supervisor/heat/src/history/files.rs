@@ -3,12 +3,12 @@
 use super::record::{RECORD_BYTES, decode, encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use thermidor_api::history::{HistoryPoint, KEPT_MONTHS};
-use thermidor_host::durable_file::read_if_there;
+use thermidor_host::durable_file::{names_in, read_if_there};
 use thermidor_model::RadiatorName;
 use thermidor_model::name::UnixMs;
 
@@ -26,10 +26,7 @@ impl HistoryFiles {
     }
 
     fn months(&self) -> io::Result<BTreeSet<String>> {
-        match fs::read_dir(&self.0) {
-            Err(e) if e.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-            entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
-        }
+        names_in(&self.0).map(BTreeSet::from_iter)
     }
 
     fn read_month(&self, month: &str) -> io::Result<Vec<HistoryPoint>> {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 use thermidor_app_data::context_files;
 use thermidor_fence::volume_locks;
-use thermidor_host::durable_file;
+use thermidor_host::durable_file::{self, names_in};
 use thermidor_host::paths::Paths;
 use thermidor_model::VolumeName;
 use thermidor_volume::control::{ControlError, VolumeControl};
@@ -48,14 +48,6 @@ const END_AGAIN: Duration = Duration::from_millis(100);
 pub struct Former {
     paths: Paths,
     number: u32,
-}
-
-/// The names in a folder; none if it does not exist.
-fn names_in(dir: &Path) -> io::Result<Vec<String>> {
-    match fs::read_dir(dir) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(vec![]),
-        entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
-    }
 }
 
 pub fn volumes_in(dir: &Path) -> io::Result<Vec<VolumeName>> {

@@ -4,6 +4,7 @@ use rand::RngCore;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use thermidor_host::durable_file::entries_in;
 use thermidor_model::spec::PROBE_ACCOUNT;
 use thermidor_services::probe::mailboxes::count_in_maildir;
 use thermidor_services::recipe::mail::{self, Account, MailConfig};
@@ -23,13 +24,8 @@ pub struct MessagesMissing(Vec<String>);
 impl RestoredMailboxes {
     /// Counts the messages below the folder of the mailboxes. Blocks on the disk.
     pub fn find(dir: &Path) -> io::Result<Self> {
-        let entries = match std::fs::read_dir(dir) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
-            entries => entries?,
-        };
         let mut found = BTreeMap::new();
-        for entry in entries {
-            let entry = entry?;
+        for entry in entries_in(dir)? {
             let name = entry.file_name().to_string_lossy().into_owned();
             if entry.file_type()?.is_dir() && name != PROBE_ACCOUNT {
                 found.insert(name, count_in_maildir(&entry.path().join(mail::MAILDIR))?);
