@@ -26,6 +26,11 @@ fn suggestion_text(near: &[&'static str]) -> String {
     if near.is_empty() { String::new() } else { format!("; perhaps `{}`", near.join("` or `")) }
 }
 
+/// One word for each two bytes.
+pub(crate) fn words_of<const N: usize>(bytes: &[u8]) -> [&'static str; N] {
+    std::array::from_fn(|at| word(u16::from_be_bytes([bytes[2 * at], bytes[2 * at + 1]]) & 2047))
+}
+
 /// `number` is below 2048.
 pub(crate) fn word(number: u16) -> &'static str {
     Language::English.word_list()[usize::from(number) % 2048]

@@ -85,10 +85,6 @@ impl PairingKeys {
 
     pub fn words(&self) -> Result<[&'static str; WORDS], Unspecified> {
         let bytes = self.expand::<{ WORDS * 2 }>(b"words", b"")?;
-        let mut words = [""; WORDS];
-        for (word, pair) in words.iter_mut().zip(bytes.chunks(2)) {
-            *word = word_list::word(u16::from_be_bytes([pair[0], pair[1]]) & 2047);
-        }
-        Ok(words)
+        Ok(word_list::words_of(&bytes[..]))
     }
 }

@@ -62,11 +62,7 @@ impl NewKeys {
             &covered,
             &mut bytes,
         );
-        let mut words = [""; WORDS];
-        for (word, pair) in words.iter_mut().zip(bytes.chunks(2)) {
-            *word = word_list::word(u16::from_be_bytes([pair[0], pair[1]]) & 2047);
-        }
-        words
+        word_list::words_of(&bytes)
     }
 }
 

@@ -277,7 +277,7 @@ fn earliest_start(
     if ready <= now { due } else { ready }
 }
 
-fn minute(time: u64, zone: &TimeZone) -> u16 {
+pub(crate) fn minute(time: u64, zone: &TimeZone) -> u16 {
     let time = i64::try_from(time).unwrap_or(i64::MAX);
     let Ok(time) = Timestamp::from_millisecond(time) else { return 0 };
     let time = time.to_zoned(zone.clone());

@@ -312,10 +312,7 @@ impl Vault {
 
     /// Minute of the day in the vault's time zone.
     fn minute(&self) -> u16 {
-        let now = i64::try_from(self.now()).unwrap_or(i64::MAX);
-        let Ok(now) = jiff::Timestamp::from_millisecond(now) else { return 0 };
-        let now = now.to_zoned(self.0.settings.zone.clone());
-        now.hour() as u16 * 60 + now.minute() as u16
+        crate::schedule::minute(self.now(), &self.0.settings.zone)
     }
 
     fn upload_delay(&self, bytes: usize) -> u64 {

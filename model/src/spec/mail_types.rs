@@ -162,14 +162,18 @@ pub const PROBE_ACCOUNT: &str = "thermidor-probe";
 /// A domain as it is used; `None` if the text is not a valid domain.
 pub fn mail_domain(given: &str) -> Option<String> {
     let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
-    let label_good = |l: &str| {
+    (given.contains('.') && is_host(&given)).then_some(given)
+}
+
+/// Whether a text is a host name in lower case.
+pub fn is_host(text: &str) -> bool {
+    let label = |l: &str| {
         (1..=63).contains(&l.len())
             && !l.starts_with('-')
             && !l.ends_with('-')
-            && l.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+            && l.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
     };
-    let sound = given.len() <= 253 && given.contains('.') && given.split('.').all(label_good);
-    sound.then_some(given)
+    text.len() <= 253 && text.split('.').all(label)
 }
 
 /// Whether a mail account can have this name, the part of its address before the `@`.

@@ -48,7 +48,7 @@ pub use heating::{
 pub use mail_sites::{MailSite, MailSiteRole};
 pub use mail_types::{
     DnsProviderSpec, JunkSpec, MailDnsSpec, MailFeatures, PROBE_ACCOUNT, RelayLogin, RelaySpec, RelayUse,
-    is_account_name, mail_domain,
+    is_account_name, is_host, mail_domain,
 };
 pub use masks::ValueMask;
 pub use nas_volumes::NAS_TYPES;

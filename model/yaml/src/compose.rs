@@ -242,14 +242,7 @@ pub(super) fn restart(node: &Node, key: &Key, path: &str, findings: &mut Finding
     let counted = given.strip_prefix("on-failure:").is_some_and(|n| n.parse::<u32>().is_ok());
     match given {
         "no" | "false" => Some(false),
-        "always" | "unless-stopped" | "on-failure" => {
-            findings.notice(
-                key.place,
-                format!("`restart: {given}`: Thermidor restarts the service with its own pauses"),
-            );
-            Some(true)
-        }
-        _ if counted => {
+        _ if counted || matches!(given, "always" | "unless-stopped" | "on-failure") => {
             findings.notice(
                 key.place,
                 format!("`restart: {given}`: Thermidor restarts the service with its own pauses"),

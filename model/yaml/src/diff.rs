@@ -321,7 +321,8 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
         words_of(&now.build, value_text::build),
         RESTARTS,
     );
-    environment(name, was, now, out);
+    let variables = format!("services.{name}.environment");
+    apps::by_name(&variables, &was.environment, &now.environment, |_| RESTARTS, out);
     let restarting = |s: &ServiceSpec| {
         [
             ("command", words_of(&s.command, |words| value_text::line(words))),
@@ -392,20 +393,6 @@ fn backup_text(backup: &BackupSpec) -> String {
 
 fn words_of<T>(value: &Option<T>, words: impl Fn(&T) -> String) -> String {
     value.as_ref().map_or_else(String::new, words)
-}
-
-/// Shows names only: the values may be secret.
-fn environment(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
-    let names: BTreeSet<&String> = was.environment.keys().chain(now.environment.keys()).collect();
-    for variable in names {
-        let kind = match (was.environment.get(variable), now.environment.get(variable)) {
-            (None, _) => Kind::Added,
-            (_, None) => Kind::Removed,
-            (Some(a), Some(b)) if a == b => continue,
-            _ => Kind::Changed,
-        };
-        out.push(kind, format!("services.{name}.environment.{variable}"), "", "", RESTARTS);
-    }
 }
 
 fn port_text(port: &PortSpec) -> String {

@@ -11,7 +11,6 @@ use hyper::{Request, Version};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, HashMap};
-use std::fmt::Write;
 use std::time::Duration;
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_model::ServiceName;
@@ -372,16 +371,7 @@ fn read<T: DeserializeOwned>(what: &str, status: u16, body: &[u8]) -> Result<T, 
 
 /// Percent-encodes a text for a URL.
 pub(super) fn quoted(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() * 2);
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() {
-            out.push(byte as char);
-        } else {
-            // Writing into a string cannot fail.
-            let _ = write!(out, "%{byte:02X}");
-        }
-    }
-    out
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
 #[cfg(test)]

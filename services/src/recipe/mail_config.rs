@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use thermidor_model::spec::PROBE_ACCOUNT;
+use thermidor_model::spec::{PROBE_ACCOUNT, is_host};
 
 /// Rounds of SHA512-crypt: the algorithm's default.
 const ROUNDS: usize = 5000;
@@ -191,16 +191,6 @@ pub(super) fn check(what: &'static str, given: &str, good: impl Fn(&str) -> bool
 /// Whether this is a valid name for an account.
 pub fn is_account(name: &str) -> bool {
     is_local(name) && name != PROBE_ACCOUNT
-}
-
-fn is_host(text: &str) -> bool {
-    let label = |l: &str| {
-        (1..=63).contains(&l.len())
-            && !l.starts_with('-')
-            && !l.ends_with('-')
-            && l.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
-    };
-    text.len() <= 253 && text.split('.').all(label)
 }
 
 /// Lower case, because Dovecot folds names; no `+`, which separates a detail.

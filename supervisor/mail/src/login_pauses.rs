@@ -1,9 +1,10 @@
 //! Growing pauses for addresses from which wrong passwords come.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use thermidor_model::Backoff;
+use thermidor_model::gateway::source_of;
 
 /// How many wrong passwords bring the first pause. Each further one doubles it.
 const TRIES_FREE: u32 = 3;
@@ -15,18 +16,10 @@ const ADDRESSES_MAX: usize = 4096;
 #[derive(Default)]
 pub struct LoginPauses(BTreeMap<IpAddr, (u32, Instant)>);
 
-/// One line has a whole /64 of IPv6.
-fn line_of(client: IpAddr) -> IpAddr {
-    match client.to_canonical() {
-        IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip) & (u128::MAX << 64)).into(),
-        ip => ip,
-    }
-}
-
 impl LoginPauses {
     /// Counts a try as wrong before it is checked, so that many at once gain nothing; or says how long to wait.
     pub fn begin(&mut self, client: IpAddr, now: Instant) -> Result<(), Duration> {
-        let line = line_of(client);
+        let line = source_of(client);
         let known = self.0.get(&line).filter(|(_, at)| now.duration_since(*at) < FORGOTTEN_AFTER);
         let (wrong, at) = known.copied().unwrap_or((0, now));
         if let Some(doublings) = wrong.checked_sub(TRIES_FREE) {
@@ -46,7 +39,7 @@ impl LoginPauses {
 
     /// Takes back only that try: somebody who has an account must not clear his guesses at another with it.
     pub fn was_not_wrong(&mut self, client: IpAddr) {
-        if let Some((wrong, _)) = self.0.get_mut(&line_of(client)) {
+        if let Some((wrong, _)) = self.0.get_mut(&source_of(client)) {
             *wrong = wrong.saturating_sub(1);
         }
     }

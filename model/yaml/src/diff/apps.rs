@@ -200,8 +200,8 @@ fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, own: &'static str, ou
     by_name(what, &others(was), &others(now), consequence, out);
 }
 
-/// Shows names only.
-fn by_name<T: PartialEq>(
+/// Shows names only: the values may be secret.
+pub(super) fn by_name<T: PartialEq>(
     what: &str,
     was: &BTreeMap<String, T>,
     now: &BTreeMap<String, T>,
