@@ -1,9 +1,10 @@
 //! What commands print: tables, JSON or YAML, and lines; and the questions they ask.
 
+use super::question::typed_line;
 use clap::{Args, ValueEnum};
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
 use serde::Serialize;
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::IsTerminal;
 use thermidor_api::CommandError;
 use thermidor_api::format::timestamp;
 use thermidor_api::states::ReplicaCondition;
@@ -142,10 +143,7 @@ pub fn confirmed(question: &str) -> Result<bool, CommandError> {
     if !std::io::stdin().is_terminal() {
         return Ok(false);
     }
-    eprint!("{question} [y/N] ");
-    let _unflushed_prompt = std::io::stderr().flush();
-    let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line).map_err(|e| CommandError::new(e.to_string()))?;
+    let line = typed_line(&format!("{question} [y/N] ")).map_err(|e| CommandError::new(e.to_string()))?;
     Ok(matches!(line.trim(), "y" | "Y" | "yes"))
 }
 

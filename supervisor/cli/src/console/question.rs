@@ -1,7 +1,18 @@
 //! Questions that a flag answers, or else a person.
 
-use std::io::{BufRead, IsTerminal, Write};
+use crate::arguments::refused;
+use std::io::IsTerminal;
 use thermidor_api::CommandError;
+
+/// One line of standard input, with its line end. Only a terminal gets the prompt.
+pub fn typed_line(prompt: &str) -> std::io::Result<String> {
+    if std::io::stdin().is_terminal() {
+        eprint!("{prompt}");
+    }
+    let mut line = String::new();
+    std::io::stdin().read_line(&mut line)?;
+    Ok(line)
+}
 
 /// What a flag says, or else a person on the terminal, who may try again.
 pub fn answer<T>(
@@ -21,16 +32,12 @@ pub fn answer<T>(
                 "without a terminal, pass it as a flag: `thermidor {command} --help` lists them"
             ))
     };
-    let stdin = std::io::stdin();
-    if !stdin.is_terminal() {
+    if !std::io::stdin().is_terminal() {
         return Err(missing());
     }
     loop {
-        eprint!("{question}: ");
-        let _unflushed_prompt = std::io::stderr().flush();
-        let mut line = String::new();
-        let read = stdin.lock().read_line(&mut line).map_err(|e| CommandError::new(e.to_string()))?;
-        if read == 0 {
+        let line = typed_line(&format!("{question}: ")).map_err(refused)?;
+        if line.is_empty() {
             return Err(missing());
         }
         match understood(line.trim()) {

@@ -1,6 +1,7 @@
 //! Reading secrets: from the terminal or standard input, never from arguments, which every user of the machine can see.
 
-use std::io::{BufRead, IsTerminal, Read, Write};
+use super::question::typed_line;
+use std::io::{IsTerminal, Read};
 use thermidor_api::CommandError;
 use thermidor_model::mail::people::PASSWORD_MIN;
 
@@ -65,21 +66,14 @@ pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
 
 /// Reads one line, which may be empty, without showing it.
 pub fn read_hidden(prompt: &str) -> Result<String, CommandError> {
-    let stdin = std::io::stdin();
-    let terminal = stdin.is_terminal();
     // Before the prompt: a password manager types as soon as it sees one.
-    let is_hidden = terminal && hide_typing(true);
-    if terminal {
-        eprint!("{prompt}");
-        let _unflushed_prompt = std::io::stderr().flush();
-    }
-    let mut line = String::new();
-    let read = stdin.lock().read_line(&mut line);
+    let is_hidden = std::io::stdin().is_terminal() && hide_typing(true);
+    let read = typed_line(prompt);
     if is_hidden {
         hide_typing(false);
         eprintln!();
     }
-    read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
+    let line = read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
     Ok(line.trim_end_matches(['\r', '\n']).to_string())
 }
 

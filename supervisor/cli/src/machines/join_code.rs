@@ -2,7 +2,8 @@
 //! token.
 
 use crate::arguments::{refused, runtime};
-use std::io::{IsTerminal, Write};
+use crate::console::question::typed_line;
+use std::io::IsTerminal;
 use std::time::Duration;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
@@ -88,13 +89,7 @@ fn number_of(said: &str, homes: &[NearbyHome]) -> Option<usize> {
 
 /// One line of standard input.
 fn answer(question: &str) -> Result<String, CommandError> {
-    if std::io::stdin().is_terminal() {
-        eprint!("{question}");
-        let _unflushed_prompt = std::io::stderr().flush();
-    }
-    let mut line = String::new();
-    std::io::stdin().read_line(&mut line).map_err(refused)?;
-    Ok(line.trim().to_owned())
+    Ok(typed_line(question).map_err(refused)?.trim().to_owned())
 }
 
 #[cfg(test)]
