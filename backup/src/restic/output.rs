@@ -20,8 +20,6 @@ const ORDER: &str = "/.thermidor-order/";
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Progress {
-    /// Found so far.
-    pub total_files: u64,
     pub files_done: u64,
     /// Found so far.
     pub total_bytes: u64,
@@ -288,7 +286,7 @@ mod tests {
     #[test]
     fn backup_output_of_old_and_new_restic_versions_is_parsed() {
         let status = r#"{"message_type":"status","percent_done":0.5,"total_files":4,"files_done":2,"total_bytes":30,"bytes_done":15,"current_files":["/a"]}"#;
-        let progress = Progress { total_files: 4, files_done: 2, total_bytes: 30, bytes_done: 15 };
+        let progress = Progress { files_done: 2, total_bytes: 30, bytes_done: 15 };
         assert_eq!(parse_progress(status), Some(Line::Progress(progress)));
         let made = r#"{"message_type":"summary","files_new":2,"data_added":300,"total_files_processed":2,"total_bytes_processed":30,"total_duration":0.27,"snapshot_id":"c172cae9"}"#;
         let backup = Backup {
