@@ -4,12 +4,11 @@
 
 use super::certificate::OwnCertificate;
 use super::client::{VaultStream, dial_vault, in_plain_words};
-use super::greeting::Welcome;
 use super::local_user::local_user;
 use super::server::serve_connections;
 use super::tls::Pin;
 use super::uplink::Throttle;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use socket2::SockRef;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,16 +28,10 @@ const BACKLOG: u32 = 128;
 /// Bytes of a TCP segment on the local port, as on a real line.
 const SEGMENT: u32 = 1400;
 
-#[derive(Default)]
-struct ForwarderStatus {
-    trouble: Option<String>,
-    welcome: Option<Welcome>,
-}
-
 /// Dropping it closes the port and its connections.
 pub struct Forwarder {
     at: SocketAddr,
-    status: Arc<Mutex<ForwarderStatus>>,
+    trouble: Arc<Mutex<Option<String>>>,
     refused: watch::Receiver<Option<String>>,
     task: JoinHandle<()>,
 }
@@ -55,7 +48,7 @@ struct VaultRoute {
     pin: Pin,
     patience: Duration,
     throttle: Throttle,
-    status: Arc<Mutex<ForwarderStatus>>,
+    trouble: Arc<Mutex<Option<String>>>,
     refused: watch::Sender<Option<String>>,
 }
 
@@ -80,10 +73,17 @@ impl Forwarder {
     ) -> io::Result<Self> {
         let listener = listen_with_small_buffers()?;
         let at = listener.local_addr()?;
-        let status = Arc::new(Mutex::default());
+        let trouble = Arc::new(Mutex::default());
         let (refused, refusal) = watch::channel(None);
-        let route =
-            Arc::new(VaultRoute { addresses, own, pin, patience, throttle, status: status.clone(), refused });
+        let route = Arc::new(VaultRoute {
+            addresses,
+            own,
+            pin,
+            patience,
+            throttle,
+            trouble: trouble.clone(),
+            refused,
+        });
         let task = tokio::spawn(serve_connections(listener, CONNECTIONS_MAX, move |client, from| {
             let route = route.clone();
             async move {
@@ -95,12 +95,12 @@ impl Forwarder {
                     Err(error) => {
                         let why =
                             format!("is not connected to, since /proc/net/tcp can't be read here: {error}");
-                        route.update(|status| status.trouble = Some(why));
+                        *route.trouble.lock() = Some(why);
                     }
                 }
             }
         }));
-        Ok(Self { at, status, refused: refusal, task })
+        Ok(Self { at, trouble, refused: refusal, task })
     }
 
     pub fn at(&self) -> SocketAddr {
@@ -110,7 +110,7 @@ impl Forwarder {
     /// Why the last connection failed, as words that follow the friend's name. restic reports only that the vault is
     /// unreachable.
     pub fn last_error(&self) -> Option<String> {
-        self.status().trouble.clone()
+        self.trouble.lock().clone()
     }
 
     /// Waits until the vault refuses a connection, and returns the reason. restic itself would try again and again.
@@ -123,46 +123,31 @@ impl Forwarder {
             Err(_) => std::future::pending().await,
         }
     }
-
-    /// The vault's greeting on the last accepted connection.
-    pub fn welcome(&self) -> Option<Welcome> {
-        self.status().welcome.clone()
-    }
-
-    fn status(&self) -> MutexGuard<'_, ForwarderStatus> {
-        self.status.lock()
-    }
 }
 
 impl VaultRoute {
     async fn forward(&self, client: TcpStream) {
-        let VaultStream { stream, welcome, .. } =
+        let VaultStream { stream, .. } =
             match dial_vault(&self.addresses, &self.own, self.pin, self.patience).await {
                 Ok(to) => to,
                 Err(error) => {
                     let reason = error.to_string();
-                    self.update(|status| status.trouble = Some(reason.clone()));
+                    *self.trouble.lock() = Some(reason.clone());
                     if error.refusal().is_some() {
                         self.refused.send_replace(Some(reason));
                     }
                     return;
                 }
             };
-        self.update(|status| *status = ForwarderStatus { trouble: None, welcome: Some(welcome) });
+        *self.trouble.lock() = None;
         let carried = carry(client, stream, &self.throttle).await;
         if let Err(error) = carried {
             // restic closes connections that it no longer needs, which is no error.
             tracing::debug!(%error, "a connection to a friend's vault broke");
             if error.kind() != io::ErrorKind::BrokenPipe {
-                self.update(|status| {
-                    status.trouble = Some(format!("was cut off ({})", in_plain_words(error)))
-                });
+                *self.trouble.lock() = Some(format!("was cut off ({})", in_plain_words(error)));
             }
         }
-    }
-
-    fn update(&self, change: impl FnOnce(&mut ForwarderStatus)) {
-        change(&mut self.status.lock());
     }
 }
 

@@ -143,10 +143,6 @@ impl Watchdog {
             None => Err(io::ErrorKind::BrokenPipe.into()),
         }
     }
-
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
 }
 
 impl Drop for Watchdog {

@@ -206,7 +206,6 @@ async fn a_forwarder_connects_to_the_vault_reports_errors_and_closes_when_droppe
     echoes(&mut open).await;
     echoes(TcpStream::connect(forwarder.at()).await.unwrap()).await;
     assert_eq!(forwarder.last_error(), None);
-    assert_eq!(forwarder.welcome().unwrap().vault, home("alice"));
     // Alice is no longer a friend: restic sees only a closed connection, and this is the reason.
     alice.pins.set([].into());
     let mut refused = TcpStream::connect(forwarder.at()).await.unwrap();
