@@ -13,7 +13,7 @@ mod wording;
 pub use condition::{Condition, copies, is_unreachable};
 pub use merged::merged_problems;
 pub use plugs::{failover_warning, not_off_yet, unplugging_caveat};
-pub use wording::titles;
+pub use wording::{titles, with_usual_remedy};
 
 use crate::format::listed;
 use crate::states::{RadiatorState, ServiceState};
@@ -223,8 +223,7 @@ fn unanswered(home: &HomeStatus, line: &ServiceLine, now: UnixMs) -> Option<Prob
         }
         _ => return None,
     };
-    let remedy = table::words(&code).remedy.replace("{}", name);
-    Some(Problem::new(code, text).about(ProblemSubject::Service { name: name.clone() }).with_hint(remedy))
+    Some(with_usual_remedy(Problem::new(code, text).about(ProblemSubject::Service { name: name.clone() })))
 }
 
 fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
@@ -251,14 +250,11 @@ fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
     } else if has_code(home, &ProblemCode::Voters) {
         meaning.push("one more failure stops the home".to_owned());
     }
-    let hint = format!(
-        "check its power and network. If it is off on purpose, run `thermidor off {name} --power-off`"
-    );
     let problem = Problem::new(ProblemCode::RadiatorUnreachable, format!("{name} does not answer"));
     Problem {
         meaning: Some(meaning.join(", and ") + "."),
         since_ms: line.unheard_ms.map(|ms| now.saturating_sub(ms)),
-        ..problem.about(ProblemSubject::Radiator { name: name.clone() }).with_hint(hint).without_command()
+        ..with_usual_remedy(problem.about(ProblemSubject::Radiator { name: name.clone() })).without_command()
     }
 }
 

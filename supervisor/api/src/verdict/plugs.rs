@@ -1,6 +1,6 @@
 //! Which plug may be pulled, and when.
 
-use super::{Plugs, is_unreachable};
+use super::{Plugs, is_unreachable, with_usual_remedy};
 use crate::format::listed;
 use crate::states::{RadiatorState, RadiatorUse};
 use crate::status::{HomeStatus, RadiatorLine};
@@ -100,11 +100,8 @@ pub(super) fn still_off(home: &HomeStatus) -> impl Iterator<Item = Problem> {
     let back =
         home.radiators.iter().filter(|it| it.state == RadiatorState::PoweredOff && it.power_w.is_some());
     back.map(|RadiatorLine { name, .. }| {
-        Problem::new(
-            ProblemCode::RadiatorStillOff,
-            format!("{name} has power, but is switched off by command"),
-        )
-        .about(ProblemSubject::Radiator { name: name.clone() })
-        .with_hint(format!("to use it again, run `thermidor on {name}`"))
+        let text = format!("{name} has power, but is switched off by command");
+        let radiator = ProblemSubject::Radiator { name: name.clone() };
+        with_usual_remedy(Problem::new(ProblemCode::RadiatorStillOff, text).about(radiator))
     })
 }

@@ -1,6 +1,6 @@
 //! What a home lacks although nothing has failed.
 
-use super::{has_code, is_unreachable};
+use super::{has_code, is_unreachable, with_usual_remedy};
 use crate::format::listed;
 use crate::states::{RadiatorState, RadiatorUse};
 use crate::status::HomeStatus;
@@ -32,7 +32,7 @@ fn no_backup(state: &State, spec: &HomeSpec) -> Option<Problem> {
     let text = have(&unsaved.map(|name| name.as_str()).collect::<Vec<_>>())
         .map(|subject| format!("{subject} no backup"));
     let text = text.or_else(|| only_behind_this_home(state, spec))?;
-    Some(Problem::new(ProblemCode::NoBackup, text).with_hint("run `thermidor add backup`"))
+    Some(with_usual_remedy(Problem::new(ProblemCode::NoBackup, text)))
 }
 
 fn only_behind_this_home(state: &State, spec: &HomeSpec) -> Option<String> {
@@ -53,25 +53,23 @@ fn no_kit(home: &HomeStatus) -> Option<Problem> {
         .is_some_and(|kit| kit.printed_ms.or(kit.rehearsed_ms).is_some() || kit.split.is_some());
     let text = "no recovery kit is printed, so the backups can't be read if all radiators are lost";
     (!home.backups.is_empty() && !is_printed)
-        .then(|| Problem::new(ProblemCode::NoKit, text).with_hint("run `thermidor kit print`"))
+        .then(|| with_usual_remedy(Problem::new(ProblemCode::NoKit, text)))
 }
 
 fn nobody_to_notify(state: &State, spec: &HomeSpec) -> Option<Problem> {
     (!spec.notifies_from_outside(state)).then(|| match spec.own_channel_warnings(state).pop() {
         Some(text) => Problem::new(ProblemCode::NobodyToNotify, text)
             .with_hint("name a server outside the home under `notify:` with `thermidor edit`"),
-        None => Problem::new(ProblemCode::NobodyToNotify, "nobody is notified of problems")
-            .with_hint("add `notify: { ntfy: URL }` with `thermidor edit`"),
+        None => {
+            with_usual_remedy(Problem::new(ProblemCode::NobodyToNotify, "nobody is notified of problems"))
+        }
     })
 }
 
 fn no_address(home: &HomeStatus, spec: &HomeSpec) -> Option<Problem> {
     (spec.address.is_none() && spec.radiators.len() > 1 && !home.services.is_empty()).then(|| {
-        Problem::new(
-            ProblemCode::NoFloatingAddress,
-            "the home has no floating address, so clients depend on one radiator",
-        )
-        .with_hint("add a free `address:` of your network with `thermidor edit`")
+        let text = "the home has no floating address, so clients depend on one radiator";
+        with_usual_remedy(Problem::new(ProblemCode::NoFloatingAddress, text))
     })
 }
 

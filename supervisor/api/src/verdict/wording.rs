@@ -20,14 +20,18 @@ pub fn titles(code: &ProblemCode, name: Option<&str>) -> [String; 3] {
     })
 }
 
+/// Adds the table's remedy, with the name of the problem's subject in it.
+pub fn with_usual_remedy(problem: Problem) -> Problem {
+    let remedy = words(&problem.code).remedy.replace("{}", problem.subject.name().unwrap_or("NAME"));
+    problem.with_hint(remedy)
+}
+
 /// Adds what the feature that has found the problem has left out.
 pub(super) fn complete(problem: &mut Problem) {
     use ProblemCode::*;
-    let (words, name) = (words(&problem.code), problem.subject.name());
-    let ([title, ..], remedy) =
-        (titles(&problem.code, name), words.remedy.replace("{}", name.unwrap_or("NAME")));
+    let [title, ..] = titles(&problem.code, problem.subject.name());
     problem.title.get_or_insert(title);
-    problem.meaning.get_or_insert_with(|| words.meaning.to_owned());
+    problem.meaning.get_or_insert_with(|| words(&problem.code).meaning.to_owned());
     let is_in_progress = problem.severity > problem.code.severity();
     if problem.hint.is_some() || is_in_progress {
         return;
@@ -53,7 +57,7 @@ pub(super) fn complete(problem: &mut Problem) {
         Some((text, own)) => Problem { text, ..problem.clone().with_hint(own) },
         // Its cause is a problem of its own, or the text says what to do.
         None if problem.code == NoQuorum => return,
-        None => problem.clone().with_hint(remedy),
+        None => with_usual_remedy(problem.clone()),
     }
     .without_command();
 }
@@ -88,8 +92,7 @@ mod tests {
             .to_owned();
         for code in CODES {
             let (words, [title, ..]) = (words(code), titles(code, Some("NAME")));
-            let remedy =
-                Problem::new(code.clone(), "").with_hint(words.remedy.replace("{}", "NAME")).remedy();
+            let remedy = with_usual_remedy(Problem::new(code.clone(), "")).remedy();
             writeln!(page, "| **{title}** `{code}` | {} | {} |", words.meaning, remedy.unwrap()).unwrap();
         }
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/problems.md");

@@ -3,6 +3,7 @@
 use crate::health::silence::{NoAnswer, PortWatch, RESTART_AFTER};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use thermidor_api::verdict::with_usual_remedy;
 use thermidor_host::cgroup::children;
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_host::port_queues::PortQueues;
@@ -54,8 +55,7 @@ impl PortFindings {
 
     pub fn add_closed(&mut self, service: &ServiceName, why: &str, severity: Severity) {
         let problem = Problem::new(ProblemCode::PortClosed, format!("{service}: {why}")).about(service);
-        let hint = format!("correct its `ports:`, or read `thermidor logs {service}`");
-        self.closed.push(Problem { severity, ..problem.with_hint(hint) });
+        self.closed.push(Problem { severity, ..with_usual_remedy(problem) });
     }
 }
 
