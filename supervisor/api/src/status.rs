@@ -447,8 +447,7 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
             resync: served.and_then(|r| r.resyncs.get(node)).copied(),
         }
     });
-    let report = volume.active.and_then(|node| leader?.reports.get(&node)?.replicas.get(name));
-    let scrub = report.and_then(|r| r.scrub.as_ref());
+    let scrub = served.and_then(|r| r.scrub.as_ref());
     let in_sync = volume.in_sync.len() as u32;
     let condition = match in_sync {
         0 => VolumeState::New,

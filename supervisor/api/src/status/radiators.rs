@@ -7,7 +7,7 @@ use thermidor_model::heat::HeatReport;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{HeatClass, Heats, RadiatorSpec};
 use thermidor_model::state::{Role, State};
-use thermidor_model::{NodeId, Problem};
+use thermidor_model::{NodeId, Problem, RadiatorName};
 
 #[derive(Debug, Clone, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct RadiatorLine {
@@ -70,83 +70,57 @@ impl RadiatorLine {
 }
 
 pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<RadiatorLine> {
-    let spec = state.spec();
-    let mut lines: Vec<RadiatorLine> = state
-        .members
-        .iter()
-        .map(|(node, member)| {
-            let report = leader.and_then(|l| l.reports.get(node));
-            let declared = spec.and_then(|s| s.radiators.get(&member.name));
-            let heats = match (member.role, declared) {
-                (Role::Witness, _) => RadiatorUse::Witness,
-                (_, Some(declared)) => use_of(declared),
-                (_, None) => RadiatorUse::NotDeclared,
-            };
-            let radiator_state = match (&member.off, leader, report) {
-                (Some(off), ..) => {
-                    if off.power_off {
-                        RadiatorState::PoweredOff
-                    } else {
-                        RadiatorState::Off
-                    }
-                }
-                (None, Some(_), None) if member.role == Role::Radiator => RadiatorState::Silent,
-                _ => RadiatorState::On,
-            };
-            RadiatorLine {
-                name: member.name.to_string(),
-                address: Some(member.address.to_string()),
-                heats,
-                state: radiator_state,
-                off_until_ms: member.off.and_then(|off| off.until_ms),
-                votes: leader.is_some_and(|l| l.voters.contains(node)),
-                temperature_c: report.and_then(|r| r.temperature_c),
-                target_c: report.and_then(|r| r.target_c),
-                target_until_ms: state.overrides.target_ends_ms.get(&member.name).copied(),
-                demand_w: report.and_then(|r| r.demand_w),
-                power_w: report.map(|r| r.power_w),
-                declared_w: declared.map(|declared| declared.power_w),
-                has_filler: declared.map(|declared| has_filler(state, *node, declared)),
-                heat: report.and_then(|r| r.heat.clone()),
-                silent_ms: leader.and_then(|l| l.silent_ms.get(node).copied()),
-                unheard_ms: leader.map(|l| l.silence_ms(*node)),
-                disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
-                disk_free_bytes: report.and_then(|r| r.disk_free_bytes),
-                troubles: report.map(|r| r.troubles.clone()).unwrap_or_default(),
-                problems: report.map(|r| r.problems.clone()).unwrap_or_default(),
-            }
-        })
-        .collect();
-    let expected = spec.into_iter().flat_map(|s| &s.radiators).filter(|(n, _)| state.node(n).is_none());
-    lines.extend(expected.map(|(name, declared)| RadiatorLine {
-        name: name.to_string(),
-        address: None,
-        heats: use_of(declared),
-        state: RadiatorState::Expected,
-        off_until_ms: None,
-        votes: false,
-        temperature_c: None,
-        target_c: None,
-        target_until_ms: None,
-        demand_w: None,
-        power_w: None,
-        declared_w: Some(declared.power_w),
-        has_filler: None,
-        heat: None,
-        silent_ms: None,
-        unheard_ms: None,
-        disk_size_bytes: None,
-        disk_free_bytes: None,
-        troubles: vec![],
-        problems: vec![],
-    }));
-    lines
+    let members = state.members.iter().map(|(node, member)| (&member.name, Some(node)));
+    let declared = state.spec().into_iter().flat_map(|spec| spec.radiators.keys());
+    let expected = declared.filter(|name| state.node(name).is_none()).map(|name| (name, None));
+    members.chain(expected).map(|(name, node)| radiator_line(state, leader, name, node)).collect()
 }
 
-fn use_of(declared: &RadiatorSpec) -> RadiatorUse {
-    match declared.heats {
-        Heats::Room => RadiatorUse::Room,
-        Heats::Water { .. } => RadiatorUse::Water,
+/// A radiator that has not joined yet has no `node`.
+fn radiator_line(
+    state: &State,
+    leader: Option<&LeaderView>,
+    name: &RadiatorName,
+    node: Option<&NodeId>,
+) -> RadiatorLine {
+    let member = node.and_then(|node| state.members.get(node));
+    let report = node.and_then(|node| leader?.reports.get(node));
+    let declared = state.spec().and_then(|spec| spec.radiators.get(name));
+    let (role, off) = (member.map(|it| it.role), member.and_then(|it| it.off));
+    let heats = match (role, declared.map(|it| &it.heats)) {
+        (Some(Role::Witness), _) => RadiatorUse::Witness,
+        (_, Some(Heats::Room)) => RadiatorUse::Room,
+        (_, Some(Heats::Water { .. })) => RadiatorUse::Water,
+        (_, None) => RadiatorUse::NotDeclared,
+    };
+    let radiator_state = match (role, off) {
+        (None, _) => RadiatorState::Expected,
+        (_, Some(off)) if off.power_off => RadiatorState::PoweredOff,
+        (_, Some(_)) => RadiatorState::Off,
+        (Some(Role::Radiator), None) if leader.is_some() && report.is_none() => RadiatorState::Silent,
+        _ => RadiatorState::On,
+    };
+    RadiatorLine {
+        name: name.to_string(),
+        address: member.map(|it| it.address.to_string()),
+        heats,
+        state: radiator_state,
+        off_until_ms: off.and_then(|off| off.until_ms),
+        votes: leader.zip(node).is_some_and(|(l, node)| l.voters.contains(node)),
+        temperature_c: report.and_then(|r| r.temperature_c),
+        target_c: report.and_then(|r| r.target_c),
+        target_until_ms: member.and_then(|it| state.overrides.target_ends_ms.get(&it.name)).copied(),
+        demand_w: report.and_then(|r| r.demand_w),
+        power_w: report.map(|r| r.power_w),
+        declared_w: declared.map(|declared| declared.power_w),
+        has_filler: node.zip(declared).map(|(node, declared)| has_filler(state, *node, declared)),
+        heat: report.and_then(|r| r.heat.clone()),
+        silent_ms: node.and_then(|node| leader?.silent_ms.get(node)).copied(),
+        unheard_ms: leader.zip(node).map(|(l, node)| l.silence_ms(*node)),
+        disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
+        disk_free_bytes: report.and_then(|r| r.disk_free_bytes),
+        troubles: report.map(|r| r.troubles.clone()).unwrap_or_default(),
+        problems: report.map(|r| r.problems.clone()).unwrap_or_default(),
     }
 }
 
