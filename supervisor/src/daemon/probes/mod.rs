@@ -85,18 +85,12 @@ pub async fn run(probes: Probes) {
             }
             let (probes, state, done) = (probes.clone(), state.clone(), done.clone());
             tokio::spawn(async move {
-                let probed = match tokio::time::timeout(
-                    slowness::stretched_less(PROBE_MAX),
-                    probes.probe_with_present_trust(&state, &service),
-                )
-                .await
-                {
-                    Ok(probed) => probed,
-                    Err(_) => {
-                        let limit_s = slowness::stretched_less(PROBE_MAX).as_secs();
-                        Probed::of(vec![], Some(format!("no answer in {limit_s} s")))
-                    }
-                };
+                let limit = slowness::stretched_less(PROBE_MAX);
+                let probed = tokio::time::timeout(limit, probes.probe_with_present_trust(&state, &service))
+                    .await
+                    .unwrap_or_else(|_| {
+                        Probed::of(vec![], Some(format!("no answer in {} s", limit.as_secs())))
+                    });
                 // The loop outlives every probe; if it is gone, the daemon is ending.
                 let _ended_daemon = done.send((service, found, probed)).await;
             });
@@ -107,23 +101,16 @@ pub async fn run(probes: Probes) {
 
 /// How often a service is probed; `None`: there is nothing to probe.
 fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
-    let every = Duration::from_secs(PROBE_EVERY_DEFAULT_S);
-    match &spec.recipe {
-        Some(RecipeSpec::Mail(mail)) => Some(ProbeSchedule {
-            every: Duration::from_secs(mail.probe_every_s),
-            patience: slowness::stretched_less(PATIENCE),
-        }),
-        Some(RecipeSpec::Yacy(_)) => Some(ProbeSchedule { every: YACY_EVERY, patience: PATIENCE_YACY }),
-        Some(RecipeSpec::Web(_)) => {
-            Some(ProbeSchedule { every, patience: slowness::stretched_less(PATIENCE) })
+    let every = match &spec.recipe {
+        Some(RecipeSpec::Mail(mail)) => Duration::from_secs(mail.probe_every_s),
+        Some(RecipeSpec::Yacy(_)) => {
+            return Some(ProbeSchedule { every: YACY_EVERY, patience: PATIENCE_YACY });
         }
-        Some(RecipeSpec::Vault(_) | RecipeSpec::Jobs) => {
-            Some(ProbeSchedule { every: VAULT_EVERY, patience: slowness::stretched_less(PATIENCE) })
-        }
-        None => spec
-            .is_probed()
-            .then_some(ProbeSchedule { every: HEALTH_EVERY, patience: slowness::stretched_less(PATIENCE) }),
-    }
+        Some(RecipeSpec::Web(_)) => Duration::from_secs(PROBE_EVERY_DEFAULT_S),
+        Some(RecipeSpec::Vault(_) | RecipeSpec::Jobs) => VAULT_EVERY,
+        None => spec.is_probed().then_some(HEALTH_EVERY)?,
+    };
+    Some(ProbeSchedule { every, patience: slowness::stretched_less(PATIENCE) })
 }
 
 fn ending_key(service: &ServiceName) -> String {
