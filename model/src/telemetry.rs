@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A radiator's report to the leader, sent every `report_ms` and after events.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     pub node: NodeId,
     /// Heat demand, W. Negative if it is too warm; `None`: unknown, because there is no sensor or its reading is too
@@ -159,7 +159,7 @@ pub enum Readiness {
 }
 
 /// A service's instance on a radiator.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// The epoch in which it was started.
     pub epoch: u64,

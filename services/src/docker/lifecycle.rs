@@ -62,6 +62,33 @@ pub struct ContainerStatus {
     pub parts: BTreeMap<PartName, ContainerStatus>,
 }
 
+impl ContainerStatus {
+    /// One that has never run, and of which nothing else is known.
+    pub fn new(service: ServiceName, id: String) -> Self {
+        Self {
+            service,
+            id,
+            epoch: 0,
+            plan_hash: String::new(),
+            image: String::new(),
+            image_version: String::new(),
+            running: false,
+            pid: None,
+            exit_code: None,
+            oom: false,
+            is_cut_off: false,
+            started_at: None,
+            healthy: None,
+            address: None,
+            error: String::new(),
+            unkept: Vec::new(),
+            folders: BTreeSet::new(),
+            addresses: Vec::new(),
+            parts: BTreeMap::new(),
+        }
+    }
+}
+
 impl Engine {
     /// Starts the prepared container in an epoch. Succeeds if it already runs in that epoch, and fails if it runs in
     /// another. Its volumes must be mounted; empty ones are filled from the image first.

@@ -16,9 +16,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_ingress::LeavingAddress;
 use thermidor_model::reconcile::{Actual, Container, Device};
-use thermidor_model::telemetry::{
-    ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport, Serving,
-};
+use thermidor_model::telemetry::{ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport};
 use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State, VolumeName};
 use thermidor_services::docker;
 use tokio::sync::{Notify, watch};
@@ -254,11 +252,8 @@ impl Observed {
             epoch: placed.epoch,
             running,
             healthy: running.then_some(true),
-            ended_count: 0,
-            ended_by_itself: false,
-            serving: Serving::default(),
             detail: self.services.of(folder).step_error.clone().unwrap_or_default(),
-            parts: BTreeMap::new(),
+            ..Instance::default()
         })
     }
 }

@@ -492,35 +492,9 @@ mod tests {
         };
         let report = |node, epoch, torn| Report {
             node,
-            demand_w: None,
-            temperature_c: None,
-            target_c: None,
-            power_w: 0.0,
-            service_w: BTreeMap::new(),
-            memory_free_bytes: 0,
             cores: 1,
-            disk_free_bytes: None,
-            disk_size_bytes: None,
-            engine_away_ms: 0,
-            disk_free_files: None,
-            reusable_bytes: BTreeMap::new(),
-            unagreed_images: BTreeMap::new(),
-            image_identities: BTreeMap::new(),
-            awaited_images: Default::default(),
-            retried_images: Default::default(),
-            image_age_days: BTreeMap::new(),
-            images: BTreeMap::new(),
-            instances: BTreeMap::new(),
             replicas: [(box_volume(), replica(epoch, torn))].into(),
-            probes: BTreeMap::new(),
-            missing_guard: None,
-            shutdown_ms: None,
-            address_trouble: None,
-            blocked_ports: BTreeMap::new(),
-            host_folders: BTreeMap::new(),
-            heat: None,
-            troubles: vec![],
-            problems: vec![],
+            ..Report::default()
         };
         let reports = [(2, report(2, 1, true)), (3, report(3, 1, false))].into();
         let leader = LeaderView { leader: 2, reports, ..LeaderView::default() };

@@ -14,11 +14,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         epoch: service.epoch,
         running: true,
         healthy: Some(true),
-        ended_count: 0,
-        ended_by_itself: false,
-        serving: Default::default(),
-        detail: String::new(),
-        parts: BTreeMap::new(),
+        ..Instance::default()
     };
     let replica = |volume: &Volume| ReplicaReport {
         epoch: volume.epoch,
@@ -34,35 +30,12 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
     };
     Report {
         node,
-        demand_w: None,
-        temperature_c: None,
-        target_c: None,
-        power_w: 0.0,
-        service_w: BTreeMap::new(),
         memory_free_bytes: u64::MAX,
         cores: 2,
-        disk_free_bytes: None,
-        disk_size_bytes: None,
-        engine_away_ms: 0,
-        disk_free_files: None,
-        reusable_bytes: BTreeMap::new(),
         images: declared.map(|name| (name.clone(), Readiness::Ready)).collect(),
-        unagreed_images: BTreeMap::new(),
-        image_identities: BTreeMap::new(),
-        awaited_images: Default::default(),
-        retried_images: Default::default(),
-        image_age_days: BTreeMap::new(),
         instances: actives.map(|(name, service)| (name.clone(), instance(service))).collect(),
         replicas: replicas.map(|(name, volume)| (name.clone(), replica(volume))).collect(),
-        probes: BTreeMap::new(),
-        missing_guard: None,
-        shutdown_ms: None,
-        address_trouble: None,
-        blocked_ports: BTreeMap::new(),
-        host_folders: BTreeMap::new(),
-        heat: None,
-        troubles: vec![],
-        problems: vec![],
+        ..Report::default()
     }
 }
 

@@ -22,35 +22,12 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
     });
     let report = Report {
         node,
-        demand_w: None,
-        temperature_c: None,
-        target_c: None,
-        power_w: 0.0,
-        service_w: Default::default(),
         memory_free_bytes: 1 << 33,
         cores: 4,
         disk_free_bytes: Some(1 << 40),
-        disk_size_bytes: None,
-        engine_away_ms: 0,
-        reusable_bytes: Default::default(),
-        unagreed_images: Default::default(),
-        image_identities: Default::default(),
-        awaited_images: Default::default(),
-        retried_images: Default::default(),
-        image_age_days: Default::default(),
-        disk_free_files: None,
         images: [(mail(), Readiness::Ready)].into(),
-        instances: Default::default(),
         replicas: replica.map(|replica| (box_volume(), replica)).into_iter().collect(),
-        probes: Default::default(),
-        missing_guard: None,
-        shutdown_ms: None,
-        address_trouble: None,
-        blocked_ports: Default::default(),
-        host_folders: Default::default(),
-        heat: None,
-        troubles: vec![],
-        problems: vec![],
+        ..Report::default()
     };
     (node, report)
 }

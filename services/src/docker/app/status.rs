@@ -165,13 +165,9 @@ fn whole(
     let last_run = || parts.values().filter(|part| part.epoch == last_epoch);
     let worst_code = last_run().filter_map(|part| part.exit_code).max_by_key(|code| *code != 0);
     ContainerStatus {
-        service,
-        id,
         // One part of an earlier epoch is enough for the app to be stopped.
         epoch: running().map(|part| part.epoch).min().unwrap_or(last_epoch),
         plan_hash: hash_of_parts(parts.iter().map(|(name, part)| (name, part.plan_hash.clone()))),
-        image: String::new(),
-        image_version: String::new(),
         running: oldest.is_some(),
         pid: oldest.and_then(|part| part.pid),
         exit_code: worst_code.filter(|_| oldest.is_none()),
@@ -186,9 +182,8 @@ fn whole(
             .cloned()
             .unwrap_or_default(),
         is_cut_off: running().any(|part| part.is_cut_off),
-        unkept: Vec::new(),
         folders: parts.values().flat_map(|part| part.folders.iter().cloned()).collect(),
-        addresses: Vec::new(),
         parts,
+        ..ContainerStatus::new(service, id)
     }
 }

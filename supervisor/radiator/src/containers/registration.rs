@@ -105,30 +105,16 @@ impl Containers {
             // The last folder of its control group names it, as its id does.
             let id = known.and_then(|known| known.place.cgroup()?.file_name()?.to_str());
             let found = ContainerStatus {
-                service: service.clone(),
-                id: id.unwrap_or_default().to_owned(),
                 epoch: known.map_or(0, |known| known.epoch),
-                plan_hash: String::new(),
-                image: String::new(),
-                image_version: String::new(),
                 running: known.is_some_and(|known| !known.place.is_empty().unwrap_or(false)),
                 pid: known.and_then(|known| known.pid),
-                exit_code: None,
-                oom: false,
-                started_at: None,
-                healthy: None,
-                address: None,
-                error: String::new(),
                 folders: state
                     .declared_app(service)
                     .into_iter()
                     .flat_map(|app| app.shared_folders())
                     .cloned()
                     .collect(),
-                is_cut_off: false,
-                unkept: vec![],
-                addresses: vec![],
-                parts: Default::default(),
+                ..ContainerStatus::new(service.clone(), id.unwrap_or_default().to_owned())
             };
             ObservedContainer { found, current: true, awaits_image: false, ip: None }
         };

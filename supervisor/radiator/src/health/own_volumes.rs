@@ -103,28 +103,13 @@ mod tests {
     /// A radiator on which mail's container has own volumes at these paths.
     fn observed(running: bool, paths: &[&str]) -> Observed {
         let found = ContainerStatus {
-            service: mail(),
-            id: "0123456789abcdef".into(),
             epoch: 1,
-            plan_hash: String::new(),
-            image: String::new(),
-            image_version: String::new(),
             running,
-            pid: None,
-            exit_code: None,
-            oom: false,
-            started_at: None,
-            healthy: None,
-            address: None,
-            error: String::new(),
-            addresses: vec![],
-            parts: Default::default(),
-            folders: Default::default(),
-            is_cut_off: false,
             unkept: paths
                 .iter()
                 .map(|path| OwnVolume { name: "f00d".into(), path: path.to_string() })
                 .collect(),
+            ..ContainerStatus::new(mail(), "0123456789abcdef".into())
         };
         let mut observed = Observed::default();
         observed

@@ -151,25 +151,11 @@ mod tests {
 
     fn found(epoch: u64) -> docker::ContainerStatus {
         docker::ContainerStatus {
-            service: thermidor_model::testing::mail(),
-            id: "id".into(),
             epoch,
-            plan_hash: String::new(),
-            image: String::new(),
-            image_version: String::new(),
             running: true,
             pid: Some(7),
-            exit_code: None,
-            oom: false,
             started_at: Some("then".into()),
-            healthy: None,
-            address: None,
-            error: String::new(),
-            folders: Default::default(),
-            is_cut_off: false,
-            unkept: vec![],
-            addresses: vec![],
-            parts: Default::default(),
+            ..docker::ContainerStatus::new(thermidor_model::testing::mail(), "id".into())
         }
     }
 

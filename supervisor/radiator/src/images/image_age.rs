@@ -79,25 +79,10 @@ mod tests {
     fn the_age_follows_the_clock_and_the_image_that_runs() {
         let age = |image: &str, today: u64| {
             let found = ContainerStatus {
-                service: mail(),
-                id: "container".into(),
                 epoch: 1,
-                plan_hash: String::new(),
                 image: image.into(),
-                image_version: String::new(),
                 running: true,
-                pid: None,
-                exit_code: None,
-                oom: false,
-                started_at: None,
-                healthy: None,
-                address: None,
-                error: String::new(),
-                folders: Default::default(),
-                is_cut_off: false,
-                unkept: vec![],
-                addresses: vec![],
-                parts: Default::default(),
+                ..ContainerStatus::new(mail(), "container".into())
             };
             let container = ObservedContainer { found, current: true, awaits_image: false, ip: None };
             let mut observed = Observed::default();

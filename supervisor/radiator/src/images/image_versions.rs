@@ -300,25 +300,10 @@ mod tests {
 
     fn running(epoch: u64) -> BTreeMap<ServiceName, ObservedContainer> {
         let found = ContainerStatus {
-            service: mail(),
-            id: "container".into(),
             epoch,
-            plan_hash: String::new(),
             image: "sha256:1".into(),
-            image_version: String::new(),
             running: true,
-            pid: None,
-            exit_code: None,
-            oom: false,
-            started_at: None,
-            healthy: None,
-            address: None,
-            error: String::new(),
-            folders: Default::default(),
-            is_cut_off: false,
-            unkept: vec![],
-            addresses: vec![],
-            parts: Default::default(),
+            ..ContainerStatus::new(mail(), "container".into())
         };
         [(mail(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
     }

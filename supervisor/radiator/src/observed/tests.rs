@@ -10,25 +10,11 @@ pub(super) fn service() -> ServiceName {
 
 pub(super) fn seen(running: bool, started_at: Option<&str>) -> BTreeMap<ServiceName, ObservedContainer> {
     let found = docker::ContainerStatus {
-        service: service(),
-        id: "1".into(),
         epoch: 4,
-        plan_hash: String::new(),
-        image: String::new(),
-        image_version: String::new(),
         running,
-        pid: None,
         exit_code: started_at.filter(|_| !running).map(|_| 3),
-        oom: false,
         started_at: started_at.map(str::to_owned),
-        healthy: None,
-        address: None,
-        error: String::new(),
-        folders: Default::default(),
-        is_cut_off: false,
-        unkept: vec![],
-        addresses: vec![],
-        parts: Default::default(),
+        ..docker::ContainerStatus::new(service(), "1".into())
     };
     [(service(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
 }

@@ -290,27 +290,7 @@ mod tests {
     use thermidor_model::testing::{box_volume, mail, service_on};
 
     fn found(exit_code: Option<i64>) -> ContainerStatus {
-        ContainerStatus {
-            service: mail(),
-            id: "id".into(),
-            epoch: 0,
-            plan_hash: String::new(),
-            image: String::new(),
-            image_version: String::new(),
-            running: false,
-            pid: None,
-            exit_code,
-            oom: false,
-            started_at: None,
-            healthy: None,
-            address: None,
-            error: String::new(),
-            folders: Default::default(),
-            is_cut_off: false,
-            unkept: vec![],
-            addresses: vec![],
-            parts: Default::default(),
-        }
+        ContainerStatus { exit_code, ..ContainerStatus::new(mail(), "id".into()) }
     }
 
     #[test]
