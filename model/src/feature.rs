@@ -98,6 +98,8 @@ pub enum Feature {
     StoppedParts,
     /// An app password's label may have any printable character.
     FreeLabels,
+    /// An app records what its project and its networks were called under Compose.
+    ComposeNames,
 }
 
 impl Feature {
@@ -143,6 +145,7 @@ impl Feature {
             | Self::BackupPlaces
             | Self::EventTurns
             | Self::OneSignature
+            | Self::ComposeNames
             | Self::StoppedParts
             | Self::FreeLabels => 11,
         }

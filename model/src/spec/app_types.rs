@@ -16,6 +16,9 @@ pub const APP_RECORDS: &str = ".thermidor";
 pub struct AppSpec {
     /// The Compose project's name, under which Docker Compose would keep its volumes.
     pub project: String,
+    /// Another name under which `apply` has found it in Docker, as after `docker compose -p NAME up`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_as: Option<String>,
     /// The folder of its first Compose file, relative to home.yaml unless it was written as an absolute path. `apply`
     /// makes it and the origins absolute for `thermidor import`.
     pub folder: String,
@@ -33,6 +36,9 @@ pub struct AppSpec {
     pub loopback_ports: Vec<(PartName, AppPort)>,
     /// Those that a part uses, `default` included.
     pub networks: BTreeMap<String, AppNetwork>,
+    /// What Compose calls those that are external or have a `name:`. A change of `networks` would restart the app.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub network_names: BTreeMap<String, String>,
     /// Where the contents of its volume come from, by the path in the volume: one for each [`MountSource::Volume`].
     /// Paths begin with `folder` (the project's folder), `outside` (`../`), `paths` (absolute ones), `volumes` (named
     /// ones), `unnamed/PART`, `configs` or `secrets`. `apply` may add [`crate::app_data::UNNAMED`].

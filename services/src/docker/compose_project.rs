@@ -11,7 +11,7 @@ use bollard::query_parameters::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_model::spec::NAS_TYPES;
+use thermidor_model::spec::{AppSpec, NAS_TYPES};
 
 pub(super) const LABEL_PROJECT: &str = "com.docker.compose.project";
 const LABEL_FOLDER: &str = "com.docker.compose.project.working_dir";
@@ -42,10 +42,19 @@ pub struct ComposeProject {
     pub networks: BTreeMap<String, BTreeSet<String>>,
 }
 
+impl ComposeProject {
+    /// The app's [`AppSpec::started_as`]. Its `former` declaration supplies it where the old containers are not seen.
+    pub fn started_as(&self, app: &AppSpec, former: Option<&AppSpec>) -> Option<String> {
+        let found = self.containers.iter().find_map(|it| it.project.clone());
+        found.filter(|name| *name != app.project).or_else(|| former?.started_as.clone())
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProjectContainer {
     pub id: String,
     pub name: String,
+    pub project: Option<String>,
     /// Its service in the Compose file; `None` for a container of `docker compose run`.
     pub part: Option<String>,
     pub is_running: bool,
@@ -78,23 +87,40 @@ pub enum ProjectMount {
     Volume(String),
 }
 
-/// Under Compose a part also answers to its container's name, and to each name followed by that of the network. The
-/// network has this `key` in the project, and maybe a `shared` name.
-pub fn add_compose_names(
-    names: &mut BTreeSet<String>,
-    project: &str,
-    part: &str,
-    key: &str,
-    shared: Option<&str>,
-) {
-    names.extend(container_names(project, part));
-    let network = shared.map_or_else(|| format!("{project}_{key}"), str::to_owned);
-    let qualified = Vec::from_iter(names.iter().map(|name| format!("{name}.{network}")));
-    names.extend(qualified);
+/// What Compose derives further host names of an app's parts from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ComposeNames {
+    projects: Vec<String>,
+    /// By their keys, those that are not named after the project.
+    networks: BTreeMap<String, String>,
+}
+
+impl ComposeNames {
+    pub fn of(app: &AppSpec) -> Self {
+        let projects = app.started_as.iter().chain([&app.project]).filter(|it| !it.is_empty());
+        let shared = app.networks.iter().filter_map(|(key, it)| Some((key.clone(), it.shared.clone()?)));
+        Self {
+            projects: projects.cloned().collect(),
+            networks: shared.chain(app.network_names.clone()).collect(),
+        }
+    }
+
+    /// A part with these `own` names on the network `key` also answers to its container's name, and to each name
+    /// followed by that of the network. One without names gets none.
+    pub fn all(&self, own: &BTreeSet<String>, part: &str, key: &str) -> BTreeSet<String> {
+        let mut all = own.clone();
+        for project in self.projects.iter().filter(|_| !own.is_empty()) {
+            let network = self.networks.get(key).cloned().unwrap_or_else(|| format!("{project}_{key}"));
+            for name in own.iter().cloned().chain(container_names(project, part)) {
+                all.extend([format!("{name}.{network}"), name]);
+            }
+        }
+        all
+    }
 }
 
 /// What Compose calls a part's container, and what its first version did.
-pub fn container_names(project: &str, part: &str) -> Vec<String> {
+fn container_names(project: &str, part: &str) -> Vec<String> {
     // The second instance of a scaled service `web` is the part `web-2`.
     let instance = part.rsplit_once('-').filter(|(_, number)| number.parse::<u8>().is_ok_and(|it| it > 1));
     let names = |(service, number)| {
@@ -257,6 +283,7 @@ fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {
     ProjectContainer {
         id,
         name: found.name.unwrap_or_default().trim_start_matches('/').to_owned(),
+        project: labels.get(LABEL_PROJECT).cloned(),
         part: labels.get(LABEL_PART).filter(|_| !is_one_off).cloned(),
         is_running: [state.running, state.paused, state.restarting].contains(&Some(true)),
         restarts: !matches!(policy, None | Some(RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)),
@@ -299,7 +326,11 @@ mod tests {
         let found = json!({
             "Name": "/wiki-db-1",
             "State": { "Running": true },
-            "Config": { "Labels": { "com.docker.compose.service": "db", "com.docker.compose.oneoff": "False" } },
+            "Config": { "Labels": {
+                "com.docker.compose.project": "wiki",
+                "com.docker.compose.service": "db",
+                "com.docker.compose.oneoff": "False",
+            } },
             "HostConfig": { "RestartPolicy": { "Name": "always" } },
             "Mounts": [
                 { "Type": "volume", "Name": "wiki_db", "Source": "/volumes/wiki_db/_data", "Destination": "/db" },
@@ -309,6 +340,7 @@ mod tests {
         });
         let container = described("1".into(), serde_json::from_value(found).unwrap());
         assert_eq!((container.name.as_str(), container.part.as_deref()), ("wiki-db-1", Some("db")));
+        assert_eq!(container.project.as_deref(), Some("wiki"));
         assert!(container.is_running && container.restarts);
         let mounts: Vec<_> = container.mounts.into_values().collect();
         assert_eq!(

@@ -2,6 +2,7 @@
 
 use super::compose::{built, reach, revealed, revealed_all};
 use super::{RecipeError, ResolveInputs, VolumePlace};
+use crate::docker::compose_project::ComposeNames;
 use crate::docker::{AppPlan, BindMount, ContainerSpec, ImageSource, PartPlan};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
@@ -65,7 +66,7 @@ pub fn resolve(
         parts,
         on_demand,
         project: None,
-        name_prefix: app.project.clone(),
+        compose_names: ComposeNames::of(app),
         networks: app.networks.clone(),
         folder: place.folder.clone(),
         mountpoint: place.mountpoint.clone(),

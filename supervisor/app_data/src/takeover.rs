@@ -6,7 +6,7 @@ use anyhow::bail;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use thermidor_model::spec::{AppSpec, PartNetwork};
-use thermidor_services::docker::compose_project::{ComposeProject, ProjectContainer, container_names};
+use thermidor_services::docker::compose_project::{ComposeNames, ComposeProject, ProjectContainer};
 
 /// The containers of a Compose project.
 pub trait OldContainers {
@@ -30,11 +30,11 @@ pub fn lost_connections(app: &AppSpec, project: &ComposeProject) -> Vec<String> 
              published ports"
         ));
     }
+    let names = ComposeNames::of(app);
     for ProjectContainer { name, part, .. } in &project.containers {
         if let Some((part, declared)) = part.as_ref().and_then(|part| app.parts.get_key_value(part))
             && let PartNetwork::Joined(joined) = &declared.network
-            && !container_names(&app.project, part).contains(name)
-            && joined.values().all(|it| !it.names.contains(name))
+            && joined.iter().all(|(key, it)| !names.all(&it.names, part, key).contains(name))
         {
             all.push(format!(
                 "the name {name} will not resolve: if the app uses it, add it to the `aliases:` of {part}"

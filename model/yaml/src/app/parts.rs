@@ -16,7 +16,7 @@ use crate::fields::Fields;
 use crate::service::SpecInputs;
 use crate::yaml_tree::Node;
 use std::collections::BTreeMap;
-use thermidor_model::spec::app_paths::resolve;
+use thermidor_model::spec::app_paths::{is_compose_name, resolve};
 use thermidor_model::spec::{AddressSpec, AppPort, AppSpec, PartName, PartNetwork, Restart};
 
 #[derive(Default)]
@@ -107,6 +107,9 @@ pub(super) fn read(
     refuse_unknown_parts(&spec, &names, entry, findings);
     say_what_is_not_used(&project, entry, findings);
     let mut networks: Vec<NetworkName> = spec.networks.keys().map(|key| name_of(key, &project)).collect();
+    let named =
+        networks.iter().filter(|it| (it.is_named || it.is_external) && is_compose_name(&it.in_docker));
+    spec.network_names = named.map(|it| (it.key.clone(), it.in_docker.clone())).collect();
     shared_networks::mark_listed(entry, &mut networks, findings);
     Some(AppDraft { stop_grace_s: stop_grace_s(&spec, &order), spec, ports, networks })
 }

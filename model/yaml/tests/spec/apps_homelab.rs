@@ -269,3 +269,9 @@ fn a_gpu_unmounted_data_and_watchtowers_label_are_named() {
     assert!(!said("auto_update: true", label).contains("auto_update"));
     assert!(!said("", &label.replace("true", "false")).contains("auto_update"));
 }
+
+#[test]
+fn a_private_network_keeps_its_own_name() {
+    let (wiki, _) = app(&(service("networks: [ default, back ]") + "networks: { back: { name: rear } }"));
+    assert_eq!(wiki.network_names, BTreeMap::from([("back".to_owned(), "rear".to_owned())]));
+}

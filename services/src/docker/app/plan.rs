@@ -1,6 +1,7 @@
 //! Everything the engine needs to create the containers and networks of an app.
 
 use crate::docker::ContainerSpec;
+use crate::docker::compose_project::ComposeNames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
@@ -40,8 +41,8 @@ pub struct AppPlan {
     pub on_demand: BTreeMap<PartName, PartPlan>,
     /// For Compose's labels. It is in no hash, so containers from before an upgrade stay.
     pub project: Option<String>,
-    /// What Compose's names of its containers and networks begin with. It is in no hash either.
-    pub name_prefix: String,
+    /// They are in no hash either.
+    pub compose_names: ComposeNames,
     pub networks: BTreeMap<String, AppNetwork>,
     /// The root of its volume.
     pub folder: PathBuf,

@@ -412,3 +412,19 @@ fn a_further_instance_has_the_number_that_compose_gives() {
     let wired = wire(&plan.for_test_restore(), &networks, false).unwrap();
     assert!(wired["db-2"].endpoints[0].attachment.names.contains("wiki-db-2"));
 }
+
+#[test]
+fn a_part_has_the_names_from_another_project_name_and_a_named_network() {
+    let plan = planned(&AppSpec {
+        project: "wiki".into(),
+        started_as: Some("other".into()),
+        network_names: [("default".to_owned(), "rear".to_owned())].into(),
+        ..app(&["db"])
+    });
+    assert_eq!(plan.hash(), planned(&app(&["db"])).hash());
+    let networks = BTreeMap::from([("default".to_owned(), network("10.0.0.0/24"))]);
+    let wired = wire(&plan, &networks, false).unwrap();
+    for name in ["wiki-db-1", "other-db-1", "db.rear", "other-db-1.rear"] {
+        assert!(wired["db"].endpoints[0].attachment.names.contains(name), "{name}");
+    }
+}

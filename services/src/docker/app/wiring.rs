@@ -2,7 +2,6 @@
 
 use super::plan::{AppPlan, PartPlan};
 use crate::docker::EngineError;
-use crate::docker::compose_project::add_compose_names;
 use crate::docker::listed_network::ListedNetwork;
 use bollard::models::{EndpointIpamConfig, EndpointSettings};
 use serde::Serialize;
@@ -105,14 +104,6 @@ fn extra_hosts(part: &PartPlan, gateway: Option<Ipv4Addr>) -> Vec<String> {
     part.spec.options.extra_hosts.iter().map(entry).collect()
 }
 
-fn with_compose_names(plan: &AppPlan, part: &str, key: &str, mut attachment: Attachment) -> Attachment {
-    let (project, names) = (&plan.name_prefix, &mut attachment.names);
-    if !project.is_empty() && !names.is_empty() {
-        add_compose_names(names, project, part, key, plan.shared_name(key));
-    }
-    attachment
-}
-
 /// The parts on a network. If one has a fixed address all get one, or a part that starts earlier could take it.
 fn members(
     plan: &AppPlan,
@@ -126,7 +117,8 @@ fn members(
         if let PartNetwork::Joined(joined) = &part.spec.network
             && let Some(attachment) = joined.get(key)
         {
-            members.push((name.clone(), with_compose_names(plan, name, key, attachment.clone())));
+            let names = plan.compose_names.all(&attachment.names, name, key);
+            members.push((name.clone(), Attachment { names, ..attachment.clone() }));
         }
     }
     let mut taken: Vec<Ipv4Addr> = members.iter().filter_map(|(_, member)| member.ipv4_address).collect();

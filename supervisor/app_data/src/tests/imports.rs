@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use thermidor_model::app_data::{UNNAMED, needs_import};
 use thermidor_model::spec::{
-    AppSpec, Arrival, Condition, Content, Dependency, MountSource, Origin, PartNetwork, PartSpec,
+    AppSpec, Arrival, Attachment, Condition, Content, Dependency, MountSource, Origin, PartNetwork, PartSpec,
 };
 use thermidor_services::docker::compose_project::{ProjectContainer, ProjectMount};
 
@@ -207,8 +207,9 @@ fn each_instance_gets_its_own_unnamed_volume() {
 #[test]
 fn neighbours_and_names_that_would_be_lost_are_named() {
     let (mut app, mut project) = (AppSpec { project: "wiki".into(), ..wiki() }, held().1.project);
-    for part in app.parts.values_mut() {
-        part.network = PartNetwork::Joined([("default".to_owned(), Default::default())].into());
+    for (name, part) in &mut app.parts {
+        let attachment = Attachment { names: [name.clone()].into(), ..Attachment::default() };
+        part.network = PartNetwork::Joined([("default".to_owned(), attachment)].into());
     }
     project.containers[0].name = "wiki-db-1".into();
     project.containers[1].name = "other-web-1".into();
@@ -217,4 +218,10 @@ fn neighbours_and_names_that_would_be_lost_are_named() {
     let lost = lost_connections(&app, &project);
     assert_eq!(lost.len(), 2, "{lost:?}");
     assert!(lost[0].contains("caddy on the network proxy") && lost[1].contains("other-web-1"), "{lost:?}");
+
+    project.containers[1].project = Some("other".into());
+    let applied = AppSpec { started_as: project.started_as(&app, None), ..app.clone() };
+    assert_eq!(lost_connections(&applied, &project).len(), 1);
+    project.containers.clear();
+    assert_eq!(project.started_as(&app, Some(&applied)).as_deref(), Some("other"));
 }

@@ -9,7 +9,7 @@ use thermidor_model::spec::{
     AppNetwork, AppPort, AppSpec, Condition, EngineOptions, EnvValue, HealthSpec, Hook, MountSource,
     PartMount, PartNetwork, PartSpec, Restart,
 };
-use thermidor_services::docker::compose_project::add_compose_names;
+use thermidor_services::docker::compose_project::ComposeNames;
 
 /// The fields of [`EngineOptions`] that Compose calls otherwise.
 const RENAMED: [(&str, &str); 5] = [
@@ -59,12 +59,11 @@ pub fn files(project: &str, file_name: &str, mut app: AppSpec) -> BTreeMap<Strin
 
 /// The export has another project name, so the host names that Compose derives from the old one become aliases.
 pub fn keep_names(app: &mut AppSpec) {
-    let project = &app.project;
+    let names = ComposeNames::of(app);
     for (name, part) in app.parts.iter_mut().chain(&mut app.on_demand) {
         let PartNetwork::Joined(joined) = &mut part.network else { continue };
-        for (key, attachment) in joined.iter_mut().filter(|(_, it)| !it.names.is_empty()) {
-            let shared = app.networks.get(key).and_then(|it| it.shared.as_deref());
-            add_compose_names(&mut attachment.names, project, name, key, shared);
+        for (key, attachment) in joined {
+            attachment.names = names.all(&attachment.names, name, key);
         }
     }
 }

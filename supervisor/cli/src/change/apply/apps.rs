@@ -115,6 +115,10 @@ impl AppFolders {
         } else {
             ComposeProject::default()
         };
+        match state.has(Feature::ComposeNames) {
+            true => app.started_as = project.started_as(app, former),
+            false => app.network_names.clear(),
+        }
         for volume in app.adopt_nas_volumes(&project.shares, former, settled) {
             self.show(
                 name,
