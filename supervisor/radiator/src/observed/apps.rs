@@ -28,6 +28,9 @@ pub struct AppRuns {
     decisions: BTreeMap<ServiceName, AppDecision>,
     /// The engine or the daemon was away since the runs were last compared with the containers.
     has_gap: bool,
+    follows_events: bool,
+    /// One stream of its events has been open since then, so the engine has not restarted.
+    is_same_engine: bool,
     file: Option<PathBuf>,
     /// What the file has.
     kept: RunsByApp,
@@ -78,6 +81,20 @@ impl AppRuns {
     /// The engine has taken so long for the list that is about to be stored.
     pub fn note_list_time(&mut self, took: Duration) {
         self.has_gap |= took >= RESTART_MIN;
+    }
+
+    /// The stream of the engine's events was opened after a list, or has ended.
+    pub fn note_event_stream(&mut self, is_open: bool) {
+        self.follows_events = is_open;
+        self.is_same_engine &= is_open;
+    }
+
+    /// Whether these parts may not have ended by themselves. An engine that is only slow stops none, but the guard may
+    /// have killed them meanwhile.
+    fn may_be_interrupted(&self, seen: &BTreeMap<PartName, SeenPart>) -> bool {
+        self.has_gap
+            && (!self.is_same_engine
+                || seen.values().any(|part| part.exit_code.is_some_and(|code| code != 0)))
     }
 
     fn keep(&mut self) {
@@ -167,7 +184,7 @@ impl Observed {
                         || state.blocked_by_restore(name).or(state.blocked_by_update(name)).is_some());
                 let mut next =
                     run.filter(|_| !begins_again).unwrap_or_else(|| AppRun::begin(service.epoch, &seen));
-                next.observe(app, &seen, self.apps.has_gap, now_ms);
+                next.observe(app, &seen, self.apps.may_be_interrupted(&seen), now_ms);
                 self.services
                     .of(name)
                     .parts_to_replace
@@ -196,7 +213,9 @@ impl Observed {
             }
         }
         (self.apps.runs, self.apps.decisions) = (runs, decisions);
-        self.apps.has_gap &= !engine_answers;
+        if engine_answers {
+            (self.apps.has_gap, self.apps.is_same_engine) = (false, self.apps.follows_events);
+        }
         self.apps.keep();
         is_news
     }
@@ -265,6 +284,22 @@ mod tests {
             list(&mut found, None, false);
             assert_eq!(list(&mut found, Some("08:00"), true), Some(PartsDue::Nothing));
             found.apps.note_list_time(took);
+            assert_eq!(list(&mut found, Some("08:00"), false), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_slow_list_repeats_no_job_unless_the_event_stream_broke() {
+        for (stays_open, expected) in [(true, PartsDue::Nothing), (false, PartsDue::Start)] {
+            let mut found = Observed::default();
+            found.apps.note_event_stream(true);
+            list(&mut found, None, false);
+            list(&mut found, Some("08:00"), true);
+            found.note_engine_failure("Docker did not answer".into(), Instant::now(), |_| false);
+            found.apps.note_event_stream(stays_open);
+            found.apps.note_event_stream(true);
+            found.follow_apps(&home(), 1, 0);
+            found.apps.note_list_time(RESTART_MIN);
             assert_eq!(list(&mut found, Some("08:00"), false), Some(expected));
         }
     }
