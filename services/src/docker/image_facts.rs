@@ -24,6 +24,11 @@ impl Engine {
         self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await
     }
 
+    /// Roughly the size of an image's archive; 0: it is not on this machine.
+    pub async fn image_bytes(&self, image: &str) -> Result<u64, EngineError> {
+        Ok(self.find_image(image).await?.map_or(0, |(_, found)| u64::try_from(found.size).unwrap_or(0)))
+    }
+
     /// `image` is a name or an id. For an id the engine is asked only once.
     pub(super) async fn image_facts(&self, image: &str) -> Result<Arc<ImageFacts>, EngineError> {
         if let Some(known) = self.images.lock().get(image) {

@@ -16,6 +16,7 @@ pub(super) struct InspectedImage {
     pub config: Value,
     #[serde(rename = "RootFS")]
     pub root: Value,
+    pub size: i64,
 }
 
 /// What never changes about the image with an id.

@@ -4,7 +4,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use thermidor_model::spec::AppSpec;
-use thermidor_model::{RadiatorName, ServiceName, State, VolumeName};
+use thermidor_model::{RadiatorName, VolumeName};
+
+#[derive(Serialize, Deserialize)]
+pub enum ExportAnswer {
+    /// The service is stopped or removed, but may still write on this radiator.
+    Ending { radiator: String },
+    Ready {
+        plan: Box<ExportPlan>,
+        /// Whether the leader has confirmed the state from which it was made.
+        is_current: bool,
+    },
+}
 
 #[derive(PartialEq, Serialize, Deserialize)]
 pub struct ExportPlan {
@@ -25,12 +36,4 @@ pub enum ExportSource {
         path: PathBuf,
         epoch: u64,
     },
-}
-
-/// The radiator on which a stopped or removed service may still write. It stays the active until it has detached the
-/// volumes, and from then on each replica in sync has all writes.
-pub fn still_ending_on(state: &State, name: &ServiceName) -> Option<String> {
-    let active = state.services.get(name)?.active?;
-    let is_declared = state.spec().is_some_and(|home| home.services.contains_key(name));
-    (!is_declared || state.overrides.stopped.contains(name)).then(|| state.name_of(active))
 }

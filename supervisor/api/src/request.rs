@@ -50,7 +50,7 @@ requests! {
         /// What the last `apply` has read, if the home has kept that.
         Sources -> Option<SourceFiles>,
         /// What an export from this radiator is made of, with the service's secrets in clear.
-        Export { service: ServiceName } -> crate::export::ExportPlan,
+        Export { service: ServiceName } -> crate::export::ExportAnswer,
         /// Replaces the home's declaration.
         Apply {
             /// Revision of the declaration that the user saw; the request fails if another one was applied since.

@@ -100,9 +100,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::State(reply) => reply.with(context.containers.specs.sealed.opened_state(&state)),
         Request::Sources(reply) => reply.with(context.containers.specs.sealed.sources(&state)?),
         Request::Export { service, reply } => {
-            // A stop of a moment ago may not be known here yet. Without a majority, the data must still get out.
-            let state = command_support::current_state(node).await.unwrap_or(state);
-            reply.with(context.containers.specs.export_plan(&state, &service).await?)
+            // A stop of a moment ago may not be known here yet.
+            let current = command_support::current_state(node).await.ok();
+            reply.with(context.containers.specs.answer_export(current.as_deref(), &state, &service).await?)
         }
         Request::Secrets(reply) => reply.with(state.secret_names().map(ToString::to_string).collect()),
         Request::WebAuthority(reply) => reply.with(web_config::root_pem(node, &state)?),

@@ -533,3 +533,10 @@ async fn runs_after_an_unanswered_start(exit_code: u8) -> usize {
     assert_eq!(engine.start_part(&plan, "job", 1).await.is_ok(), exit_code == 0);
     written(&plan, "runs").await.lines().count()
 }
+
+#[tokio::test]
+async fn an_image_has_a_size_only_if_it_is_here() {
+    let stage = set().await;
+    assert!(stage.engine.image_bytes(BASE).await.unwrap() > 1 << 20);
+    assert_eq!(stage.engine.image_bytes("absent:1").await.unwrap(), 0);
+}

@@ -1,10 +1,10 @@
 //! The daemon's share of `thermidor export`: it says where a service's data is, and what runs on it.
 
 use crate::container_specs::ContainerSpecs;
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
 use thermidor_api::CommandError;
-use thermidor_api::export::{ExportPlan, ExportSource, still_ending_on};
+use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
 use thermidor_api::sources::SOURCES_MAX_BYTES;
 use thermidor_model::restore::RestoreStage;
 use thermidor_model::spec::{
@@ -21,22 +21,27 @@ use tracing::warn;
 pub type RemovedProjects = BTreeMap<ServiceName, AppSpec>;
 
 impl ContainerSpecs {
-    pub async fn export_plan(&self, state: &State, name: &ServiceName) -> Result<ExportPlan, CommandError> {
+    /// `current` is the state that the leader has confirmed. Without a majority, the data must still get out.
+    pub async fn answer_export(
+        &self,
+        current: Option<&State>,
+        local: &State,
+        name: &ServiceName,
+    ) -> Result<ExportAnswer, CommandError> {
+        let state = current.unwrap_or(local);
         if !state.services.contains_key(name) && state.volumes_of(name).next().is_none() {
             return Err(state.unknown_service(name).into());
         }
-        self.plan_export(state, name)
-            .await
-            .map_err(|e| CommandError::new(format!("can't export {name}: {e:#}")))
+        if let Some(radiator) = still_ending_on(state, name) {
+            return Ok(ExportAnswer::Ending { radiator });
+        }
+        match self.export_plan(state, name).await {
+            Ok(plan) => Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current: current.is_some() }),
+            Err(e) => Err(CommandError::new(format!("can't export {name}: {e:#}"))),
+        }
     }
 
-    async fn plan_export(&self, state: &State, name: &ServiceName) -> anyhow::Result<ExportPlan> {
-        if let Some(radiator) = still_ending_on(state, name) {
-            bail!(
-                "it has not ended on {radiator} yet, so its last writes would be missing. Check that {radiator} is \
-                 reachable and that no `thermidor run` uses {name}, and try again"
-            );
-        }
+    async fn export_plan(&self, state: &State, name: &ServiceName) -> anyhow::Result<ExportPlan> {
         let declared = state.spec().and_then(|home| home.services.get(name));
         let project = match declared {
             Some(spec) => self.project(name, spec)?,
@@ -158,6 +163,14 @@ impl ContainerSpecs {
     }
 }
 
+/// The radiator on which a stopped or removed service may still write. It stays the active until it has detached the
+/// volumes, and from then on each replica in sync has all writes.
+fn still_ending_on(state: &State, name: &ServiceName) -> Option<String> {
+    let active = state.services.get(name)?.active?;
+    let is_declared = state.spec().is_some_and(|home| home.services.contains_key(name));
+    (!is_declared || state.overrides.stopped.contains(name)).then(|| state.name_of(active))
+}
+
 fn planned<T: Clone>(
     plans: &BTreeMap<ServiceName, Result<T, String>>,
     name: &ServiceName,
@@ -255,7 +268,10 @@ mod tests {
             let volume = state.volumes.get_mut("text").unwrap();
             (volume.epoch, volume.active, volume.in_sync, volume.driver) =
                 (1, Some(holder), [holder].into(), driver);
-            assert!(specs.export_plan(&state, &notes).await.is_err_and(|e| e.text.contains(why)), "{why}");
+            assert!(
+                specs.export_plan(&state, &notes).await.is_err_and(|e| e.to_string().contains(why)),
+                "{why}"
+            );
         }
         state.volumes.get_mut("text").unwrap().driver = VolumeDriver::Replicated;
         let project = specs.export_plan(&state, &notes).await.unwrap().project.unwrap();
@@ -270,10 +286,11 @@ mod tests {
         leaving.declared.as_mut().unwrap().spec = parsed("");
         for mut ending in [stopping, leaving] {
             ending.services.get_mut(&notes).unwrap().active = Some(me);
-            assert!(
-                specs.export_plan(&ending, &notes).await.is_err_and(|e| e.text.contains("has not ended"))
-            );
+            let answer = specs.answer_export(Some(&ending), &state, &notes).await;
+            assert!(matches!(answer, Ok(ExportAnswer::Ending { .. })));
         }
+        let without_leader = specs.answer_export(None, &state, &notes).await;
+        assert!(matches!(without_leader, Ok(ExportAnswer::Ready { is_current: false, .. })));
 
         let mut without = parsed("");
         let removed = specs.removed_after(&state, &without);

@@ -14,7 +14,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use thermidor_api::export::{ExportPlan, ExportSource, still_ending_on};
+use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
 use thermidor_api::format::bytes;
 use thermidor_api::status::SnapshotList;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
@@ -61,8 +61,7 @@ pub struct ExportArgs {
 pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     home_yaml::ensure_no_witness(paths)?;
     let ask = || client::ask(paths, request::Export { service: args.app.clone() });
-    // The daemon refuses while the app is ending. Any other refusal comes again at once.
-    let plan = ask().or_else(|_| wait_for_end(paths, &args.app).and_then(|()| ask()))?;
+    let plan = plan_after_end(&args.app, ask, ENDING_MAX)?;
     let name = SnapshotName::new(format!("export-{}", clock::unix_ms())).map_err(refused)?;
     let export = Export { paths, args, plan, name };
     export.run().map_err(|e| refused(format!("{e:#}; nothing was exported")))?;
@@ -101,16 +100,37 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Also returns at the limit, after which the daemon refuses the export and says why.
-fn wait_for_end(paths: &Paths, app: &ServiceName) -> Result<(), CommandError> {
-    let ending_on = || client::ask(paths, request::State).map(|state| still_ending_on(&state, app));
-    let Some(radiator) = ending_on()? else { return Ok(()) };
-    eprintln!("Waiting until {app} has ended on {radiator}.");
-    let began = Instant::now();
-    while began.elapsed() < ENDING_MAX && ending_on()?.is_some() {
+/// Asks again for as long as the app is ending.
+fn plan_after_end(
+    app: &ServiceName,
+    mut ask: impl FnMut() -> Result<ExportAnswer, CommandError>,
+    patience: Duration,
+) -> Result<ExportPlan, CommandError> {
+    let mut waits_since = None;
+    loop {
+        let radiator = match ask()? {
+            ExportAnswer::Ending { radiator } => radiator,
+            ExportAnswer::Ready { plan, is_current } => {
+                if !is_current {
+                    eprintln!(
+                        "warning: this radiator can't reach the home's leader, so its copy of {app} may be out of date"
+                    );
+                }
+                return Ok(*plan);
+            }
+        };
+        let since = waits_since.get_or_insert_with(|| {
+            eprintln!("Waiting until {app} has ended on {radiator}.");
+            Instant::now()
+        });
+        if since.elapsed() >= patience {
+            let text =
+                format!("{app} has not ended on {radiator} yet, so an export would lack its last writes");
+            let hint = format!("check that {radiator} is reachable and that no `thermidor run` uses {app}");
+            return Err(CommandError::new(text).with_hint(hint));
+        }
         std::thread::sleep(Duration::from_millis(500));
     }
-    Ok(())
 }
 
 fn queued_messages(copy: &Path) -> std::io::Result<usize> {
@@ -194,7 +214,8 @@ impl Export<'_> {
     /// An update, a restore or a start could leave data that does not fit the plan.
     fn ensure_unchanged(&self) -> anyhow::Result<()> {
         let now = client::ask(self.paths, request::Export { service: self.args.app.clone() })?;
-        ensure!(now == self.plan, "{} was changed or started meanwhile", self.args.app);
+        let is_same = matches!(now, ExportAnswer::Ready { plan, .. } if *plan == self.plan);
+        ensure!(is_same, "{} was changed or started meanwhile", self.args.app);
         Ok(())
     }
 
@@ -220,10 +241,13 @@ impl Export<'_> {
         for source in &sources {
             needed += used_bytes(source).await?;
         }
+        for image in self.plan.project.iter().flat_map(images_to_save) {
+            needed += engine.image_bytes(image).await?;
+        }
         let (free, folder) = (DiskSpace::of(to)?.free, self.args.folder.display());
         ensure!(
             needed < free,
-            "{folder} is too small: it has {} free, and the data takes {}",
+            "{folder} is too small: it has {} free, and the export takes {}",
             bytes(free),
             bytes(needed)
         );
@@ -309,6 +333,11 @@ impl Export<'_> {
     }
 }
 
+/// Those without a digest in a registry.
+fn images_to_save(project: &AppSpec) -> BTreeSet<&str> {
+    project.all_parts().filter_map(|part| part.image.as_deref()).filter(|it| !it.contains('@')).collect()
+}
+
 /// What an export loses if an image is not here. `unnamed` is the folder of its part's volumes without a name.
 fn loss_without(image: &str, unnamed: &Path) -> Option<&'static str> {
     if unnamed.exists() {
@@ -377,6 +406,26 @@ async fn save_image(engine: &Engine, image: &str, to: &Path) -> anyhow::Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_app_that_is_ending_is_waited_for() {
+        let app = ServiceName::new("wiki").unwrap();
+        let ending = || Ok(ExportAnswer::Ending { radiator: "salon".into() });
+        let mut answers = [ending(), Err(CommandError::new("refused"))].into_iter();
+        let plan = plan_after_end(&app, || answers.next().unwrap(), ENDING_MAX);
+        assert!(plan.is_err_and(|e| e.text == "refused"));
+        assert!(plan_after_end(&app, ending, Duration::ZERO).is_err());
+    }
+
+    #[test]
+    fn each_image_without_a_digest_takes_room_once() {
+        let parts =
+            [("web", "built:1"), ("worker", "built:1"), ("db", "db:1@sha256:ab")].map(|(name, image)| {
+                (name.to_owned(), PartSpec { image: Some(image.into()), ..PartSpec::default() })
+            });
+        let project = AppSpec { parts: parts.into(), ..AppSpec::default() };
+        assert_eq!(Vec::from_iter(images_to_save(&project)), ["built:1"]);
+    }
 
     #[test]
     fn only_messages_count_as_queued() {
