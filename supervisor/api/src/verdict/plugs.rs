@@ -79,8 +79,21 @@ pub fn not_off_yet(home: &HomeStatus, radiator: &str, power_off: bool) -> Option
     match home.services.iter().find(|line| line.active.as_deref() == Some(radiator)) {
         Some(line) => Some(format!("{} is leaving {radiator}", line.name)),
         None if !home.quorum => Some("the home has no leader".to_owned()),
+        None if power_off && is_address_leaving(home, radiator) => {
+            Some("the floating address has not reached another radiator".to_owned())
+        }
         None => votes.then(|| format!("{radiator} is giving up its vote")),
     }
+}
+
+/// While the address has no holder, the former one still serves its clients. The last radiator keeps it.
+fn is_address_leaving(home: &HomeStatus, radiator: &str) -> bool {
+    let can_take_it = |line: &RadiatorLine| {
+        line.state == RadiatorState::On && line.heats != RadiatorUse::Witness && !is_unreachable(line)
+    };
+    let working = home.address.as_ref().filter(|it| it.trouble.is_none());
+    working.is_some_and(|it| it.holder.as_deref().is_none_or(|holder| holder == radiator))
+        && home.radiators.iter().any(can_take_it)
 }
 
 /// Continues "you can unplug it" if the radiator has data that no other one has. Otherwise it is empty.

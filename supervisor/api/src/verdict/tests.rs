@@ -201,6 +201,23 @@ fn a_radiator_that_answers_after_a_power_off_is_offered_to_be_switched_on() {
 }
 
 #[test]
+fn a_radiator_stays_plugged_in_until_another_has_the_floating_address() {
+    let (state, mut view) = healthy();
+    view.voters = [1].into();
+    let mut home = HomeStatus::of(&state, Some(&view));
+    for (holder, waits) in [(Some("salon"), false), (None, true), (Some("cave"), true)] {
+        let (address, holder) = ("192.0.2.9/24".to_owned(), holder.map(str::to_owned));
+        home.address = Some(crate::status::AddressLine { address, holder, trouble: None });
+        assert_eq!(not_off_yet(&home, "cave", true).is_some(), waits);
+        assert_eq!(not_off_yet(&home, "cave", false), None);
+    }
+    for line in &mut home.radiators {
+        line.state = crate::states::RadiatorState::PoweredOff;
+    }
+    assert_eq!(not_off_yet(&home, "cave", true), None);
+}
+
+#[test]
 fn the_last_copy_is_named_before_its_radiator_is_unplugged() {
     let (mut state, view) = healthy();
     let caveat = |state: &State, name| unplugging_caveat(&HomeStatus::of(state, Some(&view)), name);

@@ -47,9 +47,10 @@ pub fn off(
     }
     client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
     let (going, gone) = match power_off {
-        true => {
-            ("; cut its power once `thermidor status` shows no service active on it", "you can unplug it")
-        }
+        true => (
+            "; cut its power once `thermidor status` shows no service or floating address on it",
+            "you can unplug it",
+        ),
         false => (": its services move away, and its computer keeps running", "it heats only against frost"),
     };
     let is_here =
