@@ -36,11 +36,10 @@ fn main_port(line: &Value) -> Option<&str> {
     text(line).trim_end_matches("/tcp").strip_prefix(MAIN_PORT).filter(|port| !port.contains('/'))
 }
 
-/// The main port is published only if the app gets no site.
 pub(crate) fn without_runtipi(
     compose: &Value,
     main: Option<&MainPart>,
-    has_site: bool,
+    publishes_main_port: bool,
 ) -> Result<Value, StoreError> {
     refuse_reading(compose)?;
     let mut services = Map::new();
@@ -52,7 +51,7 @@ pub(crate) fn without_runtipi(
         let mut service = plain_service(given);
         if let Some(main) = main.filter(|main| main.name == *name && given["network_mode"] != "host") {
             let others = items(&given["ports"]).filter(|line| main_port(line).is_none()).cloned();
-            let own = (!has_site).then(|| json!(format!("{MAIN_PORT}{}", main.port)));
+            let own = publishes_main_port.then(|| json!(format!("{MAIN_PORT}{}", main.port)));
             service.insert("ports".into(), others.chain(own).collect());
         }
         service.retain(|key, value| {

@@ -94,6 +94,11 @@ impl StoreEntry {
         Ok(Self { offer, config, compose, main, files })
     }
 
+    /// Whether a script gets both a site and the port. Scripts rely on the rule by which `exposable` decided between them.
+    pub fn has_site_and_port_in_scripts(&self) -> bool {
+        self.main.is_some() && self.config.no_gui && self.config.exposable != self.config.force_expose
+    }
+
     pub fn fields(&self) -> &[FormField] {
         &self.config.form_fields
     }

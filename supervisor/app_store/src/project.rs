@@ -24,6 +24,8 @@ pub struct AppChoices {
     pub name: ServiceName,
     /// Its host name; `None`: its port is published instead.
     pub site: Option<String>,
+    /// Whether its port is published beside the site.
+    pub keeps_port: bool,
     /// The web server's port for HTTPS.
     pub https_port: u16,
     /// By variable.
@@ -193,7 +195,8 @@ fn substituted(
             value => substitution.set(&field.env_variable, value),
         }
     }
-    let mut compose = without_runtipi(&entry.compose, entry.main.as_ref(), choices.site.is_some())?;
+    let mut compose =
+        without_runtipi(&entry.compose, entry.main.as_ref(), choices.site.is_none() || choices.keeps_port)?;
     substitution.apply(&mut compose, &[])?;
     Ok((substitution, compose))
 }

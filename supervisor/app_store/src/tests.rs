@@ -34,6 +34,7 @@ fn choices(answers: &[(&str, &str)]) -> AppChoices {
     AppChoices {
         name: "notes".parse().unwrap(),
         site: Some("notes.lan".into()),
+        keeps_port: false,
         https_port: 443,
         answers: answers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
         media: None,
@@ -316,6 +317,10 @@ fn an_app_without_pages_publishes_its_port_unless_it_needs_a_web_server() {
         let store = store_with(json!([]), &[("config.json", &config), ("docker-compose.json", &compose)]);
         let entry = Store::open(".", store.path(), store.path()).unwrap().entry("notes").unwrap().unwrap();
         assert_eq!(entry.offer.has_site, needs_site);
+        assert_eq!(entry.has_site_and_port_in_scripts(), !needs_site);
+        let both = project(&store, &AppChoices { keeps_port: true, ..choices(&[]) }).unwrap();
+        let both = declared(&both, tempfile::tempdir().unwrap().path());
+        assert_eq!((both.web[0].port, main_part(&both).ports[0].published), (6167, 6167));
         let choices = AppChoices { site: needs_site.then(|| "notes.lan".into()), ..choices(&[]) };
         let service = declared(&project(&store, &choices).unwrap(), store.path());
         let port = if needs_site { service.web[0].port } else { main_part(&service).ports[0].target };

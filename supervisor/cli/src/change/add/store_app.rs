@@ -88,6 +88,7 @@ pub fn choices(
     Ok(AppChoices {
         name,
         site,
+        keeps_port: false,
         https_port: https.map_or(WEB_HTTPS, |port| port.published),
         answers,
         media: None,

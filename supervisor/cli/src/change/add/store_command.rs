@@ -113,9 +113,11 @@ impl StoreFlags {
         let name = free_name(self.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
         print_origin(&entry);
         let may_ask = stdin().is_terminal() && !consent.yes;
-        let given = self.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(""));
         // Scripts rely on the name that they have always got.
         let default = if may_ask { local_site(&name, &state) } else { format!("{name}.lan") };
+        let keeps_port = !may_ask && self.web.is_none() && entry.has_site_and_port_in_scripts();
+        let unasked = if keeps_port { default.as_str() } else { "" };
+        let given = self.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(unasked));
         let site = answer("add", &format!("Host name, or `none` [{default}]"), "--web", given, |given| {
             site_of(given, &default, &entry).map_err(|error| error.text)
         })?;
@@ -123,7 +125,7 @@ impl StoreFlags {
         let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;
         let (old, _) = apply::validate(file, &text)?;
         let media = self.media.as_deref().map(|path| media_choice(path, file, &old)).transpose()?;
-        let choices = AppChoices { media, ..choices(name, site.clone(), answers, &old, &state)? };
+        let choices = AppChoices { media, keeps_port, ..choices(name, site.clone(), answers, &old, &state)? };
         let mut app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
         self.ensure_consent(app.demands(file)?, consent)?;
 
