@@ -466,7 +466,11 @@ async fn accepted_mail_survives_a_kill_and_a_new_container() {
     }
     stage.engine.kill(&name("mail")).await.unwrap();
     stage.engine.remove(&name("mail")).await.unwrap();
+    let rsa_file = stage.folder("volume").join("queue/pid/rsa.pem");
+    let rsa = || std::fs::read_to_string(&rsa_file).unwrap();
+    let first = rsa();
     let ip = serve(&stage, &household(&paper)).await;
+    assert!(rsa() == first, "port 25 has got another RSA certificate");
     let mut imap = inbox(ip, &paper, "marie", "sesame").await.unwrap();
     for n in 0..20 {
         arrives(&mut imap, &format!("<{n}@kill>")).await;
@@ -476,7 +480,9 @@ async fn accepted_mail_survives_a_kill_and_a_new_container() {
     stage.engine.stop(&name("mail"), Duration::from_secs(30)).await.unwrap();
     let stopped = stage.engine.find(&name("mail")).await.unwrap().unwrap();
     assert_eq!(stopped.exit_code, Some(0), "{}", log(&stage).await);
+    std::fs::write(&rsa_file, "torn").unwrap();
     let ip = start(&stage, 2).await;
+    assert!(rsa().contains("END CERTIFICATE"), "a damaged certificate was not replaced");
     let mut imap = inbox(ip, &paper, "marie", "sesame").await.unwrap();
     arrives(&mut imap, "<19@kill>").await;
     assert!(responses(&mut imap, "FETCH 1 FLAGS").await.concat().contains("kept"));

@@ -513,15 +513,39 @@ async fn a_part_that_was_killed_after_an_unanswered_start_runs_again() {
     assert_eq!(runs_after_an_unanswered_start(137).await, 2);
 }
 
+#[tokio::test]
+async fn a_part_that_was_stopped_after_an_unanswered_start_runs_again() {
+    let stage = set().await;
+    let script = format!("trap 'exit 0' TERM; echo ran >> /data/runs; {FOREVER}");
+    let (engine, plan) = after_an_unanswered_start(&stage, &script, &["start"]).await;
+    written(&plan, "runs").await;
+    engine.stop_part(&plan.service, "job", None).await.unwrap();
+    // The proxy swallows the answer to this start too.
+    assert!(engine.start_part(&plan, "job", 1).await.unwrap_err().is_temporary());
+    assert!(stage.engine.find(&plan.service).await.unwrap().unwrap().running);
+    stage.engine.kill(&plan.service).await.unwrap();
+}
+
 async fn runs_after_an_unanswered_start(exit_code: u8) -> usize {
     let script = format!("echo ran >> /data/runs; exit {exit_code}");
     let stage = set().await;
-    let (plan, found) = prepared(&stage, &app(&[("job", script.as_str())])).await;
+    let (engine, plan) = after_an_unanswered_start(&stage, &script, &["start", "wait"]).await;
+    assert_eq!(engine.start_part(&plan, "job", 1).await.is_ok(), exit_code == 0);
+    written(&plan, "runs").await.lines().count()
+}
+
+/// The returned client gets no answer to a start of the part `job`, for which Docker's `verbs` are run instead.
+async fn after_an_unanswered_start(
+    stage: &TestEngine,
+    script: &str,
+    verbs: &'static [&'static str],
+) -> (Engine, AppPlan) {
+    let (plan, found) = prepared(stage, &app(&[("job", script)])).await;
     let (host, id) =
         (format!("--host=unix://{}", stage.config.socket.display()), found.parts["job"].id.clone());
     let start_in_silence = move |request: &str| {
         request.contains(&format!("{id}/start")).then(|| {
-            for verb in ["start", "wait"] {
+            for &verb in verbs {
                 let args = [host.as_str(), verb, id.as_str()];
                 assert!(std::process::Command::new("docker").args(args).status().unwrap().success());
             }
@@ -530,8 +554,7 @@ async fn runs_after_an_unanswered_start(exit_code: u8) -> usize {
     };
     let engine = stage.behind_proxy(start_in_silence).await;
     assert!(engine.start_part(&plan, "job", 1).await.unwrap_err().is_temporary());
-    assert_eq!(engine.start_part(&plan, "job", 1).await.is_ok(), exit_code == 0);
-    written(&plan, "runs").await.lines().count()
+    (engine, plan)
 }
 
 #[tokio::test]

@@ -197,15 +197,22 @@ fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
     let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
     let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
     let answers = thermidor_yaml::parse_literal_file(&text).map_err(|e| failed(e.to_string()))?;
-    for (name, value) in &answers {
+    answer_warnings(&text, &answers).iter().for_each(|words| eprintln!("warning: {words}"));
+    Ok(answers)
+}
+
+/// Names the answers that may not be what the writer of `text` meant.
+fn answer_warnings(text: &str, answers: &BTreeMap<String, String>) -> Vec<String> {
+    let mut all = Vec::new();
+    for (name, value) in answers {
         if text.contains(&format!("{name}={value} #")) {
-            eprintln!("warning: a comment follows the answer {name}; use quotes if the # belongs to it");
+            all.push(format!("a comment follows the answer {name}; use quotes if the # belongs to it"));
         }
         if value.contains("$$") {
-            eprintln!("warning: the answer {name} keeps both signs of `$$`");
+            all.push(format!("the answer {name} keeps both signs of `$$`"));
         }
     }
-    Ok(answers)
+    all
 }
 
 fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandError> {
@@ -234,5 +241,22 @@ fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandErr
             Ok(_) => return ensure_typed_again(&typed).map(|()| typed),
             Err(why) => eprintln!("{why}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn doubtful_answers_are_named_without_their_values() {
+        let text = "CUT=warm #1\nDOUBLE=a$$b\nPLAIN=a$b#c\nQUOTED='warm #1'\n";
+        assert_eq!(
+            answer_warnings(text, &thermidor_yaml::parse_literal_file(text).unwrap()),
+            [
+                "a comment follows the answer CUT; use quotes if the # belongs to it",
+                "the answer DOUBLE keeps both signs of `$$`"
+            ]
+        );
     }
 }
