@@ -5,6 +5,10 @@ use crate::tcp_sockets::TcpSocket;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
+use std::net::Ipv4Addr;
+
+/// Docker's name server listens here in a container's network, for as long as that exists.
+const DOCKERS_RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PortQueues {
@@ -16,6 +20,8 @@ pub struct PortQueues {
     pub accepted: u64,
     /// How many had arrived, and how many were refused or reset.
     pub clients: (u64, u64),
+    /// Whether one of the ports on loopback is that of Docker's name server.
+    pub has_resolver: bool,
 }
 
 impl PortQueues {
@@ -40,12 +46,27 @@ impl PortQueues {
             && clients(pid).is_ok_and(|now| now == self.clients)
     }
 
+    /// Whether its programs had no open port then, and have no TCP socket now. That is as cheap as [`Self::is_still_idle`].
+    pub fn is_still_closed(&self, pid: u32) -> bool {
+        let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/net/{file}"));
+        // If either is missing, the tables decide.
+        matches!((read("sockstat"), read("sockstat6")), (Ok(ipv4), Ok(ipv6)) if self.is_closed_by(&ipv4, &ipv6))
+    }
+
+    fn is_closed_by(&self, sockstat: &str, sockstat6: &str) -> bool {
+        let of_engine = usize::from(self.has_resolver);
+        self.waiting.len() + self.on_loopback.len() == of_engine
+            && sockets_in_use(sockstat, "TCP: inuse ") == Some(of_engine)
+            && sockets_in_use(sockstat6, "TCP6: inuse ") == Some(0)
+    }
+
     /// The listening sockets come first in the table.
     fn add(&mut self, table: File) -> io::Result<()> {
         for line in BufReader::new(table).lines().skip(1) {
             let Some(socket) = TcpSocket::parse(&line?).filter(|socket| socket.is_listening) else { break };
             self.accepted = self.accepted.saturating_sub(socket.unread);
             if socket.local.ip().to_canonical().is_loopback() {
+                self.has_resolver |= socket.local.ip() == DOCKERS_RESOLVER;
                 self.on_loopback.insert(socket.local.port());
             } else {
                 *self.waiting.entry(socket.local.port()).or_default() += socket.unread;
@@ -53,6 +74,10 @@ impl PortQueues {
         }
         Ok(())
     }
+}
+
+fn sockets_in_use(sockstat: &str, prefix: &str) -> Option<usize> {
+    sockstat.lines().find_map(|line| line.strip_prefix(prefix))?.split(' ').next()?.parse().ok()
 }
 
 fn clients(pid: u32) -> io::Result<(u64, u64)> {
@@ -71,6 +96,23 @@ fn counter(counters: &str, wanted: &str) -> Option<u64> {
 mod tests {
     use super::*;
     use std::net::{TcpListener, TcpStream};
+
+    #[test]
+    fn ports_are_known_to_stay_closed_only_while_no_program_has_a_socket() {
+        let is_closed = |queues: &PortQueues, (ipv4, ipv6): (u8, u8)| {
+            let sockstat = format!("sockets: used 17\nTCP: inuse {ipv4} orphan 0 tw 0\n");
+            queues.is_closed_by(&sockstat, &format!("TCP6: inuse {ipv6}\nUDP6: inuse 0\n"))
+        };
+        let verdicts =
+            |queues: &PortQueues| [(0, 0), (1, 0), (2, 0), (1, 1)].map(|now| is_closed(queues, now));
+        assert_eq!(verdicts(&PortQueues::default()), [true, false, false, false]);
+        let local = PortQueues { on_loopback: [5432].into(), ..PortQueues::default() };
+        assert_eq!(verdicts(&local), [false; 4], "an open port may have replaced that one");
+        assert_eq!(verdicts(&PortQueues { has_resolver: true, ..local }), [false, true, false, false]);
+        let _resolver = TcpListener::bind((DOCKERS_RESOLVER, 0)).unwrap();
+        assert!(PortQueues::of(std::process::id()).unwrap().has_resolver);
+        assert!(!PortQueues::default().is_still_closed(std::process::id()));
+    }
 
     #[test]
     fn a_client_waits_until_it_is_accepted_and_a_port_on_loopback_is_closed() {

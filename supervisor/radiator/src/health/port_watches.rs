@@ -73,7 +73,7 @@ impl WatchedContainer {
         let Served { service, pid, .. } = served;
         if let Some((at, queues)) = &self.read
             && now - *at < IDLE_READ_EVERY
-            && (served.listens(queues) || self.ports.stays_closed(now))
+            && (served.listens(queues) || self.ports.stays_closed(now) || queues.is_still_closed(*pid))
             && queues.is_still_idle(*pid)
         {
             return Some(queues.clone());
