@@ -72,7 +72,7 @@ impl Containers {
         }
         if !self.has_stand_in(service) {
             self.note_readiness(service, ready.clone());
-            self.refresh().await;
+            self.refresh_soon().await;
         }
         if let Readiness::Preparing(_) = ready {
             tokio::time::sleep(ENGINE_AGAIN).await;
