@@ -122,16 +122,18 @@ impl Engine {
             return Ok(all.swap_remove(at));
         }
         let wanted = self.new_network(service, &all)?;
-        self.create_network(&wanted, format!("create the network of {service}")).await
+        self.create_network(&wanted, self.is_podman().await?, format!("create the network of {service}"))
+            .await
     }
 
     pub(super) async fn create_network(
         &self,
         wanted: &NewNetwork,
+        is_podman: bool,
         what: String,
     ) -> Result<ListedNetwork, EngineError> {
         let client = self.client().await?;
-        let created = if self.is_podman().await? {
+        let created = if is_podman {
             self.post::<IgnoredAny>(&what, PODMANS_CREATE, &wanted.for_podman()).await.map(drop)
         } else {
             self.call(&what, self.config.limits.act, client.create_network(wanted.for_docker()))

@@ -18,7 +18,7 @@ use tracing::{debug, warn};
 /// How often refusals are read while a container runs, and what has failed is tried again.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// Least time between two rounds: the state and the machine's other rules may change hundreds of times a second.
+/// Least time between two rounds: the state may change hundreds of times a second.
 const ROUND_EVERY: Duration = Duration::from_millis(200);
 
 /// How many refused addresses of a service are named.
@@ -35,7 +35,7 @@ pub async fn before_start(containers: &Containers) {
 
 /// Keeps the rules in force for as long as the daemon lives.
 pub async fn keep_rules(containers: Containers) {
-    let mut changes = RulesetChanges::open().inspect_err(warn_of_no_changes).ok();
+    let mut changes = RulesetChanges::of_own_table().inspect_err(warn_of_no_changes).ok();
     let mut state = containers.node.state();
     let (mut look_at, mut rested_at) = (Instant::now(), Instant::now());
     let mut has_failed = false;

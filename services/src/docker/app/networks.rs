@@ -53,7 +53,8 @@ impl Engine {
             check_subnets(key, declared, &others, &routes)?;
             let wanted = self.new_app_network(plan, key, &used_subnets(&others, &routes))?;
             let what = format!("create the network {key} of {}", plan.service);
-            own.insert(key.clone(), self.create_network(&wanted, what).await?);
+            let is_podman = self.facts().await?.is_podman;
+            own.insert(key.clone(), self.create_network(&wanted, is_podman, what).await?);
         }
         Ok(own)
     }
