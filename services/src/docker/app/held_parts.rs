@@ -3,6 +3,13 @@
 use super::plan::AppPlan;
 use thermidor_model::spec::{EngineOptions, MountSource, PartNetwork};
 
+impl AppPlan {
+    /// Whether any of its parts gets a holder, if the app is allowed them.
+    pub fn wants_holder(&self) -> bool {
+        self.parts.keys().any(|name| gets_holder(self, name))
+    }
+}
+
 pub(super) fn gets_holder(plan: &AppPlan, name: &str) -> bool {
     let Some(part) = plan.parts.get(name).map(|part| &part.spec) else { return false };
     let PartNetwork::Joined(networks) = &part.network else { return false };

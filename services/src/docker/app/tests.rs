@@ -384,7 +384,9 @@ fn parts_in_a_chain_get_a_network_holder_unless_it_could_be_noticed() {
         part(&mut app, "web").depends_on.insert("db".into(), dependency);
         change(&mut app);
         let plan = planned(&app);
-        Vec::from_iter(app.parts.into_keys().filter(|name| gets_holder(&plan, name))).join(" ")
+        let names = Vec::from_iter(app.parts.into_keys().filter(|name| gets_holder(&plan, name)));
+        assert_eq!(plan.wants_holder(), !names.is_empty());
+        names.join(" ")
     };
     assert_eq!(held(|_| {}), "db web");
     assert_eq!(held(|app| part(app, "web").network = PartNetwork::Host), "db");

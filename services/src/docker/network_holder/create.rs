@@ -23,7 +23,7 @@ const RUNTIMES: [&str; 3] = ["runc", "crun", "nvidia"];
 
 impl ContainerSpec {
     /// Without ports, no client waits for its start.
-    pub(in crate::docker) fn wants_holder(&self) -> bool {
+    pub fn wants_holder(&self) -> bool {
         !self.reach.is_default_bridge() && !self.ports.is_empty()
     }
 }

@@ -36,7 +36,8 @@ impl Containers {
             }
         };
         let state = self.node.state().borrow();
-        self.engine.allow_network_holders(network_holders::chosen(&state));
+        // With the older `plans`, a service that was declared meanwhile would lose its holder.
+        self.engine.allow_network_holders(network_holders::chosen(&state, &self.specs.all_plans()));
         let mut awaiting = BTreeSet::new();
         let mut current = BTreeSet::new();
         let mut stand_ins = BTreeSet::new();

@@ -1,6 +1,9 @@
 //! Has the engine keep the networks of this radiator's standbys ready.
 
+use super::planned::Planned;
 use super::{Containers, STANDBY_EVERY};
+use crate::container_specs::{AppPlans, ContainerPlans};
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
@@ -15,16 +18,20 @@ const AFTER_CHANGE: Duration = Duration::from_secs(5);
 /// A holder doubles the engine's work when a whole home starts, so only this many services get one.
 const SERVICES_MAX: usize = 8;
 
-/// The services that may have holders: recipes such as mail first, and then those with volumes.
-pub(super) fn chosen(state: &State) -> Vec<ServiceName> {
+/// The services that may have holders.
+pub(super) fn chosen(state: &State, plans: &(Arc<ContainerPlans>, Arc<AppPlans>)) -> Vec<ServiceName> {
+    first_among(state, |name| {
+        Planned::of(plans, name).is_some_and(|plan| plan.is_ok_and(Planned::wants_holder))
+    })
+}
+
+/// Recipes such as mail come first, and then services with volumes.
+fn first_among(state: &State, wants_holder: impl Fn(&ServiceName) -> bool) -> Vec<ServiceName> {
     // A single radiator has no failovers. After a rollback, an older version would not find the container's address.
     let radiators = state.members.values().filter(|member| member.role == Role::Radiator).count();
     let spec = state.spec().filter(|_| radiators > 1 && state.has(Feature::Safeguards));
     let mut services = Vec::from_iter(spec.iter().flat_map(|spec| &spec.services));
-    services.retain(|(_, service)| match &service.app {
-        Some(app) => app.parts.values().any(|part| !part.depends_on.is_empty()),
-        None => service.recipe.is_some() || !service.ports.is_empty(),
-    });
+    services.retain(|(name, _)| wants_holder(name));
     services.sort_by_key(|(_, service)| (service.recipe.is_none(), service.volumes.is_empty()));
     services.into_iter().take(SERVICES_MAX).map(|(name, _)| name.clone()).collect()
 }
@@ -77,7 +84,7 @@ async fn tend(containers: &Containers) -> Result<(), EngineError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::{PortSpec, ServiceSpec};
+    use thermidor_model::spec::ServiceSpec;
     use thermidor_model::testing::home_with_mail_dns;
 
     #[test]
@@ -87,11 +94,11 @@ mod tests {
         let services = &mut state.declared.as_mut().unwrap().spec.services;
         let mail = services[&"mail".parse::<ServiceName>().unwrap()].clone();
         for number in 1..100 {
-            let ports = vec![PortSpec { published: number, target: 80, proxy_protocol: false }];
-            let plain = ServiceSpec { recipe: None, ports, ..mail.clone() };
+            let plain = ServiceSpec { recipe: None, ..mail.clone() };
             services.insert(format!("a{number}").parse().unwrap(), plain);
         }
-        let chosen = chosen(&state);
+        let chosen = first_among(&state, |name| name.as_str() != "a1");
+        assert_eq!(chosen[1].as_str(), "a10", "a service that wants no holder takes no place");
         assert_eq!((chosen.len(), chosen[0].as_str()), (SERVICES_MAX, "mail"));
     }
 }

@@ -35,6 +35,13 @@ impl<'a> Planned<'a> {
         }
     }
 
+    pub(super) fn wants_holder(self) -> bool {
+        match self {
+            Self::Service(plan) => plan.wants_holder(),
+            Self::App(plan) => plan.wants_holder(),
+        }
+    }
+
     pub(super) fn images(self) -> String {
         match self {
             Self::Service(plan) => plan.image.reference(),

@@ -42,8 +42,9 @@ impl Containers {
     pub async fn prepare(&self, service: &ServiceName) -> anyhow::Result<()> {
         let began = Instant::now();
         let mut state = self.node.state();
-        self.engine.allow_network_holders(network_holders::chosen(&state.borrow_and_update()));
+        state.mark_unchanged();
         let plans = self.specs.all_plans();
+        self.engine.allow_network_holders(network_holders::chosen(&state.borrow(), &plans));
         let ready = match Planned::of(&plans, service) {
             Some(Ok(plan)) => {
                 // No trouble of this radiator: the leader says so if none has what the app needs.
