@@ -1,6 +1,8 @@
 //! What runs beside the daemon: the guard, the installer, and systemd's part.
+//!
+//! Unsafe code is allowed here in one place: the guard unmaps the program's relocations.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod filler_floors;
 pub mod guard;
