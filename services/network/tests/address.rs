@@ -94,6 +94,23 @@ fn the_address_is_assigned_and_announced_only_while_held() {
 }
 
 #[test]
+fn interfaces_are_listed_again_only_when_an_address_has_changed() {
+    in_a_namespace(async || {
+        // Their link-local addresses might appear at any moment.
+        ip("link del ing0");
+        let netlink = Netlink::open().unwrap();
+        let mut known = netlink.interfaces().await.unwrap();
+        ip("link add ing2 type veth peer name ing3");
+        assert_eq!(netlink.refresh(known.clone()).await.unwrap(), known);
+        for change in ["add", "del"] {
+            ip(&format!("addr {change} 10.99.0.2/24 dev ing2"));
+            known = netlink.refresh(known).await.unwrap();
+            assert_eq!(known, netlink.interfaces().await.unwrap());
+        }
+    });
+}
+
+#[test]
 fn an_address_left_by_a_dead_guard_is_removed_by_the_next() {
     in_a_namespace(async || {
         let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();

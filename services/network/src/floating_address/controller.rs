@@ -37,6 +37,13 @@ struct DesiredAddress {
     epoch: Option<u64>,
 }
 
+/// What a renewal takes over from the last round, if that succeeded and wanted the same.
+struct LastRound {
+    wanted: DesiredAddress,
+    netlink: Netlink,
+    interfaces: Vec<Interface>,
+}
+
 /// The guard's handle to the thread. The thread ends when this is dropped; the address then expires.
 pub struct AddressController {
     wanted: watch::Sender<DesiredAddress>,
@@ -83,9 +90,10 @@ async fn run(mut wanted: watch::Receiver<DesiredAddress>, report: mpsc::Sender<A
     // The address that was added, until its removal is confirmed.
     let mut placed: Option<IpAddr> = None;
     let mut announced: Option<(IpAddr, u64)> = None;
+    let mut last_round = None;
     loop {
         let now = wanted.borrow_and_update().clone();
-        let pause = match apply(&now, &mut placed, &mut announced).await {
+        let pause = match apply(&now, &mut placed, &mut announced, &mut last_round).await {
             Ok(kept) => {
                 let pause = if kept == AddressStatus::There { Some(PROLONG) } else { None };
                 if report.send(kept).await.is_err() {
@@ -116,7 +124,9 @@ async fn apply(
     wanted: &DesiredAddress,
     placed: &mut Option<IpAddr>,
     announced: &mut Option<(IpAddr, u64)>,
+    last_round: &mut Option<LastRound>,
 ) -> Result<AddressStatus, AddressError> {
+    let last = last_round.take().filter(|last| last.wanted == *wanted);
     let open = || {
         Netlink::open()
             .map_err(|e| AddressError::Kernel { what: "open a netlink socket", why: e.to_string() })
@@ -134,8 +144,13 @@ async fn apply(
         *placed = None;
         return Ok(AddressStatus::Gone);
     };
-    let netlink = open()?;
-    let interfaces = netlink.interfaces().await?;
+    let (interfaces, netlink) = match last {
+        Some(LastRound { netlink, interfaces, .. }) => (netlink.refresh(interfaces).await?, netlink),
+        None => {
+            let netlink = open()?;
+            (netlink.interfaces().await?, netlink)
+        }
+    };
     let interface = choose(floating, &interfaces)?;
     *placed = Some(floating.ip);
     netlink.add(interface, floating.ip).await?;
@@ -143,6 +158,7 @@ async fn apply(
         announce(interface, floating.ip)?;
         *announced = Some((floating.ip, epoch));
     }
+    *last_round = Some(LastRound { wanted: wanted.clone(), netlink, interfaces });
     Ok(AddressStatus::There)
 }
 

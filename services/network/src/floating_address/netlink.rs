@@ -5,7 +5,7 @@ use super::gratuitous_arp::Mac;
 use futures::TryStreamExt;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, CacheInfo};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 
@@ -129,15 +129,28 @@ impl Netlink {
             }
             interfaces.push(found);
         }
-        let mut addresses = self.handle.address().get().execute();
-        while let Some(message) = addresses.try_next().await.map_err(&listed)? {
-            let assigned = assigned(&message);
-            let of = interfaces.iter_mut().find(|i| i.index == message.header.index);
-            if let (Some(interface), Some(assigned)) = (of, assigned) {
-                interface.addresses.push(assigned);
-            }
+        let mut addresses = self.addresses().await?;
+        for interface in &mut interfaces {
+            interface.addresses = addresses.remove(&interface.index).unwrap_or_default();
         }
         Ok(interfaces)
+    }
+
+    /// By the index of their interface.
+    async fn addresses(&self) -> Result<BTreeMap<u32, Vec<Assigned>>, AddressError> {
+        let mut found = BTreeMap::<u32, Vec<Assigned>>::new();
+        let mut addresses = self.handle.address().get().execute();
+        while let Some(message) = addresses.try_next().await.map_err(kernel("list the addresses"))? {
+            found.entry(message.header.index).or_default().extend(assigned(&message));
+        }
+        Ok(found)
+    }
+
+    /// Lists the interfaces again only if an address has changed, which costs far less to find out.
+    pub async fn refresh(&self, known: Vec<Interface>) -> Result<Vec<Interface>, AddressError> {
+        let mut addresses = self.addresses().await?;
+        let are_same = known.iter().all(|i| i.addresses == addresses.remove(&i.index).unwrap_or_default());
+        if are_same && addresses.is_empty() { Ok(known) } else { self.interfaces().await }
     }
 
     /// Adds an address to an interface, or renews its lifetime there. It is added as a host address (/32 or /128), so
@@ -157,12 +170,7 @@ impl Netlink {
 
     /// Lists the floating addresses on this machine.
     pub async fn floating(&self) -> Result<BTreeSet<IpAddr>, AddressError> {
-        let mut found = BTreeSet::new();
-        let mut addresses = self.handle.address().get().execute();
-        while let Some(message) = addresses.try_next().await.map_err(kernel("list the addresses"))? {
-            found.extend(assigned(&message).filter(|a| !a.is_own).map(|a| a.ip));
-        }
-        Ok(found)
+        Ok(self.addresses().await?.into_values().flatten().filter(|a| !a.is_own).map(|a| a.ip).collect())
     }
 
     /// Removes an address from every interface to which this module added it. Returns whether there was one.
