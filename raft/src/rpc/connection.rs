@@ -243,6 +243,14 @@ impl Connection {
         !self.is_up() && self.failures.is_absent(Instant::now())
     }
 
+    /// Returns at once unless the member is absent, and then as soon as it is connected.
+    pub(crate) async fn wait_if_absent(&self) -> Result<(), RequestError> {
+        if self.is_absent() {
+            self.link(Instant::now() + slowness::stretched(REACH_MAX)).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn is_up(&self) -> bool {
         self.open_link().is_some()
     }
@@ -541,6 +549,20 @@ mod tests {
         silence.since.store(300, Ordering::Relaxed);
         assert!(!silence.is_stuck(400), "an earlier suspicion does not count");
         assert!(silence.is_stuck(440));
+    }
+
+    #[tokio::test]
+    async fn only_an_absent_member_is_waited_for_and_it_is_dialled_meanwhile() {
+        let (_sender, seen) = watch::channel(LinkState::Down("no route".into()));
+        let _stop = Arc::new(CancellationToken::new().drop_guard());
+        let connection = Connection { seen, wanted: Arc::default(), failures: Arc::default(), _stop };
+        assert!(connection.wait_if_absent().await.is_ok());
+        let began = Instant::now() - Duration::from_secs(10);
+        for attempt in 0..1_000 {
+            connection.failures.note(began + DIAL_MAX * attempt);
+        }
+        assert!(matches!(connection.wait_if_absent().await, Err(RequestError::NotSent(_))));
+        assert!(timeout(REACH_MAX, connection.wanted.notified()).await.is_ok());
     }
 
     #[test]

@@ -192,6 +192,13 @@ impl ConnectionPool {
         answer
     }
 
+    /// Waits for the connection that [`Self::call_hedged`] would use, if the member is absent.
+    pub(crate) async fn wait_if_absent(&self, target: NodeId, lane: Lane) -> Result<(), RequestError> {
+        let lines = self.lines(target, lane);
+        let Some(first) = lines.ways[lines.order()[0]].get() else { return Ok(()) };
+        first.wait_if_absent().await
+    }
+
     /// Sends an idempotent request. If the answer is late, it is sent again over another connection, unless it is large.
     /// On this machine it can't have been lost, and its answer would only become later.
     pub(crate) async fn call_hedged(

@@ -125,7 +125,11 @@ impl Peer {
     ) -> Result<AppendAnswer, RPCError<C>> {
         self.may_send()?;
         let time = match self.lane {
-            Lane::Beat => option.hard_ttl() * HEARTBEAT_TIMEOUT_INTERVALS,
+            Lane::Beat => {
+                // Otherwise each heartbeat to an absent member would wake the leader with its timeout.
+                self.pool.wait_if_absent(self.target, self.lane).await.map_err(|e| rpc_error(&e))?;
+                option.hard_ttl() * HEARTBEAT_TIMEOUT_INTERVALS
+            }
             _ => slowness::stretched(APPEND_MAX),
         };
         if !request.entries.iter().any(may_be_large) {
