@@ -1,5 +1,5 @@
-//! The protocol between the daemon and a volume process: JSON lines over a Unix socket, one request and one reply per
-//! connection. The process outlives the daemon; the next daemon finds it through the socket.
+//! The protocol between the daemon and a volume process: JSON lines over a Unix socket, one request per connection.
+//! The process outlives the daemon; the next daemon finds it through the socket.
 
 use super::health::{FullCheck, Health};
 use super::image_check::{CheckOptions, ImageCheck};
@@ -17,7 +17,7 @@ use thermidor_model::scrub::ScrubRecord;
 use thermidor_model::state::Volume;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState, ResyncProgress};
 use thermidor_model::{NodeId, SnapshotName, VolumeName};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 pub const LINE_MAX_BYTES: u64 = 1 << 20;
@@ -50,7 +50,8 @@ pub enum Request {
         force: bool,
     },
     Status,
-    /// Return the status once it differs from this one; after [`AWAIT_MAX`] at the latest.
+    /// Return the status once it differs from this one; after [`AWAIT_MAX`] at the latest. Each reply counts as the
+    /// next such request, until the caller disconnects. A process of an earlier version disconnects after one.
     Await(Status),
     /// Free blocks that the mounted file system does not use; answered with [`Reply::Trimmed`].
     Trim,
@@ -262,6 +263,10 @@ pub struct VolumeControl {
     socket: PathBuf,
 }
 
+/// A connection to a volume process, which is opened at its first use.
+#[derive(Debug, Default)]
+pub struct Connection(Option<BufReader<UnixStream>>);
+
 /// Settings for glibc's allocator (mallopt(3)). Each attach allocates buffers of 16 MiB. They return to the kernel only
 /// while the threshold for separate mappings is fixed; by default it follows the size of what was last freed.
 const MEMORY: [(&str, &str); 2] = [("MALLOC_MMAP_THRESHOLD_", "4194304"), ("MALLOC_ARENA_MAX", "2")];
@@ -322,9 +327,10 @@ impl VolumeControl {
     }
 
     /// Waits until the status differs from `seen`, for up to [`AWAIT_MAX`]. A process of an earlier version refuses
-    /// this.
-    pub async fn changed(&self, seen: &Status) -> Result<Status, ControlError> {
-        match self.ask(&Request::Await(seen.clone()), AWAIT_MAX + slowness::stretched(QUICK)).await? {
+    /// this. A caller that goes on waiting passes the last answer, and the same `connection`.
+    pub async fn changed(&self, seen: &Status, connection: &mut Connection) -> Result<Status, ControlError> {
+        let within = AWAIT_MAX + slowness::stretched(QUICK);
+        match self.ask_over(connection, &Request::Await(seen.clone()), within).await? {
             Reply::Status(status) => Ok(status),
             other => Err(self.unexpected_reply(&other)),
         }
@@ -399,14 +405,38 @@ impl VolumeControl {
     }
 
     async fn ask(&self, request: &Request, within: Duration) -> Result<Reply, ControlError> {
+        self.ask_over(&mut Connection::default(), request, within).await
+    }
+
+    /// Returns the connection's next reply. If it has none, the request is sent over a new one.
+    async fn ask_over(
+        &self,
+        connection: &mut Connection,
+        request: &Request,
+        within: Duration,
+    ) -> Result<Reply, ControlError> {
         let volume = &self.volume;
         let broken = |source| ControlError::Broken { volume: volume.clone(), source };
         let asked = async {
-            let mut stream = UnixStream::connect(&self.socket)
-                .await
-                .map_err(|source| ControlError::Absent { volume: volume.clone(), source })?;
-            write_line(&mut stream, request).await.map_err(broken)?;
-            read_line(&mut stream).await.map_err(broken)
+            let mut open = connection.0.take();
+            if let Some(replies) = &mut open
+                && replies.fill_buf().await.map_err(broken)?.is_empty()
+            {
+                open = None;
+            }
+            let mut replies = match open {
+                Some(replies) => replies,
+                None => {
+                    let mut stream = UnixStream::connect(&self.socket)
+                        .await
+                        .map_err(|source| ControlError::Absent { volume: volume.clone(), source })?;
+                    write_line(&mut stream, request).await.map_err(broken)?;
+                    BufReader::new(stream)
+                }
+            };
+            let reply = next_line(&mut replies).await.map_err(broken)?;
+            connection.0 = Some(replies);
+            Ok::<Reply, ControlError>(reply)
         };
         match tokio::time::timeout(within, asked).await {
             Err(_) => Err(ControlError::Silent(volume.clone())),
@@ -425,7 +455,11 @@ pub async fn write_line(stream: &mut UnixStream, value: &impl Serialize) -> io::
 
 /// Reads one line of limited length.
 pub async fn read_line<T: serde::de::DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
+    next_line(BufReader::new(stream)).await
+}
+
+async fn next_line<T: serde::de::DeserializeOwned>(lines: impl AsyncBufRead + Unpin) -> io::Result<T> {
     let mut line = vec![];
-    BufReader::new(stream.take(LINE_MAX_BYTES)).read_until(b'\n', &mut line).await?;
+    lines.take(LINE_MAX_BYTES).read_until(b'\n', &mut line).await?;
     serde_json::from_slice(&line).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
 }

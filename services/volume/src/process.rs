@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_fence::peer_tls::PeerTls;
+use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file::remove_if_there;
 use thermidor_host::error_chain::chain;
 use thermidor_host::memory_cgroup;
@@ -192,10 +193,11 @@ async fn alone(dir: &std::path::Path) -> Result<std::fs::File, ProcessError> {
 
 impl Process {
     async fn serve(self: Arc<Self>, mut stream: UnixStream) {
-        let reply = match tokio::time::timeout(ASK_MAX, read_line::<Request>(&mut stream)).await {
+        let mut awaits = false;
+        let mut reply = match tokio::time::timeout(ASK_MAX, read_line::<Request>(&mut stream)).await {
             Ok(Ok(request)) => {
                 let quits = request == Request::Quit;
-                let awaits = matches!(request, Request::Await(_));
+                awaits = matches!(request, Request::Await(_));
                 let reply = tokio::select! {
                     reply = self.answer(request) => reply.unwrap_or_else(Reply::Refused),
                     // A waiting caller may disconnect; every other request is carried out.
@@ -209,15 +211,24 @@ impl Process {
             Ok(Err(e)) => Reply::Refused(Refused::Garbage(format!("invalid request: {e}"))),
             Err(_) => return,
         };
-        if let Err(e) = write_line(&mut stream, &reply).await {
-            tracing::debug!(error = %e, "the caller has disconnected");
+        loop {
+            if let Err(e) = write_line(&mut stream, &reply).await {
+                return tracing::debug!(error = %e, "the caller has disconnected");
+            }
+            let (true, Reply::Status(seen)) = (awaits, reply) else { return };
+            // All volumes of a machine answer at the same moments, so they share the daemon's wake-up.
+            let left = AWAIT_MAX - Duration::from_nanos(boottime_ns() % AWAIT_MAX.as_nanos() as u64);
+            reply = tokio::select! {
+                status = self.changed(&seen, left) => Reply::Status(status),
+                _ = stream.read_u8() => return,
+            };
         }
     }
 
     async fn answer(self: &Arc<Self>, request: Request) -> Result<Reply, Refused> {
         match request {
             Request::Status => Ok(Reply::Status(self.status())),
-            Request::Await(seen) => Ok(Reply::Status(self.changed(&seen).await)),
+            Request::Await(seen) => Ok(Reply::Status(self.changed(&seen, AWAIT_MAX).await)),
             Request::Configure(configuration) => {
                 // A running attach may depend on a decision of the home that is in this record, so this does not wait
                 // for the attach.
@@ -254,19 +265,19 @@ impl Process {
         }
     }
 
-    /// Returns the status once it differs from `seen`.
-    async fn changed(&self, seen: &Status) -> Status {
+    /// Returns the status once it differs from `seen`, or after `wait_max`.
+    async fn changed(&self, seen: &Status, wait_max: Duration) -> Status {
         let began = tokio::time::Instant::now();
         let mut changes = self.changes.subscribe();
         loop {
             let now = self.status();
             let goes_on = now.behind_bytes != seen.behind_bytes && began.elapsed() >= PROGRESS_EVERY;
-            if !now.equals_except_progress(seen) || goes_on || began.elapsed() >= AWAIT_MAX {
+            if !now.equals_except_progress(seen) || goes_on || began.elapsed() >= wait_max {
                 return now;
             }
             // Progress is not announced.
             let resyncs = now.behind_bytes > 0 || seen.behind_bytes > 0;
-            let left = AWAIT_MAX.saturating_sub(began.elapsed());
+            let left = wait_max.saturating_sub(began.elapsed());
             tokio::select! {
                 () = next_change(&mut changes) => {}
                 () = tokio::time::sleep(if resyncs { left.min(PROGRESS_EVERY) } else { left }) => {}

@@ -27,7 +27,7 @@ use thermidor_model::state::State;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState};
 use thermidor_model::{NodeId, ServiceName, VolumeName};
 use thermidor_raft::StateWatch;
-use thermidor_volume::control::{Configuration, ControlError, Refused, Status, VolumeControl};
+use thermidor_volume::control::{Configuration, Connection, ControlError, Refused, Status, VolumeControl};
 use thermidor_volume::host_path::{Folder, FolderError};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
@@ -174,8 +174,9 @@ impl Volumes {
         let Some(mut seen) = seen else {
             return tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
         };
+        let mut connection = Connection::default();
         loop {
-            match self.control(volume).changed(&seen).await {
+            match self.control(volume).changed(&seen, &mut connection).await {
                 Ok(status) => {
                     self.note(volume, Some(status.clone()));
                     // An outdated process restarts once no backup reads it, and the volume's record does not show that.

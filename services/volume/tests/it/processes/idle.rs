@@ -4,10 +4,10 @@ use super::SIZE;
 use crate::home::Home;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_model::telemetry::ReplicaState;
-use thermidor_volume::control::AWAIT_MAX;
+use thermidor_volume::control::{AWAIT_MAX, Connection, VolumeControl};
 
 /// How often each thread of a process has gone to sleep.
 fn sleeps(pid: rustix::process::Pid) -> BTreeMap<PathBuf, u64> {
@@ -35,8 +35,10 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
         home.until("the process wakes for little but a ping a second", || {
             let seen = home.status(2);
             let (began, before) = (Instant::now(), sleeps(home.pid(node)));
-            let waited =
-                home.wait(async { tokio::time::timeout(AWAIT_MAX * 3 / 4, control.changed(&seen)).await });
+            let waited = home.wait(async {
+                tokio::time::timeout(AWAIT_MAX * 3 / 4, control.changed(&seen, &mut Connection::default()))
+                    .await
+            });
             let after = sleeps(home.pid(node));
             let woken: u64 =
                 after.iter().map(|(thread, count)| count - before.get(thread).unwrap_or(&0)).sum();
@@ -46,12 +48,21 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
         });
     }
     let seen = home.status(2);
+    home.wait(async {
+        let mut connection = Connection::default();
+        let first = control.changed(&seen, &mut connection).await.unwrap();
+        // This one could not connect again.
+        let astray = VolumeControl::new(Path::new("/nonexistent"), "box".parse().unwrap());
+        assert_eq!(astray.changed(&first, &mut connection).await.unwrap().pid, seen.pid);
+    });
+    home.until("it follows", || home.status(2).state == ReplicaState::Following);
+    let (seen, mut connection) = (home.status(2), Connection::default());
     let kill = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         home.signal(1, Signal::KILL);
     };
     let began = Instant::now();
-    let (changed, ()) = home.wait(async { tokio::join!(control.changed(&seen), kill) });
+    let (changed, ()) = home.wait(async { tokio::join!(control.changed(&seen, &mut connection), kill) });
     assert_eq!((seen.state, changed.unwrap().state), (ReplicaState::Following, ReplicaState::Waiting));
     assert!(began.elapsed() < AWAIT_MAX, "the change was not announced: the wait ran out");
 }
