@@ -44,7 +44,8 @@ pub struct AppFolders {
 #[derive(Default)]
 pub struct PendingCopies {
     copies: Vec<PendingCopy>,
-    imports: Vec<ServiceName>,
+    /// The apps that wait for `thermidor import`.
+    pub imports: Vec<ServiceName>,
     /// One of the folders would be better left where it is.
     pub has_media: bool,
 }

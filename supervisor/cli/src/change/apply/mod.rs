@@ -132,7 +132,7 @@ pub fn carry_out(
         .services
         .iter()
         .filter(|(name, new)| before.and_then(|old| old.services.get(*name)) != Some(new));
-    let changed: Vec<String> = changed.map(|(name, _)| name.to_string()).collect();
+    let mut changed: Vec<String> = changed.map(|(name, _)| name.to_string()).collect();
     let (early, late) = edits.split(&proposal.spec, &changed);
     let sends_early = early.sends_files();
     if sends_early {
@@ -150,6 +150,8 @@ pub fn carry_out(
     executed?;
     applied()?;
     eprintln!("Applied.");
+    // These start only after the person's next command.
+    changed.retain(|name| copies.imports.iter().all(|app| app.as_str() != name.as_str()));
     updates.follow(paths, || {
         sent_late = late.send(paths);
         copies.run(paths)
