@@ -5,8 +5,6 @@
 mod fence_targets;
 mod protocol;
 mod realtime;
-#[allow(unsafe_code)]
-mod relocations;
 mod run;
 mod socket;
 #[cfg(test)]

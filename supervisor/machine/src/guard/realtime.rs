@@ -12,9 +12,6 @@ use thermidor_host::threads::blocking;
 /// Call it in the first thread before others start: they inherit the priority. The unit file may add real-time
 /// scheduling (`CPUSchedulingPolicy=rr`).
 pub async fn raise() {
-    if let Err(e) = super::relocations::unmap() {
-        tracing::warn!(error = %e, "can't unmap the program's relocations: the guard locks more memory than it needs");
-    }
     let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
     if let Err(e) = mlockall(all) {
         tracing::warn!(error = %e, "can't lock the guard's memory: on a busy machine it may lose its leases");
