@@ -149,7 +149,7 @@ async fn follow_events(containers: Containers) {
         match containers.engine.events(since_s).await {
             Ok(events) => {
                 containers.shared.lock().apps.note_event_stream(true);
-                let why = list_after_events(events, || containers.refresh_soon()).await;
+                let why = list_after_events(events, || containers.refresh()).await;
                 containers.shared.lock().apps.note_event_stream(false);
                 debug!("lost the engine's event stream: {why}");
                 // The engine may have stopped, and its containers with it.

@@ -8,21 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use thermidor_services::docker::{ContainerEvent, EngineError};
 use tokio::sync::{Mutex, Notify};
-use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
 /// After an event the engine is asked at once and again after this time, because it may send the event before it shows
 /// the change.
 const ECHO: Duration = Duration::from_millis(200);
-
-/// With more than this many services, listings that are not urgent pause for so long for each further one.
-const SERVICES_WITHOUT_PAUSE: usize = 10;
-const PAUSE_PER_SERVICE: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
-
-fn pause(services: usize) -> Duration {
-    PAUSE_MAX.min(PAUSE_PER_SERVICE * services.saturating_sub(SERVICES_WITHOUT_PAUSE) as u32)
-}
 
 /// How a listing has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +29,6 @@ pub struct SharedListing {
     asked: AtomicU64,
     /// How many of them are served; locked during a listing.
     served: Mutex<u64>,
-    last_end: parking_lot::Mutex<Option<Instant>>,
 }
 
 impl SharedListing {
@@ -47,22 +36,6 @@ impl SharedListing {
     /// twice for an engine that hangs.
     pub async fn request(&self, list: impl Future<Output = ListingEnd>) {
         let number = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
-        self.serve(number, list).await;
-    }
-
-    /// The same, but after a pause since the last listing: while many services start, listings would never cease. The
-    /// pause holds up no other request.
-    pub async fn request_soon(&self, services: usize, list: impl Future<Output = ListingEnd>) {
-        let number = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
-        let pause = pause(services);
-        if !pause.is_zero() && *self.served.lock().await < number {
-            let last_end = *self.last_end.lock();
-            sleep_until(last_end.map_or_else(Instant::now, |end| end + pause)).await;
-        }
-        self.serve(number, list).await;
-    }
-
-    async fn serve(&self, number: u64, list: impl Future<Output = ListingEnd>) {
         let mut served = self.served.lock().await;
         if *served >= number {
             return;
@@ -72,7 +45,6 @@ impl SharedListing {
             ListingEnd::Answered => asked_before,
             ListingEnd::TimedOut => self.asked.load(Ordering::SeqCst),
         };
-        *self.last_end.lock() = Some(Instant::now());
     }
 }
 
@@ -137,21 +109,6 @@ mod tests {
     async fn requests_during_a_listing_share_the_next_one_unless_the_engine_hangs() {
         assert_eq!(listings_for_twenty_requests(ListingEnd::Answered).await, 2);
         assert_eq!(listings_for_twenty_requests(ListingEnd::TimedOut).await, 1);
-    }
-
-    #[tokio::test]
-    async fn a_request_that_pauses_shares_the_listing_of_an_urgent_one() {
-        assert_eq!([10, 30, 100].map(|services| pause(services).as_millis()), [0, 200, 500]);
-        let (listing, count, began) = (SharedListing::default(), Cell::new(0), Instant::now());
-        let list = || counted(&count, ListingEnd::Answered);
-        futures::future::join3(
-            listing.request(list()),
-            listing.request_soon(100, list()),
-            listing.request(list()),
-        )
-        .await;
-        assert_eq!(count.get(), 2);
-        assert!(began.elapsed() >= PAUSE_MAX);
     }
 
     #[tokio::test]

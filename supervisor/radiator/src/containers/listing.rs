@@ -17,12 +17,6 @@ impl Containers {
         self.listing.request(self.list()).await;
     }
 
-    /// The same if it may wait for a moment in a large home.
-    pub(super) async fn refresh_soon(&self) {
-        let services = self.shared.lock().containers.len();
-        self.listing.request_soon(services, self.list()).await;
-    }
-
     async fn list(&self) -> ListingEnd {
         let revision = self.node.state().borrow().declared.as_ref().map_or(0, |declared| declared.revision);
         let plans = self.specs.all_plans();

@@ -73,7 +73,7 @@ impl Containers {
         }
         if !self.has_stand_in(service) {
             self.note_readiness(service, ready.clone());
-            self.refresh_soon().await;
+            self.refresh().await;
         }
         if let Readiness::Preparing(_) = ready {
             tokio::time::sleep(ENGINE_AGAIN).await;
