@@ -30,8 +30,10 @@ impl Containers {
             }
         };
         let state = self.node.state().borrow();
-        // With the older `plans`, a service that was declared meanwhile would lose its holder.
-        self.engine.allow_network_holders(network_holders::chosen(&state, &self.specs.all_plans()));
+        // With older `plans`, a service that was declared meanwhile would lose its holder.
+        if state.declared.as_ref().map_or(0, |declared| declared.revision) == revision {
+            self.engine.allow_network_holders(network_holders::chosen(&state, &plans));
+        }
         let mut awaiting = BTreeSet::new();
         let mut current = BTreeSet::new();
         let mut stand_ins = BTreeSet::new();

@@ -21,7 +21,8 @@ const SERVICES_MAX: usize = 8;
 /// The services that may have holders.
 pub(super) fn chosen(state: &State, plans: &(Arc<ContainerPlans>, Arc<AppPlans>)) -> Vec<ServiceName> {
     first_among(state, |name| {
-        Planned::of(plans, name).is_some_and(|plan| plan.is_ok_and(Planned::wants_holder))
+        // A service keeps its place while it can't be planned.
+        Planned::of(plans, name).is_some_and(|plan| plan.map_or(true, Planned::wants_holder))
     })
 }
 
