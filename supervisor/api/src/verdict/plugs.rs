@@ -89,7 +89,10 @@ pub fn not_off_yet(home: &HomeStatus, radiator: &str, power_off: bool) -> Option
 /// While the address has no holder, the former one still serves its clients. The last radiator keeps it.
 fn is_address_leaving(home: &HomeStatus, radiator: &str) -> bool {
     let can_take_it = |line: &RadiatorLine| {
-        line.state == RadiatorState::On && line.heats != RadiatorUse::Witness && !is_unreachable(line)
+        line.state == RadiatorState::On
+            && line.heats != RadiatorUse::Witness
+            && !is_unreachable(line)
+            && line.problems.iter().all(|problem| problem.code != ProblemCode::Guard)
     };
     let working = home.address.as_ref().filter(|it| it.trouble.is_none());
     working.is_some_and(|it| it.holder.as_deref().is_none_or(|holder| holder == radiator))

@@ -48,7 +48,8 @@ pub fn off(
     client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
     let (going, gone) = match power_off {
         true => (
-            "; cut its power once `thermidor status` shows no service or floating address on it",
+            "; cut its power once `thermidor status --wide` shows no service on it, and any floating address \
+             on another radiator",
             "you can unplug it",
         ),
         false => (": its services move away, and its computer keeps running", "it heats only against frost"),

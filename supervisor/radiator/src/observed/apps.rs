@@ -9,7 +9,7 @@ use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file::{read_if_there, write_volatile};
 use thermidor_model::app_start::{AppDecision, AppRun, PartState, SeenPart, decide_parts};
 use thermidor_model::reconcile::PartsDue;
-use thermidor_model::spec::PartName;
+use thermidor_model::spec::{PartName, ServiceSpec};
 use thermidor_model::telemetry::Instance;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_services::docker::ContainerStatus;
@@ -90,10 +90,13 @@ impl AppRuns {
     }
 
     /// Whether these parts may not have ended by themselves. An engine that is only slow stops none, but the guard may
-    /// have killed them meanwhile.
-    fn may_be_interrupted(&self, seen: &BTreeMap<PartName, SeenPart>) -> bool {
+    /// have killed them meanwhile. The stream may also end a moment after the engine has stopped them, and an app with
+    /// clients must not stay down then.
+    fn may_be_interrupted(&self, declared: &ServiceSpec, seen: &BTreeMap<PartName, SeenPart>) -> bool {
+        let has_clients = !declared.ports.is_empty() || !declared.web.is_empty();
         self.has_gap
-            && (!self.is_same_engine
+            && (has_clients
+                || !self.is_same_engine
                 || seen.values().any(|part| part.exit_code.is_some_and(|code| code != 0)))
     }
 
@@ -184,7 +187,7 @@ impl Observed {
                         || state.blocked_by_restore(name).or(state.blocked_by_update(name)).is_some());
                 let mut next =
                     run.filter(|_| !begins_again).unwrap_or_else(|| AppRun::begin(service.epoch, &seen));
-                next.observe(app, &seen, self.apps.may_be_interrupted(&seen), now_ms);
+                next.observe(app, &seen, self.apps.may_be_interrupted(&spec.services[name], &seen), now_ms);
                 self.services
                     .of(name)
                     .parts_to_replace
@@ -241,6 +244,7 @@ mod tests {
         let mut state = serving_home(3, 1);
         let parts = ["job", "web"].map(|name| (name.to_owned(), PartSpec::default())).into();
         let declared = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+        declared.ports.clear();
         declared.app = Some(Box::new(AppSpec { parts, ..AppSpec::default() }));
         state
     }
@@ -302,6 +306,19 @@ mod tests {
             found.apps.note_list_time(RESTART_MIN);
             assert_eq!(list(&mut found, Some("08:00"), false), Some(expected));
         }
+    }
+
+    #[test]
+    fn an_app_with_a_port_may_be_interrupted_after_any_gap() {
+        let runs = AppRuns { has_gap: true, is_same_engine: true, ..AppRuns::default() };
+        let mut declared = home().spec().unwrap().services[&mail()].clone();
+        assert!(!runs.may_be_interrupted(&declared, &BTreeMap::new()));
+        declared.ports.push(thermidor_model::spec::PortSpec {
+            published: 80,
+            target: 80,
+            proxy_protocol: false,
+        });
+        assert!(runs.may_be_interrupted(&declared, &BTreeMap::new()));
     }
 
     #[test]
