@@ -32,7 +32,7 @@ pub struct RecordHome {
     pub home: Home,
     acknowledged: Vec<String>,
     rounds: u32,
-    pub timing: Timing,
+    timing: Timing,
 }
 
 /// The home's `home.yaml`, with additional services and volumes.
@@ -62,11 +62,7 @@ impl RecordHome {
 
     /// The same with long leases, for a test in which a stall of a second must cause no failover.
     pub fn form_patient(test: &str) -> Result<Self> {
-        Self::form_patient_on(test, &|_| {})
-    }
-
-    pub fn form_patient_on(test: &str, change: &dyn Fn(&mut Options)) -> Result<Self> {
-        Ok(Self { timing: Timing::default().slower(3), ..Self::form_on(test, change, &["--slow=3"])? })
+        Ok(Self { timing: Timing::default().slower(3), ..Self::form_on(test, &|_| {}, &["--slow=3"])? })
     }
 
     /// Runs a test in a new home, which must heal afterwards and report no problem.
@@ -96,6 +92,9 @@ impl RecordHome {
         let formed = Self { home, acknowledged: Vec::new(), rounds: 0, timing: Timing::default() };
         formed.declare("")?;
         formed.wait_until_healed()?;
+        // After a slow first start the address is elsewhere, and cuts its clients when it follows the service.
+        let has_address = |s: &Status| s.runs_on(SERVICE).is_some_and(|on| s.address_holder() == Some(on));
+        formed.home.wait(HEAL_S, "the address to be with the service", has_address)?;
         Ok(formed)
     }
 

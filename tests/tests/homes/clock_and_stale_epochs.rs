@@ -34,7 +34,7 @@ fn ahead_ms(home: &RecordHome, radiator: &str) -> Result<i64> {
 
 #[test]
 fn a_wrong_wall_clock_moves_nothing_and_decides_nothing_that_lasts() {
-    let mut home = RecordHome::form_patient_on("clocks", &|o| o.own_clocks = true).unwrap();
+    let mut home = RecordHome::form_on("clocks", &|o| o.own_clocks = true, &[]).unwrap();
     let before = home.home.wait(10, "the service", |s| s.runs_on(SERVICE).is_some()).unwrap();
     let (active, epoch) = (home.active().unwrap(), before.service(SERVICE).unwrap().epoch);
     let leader = home.leader().unwrap();

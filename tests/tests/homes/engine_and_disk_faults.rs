@@ -30,7 +30,7 @@ fn starts(home: &RecordHome, radiator: &str) -> Result<Vec<u128>> {
 
 #[test]
 fn a_container_that_exits_at_once_pauses_then_fails_over_and_is_reported() {
-    let mut home = RecordHome::form_patient("dies").unwrap();
+    let mut home = RecordHome::form("dies").unwrap();
     let dies = |home: &RecordHome| -> Result<()> {
         home.declare(DIES)?;
         let said = |s: &Status| {

@@ -8,6 +8,7 @@ use thermidor_api::{client, request};
 use thermidor_host::paths::Paths;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
+use thermidor_model::timing::Timing;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 /// More entries than the log keeps after a snapshot.
@@ -26,11 +27,11 @@ fn votes(status: &Status, name: &str) -> bool {
 
 #[test]
 fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
-    let mut home = RecordHome::form_patient("shrink").unwrap();
+    let mut home = RecordHome::form("shrink").unwrap();
     let stays = home.active().unwrap();
     let go = others(&home, &stays);
     home.run_commands_away_from(&go).unwrap();
-    let lease_end_ms = home.timing.lease_ms + home.timing.margin_ms;
+    let lease_end_ms = Timing::default().lease_ms + Timing::default().margin_ms;
     let shrink = |home: &RecordHome| -> Result<()> {
         for name in &go {
             home.home.run_here(&["off", name, "--power-off"])?;
