@@ -1,7 +1,7 @@
 #!/bin/bash
 # Makes a disk for /var/lib/docker that has the mail image. An emulated machine would need a quarter of an hour to load it.
 #
-#   thermidor lab-run -- tests/machine/engine-disk.sh FILE
+#   thermidor lab-run -- tests/machine/engine-disk.sh FILE [FURTHER_IMAGE...]
 set -euo pipefail
 store=$1.store run=/run/second-engine
 rm -rf "$1" "$store"
@@ -14,7 +14,8 @@ until docker --host unix://$run/socket version >/dev/null 2>&1; do
   sleep 1
 done
 # The newest one is this program's.
-docker save "$(docker images --format '{{.Repository}}:{{.Tag}}' thermidor/mail | sed -n 1p)" | docker --host unix://$run/socket load
+docker save "$(docker images --format '{{.Repository}}:{{.Tag}}' thermidor/mail | sed -n 1p)" "${@:2}" |
+  docker --host unix://$run/socket load
 kill $!
 wait
 find "$store" -mindepth 1 -maxdepth 1 ! -name image ! -name overlay2 -exec rm -r {} +

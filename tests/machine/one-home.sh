@@ -1,6 +1,6 @@
 #!/bin/bash
 # What home.sh and restarts.sh share: a home of one machine, with a service that stores lines. tests/packages.sh has made
-# the packages in /media/packages.
+# the packages in /media/packages. tests/first_year uses its checks of a purge.
 # shellcheck disable=SC2016
 set -uo pipefail
 cd "$HOME" || exit 1
@@ -129,6 +129,17 @@ kill_unit() {
   kill -9 "$before"
   soon another_process "$1" "$before"
 }
+
+# Nothing runs, nothing is mounted, and the data are there.
+only_data_stay() { # volume
+  soon no_process
+  [ -z "$(docker ps --all --quiet)$(losetup --all)$(systemctl list-unit-files --no-legend 'thermidor*')" ]
+  ! grep thermidor /proc/mounts || return 1
+  ! { docker network ls && nft list tables; } | grep thermidor || return 1
+  [ -s "/var/lib/thermidor/volumes/$1/image" ]
+}
+no_process() { ! pgrep -a '^thermidor'; }
+no_file_stays() { [ -z "$(find /etc /usr /run/thermidor -name '*thermidor*' 2>/dev/null)" ]; }
 
 start_the_home() {
   test_that the_package_starts_its_units install_it

@@ -79,22 +79,12 @@ upgrade_by_command() {
   [ -z "$(outdated)" ]
 }
 
-# Nothing runs, nothing is mounted, and the data are there.
-only_data_stay() {
-  soon no_process
-  [ -z "$(docker ps --all --quiet)$(losetup --all)$(systemctl list-unit-files --no-legend 'thermidor*')" ]
-  ! grep thermidor /proc/mounts || return 1
-  ! { docker network ls && nft list tables; } | grep thermidor || return 1
-  [ -s /var/lib/thermidor/volumes/notes/image ]
-}
-no_process() { ! pgrep -a '^thermidor'; }
-
 purge_it() {
   cp /usr/bin/thermidor thermidor
   apt-get purge --yes thermidor | tee purge.log
   grep 'data are still in /var/lib/thermidor' purge.log
-  only_data_stay
-  [ -z "$(find /etc /usr /run/thermidor -name '*thermidor*' 2>/dev/null)" ]
+  only_data_stay notes
+  no_file_stays
 }
 
 install_without_a_package() {
@@ -102,7 +92,7 @@ install_without_a_package() {
   hash -r
   is_whole
   thermidor system remove
-  only_data_stay
+  only_data_stay notes
 }
 
 # But for the unit that runs this script.

@@ -1,0 +1,27 @@
+"""Waits for emulated machines, and says what the test is doing."""
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+LIMIT_S = 900
+T = TypeVar("T")
+
+
+def say(text: str) -> None:
+    print(time.strftime("%T"), text)
+
+
+def soon(check: Callable[[], T], limit_s: int = LIMIT_S) -> T:
+    """Repeats a check until its assertions hold and its connections work."""
+    end, last = time.monotonic() + limit_s, ""
+    while True:
+        try:
+            return check()
+        except (AssertionError, OSError) as error:
+            if time.monotonic() > end:
+                raise
+            if str(error) != last:
+                last = str(error)
+                say(f"  not yet: {last}")
+        time.sleep(5)
