@@ -28,7 +28,7 @@ def active(house: House) -> Machine:
 
 def placement(home: Status) -> dict[str, tuple[str, int]]:
     """The radiator and the epoch of each service that is said to serve."""
-    serving = [it for it in home["services"] if it["state"] == "runs" and not it["awaits_answer"]]
+    serving = [it for it in home["services"] if it["state"] == "runs" and not it.get("awaits_answer")]
     return {it["name"]: (it["active"], it["epoch"]) for it in serving}
 
 

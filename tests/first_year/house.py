@@ -100,16 +100,19 @@ class Machine:
         """Types a command at a terminal. It must ask exactly these questions, and succeed. Returns what it shows."""
         say(f"{self.name}# {command}")
         terminal = [sys.executable, "tests/mail/terminal.py", *self.ssh("-tt", f"stty cols 120 rows 50; {command}")]
-        shown = ""
+        shown: list[str] = []
         with subprocess.Popen(terminal, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as person:
             assert person.stdin and person.stdout
             person.stdin.writelines(f"{question}\t{answer}\n" for question, answer in dialogue)
             person.stdin.close()
-            for line in filter(str.strip, person.stdout):
-                say(f"  | {line.rstrip()}")
-                shown += line
+            for written in person.stdout:
+                # A line of progress is erased and drawn again and again.
+                line = written.replace("\x1b[K", "").rstrip()
+                if line and shown[-1:] != [line]:
+                    say(f"  | {line}")
+                    shown.append(line)
         assert person.returncode == 0, f"`{command}` has failed on {self.name}"
-        return shown
+        return "\n".join(shown)
 
     def edit(self, command: str, text: str, dialogue: Dialogue) -> None:
         """Types a command that opens an editor, and saves `text` there."""

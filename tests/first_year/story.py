@@ -42,6 +42,7 @@ def one_machine(house: House, memory: Memory) -> None:
     salon.run("cat >>home.yaml", entry.replace("site: ./site", "blog: { compose: ./blog, size: 512m }"))
     salon.type(apps.code("thermidor apply"), APPLY)
     salon.type(apps.code("thermidor import").replace("APP", "blog"), YES)
+    agree(house, memory)
 
     backups = Section("guides/backups.md", "To a USB disk")
     mount_the_disk(salon, backups)
@@ -105,12 +106,13 @@ def deleted_message(house: House, memory: Memory) -> None:
     """A message is deleted, and restored."""
     salon, before = house.machines["salon"], clients.letters(memory.address)
     salon.type(Section("guides/backups.md", "Check that it works").code("thermidor backup run"))
-    clients.delete(memory.address, before[-1])
-    assert before[-1] not in clients.letters(memory.address)
+    deleted = min(memory.owed())
+    clients.delete(memory.address, deleted)
+    assert deleted in before and deleted not in clients.letters(memory.address)
     salon.type(Section("guides/restore.md", "Bring back deleted mail or files").code("thermidor restore"))
+    agree(house, memory)
     after = [letter for letter in clients.letters(memory.address) if letter in before]
     assert sorted(after) == sorted(before), f"the inbox had {before}, and has {after}"
-    agree(house, memory)
 
 
 def total_loss(house: House, memory: Memory) -> None:
