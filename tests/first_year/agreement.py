@@ -36,7 +36,8 @@ def settled(house: House, services: Sequence[str]) -> Status:
     """The status, if it says that the home makes full use of the machines that are on."""
     home, on = status(house), {radiator_name(machine) for machine in house.running()}
     verdict = home["verdict"]
-    assert home["quorum"] and set(placement(home)) == set(services), verdict["text"]
+    problems = [it["text"] for it in verdict["problems"]]
+    assert home["quorum"] and set(placement(home)) == set(services), f"{verdict['text']} {problems}"
     members = {it["name"]: it["state"] for it in home["radiators"] if it["address"]}
     assert {name for name, state in members.items() if state == "on"} == on, f"the radiators are {members}"
     for volume in home["volumes"]:
@@ -44,7 +45,6 @@ def settled(house: House, services: Sequence[str]) -> Status:
         assert volume["service"] not in services or in_sync == on, f"{volume['name']} is in sync on {sorted(in_sync)}"
     if home["address"]:
         assert home["address"]["holder"] == placement(home)["mail"][0], f"the address is {home['address']}"
-    problems = [it["text"] for it in verdict["problems"]]
     if set(members) == on:
         assert not problems, f"all machines are on, but: {problems}"
     else:

@@ -45,7 +45,7 @@ def send(memory: Memory) -> None:
 
 
 class Postman(threading.Thread):
-    """Sends a message every few seconds, whatever happens in the house."""
+    """Keeps sending, whatever happens in the house. More mail would take all of an emulated processor."""
 
     def __init__(self, memory: Memory) -> None:
         super().__init__(daemon=True)
@@ -56,7 +56,7 @@ class Postman(threading.Thread):
     def run(self) -> None:
         last = ""
         while True:
-            time.sleep(5)
+            time.sleep(15)
             if not self.memory.address:
                 continue
             try:

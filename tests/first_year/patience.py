@@ -24,4 +24,4 @@ def soon(check: Callable[[], T], limit_s: int = LIMIT_S) -> T:
             if str(error) != last:
                 last = str(error)
                 say(f"  not yet: {last}")
-        time.sleep(5)
+        time.sleep(10)
