@@ -52,23 +52,26 @@ class Postman(threading.Thread):
         self.memory = memory
         # A real sender would not try again after these answers.
         self.bounces: list[str] = []
+        self.last_outcome = ""
 
     def run(self) -> None:
-        last = ""
         while True:
             time.sleep(15)
-            if not self.memory.address:
-                continue
-            try:
-                send(self.memory)
-                outcome = "accepted"
-            except OSError as error:
-                outcome = repr(error)
-                if is_permanent(error):
-                    self.bounces.append(outcome)
-            if outcome != last:
-                say(f"  incoming mail: {outcome}")
-            last = outcome
+            if self.memory.address:
+                # A connection to a machine without power hangs, and must not hold up the next message.
+                threading.Thread(target=self.deliver, daemon=True).start()
+
+    def deliver(self) -> None:
+        try:
+            send(self.memory)
+            outcome = "accepted"
+        except OSError as error:
+            outcome = repr(error)
+            if is_permanent(error):
+                self.bounces.append(outcome)
+        if outcome != self.last_outcome:
+            say(f"  incoming mail: {outcome}")
+        self.last_outcome = outcome
 
 
 def is_permanent(error: OSError) -> bool:

@@ -93,7 +93,7 @@ class Machine:
     def run(self, command: str, text: str = "") -> str:
         """Runs a command of the test's own, with `text` as its input."""
         done = subprocess.run(self.ssh("-T", command), input=text, capture_output=True, text=True)
-        assert done.returncode == 0, f"{self.name}# {command}: {(done.stdout + done.stderr).strip()}"
+        assert done.returncode == 0, f"{self.name}# {command}: {(done.stderr or done.stdout).strip()}"
         return done.stdout
 
     def type(self, command: str, dialogue: Dialogue = ()) -> str:

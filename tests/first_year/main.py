@@ -58,7 +58,6 @@ def main(folder: Path, numbers: list[int]) -> None:
             began = time.monotonic()
             say(f"step {number}: {STEPS[number].__doc__}")
             STEPS[number](house, memory)
-            assert postman.is_alive(), "no more mail is sent"
             assert not postman.bounces, f"mail was refused for good: {postman.bounces}"
             print(f"test step {number} ... ok ({time.monotonic() - began:.0f} s)")
             if number < len(STEPS):

@@ -152,7 +152,7 @@ def moving_out(house: House, memory: Memory) -> None:
     machine.type(Section("reference/install.md", "Remove").code("apt purge"), [("[Y/n] ", "y")])
     clients.write_post(memory, machine.address)
     machine.run("cd /srv/blog && docker compose down")
-    machine.run(". /media/one-home.sh; set -ex; only_data_stay mail; no_file_stays")
+    machine.run(". /media/one-home.sh; exec >&2; set -ex; only_data_stay mail; no_file_stays")
     assert FLOATING not in machine.run("ip address"), "the machine still has the floating address"
     mount = Section("guides/troubleshooting.md", "The only up-to-date replica is gone").code("mount")
     machine.run("cp /var/lib/thermidor/volumes/mail/image COPY")
