@@ -13,6 +13,7 @@ use super::guard_client::GuardConnection;
 use super::lease_page::GuardLeasePage;
 use super::observed::{SharedObserved, uptime_ms};
 use super::shared_listing::{SharedListing, list_after_events};
+use crate::apps::app_files::watch_adopted_jobs;
 use crate::health::own_volumes;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -108,9 +109,15 @@ pub async fn run(containers: Containers) {
     tokio::spawn(fallback::run(containers.clone()));
     tokio::spawn(network_holders::run(containers.clone()));
     let mut state = containers.node.state();
+    let mut watches_jobs = false;
     loop {
-        state.borrow_and_update();
+        let applied = state.borrow_and_update();
         containers.refresh().await;
+        // A daemon that has just started may not know its home yet.
+        if !watches_jobs && applied.spec().is_some() {
+            watch_adopted_jobs(&containers, &applied);
+            watches_jobs = true;
+        }
         remove_strays(&containers).await;
         let rested_at = within(APPLIED_EVERY);
         tokio::select! {

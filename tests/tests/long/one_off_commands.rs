@@ -6,6 +6,7 @@ use std::process::{Child, Stdio};
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, Options, Radiator};
+use thermidor_model::spec::APP_RECORDS;
 use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, container_of, declare_apps, eventually, move_app, radiator_of, wait_until_whole,
     write_project_file,
@@ -87,7 +88,45 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     let seeded =
         eventually("the job's file", || shell(&home, "$T run --no-deps notes/web cat /data/seeded"))?;
     assert_eq!(seeded, "red", "no move, change or restart repeats a job under `once:`");
+    a_job_that_outlives_its_daemon_runs_once(&home)?;
     a_part_that_cant_be_created_ends_the_wait(&home)
+}
+
+fn a_job_that_outlives_its_daemon_runs_once(home: &Home) -> Result<()> {
+    let compose = "services:
+  seed:
+    image: debian:trixie-slim
+    command: sh -c 'until test -e /data/go; do sleep 0.2; done; sleep 2; echo once >> /data/seeded'
+    volumes: [ 'data:/data' ]
+  web:
+    image: debian:trixie-slim
+    command: sleep infinity
+    init: true
+    volumes: [ 'data:/data' ]
+    depends_on: { seed: { condition: service_completed_successfully } }
+volumes: { data: }
+";
+    write_project_file(home, "slow/compose.yaml", compose)?;
+    eventually("the new app", || {
+        declare_apps(home, &[APP, "slow: { compose: ./apps/slow, size: 64m, once: seed }"])
+    })?;
+    // The app does not count as running yet, so only the engine reaches the job.
+    let job = container_of("slow", "seed");
+    let active = eventually("the job to run", || {
+        let runs_job = |radiator: &&Radiator| radiator.run("docker", &["exec", &job, "true"]).is_ok();
+        home.lab.radiators().iter().find(runs_job).context("no engine runs it")
+    })?;
+    ensure!(active.unit("run", |unit| unit.kill9())?, "the daemon did not run");
+    active.run("docker", &["exec", &job, "touch", "/data/go"])?;
+    eventually("the job's record", || {
+        let volume = radiator_of(home, "slow")?.paths()?.volume("slow");
+        let records = volume.join("mnt").join(APP_RECORDS);
+        Ok(radiator_of(home, "slow")?
+            .run("sh", &["-c", "ls \"$0\" | grep seed", &records.to_string_lossy()])?)
+    })?;
+    shell(home, "$T restart slow")?;
+    assert_eq!(eventually("the app", || shell(home, "$T exec slow/web cat /data/seeded"))?, "once");
+    Ok(())
 }
 
 fn a_part_that_cant_be_created_ends_the_wait(home: &Home) -> Result<()> {

@@ -7,6 +7,6 @@ mod receive;
 mod relay;
 
 pub use deliver::{apps_here, deliver, kept_warnings};
-pub use once_jobs::{skip_completed_jobs, watch_jobs};
+pub use once_jobs::{skip_completed_jobs, watch_adopted_jobs, watch_jobs};
 pub use receive::{EncodedCopyRequest, answer, tell_restored};
 pub use relay::relay;

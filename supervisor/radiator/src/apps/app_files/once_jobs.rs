@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_app_data::volume_files::{completion_record, read_record, sync_volume, write_record};
 use thermidor_backup::restore::OpenFolder;
-use thermidor_model::ServiceName;
 use thermidor_model::app_start::AppRun;
 use thermidor_model::spec::PartName;
+use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::AppPlan;
 use tracing::warn;
 
@@ -59,6 +59,17 @@ pub fn watch_jobs(containers: &Containers, app: &ServiceName, started: &BTreeSet
                 warn!(service = %app, "can't record that {job} has completed, so it will run again: {e:#}");
             }
         });
+    }
+}
+
+/// Watches the jobs that the previous daemon has started, since it may not have seen their end.
+pub fn watch_adopted_jobs(containers: &Containers, state: &State) {
+    for app in state.services.keys() {
+        let mut jobs = state.declared_app(app).map(|declared| declared.once.clone()).unwrap_or_default();
+        jobs.retain(|job| {
+            run_is(containers, app, |run| run.running_since(job).is_some() || run.has_succeeded(job))
+        });
+        watch_jobs(containers, app, &jobs);
     }
 }
 
