@@ -208,8 +208,9 @@ fn answer_warnings(text: &str, answers: &BTreeMap<String, String>) -> Vec<String
         if text.contains(&format!("{name}={value} #")) {
             all.push(format!("a comment follows the answer {name}; use quotes if the # belongs to it"));
         }
-        if value.contains("$$") {
-            all.push(format!("the answer {name} keeps both signs of `$$`"));
+        // An env file would expand these.
+        for signs in ["$$", "${", r"\$", r"\\"].into_iter().filter(|signs| value.contains(signs)) {
+            all.push(format!("the answer {name} keeps both signs of `{signs}`"));
         }
     }
     all
@@ -250,13 +251,23 @@ mod tests {
 
     #[test]
     fn doubtful_answers_are_named_without_their_values() {
-        let text = "CUT=warm #1\nDOUBLE=a$$b\nPLAIN=a$b#c\nQUOTED='warm #1'\n";
+        let text =
+            "CUT=warm #1\nDOUBLE=a$$b\nESCAPED=\"a\\$b\"\nOTHER=${CUT}\nPLAIN=a$b#c\nQUOTED='warm #1'\n";
         assert_eq!(
             answer_warnings(text, &thermidor_yaml::parse_literal_file(text).unwrap()),
             [
                 "a comment follows the answer CUT; use quotes if the # belongs to it",
-                "the answer DOUBLE keeps both signs of `$$`"
+                "the answer DOUBLE keeps both signs of `$$`",
+                r"the answer ESCAPED keeps both signs of `\$`",
+                "the answer OTHER keeps both signs of `${`",
             ]
         );
+    }
+
+    #[test]
+    fn a_password_keeps_its_dollar_sign() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "PW=Sommer$Regen42\n").unwrap();
+        assert_eq!(read_answers(file.path()).unwrap()["PW"], "Sommer$Regen42");
     }
 }
