@@ -40,6 +40,8 @@ pub struct ComposeProject {
     pub shares: BTreeMap<String, BTreeMap<String, String>>,
     /// The networks of its containers, each with the other containers that run on it.
     pub networks: BTreeMap<String, BTreeSet<String>>,
+    /// The other running containers that have no network but that of one of its containers, as behind a VPN.
+    pub network_users: BTreeSet<String>,
 }
 
 impl ComposeProject {
@@ -155,7 +157,7 @@ impl Engine {
         if let Some(folder) = folder.filter(|_| ids.is_empty()) {
             ids = labelled(LABEL_FOLDER, folder);
         }
-        let mut project = ComposeProject { networks: neighbours(&listed, &ids), ..ComposeProject::default() };
+        let mut project = neighbours(&listed, &ids);
         for id in ids {
             let inspect = || client.inspect_container(&id, None::<InspectContainerOptions>);
             match self.ask_about_containers(&what, limit, inspect).await {
@@ -257,8 +259,11 @@ impl Engine {
     }
 }
 
-/// No name resolves on the engine's own networks, so they are left out.
-fn neighbours(listed: &[ContainerSummary], ids: &[String]) -> BTreeMap<String, BTreeSet<String>> {
+/// A project with only its neighbours. No name resolves on the engine's own networks, so they are left out.
+fn neighbours(listed: &[ContainerSummary], ids: &[String]) -> ComposeProject {
+    fn name(container: &ContainerSummary) -> Option<String> {
+        Some(container.names.as_ref()?.first()?.trim_start_matches('/').to_owned())
+    }
     fn networks(container: &ContainerSummary) -> impl Iterator<Item = &String> {
         let joined = container.network_settings.iter().flat_map(|it| &it.networks).flat_map(|it| it.keys());
         joined.filter(|name| !["bridge", "host", "none", "podman"].contains(&name.as_str()))
@@ -266,13 +271,22 @@ fn neighbours(listed: &[ContainerSummary], ids: &[String]) -> BTreeMap<String, B
     let (own, mut others): (Vec<_>, Vec<_>) =
         listed.iter().partition(|it| it.id.as_ref().is_some_and(|id| ids.contains(id)));
     others.retain(|it| it.state == Some(ContainerSummaryStateEnum::RUNNING));
-    let mut all = BTreeMap::new();
-    for network in own.into_iter().flat_map(networks) {
-        let members = others.iter().filter(|other| networks(other).any(|it| it == network));
-        let names = members.filter_map(|it| it.names.as_ref()?.first());
-        all.insert(network.clone(), names.map(|name| name.trim_start_matches('/').to_owned()).collect());
+    let mut project = ComposeProject::default();
+    for network in own.iter().copied().flat_map(networks) {
+        let members = others.iter().copied().filter(|other| networks(other).any(|it| it == network));
+        project.networks.insert(network.clone(), members.filter_map(name).collect());
     }
-    all
+    for other in others {
+        let mode = other.host_config.as_ref().and_then(|host| host.network_mode.as_deref());
+        // Older engines keep the name or the short id that was given.
+        if let Some(used) = mode.and_then(|mode| mode.strip_prefix("container:"))
+            && (ids.iter().any(|id| id.starts_with(used))
+                || own.iter().any(|it| name(it).as_deref() == Some(used)))
+        {
+            project.network_users.extend(name(other));
+        }
+    }
+    project
 }
 
 fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {

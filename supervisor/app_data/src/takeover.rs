@@ -30,6 +30,12 @@ pub fn lost_connections(app: &AppSpec, project: &ComposeProject) -> Vec<String> 
              published ports"
         ));
     }
+    for other in &project.network_users {
+        all.push(format!(
+            "{other} will have no network, since it uses that of one of the app's containers: move it into the app's \
+             Compose file, with `network_mode: service:NAME`"
+        ));
+    }
     let names = ComposeNames::of(app);
     for ProjectContainer { name, part, .. } in &project.containers {
         if let Some((part, declared)) = part.as_ref().and_then(|part| app.parts.get_key_value(part))

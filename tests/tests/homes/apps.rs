@@ -286,10 +286,23 @@ networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
             "infinity",
         ],
     )?;
+    let behind = [
+        "run",
+        "-d",
+        "--name=behind",
+        "--network=container:diary-web-1",
+        "--entrypoint=sleep",
+        "redis:7",
+        "1d",
+    ];
+    salon.run("docker", &behind)?;
     let told = home.expect_refusal_on(salon.name(), &["import", "diary", "--yes"])?;
     assert!(told.contains("stop neighbour first"), "{told}");
     salon.on_network(|| request_page(web, "/", None))??;
     salon.run("docker", &["rm", "--force", "--volumes", "neighbour"])?;
+    let warned = String::from_utf8(salon.thermidor(&["import", "diary", "--dry-run"], 120)?.stderr)?;
+    assert!(warned.contains("warning: behind will have no network"), "{warned}");
+    salon.run("docker", &["rm", "--force", "--volumes", "behind"])?;
     home.run_here(&["import", "diary", "--yes"])?;
     wait_for_entries(home, PORT, &["dear diary"])?;
     let found = home.run_here(&["exec", "diary/db", "getent", "hosts", "diary-web-1"])?;
