@@ -93,7 +93,7 @@ mod tests {
         let half = "a".repeat(SOURCES_MAX_BYTES / 2);
         let ((running, sources), (next, _)) = (version(0), version(1));
         let mut kept = KeptSources::new(&next, SourceFiles::default());
-        kept.removed.entry(mail()).or_default().project.clone_from(&half);
+        kept.removed.entry(mail()).or_default().app.project.clone_from(&half);
         kept.add_earlier(KeptSources::new(&running, sources), half, &running);
         assert_eq!(kept.earlier.len(), 1);
     }

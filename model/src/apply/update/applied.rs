@@ -114,7 +114,7 @@ impl State {
     }
 
     /// The declaration that has run last, if a later one still waits for its snapshot.
-    fn not_yet_replaced(&self, name: &ServiceName) -> Option<&FormerService> {
+    pub fn not_yet_replaced(&self, name: &ServiceName) -> Option<&FormerService> {
         self.updates.get(name).filter(|update| update.stage.is_before_the_switch())?.former()
     }
 

@@ -1,7 +1,8 @@
 //! The daemon's share of `thermidor export`: it says where a service's data is, and what runs on it.
 
 use crate::container_specs::ContainerSpecs;
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_api::CommandError;
 use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
@@ -12,13 +13,21 @@ use thermidor_model::spec::{
     Restart, ServiceSpec, VolumeDriver,
 };
 use thermidor_model::state::Volume;
+use thermidor_model::update::WHOLE_SERVICE;
 use thermidor_model::{RadiatorName, ServiceName, State, VolumeName};
 use thermidor_services::docker::{ContainerSpec, ImageSource};
 use thermidor_volume::host_path::Folder;
 use tracing::warn;
 
-/// The [`ExportPlan::project`] of each service that has left home.yaml and still has a volume.
-pub type RemovedProjects = BTreeMap<ServiceName, AppSpec>;
+/// The project of each service that has left home.yaml and still has a volume.
+pub type RemovedProjects = BTreeMap<ServiceName, ExportedProject>;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct ExportedProject {
+    pub app: AppSpec,
+    /// The warnings about its sites, which no Compose file has.
+    sites: Vec<String>,
+}
 
 impl ContainerSpecs {
     /// `current` is the state that the leader has confirmed. Without a majority, the data must still get out.
@@ -44,7 +53,7 @@ impl ContainerSpecs {
     async fn export_plan(&self, state: &State, name: &ServiceName) -> anyhow::Result<ExportPlan> {
         let declared = state.spec().and_then(|home| home.services.get(name));
         let project = match declared {
-            Some(spec) => self.project(name, spec)?,
+            Some(spec) => self.project(state, name, spec)?,
             None => self.sealed.removed_projects(state)?.remove(name),
         };
         let mut warnings = Vec::new();
@@ -59,12 +68,15 @@ impl ContainerSpecs {
             )),
             _ => {}
         }
-        for site in declared.iter().filter(|_| project.is_some()).flat_map(|spec| &spec.web) {
-            let part = site.part.as_deref().unwrap_or(name.as_str());
-            warnings.push(format!(
-                "the site {} is left out: it leads to port {} of {part}",
-                site.name, site.port
-            ));
+        warnings.extend(project.iter().flat_map(|it| it.sites.clone()));
+        let project = project.map(|it| it.app);
+        // The data would not fit the images.
+        ensure!(
+            !state.awaits_snapshot(name),
+            "its new version has not started yet: wait for that, or run `thermidor update {name} --cancel`"
+        );
+        if let Some(why) = state.blocked_by_update(name) {
+            bail!("it {why}: wait until that is done");
         }
         let mut owners = project.as_ref().map(AppSpec::shared_folders).unwrap_or_default();
         owners.insert(name);
@@ -122,7 +134,7 @@ impl ContainerSpecs {
         for (name, spec) in
             state.spec().into_iter().flat_map(|home| &home.services).filter(|(name, _)| is_kept(name))
         {
-            let fitting = self.project(name, spec).and_then(|project| {
+            let fitting = self.project(state, name, spec).and_then(|project| {
                 ensure!(
                     serde_json::to_vec(&(&all, &project))?.len() <= SOURCES_MAX_BYTES / 2,
                     "it does not fit"
@@ -138,14 +150,36 @@ impl ContainerSpecs {
     }
 
     /// A recipe has none, because its container needs the daemon. Nor has a shared folder.
-    fn project(&self, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<Option<AppSpec>> {
+    fn project(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        spec: &ServiceSpec,
+    ) -> anyhow::Result<Option<ExportedProject>> {
         if spec.recipe.is_some() || spec.app.as_ref().is_some_and(|app| app.is_folder) {
             return Ok(None);
         }
+        let mut app = self.planned_app(name, spec)?;
+        // An app can be removed before its new images have ever run.
+        for (part, ran) in state.not_yet_replaced(name).into_iter().flat_map(|former| &former.versions) {
+            let part = if part == WHOLE_SERVICE { name.as_str() } else { part };
+            if let Some(part) = app.parts.get_mut(part).filter(|_| ran.version.starts_with("sha256:")) {
+                part.image =
+                    Some(pinned(&ImageSource::pull(&ran.image).at_version(Some(ran.version.clone()))));
+            }
+        }
+        let sites = spec.web.iter().map(|site| {
+            let part = site.part.as_deref().unwrap_or(name.as_str());
+            format!("the site {} is left out: it leads to port {} of {part}", site.name, site.port)
+        });
+        Ok(Some(ExportedProject { app, sites: sites.collect() }))
+    }
+
+    fn planned_app(&self, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppSpec> {
         let Some(app) = &spec.app else {
             let container = planned(&self.plans(), name)?;
             let part = as_it_runs(service_as_part(spec, &container), container);
-            return Ok(Some(AppSpec { parts: [(name.to_string(), part)].into(), ..AppSpec::default() }));
+            return Ok(AppSpec { parts: [(name.to_string(), part)].into(), ..AppSpec::default() });
         };
         let plan = planned(&self.app_plans(), name)?;
         let mut project = AppSpec { contents: BTreeMap::new(), ..AppSpec::clone(app) };
@@ -159,7 +193,7 @@ impl ContainerSpecs {
                 all.insert(part_name, as_it_runs(part.spec, part.container));
             }
         }
-        Ok(Some(project))
+        Ok(project)
     }
 }
 
@@ -237,11 +271,14 @@ mod tests {
     use super::*;
     use crate::images::build_contexts::BuildContexts;
     use std::sync::Arc;
+    use thermidor_model::state::ImageVersion;
     use thermidor_model::testing::declare;
+    use thermidor_model::update::{AppliedChange, FormerService, Update, UpdateStage, UpdateWish};
     use thermidor_testing::small_home::SmallHome;
 
     const HOME: &str = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\n";
-    const NOTES: &str = "services: { notes: { image: 'n:1', environment: { PW: warm }, volumes: [ 'text:/text' ] } }\n\
+    const NOTES: &str = "services: { notes: { image: 'n:1', environment: { PW: warm }, volumes: [ 'text:/text' ],\n \
+                         ports: [ '8080:80' ], web: notes.lan }, web: { recipe: web } }\n\
                          volumes: { text: { size: 1g } }";
 
     fn parsed(more: &str) -> HomeSpec {
@@ -293,6 +330,32 @@ mod tests {
         assert!(matches!(without_leader, Ok(ExportAnswer::Ready { is_current: false, .. })));
 
         let mut without = parsed("");
+        let mut updating = state.clone();
+        let ran = ImageVersion { image: "n:0".into(), version: "sha256:ab".into() };
+        let former = FormerService {
+            spec: parsed(NOTES).services[&notes].clone(),
+            versions: [(WHOLE_SERVICE.into(), ran)].into(),
+        };
+        let update = Update {
+            number: 1,
+            wish: UpdateWish { changes: BTreeMap::new(), wait_s: 1, timeout_s: 1 },
+            stage: UpdateStage::Fetching,
+            since_ms: 0,
+            snapshot: None,
+            keeps_data: false,
+            why: String::new(),
+            applied: Some(AppliedChange { images: vec![], rolls_back: true, former: Some(Box::new(former)) }),
+        };
+        for (stage, why) in [(UpdateStage::Swapping, "is put back"), (UpdateStage::Fetching, "--cancel")] {
+            updating.updates.insert(notes.clone(), Update { stage, ..update.clone() });
+            assert!(
+                specs.export_plan(&updating, &notes).await.is_err_and(|e| e.to_string().contains(why)),
+                "{why}"
+            );
+        }
+        let image = &specs.removed_after(&updating, &without)[&notes].app.parts["notes"].image;
+        assert_eq!(image.as_deref(), Some("n:0@sha256:ab"));
+
         let removed = specs.removed_after(&state, &without);
         state.declared.as_mut().unwrap().spec = without.clone();
         let by_earlier_version = specs.export_plan(&state, &notes).await.unwrap();
@@ -301,7 +364,9 @@ mod tests {
             .sealed
             .seal(&state, &mut String::new(), &mut without, Some(&Default::default()), &removed)
             .unwrap();
-        assert_eq!(specs.export_plan(&state, &notes).await.unwrap().project, Some(project));
+        let plan = specs.export_plan(&state, &notes).await.unwrap();
+        assert_eq!(plan.project, Some(project));
+        assert_eq!(plan.warnings, ["the site notes.lan is left out: it leads to port 80 of notes"]);
         state.volumes.clear();
         assert!(specs.removed_after(&state, &without).is_empty());
     }
