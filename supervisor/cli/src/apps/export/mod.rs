@@ -19,7 +19,7 @@ use thermidor_api::format::bytes;
 use thermidor_api::status::SnapshotList;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_app_data::volume_files::{completion_record, read_record};
-use thermidor_backup::restore::OpenFolder;
+use thermidor_backup::restore::{BEFORE, OpenFolder};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::paths::Paths;
 use thermidor_host::{clock, durable_file};
@@ -376,11 +376,12 @@ fn completed(jobs: &BTreeSet<String>, copy: &Path) -> anyhow::Result<BTreeSet<St
     Ok(done)
 }
 
-/// Removes what the home keeps at the top of a volume, such as the files from before a restore.
+/// Removes what the home keeps at the top of a volume. The files that a restore or a rollback has set aside stay, because
+/// they may be in no backup.
 fn remove_records(copy: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(copy)? {
         let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(APP_RECORDS) {
+        if entry.file_name().to_string_lossy().starts_with(APP_RECORDS) && entry.file_name() != BEFORE {
             match entry.file_type()?.is_dir() {
                 true => fs::remove_dir_all(entry.path())?,
                 false => fs::remove_file(entry.path())?,
@@ -446,6 +447,19 @@ mod tests {
         fs::create_dir(&records).unwrap();
         fs::write(records.join(completion_record("seed")), "true").unwrap();
         assert_eq!(Vec::from_iter(completed(&jobs, copy.path()).unwrap()), ["seed"]);
+    }
+
+    #[test]
+    fn the_records_go_and_files_that_were_set_aside_stay() {
+        let copy = tempfile::tempdir().unwrap();
+        for folder in [APP_RECORDS, ".thermidor-restore", BEFORE] {
+            fs::create_dir(copy.path().join(folder)).unwrap();
+        }
+        remove_records(copy.path()).unwrap();
+        assert_eq!(
+            Vec::from_iter(fs::read_dir(copy.path()).unwrap().map(|it| it.unwrap().file_name())),
+            [BEFORE]
+        );
     }
 
     #[test]
