@@ -1,26 +1,20 @@
 //! The result of `thermidor notify test`.
 
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum Channel {
+    #[display("mail")]
     Mail,
+    #[display("ntfy")]
     Ntfy,
+    #[display("webhook")]
     Webhook,
+    #[display("heartbeat")]
     Heartbeat,
-}
-
-impl fmt::Display for Channel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Mail => "mail",
-            Self::Ntfy => "ntfy",
-            Self::Webhook => "webhook",
-            Self::Heartbeat => "heartbeat",
-        })
-    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -85,7 +85,7 @@ pub struct Observed {
 }
 
 /// Shared by the tasks of one daemon; each locks it for a moment only.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct SharedObserved {
     found: Arc<Mutex<Observed>>,
     pub tracker: crate::notify::problem_tracker::ProblemTracker,
@@ -99,20 +99,6 @@ pub struct SharedObserved {
     pub containers_changed: watch::Sender<u64>,
     /// The floating address while the ingress is to drain it.
     pub leaving_address: watch::Sender<Option<LeavingAddress>>,
-}
-
-impl Default for SharedObserved {
-    fn default() -> Self {
-        Self {
-            found: Arc::default(),
-            tracker: Default::default(),
-            wake: Arc::default(),
-            report_now: Arc::default(),
-            leases_changed: Arc::default(),
-            containers_changed: watch::Sender::new(0),
-            leaving_address: watch::Sender::new(None),
-        }
-    }
 }
 
 impl SharedObserved {
