@@ -1,7 +1,7 @@
 //! The log of a service, wherever it runs. It is requested from that radiator piece by piece, so that a reader who
 //! follows it stays with the service when it moves.
 
-use crate::member_call::{MemberCall, MemberError, call};
+use crate::member_call::{MemberCall, call};
 use futures::StreamExt;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -40,29 +40,6 @@ impl MemberCall for LogRequest {
     type Answer = Vec<LogLine>;
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum LogError {
-    /// The text names the services that exist.
-    #[error("{0}")]
-    UnknownService(String),
-    #[error("{0} has no parts: run `thermidor logs {0}`")]
-    NoParts(ServiceName),
-    #[error("{service} has no part `{part}`: its parts are {}", parts.join(", "))]
-    UnknownPart { service: ServiceName, part: String, parts: Vec<String> },
-    #[error("{0} is not running on any radiator: see `thermidor explain {0}`")]
-    NotRunning(ServiceName),
-    #[error("{radiator} runs it but does not answer: {why}")]
-    Silent { radiator: String, why: MemberError },
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-}
-
-impl From<LogError> for CommandError {
-    fn from(error: LogError) -> Self {
-        Self::new(error.to_string())
-    }
-}
-
 /// A line with its time (RFC 3339, UTC, nanoseconds: it sorts as text).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
@@ -71,7 +48,7 @@ pub struct LogLine {
 }
 
 /// The lines of a service or an app on this radiator.
-pub async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, LogError> {
+pub async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, EngineError> {
     let found = match asked.part {
         Some(_) => None,
         None => engine.find(&asked.service).await?,
@@ -114,7 +91,7 @@ async fn container_lines(
     engine: &Engine,
     asked: &LogRequest,
     part: Option<&str>,
-) -> Result<Vec<LogLine>, LogError> {
+) -> Result<Vec<LogLine>, EngineError> {
     let since_s = asked.after.as_deref().and_then(seconds);
     let tail = asked.tail.min(LINES_MAX) as usize;
     let lines = engine.stamped_logs(&asked.service, part, tail, since_s).await?;
@@ -138,29 +115,31 @@ async fn container_lines(
 }
 
 /// The lines from the radiator that runs the service, or ran it before it was stopped.
-pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, LogError> {
-    let state = node.state().borrow();
-    let Some(service) = state.services.get(&asked.service) else {
-        return Err(LogError::UnknownService(state.unknown_service(&asked.service).to_string()));
+pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, CommandError> {
+    let (state, name) = (node.state().borrow(), &asked.service);
+    let Some(service) = state.services.get(name) else {
+        return Err(CommandError::new(state.unknown_service(name).to_string()));
     };
     if let Some(part) = &asked.part {
-        let app = state.spec().and_then(|spec| spec.services.get(&asked.service)?.app.as_deref());
-        let app = app.ok_or_else(|| LogError::NoParts(asked.service.clone()))?;
+        let Some(app) = state.declared_app(name) else {
+            return Err(CommandError::new(format!("{name} has no parts: run `thermidor logs {name}`")));
+        };
         if !app.parts.contains_key(part) {
-            let (service, parts) = (asked.service.clone(), app.parts.keys().cloned().collect());
-            return Err(LogError::UnknownPart { service, part: part.clone(), parts });
+            let parts = Vec::from_iter(app.parts.keys().cloned()).join(", ");
+            return Err(CommandError::new(format!("{name} has no part `{part}`: its parts are {parts}")));
         }
     }
     let Some(active) = service.active else {
         // A reader who follows has these lines already, and waits for the next start.
-        if state.overrides.stopped.contains(&asked.service) && asked.after.is_none() {
+        if state.overrides.stopped.contains(name) && asked.after.is_none() {
             let logs = state.members.keys().map(|member| lines_at(node, engine, *member, asked, STOPPED_MAX));
             // Radiators that are off or have no container of it give errors.
             if let Some(lines) = latest(join_all(logs).await.into_iter().flatten().collect()) {
                 return Ok(lines);
             }
         }
-        return Err(LogError::NotRunning(asked.service.clone()));
+        let text = format!("{name} is not running on any radiator: see `thermidor explain {name}`");
+        return Err(CommandError::new(text));
     };
     lines_at(node, engine, active, asked, PIECE_MAX).await
 }
@@ -176,12 +155,13 @@ async fn lines_at(
     member: NodeId,
     asked: &LogRequest,
     limit: Duration,
-) -> Result<Vec<LogLine>, LogError> {
+) -> Result<Vec<LogLine>, CommandError> {
     if member == node.id() {
-        return local_lines(engine, asked).await;
+        return local_lines(engine, asked).await.map_err(|e| CommandError::new(e.to_string()));
     }
     let radiator = node.state().borrow().name_of(member);
-    call(node, member, asked, limit).await.map_err(|why| LogError::Silent { radiator, why })
+    let answer = call(node, member, asked, limit).await;
+    answer.map_err(|why| CommandError::new(format!("{radiator} runs it but does not answer: {why}")))
 }
 
 /// Unix time of a stamp, whole seconds.

@@ -155,7 +155,7 @@ async fn logs(
             }
             // While the service moves no radiator has it; a reader who follows waits for the next one.
             Err(e) if follow && asked.after.is_some() => debug!("{e}"),
-            Err(e) => return send_reply(line, Reply::Refused(e.into())).await,
+            Err(e) => return send_reply(line, Reply::Refused(e)).await,
         }
         if !follow {
             return Ok(());

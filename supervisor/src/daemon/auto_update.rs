@@ -2,6 +2,7 @@
 //! active radiator begins an update to that image in a quiet night; `daemon/updates` hands it on, watches the probe, and
 //! goes back.
 
+use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -98,7 +99,7 @@ async fn attend(
     service: &ServiceName,
     wait_s: u64,
     watch: &mut RebuildWatch,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let state = containers.node.state().borrow();
     let record = state.auto_update_record(service);
     if record.prepared.is_none() && unix_ms().abs_diff(watch.looked_ms) < LOOK_EVERY_MS {
@@ -113,7 +114,7 @@ async fn attend(
     }
     watch.looked_ms = unix_ms();
     if let Some(built) = watch.built.take().filter(|built| built.reference() != image.reference()) {
-        containers.engine.remove_unused_image(&built.reference()).await.map_err(|e| e.to_string())?;
+        containers.engine.remove_unused_image(&built.reference()).await?;
     }
     let Some(turn) = turn_of(&state, service, containers.node.id()) else { return Ok(()) };
     if !record.is_due(unix_ms())
@@ -154,13 +155,12 @@ fn turn_of(state: &State, service: &ServiceName, me: NodeId) -> Option<u32> {
 }
 
 /// Whether the packages were installed within the week, as after the first start or an update by hand.
-async fn is_young(containers: &Containers, image: &ImageSource) -> Result<bool, String> {
-    if !containers.engine.has_image(image).await.map_err(|e| e.to_string())? {
+async fn is_young(containers: &Containers, image: &ImageSource) -> anyhow::Result<bool> {
+    if !containers.engine.has_image(image).await? {
         // It is being built now, or this radiator can't run the service.
         return Ok(true);
     }
-    let installed_ms =
-        containers.engine.packages_installed_ms(&image.reference()).await.map_err(|e| e.to_string())?;
+    let installed_ms = containers.engine.packages_installed_ms(&image.reference()).await?;
     Ok(installed_ms.is_some_and(|at_ms| unix_ms().abs_diff(at_ms) < REBUILD_EVERY_MS))
 }
 
@@ -169,10 +169,10 @@ async fn running_packages(
     containers: &Containers,
     state: &State,
     service: &ServiceName,
-) -> Result<Packages, String> {
-    let active = state.services.get(service).and_then(|placed| placed.active).ok_or("it runs nowhere")?;
+) -> anyhow::Result<Packages> {
+    let active = state.services.get(service).and_then(|placed| placed.active).context("it runs nowhere")?;
     let status = call(&containers.node, active, &ListPackages(service.clone()), CALL_MAX).await;
-    let status = status.map_err(|e| format!("{} does not list its packages: {e}", state.name_of(active)))?;
+    let status = status.map_err(|e| anyhow!("{} does not list its packages: {e}", state.name_of(active)))?;
     Ok(installed_packages(&String::from_utf8_lossy(&status.0)))
 }
 
@@ -182,9 +182,9 @@ pub async fn answer(
     ListPackages(service): ListPackages,
 ) -> anyhow::Result<RawBytes> {
     let services = containers.node.state().borrow().auto_updated_services();
-    anyhow::ensure!(services.contains_key(&service), "that service does not have `auto_update`");
+    ensure!(services.contains_key(&service), "that service does not have `auto_update`");
     let status = containers.engine.run_tool(&service, vec!["cat".into(), DPKG_STATUS.into()], READ_MAX).await;
-    Ok(RawBytes(status.map_err(|e| anyhow::anyhow!("{e}"))?.into()))
+    Ok(RawBytes(status.map_err(|e| anyhow!("{e}"))?.into()))
 }
 
 /// Returns the packages that differ from those that run.
@@ -193,15 +193,12 @@ async fn build(
     service: &ServiceName,
     newest: &ImageSource,
     running: &Packages,
-) -> Result<Packages, String> {
+) -> anyhow::Result<Packages> {
     info!(%service, "building its image again for security updates");
-    containers.engine.ensure_image(newest).await.map_err(|e| e.to_string())?;
-    let status =
-        containers.engine.file_of_image(service, newest, DPKG_STATUS).await.map_err(|e| e.to_string())?;
+    containers.engine.ensure_image(newest).await?;
+    let status = containers.engine.file_of_image(service, newest, DPKG_STATUS).await?;
     let built = installed_packages(&status);
-    if running.is_empty() || built.is_empty() {
-        return Err(format!("{DPKG_STATUS} lists no packages"));
-    }
+    ensure!(!running.is_empty() && !built.is_empty(), "{DPKG_STATUS} lists no packages");
     Ok(changed_packages(running, built))
 }
 
@@ -213,7 +210,7 @@ async fn take(
     image: &ImageSource,
     prepared: &PreparedImage,
     wait_s: u64,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let placed = state.services.get(service);
     let runs_here = placed
         .is_some_and(|placed| placed.active == Some(containers.node.id()) && placed.phase == Phase::Run);
@@ -240,20 +237,18 @@ async fn take(
     }
     let changes = [(WHOLE_SERVICE.to_owned(), prepared.change.clone())].into();
     let order = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s, timeout_s: TIMEOUT_S } };
-    propose(containers, Command::Update { service: service.clone(), order }).await
+    propose_command(&containers.node, Command::Update { service: service.clone(), order }).await?;
+    Ok(())
 }
 
 async fn change(
     containers: &Containers,
     service: &ServiceName,
     change: AutoUpdateChange,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let command = containers.node.state().borrow().auto_update_command(service, change);
-    propose(containers, command).await
-}
-
-async fn propose(containers: &Containers, command: Command) -> Result<(), String> {
-    propose_command(&containers.node, command).await.map(drop).map_err(|e| e.text)
+    propose_command(&containers.node, command).await?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! failed.
 
 use crate::notify::outbox::Digest;
+use anyhow::{anyhow, bail};
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
@@ -14,20 +15,6 @@ use thermidor_model::spec::{NotifySpec, SmtpSpec};
 /// Time limit of one delivery; lettre's own covers only the connection.
 const SEND_MAX: Duration = Duration::from_secs(60);
 
-#[derive(Debug, thiserror::Error)]
-pub enum NotifyError {
-    #[error("invalid mail address `{address}`: {why}")]
-    Address { address: String, why: lettre::address::AddressError },
-    #[error("{0}")]
-    Message(lettre::error::Error),
-    #[error("{0}")]
-    Tls(lettre::transport::smtp::Error),
-    #[error("{host}:{port}: {why}")]
-    Server { host: String, port: u16, why: lettre::transport::smtp::Error },
-    #[error("{host}:{port} did not accept the mail within {} s", SEND_MAX.as_secs())]
-    Late { host: String, port: u16 },
-}
-
 /// Builds the mail. Its Message-ID names the last event and the leader, so that mail programs show a mail sent twice as
 /// one.
 pub fn message(
@@ -36,10 +23,9 @@ pub fn message(
     digest: &Digest,
     home: &str,
     node: NodeId,
-) -> Result<Message, NotifyError> {
-    let mailbox = |text: &str| {
-        text.parse::<Mailbox>().map_err(|why| NotifyError::Address { address: text.to_owned(), why })
-    };
+) -> anyhow::Result<Message> {
+    let mailbox =
+        |text: &str| text.parse::<Mailbox>().map_err(|why| anyhow!("invalid mail address `{text}`: {why}"));
     // Providers accept mail only from the address that has logged in.
     let user = smtp.user.clone().filter(|user| user.contains('@'));
     let from = spec.from.clone().or(user).unwrap_or_else(|| match smtp.host.parse::<std::net::IpAddr>() {
@@ -60,27 +46,27 @@ pub fn message(
     for to in &spec.to {
         builder = builder.to(mailbox(to)?);
     }
-    builder.header(ContentType::TEXT_PLAIN).body(digest.body.clone()).map_err(NotifyError::Message)
+    builder.header(ContentType::TEXT_PLAIN).body(digest.body.clone()).map_err(|why| anyhow!("{why}"))
 }
 
 /// Sends a message to the SMTP server.
-pub async fn send(smtp: &SmtpSpec, password: Option<String>, message: Message) -> Result<(), NotifyError> {
-    let tls = match (smtp.tls, smtp.port) {
-        (false, _) => Tls::None,
-        (true, port) => {
-            let parameters = TlsParameters::new(smtp.host.clone()).map_err(NotifyError::Tls)?;
-            if port == 465 { Tls::Wrapper(parameters) } else { Tls::Required(parameters) }
+pub async fn send(smtp: &SmtpSpec, password: Option<String>, message: Message) -> anyhow::Result<()> {
+    let SmtpSpec { host, port, .. } = smtp;
+    let tls = match smtp.tls {
+        false => Tls::None,
+        true => {
+            let parameters = TlsParameters::new(host.clone()).map_err(|why| anyhow!("{why}"))?;
+            if *port == 465 { Tls::Wrapper(parameters) } else { Tls::Required(parameters) }
         }
     };
-    let mut transport =
-        AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&smtp.host).port(smtp.port).tls(tls);
+    let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host).port(*port).tls(tls);
     if let (Some(user), Some(password)) = (&smtp.user, password) {
         transport = transport.credentials(Credentials::new(user.clone(), password));
     }
     match tokio::time::timeout(SEND_MAX, transport.build().send(message)).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(why)) => Err(NotifyError::Server { host: smtp.host.clone(), port: smtp.port, why }),
-        Err(_) => Err(NotifyError::Late { host: smtp.host.clone(), port: smtp.port }),
+        Ok(Err(why)) => bail!("{host}:{port}: {why}"),
+        Err(_) => bail!("{host}:{port} did not accept the mail within {} s", SEND_MAX.as_secs()),
     }
 }
 
