@@ -92,7 +92,7 @@ pub async fn execute(
                     return Ok(());
                 }
                 crate::images::image_versions::ensure_not_outdated(containers, &state, service).await?;
-                match app_steps::declared(&state, service) {
+                match state.declared_app(service) {
                     Some(_) => app_steps::start(containers, service, *epoch).await,
                     None => start(containers, service, *epoch, began).await,
                 }

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use thermidor_api::CommandError;
 use thermidor_api::status::AccountLine;
-use thermidor_model::spec::{PROBE_ACCOUNT, RecipeSpec};
+use thermidor_model::spec::PROBE_ACCOUNT;
 use thermidor_model::state::MailAccount;
 use thermidor_model::{Command, ServiceName, State};
 
 pub(super) fn mail_accounts(state: &State, service: &ServiceName) -> Result<Vec<AccountLine>, CommandError> {
-    let spec = state.spec().and_then(|s| s.services.get(service));
-    let Some(RecipeSpec::Mail(mail)) = spec.and_then(|s| s.recipe.as_ref()) else {
+    let Some(mail) = state.mail_settings(service) else {
         return Err(CommandError::new(format!("{service} is not a mail service"))
             .with_hint("`thermidor mail setup DOMAIN` makes one; name another with --service"));
     };
@@ -22,9 +21,7 @@ pub(super) fn mail_accounts(state: &State, service: &ServiceName) -> Result<Vec<
     };
     let declared = mail.accounts.iter().map(|(n, a)| line(n, &a.aliases, "home.yaml"));
     let made = state.mail_accounts.get(service).into_iter().flatten();
-    let lines: Vec<AccountLine> =
-        declared.chain(made.map(|(n, a)| line(n, &a.aliases, "command line"))).collect();
-    Ok(lines)
+    Ok(declared.chain(made.map(|(n, a)| line(n, &a.aliases, "command line"))).collect())
 }
 
 pub(super) fn mail_account(
@@ -81,9 +78,8 @@ pub(super) fn mail_account(
 
 /// Why the password of an account can't be changed that was not made by command.
 fn no_such_account(state: &State, service: &ServiceName, account: &str) -> CommandError {
-    let recipe = state.spec().and_then(|spec| spec.services.get(service)?.recipe.as_ref());
-    match recipe {
-        Some(RecipeSpec::Mail(mail)) => match mail.accounts.get(account) {
+    match state.mail_settings(service) {
+        Some(mail) => match mail.accounts.get(account) {
             Some(declared) => {
                 CommandError::new(format!("{account} is declared in home.yaml, with a secret as password"))
                     .with_hint(format!("run `thermidor secret set {}`", declared.password.0))
@@ -92,7 +88,7 @@ fn no_such_account(state: &State, service: &ServiceName, account: &str) -> Comma
                 "`thermidor mail account ls` lists all accounts, and `thermidor mail account add` makes one",
             ),
         },
-        _ => {
+        None => {
             CommandError::advised(format!("{service} is not a mail service"), ": ", "name one with --service")
         }
     }
@@ -101,7 +97,7 @@ fn no_such_account(state: &State, service: &ServiceName, account: &str) -> Comma
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::{MailAccountSpec, SecretName};
+    use thermidor_model::spec::{MailAccountSpec, RecipeSpec, SecretName};
     use thermidor_model::testing::{box_volume, declare, done, home_spec, joined, mail_on, serving_home};
 
     #[test]

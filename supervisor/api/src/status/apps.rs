@@ -28,7 +28,7 @@ pub struct PartLine {
 
 /// `None`: the service is no app.
 pub(super) fn line(state: &State, name: &ServiceName, instance: Option<&Instance>) -> Option<AppLine> {
-    let app = state.spec()?.services.get(name)?.app.as_deref()?;
+    let app = state.declared_app(name)?;
     let active = state.services.get(name)?.active.and_then(|node| state.members.get(&node));
     let parts = instance.into_iter().flat_map(|instance| &instance.parts);
     let awaits_data = state.awaits_data(name) || state.awaited_folder_text(name).is_some();

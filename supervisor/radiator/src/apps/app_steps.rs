@@ -9,10 +9,10 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_machine::guard::FenceRegistry;
+use thermidor_model::ServiceName;
 use thermidor_model::app_start::{AppDecision, AppRun};
-use thermidor_model::spec::{AppSpec, PartName};
+use thermidor_model::spec::PartName;
 use thermidor_model::state::Phase;
-use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::{AppPlan, ContainerStatus, EngineError, cgroup_of};
 use tracing::{info, warn};
 
@@ -21,11 +21,6 @@ const WANTED_EVERY: Duration = Duration::from_millis(200);
 
 /// The grace period of an app that is no longer declared.
 const GRACE_S: u64 = 10;
-
-/// The declaration of a service that is an app.
-pub fn declared<'a>(state: &'a State, service: &ServiceName) -> Option<&'a AppSpec> {
-    state.spec()?.services.get(service)?.app.as_deref()
-}
 
 /// What is due now in this epoch, and whether no part has started yet.
 fn decision(containers: &Containers, service: &ServiceName, epoch: u64) -> Option<(AppDecision, bool)> {

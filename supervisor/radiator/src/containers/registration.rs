@@ -124,6 +124,5 @@ impl Containers {
 
 /// Whether this is an app as a whole. What is known only from the guard has neither parts nor an image.
 fn is_app(state: &State, found: &ContainerStatus) -> bool {
-    let declared = || state.spec()?.services.get(&found.service)?.app.as_ref();
-    !found.parts.is_empty() || (found.image.is_empty() && declared().is_some())
+    !found.parts.is_empty() || (found.image.is_empty() && state.declared_app(&found.service).is_some())
 }

@@ -173,9 +173,7 @@ impl Observed {
         let engine_answers = self.engine_trouble.is_none();
         let (mut runs, mut decisions) = (RunsByApp::new(), BTreeMap::new());
         for (name, service) in state.services.iter().filter(|(_, service)| service.active == Some(node)) {
-            let Some(app) = spec.services.get(name).and_then(|declared| declared.app.as_deref()) else {
-                continue;
-            };
+            let Some(app) = state.declared_app(name) else { continue };
             let mut run = self.apps.runs.remove(name).filter(|run| run.epoch() == service.epoch);
             if engine_answers {
                 let container = self.containers.get(name);

@@ -131,7 +131,7 @@ fn renewed(state: &State, service: &ServiceName, now_ms: u64) -> Sightings {
 }
 
 fn expiry(state: &State, service: &ServiceName, now_ms: u64) -> Option<String> {
-    let Some(RecipeSpec::Mail(mail)) = &state.spec()?.services.get(service)?.recipe else { return None };
+    let mail = state.mail_settings(service)?;
     let (chain, ending_ms, advice) = match &mail.certificate {
         Some(given) => (
             given.chain_pem.as_str(),

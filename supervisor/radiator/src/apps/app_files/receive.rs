@@ -4,7 +4,7 @@
 use super::mounted_volume::{VolumeClosed, attached_epoch, failed, in_volume};
 use crate::command_support::{COMMAND_TIMEOUT, record};
 use crate::containers::Containers;
-use crate::member_call::{Body, BodyError, MemberCall};
+use crate::member_call::{Body, BodyError, MemberCall, RawBytes};
 use crate::observed::SharedObserved;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -22,21 +22,7 @@ use thermidor_raft::Node;
 #[derive(Debug)]
 pub struct EncodedCopyRequest(pub(super) Bytes);
 
-/// A [`CopyAnswer`], which the member in between passes on without reading it.
-#[derive(Debug)]
-pub struct EncodedCopyAnswer(pub(super) Bytes);
-
 impl Body for EncodedCopyRequest {
-    fn to_bytes(&self) -> Result<Bytes, BodyError> {
-        Ok(self.0.clone())
-    }
-
-    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
-        Ok(Self(bytes))
-    }
-}
-
-impl Body for EncodedCopyAnswer {
     fn to_bytes(&self) -> Result<Bytes, BodyError> {
         Ok(self.0.clone())
     }
@@ -48,13 +34,14 @@ impl Body for EncodedCopyAnswer {
 
 impl MemberCall for EncodedCopyRequest {
     const NAME: &'static str = "app-data";
-    type Answer = EncodedCopyAnswer;
+    /// A [`CopyAnswer`], which the member in between passes on without reading it.
+    type Answer = RawBytes;
 }
 
 pub async fn answer(
     containers: &Containers,
     EncodedCopyRequest(body): EncodedCopyRequest,
-) -> Result<EncodedCopyAnswer, BodyError> {
+) -> Result<RawBytes, BodyError> {
     let Containers { node, paths, shared, .. } = containers;
     let answer = match CopyRequest::decode(&body) {
         Ok((CopyRequest { app, order: CopyOrder::Live(order), .. }, from)) => {
@@ -63,7 +50,7 @@ pub async fn answer(
         Ok((request, from)) => carry_out(node, paths, shared, request, body.slice(from..)).await,
         Err(e) => CopyAnswer::Refused(format!("invalid request: {e:#}")),
     };
-    answer.to_bytes().map(EncodedCopyAnswer)
+    answer.to_bytes().map(RawBytes)
 }
 
 async fn carry_out(
