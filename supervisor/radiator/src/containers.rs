@@ -82,6 +82,16 @@ impl Containers {
         }
     }
 
+    /// Starts containers through [`ServiceHooks::around_start`].
+    pub(crate) fn around_start<'a>(
+        &'a self,
+        state: &'a State,
+        service: &'a ServiceName,
+        start: HookWork<'a>,
+    ) -> HookWork<'a> {
+        (self.hooks.around_start)(&self.paths, &self.shared, state, service, start)
+    }
+
     pub(super) fn announce_change(&self) {
         self.shared.containers_changed.send_modify(|n| *n += 1);
         self.shared.wake.notify_one();

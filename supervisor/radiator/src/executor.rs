@@ -97,14 +97,7 @@ pub async fn execute(
                     None => start(containers, service, *epoch, began).await,
                 }
             };
-            (containers.hooks.around_start)(
-                &containers.paths,
-                &containers.shared,
-                &state,
-                service,
-                Box::pin(starting),
-            )
-            .await?;
+            containers.around_start(&state, service, Box::pin(starting)).await?;
         }
         Step::StopParts { epoch } => app_steps::stop_parts(containers, service, *epoch).await?,
         Step::Stop { epoch } if containers.runs_as_app(service) => {

@@ -23,7 +23,7 @@ use thermidor_model::state::Off;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_radiator::apps::{container_names, host_folders};
-use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command};
+use thermidor_radiator::command_support::{ensure_feature, find_volume, member, propose_command};
 use thermidor_radiator::ingress::web_config;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::volumes::scrub::check_volume;
@@ -252,7 +252,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(propose(set_stopped(&state, service, stopped)?).await?)
         }
         Request::SetPartStopped { app, part, stopped, reply } => {
-            reply.with(propose(set_part_stopped(&state, app, part, stopped)?).await?)
+            ensure_feature(&state, Feature::StoppedParts)?;
+            reply.with(propose(Command::SetPartStopped { app, part, stopped }).await?)
         }
         Request::SetSecret { name, value, reply } => {
             reply.with(propose(set_secret(node, &state, name, value)?).await?)
@@ -308,26 +309,12 @@ fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), Comman
 }
 
 fn set_stopped(state: &State, service: ServiceName, stopped: bool) -> Result<Command, CommandError> {
-    if !state.has(Feature::StoppedServices) {
-        return Err(older_member());
-    }
+    ensure_feature(state, Feature::StoppedServices)?;
     if stopped && state.is_restoring(&service) {
         return Err(CommandError::new(format!("a restore of {service} is under way, and needs its volumes"))
             .with_hint(format!("wait for its end, or run `thermidor restore {service} --cancel` first")));
     }
     Ok(Command::SetStopped { service, stopped })
-}
-
-fn set_part_stopped(
-    state: &State,
-    app: ServiceName,
-    part: String,
-    stopped: bool,
-) -> Result<Command, CommandError> {
-    if !state.has(Feature::StoppedParts) {
-        return Err(older_member());
-    }
-    Ok(Command::SetPartStopped { app, part, stopped })
 }
 
 fn set_secret(

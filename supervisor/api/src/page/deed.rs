@@ -228,7 +228,6 @@ impl Deed {
                 last = Some(account);
                 format!("{} account add", mail(service))
             }
-            Self::AddBackup { .. } => "edit --keep-overrides".to_owned(),
             Self::SetNtfy { .. } => format!("secret set {}", thermidor_model::spec::PAGE_NTFY_SECRET),
             Self::TestNotifications => "notify test".to_owned(),
             Self::Doctor => "doctor".to_owned(),
@@ -248,9 +247,10 @@ impl Deed {
                 (option, last) = ((!order.name.is_empty()).then_some(("name", &order.name)), Some(&order.id));
                 "add".to_owned()
             }
-            Self::Edit { .. } | Self::SetSchedule { .. } | Self::RemoveApp { .. } => {
-                "edit --keep-overrides".to_owned()
-            }
+            Self::Edit { .. }
+            | Self::SetSchedule { .. }
+            | Self::AddBackup { .. }
+            | Self::RemoveApp { .. } => "edit --keep-overrides".to_owned(),
         };
         let mut words: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
         match option {

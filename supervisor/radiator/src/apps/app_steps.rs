@@ -237,9 +237,7 @@ pub async fn prepare_shared_folders(containers: &Containers, app: &ServiceName) 
             continue;
         }
         let delivery = Box::pin(app_files::deliver(containers, folder));
-        let done =
-            (containers.hooks.around_start)(&containers.paths, &containers.shared, &state, folder, delivery)
-                .await;
+        let done = containers.around_start(&state, folder, delivery).await;
         done.with_context(|| format!("preparing the shared folder {folder}"))?;
     }
     Ok(())

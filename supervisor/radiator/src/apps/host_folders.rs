@@ -2,7 +2,7 @@
 //! app uses yet, the leader gets this radiator's look with its report.
 
 use crate::apps::host_mounts::MountWatch;
-use crate::command_support::{COMMAND_TIMEOUT, current_state, older_member, propose_command};
+use crate::command_support::{COMMAND_TIMEOUT, current_state, ensure_feature, propose_command};
 use crate::containers::Containers;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -118,9 +118,7 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
     if !state.services.contains_key(&app) {
         return Err(CommandError::from(state.unknown_service(&app)));
     }
-    if !state.has(Feature::Safeguards) {
-        return Err(older_member());
-    }
+    ensure_feature(&state, Feature::Safeguards)?;
     let (folders, here) = (state.host_folders_of(&app), state.name_of(node.id()));
     if folders.is_empty() {
         return Err(CommandError::new(format!("{app} has no folders under `host:` in home.yaml")));

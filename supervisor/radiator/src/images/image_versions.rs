@@ -2,7 +2,7 @@
 //! all others get the same one. `thermidor apply --pull` changes the home to the newest versions.
 
 use crate::command_support::{
-    ApiConnection, COMMAND_TIMEOUT, current_state, older_member, propose_command, send_reply,
+    ApiConnection, COMMAND_TIMEOUT, current_state, ensure_feature, propose_command, send_reply,
 };
 use crate::containers::Containers;
 use crate::observed::ObservedContainer;
@@ -240,9 +240,7 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
     }
     // What was applied a moment ago may not be known here yet.
     let state = current_state(node).await?;
-    if !state.has(Feature::ImageVersions) {
-        return Err(older_member());
-    }
+    ensure_feature(&state, Feature::ImageVersions)?;
     let mut wanted: BTreeMap<String, (ImageSource, Vec<ServiceName>)> = BTreeMap::new();
     let mut failed = Vec::new();
     for (service, plan) in containers.specs.plans().iter() {

@@ -313,11 +313,7 @@ impl Leader {
         let Ok(leading) = self.leadership() else { return FOLLOWING };
         let now = boottime_ns();
         let Ok(book) = self.book(&leading) else { return slowness::stretched_less(LOOK_EVERY) };
-        let pause = if book.at_rest {
-            slowness::stretched_less(LOOK_AT_REST)
-        } else {
-            slowness::stretched_less(LOOK_EVERY)
-        };
+        let pause = slowness::stretched_less(if book.at_rest { LOOK_AT_REST } else { LOOK_EVERY });
         book.until_lease_ends(now).map_or(pause, |left| left.min(pause))
     }
 

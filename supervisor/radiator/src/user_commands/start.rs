@@ -47,14 +47,7 @@ pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyh
         });
         anyhow::Ok(())
     };
-    (containers.hooks.around_start)(
-        &containers.paths,
-        &containers.shared,
-        &state,
-        service,
-        Box::pin(starting),
-    )
-    .await?;
+    containers.around_start(&state, service, Box::pin(starting)).await?;
     outcome.context("the command was not started")
 }
 

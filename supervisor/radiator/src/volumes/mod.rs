@@ -156,17 +156,17 @@ impl Volumes {
 
     /// Asks the process for its status and stores it. Without an answer the stored one stays.
     async fn check(&self, volume: &VolumeName) -> ProcessAnswer {
-        let look = match self.control(volume).status().await {
-            Ok(status) => ProcessAnswer::Is(status),
+        match self.control(volume).status().await {
+            Ok(status) => {
+                self.note(volume, Some(status.clone()));
+                ProcessAnswer::Is(status)
+            }
             Err(ControlError::Silent(_)) => ProcessAnswer::Silent,
-            Err(_) => ProcessAnswer::Gone,
-        };
-        match &look {
-            ProcessAnswer::Is(status) => self.note(volume, Some(status.clone())),
-            ProcessAnswer::Silent => {}
-            ProcessAnswer::Gone => self.note(volume, None),
+            Err(_) => {
+                self.note(volume, None);
+                ProcessAnswer::Gone
+            }
         }
-        look
     }
 
     /// Waits until the process reports another state than `seen`, and stores it.

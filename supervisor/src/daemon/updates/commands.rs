@@ -10,7 +10,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::state::Role;
 use thermidor_model::update::{UpdateOrder, VersionChange};
 use thermidor_model::{Command, Feature, ServiceName, State};
-use thermidor_radiator::command_support::{current_state, older_member, propose_command};
+use thermidor_radiator::command_support::{current_state, ensure_feature, older_member, propose_command};
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_services::docker::ImageSource;
 
@@ -22,9 +22,7 @@ impl Updates {
             return Err(CommandError::new("a witness runs no services, so it can't look for their images")
                 .with_hint("run `thermidor update` on a radiator"));
         }
-        if !state.has(Feature::Apps) {
-            return Err(older_member());
-        }
+        ensure_feature(state, Feature::Apps)?;
         match request {
             UpdateRequest::Check { service, reply } => reply.with(self.check(service).await?),
             UpdateRequest::Show { service, reply } => reply.with(line(state, &service)),
