@@ -53,8 +53,8 @@ const PREVIOUS_AGAIN: Duration = Duration::from_millis(5);
 pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
     match process {
         ProcessCommand::Run(args) => rested(run_daemon(paths, args)),
-        ProcessCommand::Guard => guard(paths),
-        ProcessCommand::Ingress { inherit } => ingress(paths, inherit),
+        ProcessCommand::Guard => rested(run_guard(paths)),
+        ProcessCommand::Ingress { inherit } => rested(run_ingress(paths, inherit)),
         ProcessCommand::InstallPackage { member } => upgrade::installer::run(paths, &member).map_err(refused),
         ProcessCommand::VolumeProcess(args) => volume(paths, args),
         ProcessCommand::VaultProcess => vault(),
@@ -192,10 +192,6 @@ fn rested(ended: Result<(), CommandError>) -> Result<(), CommandError> {
     ended.inspect_err(|_| std::thread::sleep(REST))
 }
 
-fn guard(paths: &Paths) -> Result<(), CommandError> {
-    rested(run_guard(paths))
-}
-
 fn run_guard(paths: &Paths) -> Result<(), CommandError> {
     let _alone = run_alone(paths, "guard")?;
     membership::hold(paths).map_err(refused)?;
@@ -238,10 +234,6 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
         let error = change_to(paths, "guard", &mut new_program(paths, "guard").map_err(refused)?);
         Err(CommandError::new(format!("can't start the new guard: {error}")))
     })
-}
-
-fn ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
-    rested(run_ingress(paths, inherit))
 }
 
 fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {

@@ -107,7 +107,10 @@ pub async fn run(containers: Containers, volumes: Volumes) {
                 }
                 continue;
             }
-            let Some(step) = under_way(&service, step) else { continue };
+            if matches!(step, Step::Rest(_)) {
+                continue;
+            }
+            debug!(%service, ?step, "next");
             busy.insert(service.clone(), None);
             let given_up = Arc::new(Notify::new());
             begun.insert(service.clone(), (step.clone(), given_up.clone()));
@@ -190,17 +193,6 @@ fn next_steps(
 fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u64> {
     let held = page.all_held(boottime_ns());
     state.services.keys().filter_map(|s| Some((s.clone(), held.get(s.as_str())?.epoch))).collect()
-}
-
-/// A step that does something.
-fn under_way(service: &ServiceName, step: Step) -> Option<Step> {
-    match step {
-        Step::Rest(_) => None,
-        step => {
-            debug!(%service, ?step, "next");
-            Some(step)
-        }
-    }
 }
 
 /// Stores why a step failed for the report, and logs each reason once.

@@ -6,15 +6,12 @@ use crate::daemon::context::Context;
 use anyhow::Context as _;
 use futures::{FutureExt, StreamExt};
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::status::{EventLine, VERSION};
-use thermidor_api::{CommandError, Expected, LINE_MAX, Reply, Request};
-use thermidor_friends::restores::{Restores, to_folder, validate_request};
+use thermidor_api::{CommandError, LINE_MAX, Reply, Request};
+use thermidor_friends::restores::{to_folder, validate_request};
 use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
-use thermidor_model::restore::RestoreOptions;
 use thermidor_radiator::apps::app_files;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use thermidor_radiator::images::image_versions;
@@ -109,7 +106,11 @@ async fn respond(context: Context, mut line: ApiConnection, request: Request) ->
             user_commands::relay(&context.node, &context.leader, &context.app_holds, line).await
         }
         Request::RestoreTo { service, wish, dir, reply } => {
-            restore_to(&context.restores, &mut line, service, wish, dir, reply).await
+            let checked = validate_request(&context.node.state().borrow(), &service, wish);
+            match checked {
+                Ok(wish) => to_folder(&context.restores, &mut line, service, wish, dir, reply).await,
+                Err(refused) => send_reply(&mut line, Reply::Refused(refused)).await,
+            }
         }
         Request::RenewImages(reply) => image_versions::renew(&context.containers, &mut line, reply).await,
         Request::CopyData { app, .. } => {
@@ -165,22 +166,6 @@ async fn logs(
             // A reader sends nothing more: this is the end of the connection.
             _ = line.next() => return Ok(()),
         }
-    }
-}
-
-/// Restores into a folder, unless the request is invalid.
-async fn restore_to(
-    restores: &Restores,
-    line: &mut ApiConnection,
-    service: ServiceName,
-    wish: RestoreOptions,
-    dir: PathBuf,
-    reply: Expected<String>,
-) -> anyhow::Result<()> {
-    let checked = validate_request(&restores.node.state().borrow(), &service, wish);
-    match checked {
-        Ok(wish) => to_folder(restores, line, service, wish, dir, reply).await,
-        Err(refused) => send_reply(line, Reply::Refused(refused)).await,
     }
 }
 

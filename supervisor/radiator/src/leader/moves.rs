@@ -26,7 +26,7 @@ impl Leader {
         let began = Instant::now();
         loop {
             // Without a leader the command itself fails.
-            let observed = self.ask_view().await.map(observed);
+            let observed = self.ask_observed().await;
             let state = self.node.state().borrow();
             let to = member(&state, radiator)?;
             let warnings = match observed.and_then(|seen| move_obstacle(&state, &seen, now(), &service, to)) {
@@ -59,9 +59,10 @@ impl Leader {
         Ok(Warned { answer: done, warnings: confined_services(&state, now(), node, off.power_off) })
     }
 
-    /// `None`: no leader answers.
+    /// As much of what the planner sees as every member can ask for. `None`: no leader answers.
     pub async fn ask_observed(&self) -> Option<Observed> {
-        self.ask_view().await.map(observed)
+        let LeaderView { leader, reports, silent_ms, leading_ms, voters, .. } = self.ask_view().await?;
+        Some(Observed { leader, reports, silent_ms, leading_ms, voters, ..Observed::default() })
     }
 
     /// Whether the end of a member's `off --until` has come also by another clock than this one, if another answers.
@@ -71,10 +72,4 @@ impl Leader {
         let agrees = |peer: &PeerCheck| until_ms <= Some(unix_ms().saturating_add_signed(peer.ahead_ms));
         peers.is_empty() || peers.iter().any(agrees)
     }
-}
-
-/// As much of what the planner sees as every member can ask for.
-fn observed(view: LeaderView) -> Observed {
-    let LeaderView { leader, reports, silent_ms, leading_ms, voters, .. } = view;
-    Observed { leader, reports, silent_ms, leading_ms, voters, ..Observed::default() }
 }

@@ -12,7 +12,7 @@ pub mod trim;
 pub mod write_back;
 
 use crate::observed::SharedObserved;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -74,7 +74,6 @@ pub enum VolumeError {
 impl VolumeError {
     /// Whether it was attached in this epoch before, and something crashed after that.
     pub fn is_spent_epoch(&self) -> bool {
-        use thermidor_volume::control::Refused;
         matches!(
             self,
             Self::Folder(FolderError::Spent { .. })
@@ -356,7 +355,7 @@ impl Volumes {
         if let Err(e) = memory_cgroup::remove_empty_groups() {
             warn!(%volume, "can't remove the control group of its volume process: {e}");
         }
-        self.started().remove(volume);
+        self.started.lock().remove(volume);
         let mut found = self.shared.lock();
         found.devices.remove(volume);
         found.replicas.remove(volume);
@@ -364,12 +363,8 @@ impl Volumes {
         found.short.remove(volume);
     }
 
-    fn started(&self) -> MutexGuard<'_, BTreeMap<VolumeName, Instant>> {
-        self.started.lock()
-    }
-
     fn is_starting(&self, volume: &VolumeName) -> bool {
-        self.started().get(volume).is_some_and(|at| at.elapsed() <= slowness::stretched(START_MAX))
+        self.started.lock().get(volume).is_some_and(|at| at.elapsed() <= slowness::stretched(START_MAX))
     }
 
     /// Keeps one volume's process running and configured, and reads its status.
@@ -470,7 +465,7 @@ impl Volumes {
         if !self.here().contains(volume) {
             return Ok(());
         }
-        self.started().insert(volume.clone(), Instant::now());
+        self.started.lock().insert(volume.clone(), Instant::now());
         let dir = self.paths.volume(volume.as_str());
         std::fs::create_dir_all(&dir)?;
         info!(%volume, "starting its volume process");

@@ -13,7 +13,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::state::Volume;
 use thermidor_model::{NodeId, RadiatorName, SnapshotName, State, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::control::VolumeControl;
 use thermidor_volume::snapshot::SnapshotView;
 
 /// How long a radiator may take to list its snapshots.
@@ -36,18 +36,16 @@ impl MemberCall for SnapshotRequest {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct SnapshotAnswer {
-    snapshots: Vec<SnapshotView>,
+    /// Those that the radiator has listed or taken.
+    pub snapshots: Vec<SnapshotView>,
     mount: Option<PathBuf>,
 }
 
 /// Answers a request of another member.
 pub async fn answer(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, OrderError> {
-    Ok(carry_out(&VolumeControl::new(&paths.run, request.volume), request.order).await?)
-}
-
-async fn carry_out(control: &VolumeControl, order: SnapshotCommand) -> Result<SnapshotAnswer, ControlError> {
+    let control = VolumeControl::new(&paths.run, request.volume);
     let mut done = SnapshotAnswer::default();
-    match order {
+    match request.order {
         SnapshotCommand::List => done.snapshots = control.snapshots().await?,
         SnapshotCommand::Take { name } => done.snapshots.push(control.take_snapshot(name).await?),
         SnapshotCommand::Mount { name } => done.mount = Some(control.mount_snapshot(name).await?),
@@ -57,7 +55,8 @@ async fn carry_out(control: &VolumeControl, order: SnapshotCommand) -> Result<Sn
     Ok(done)
 }
 
-async fn ask_radiator(
+/// Has a radiator carry out an order.
+pub async fn ask_radiator(
     node: &Node,
     holder: NodeId,
     volume: &VolumeName,
@@ -65,16 +64,6 @@ async fn ask_radiator(
 ) -> Result<SnapshotAnswer, MemberError> {
     let within = if order == SnapshotCommand::List { LIST_MAX } else { DO_MAX };
     call(node, holder, &SnapshotRequest { volume: volume.clone(), order }, within).await
-}
-
-/// Has a radiator carry out an order. Returns the snapshots that it has listed or taken.
-pub async fn snapshots_after(
-    node: &Node,
-    holder: NodeId,
-    volume: &VolumeName,
-    order: SnapshotCommand,
-) -> Result<Vec<SnapshotView>, MemberError> {
-    Ok(ask_radiator(node, holder, volume, order).await?.snapshots)
 }
 
 /// Carries out a request about snapshots. Returns a [`SnapshotList`] with all of them, or with the one that was

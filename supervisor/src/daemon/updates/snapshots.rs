@@ -9,7 +9,7 @@ use thermidor_api::SnapshotCommand;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{Command, NodeId, ServiceName, SnapshotName, State, VolumeName};
 use thermidor_radiator::command_support::propose_command;
-use thermidor_radiator::volumes::snapshots::snapshots_after;
+use thermidor_radiator::volumes::snapshots::ask_radiator;
 use thermidor_radiator::volumes::write_back;
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::snapshot::SnapshotView;
@@ -45,7 +45,7 @@ impl Updates {
         volume: &VolumeName,
         order: SnapshotCommand,
     ) -> anyhow::Result<Vec<SnapshotView>> {
-        Ok(snapshots_after(&self.containers.node, on, volume, order).await?)
+        Ok(ask_radiator(&self.containers.node, on, volume, order).await?.snapshots)
     }
 
     /// A snapshot on a radiator; `None`: it is not there. An error if it was given up.
