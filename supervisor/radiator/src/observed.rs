@@ -4,7 +4,6 @@ mod apps;
 mod lifecycle;
 mod report;
 mod service;
-mod started;
 
 pub use apps::{AppRuns, seen_parts, uptime_ms};
 pub use service::{BackupHold, CopySession, FailedPreparation, ServiceRecord, ServiceRecords, StartState};

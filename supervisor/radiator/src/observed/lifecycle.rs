@@ -1,4 +1,4 @@
-//! Updates the services' records when the engine lists its containers or fails, and when a container ends.
+//! Updates the services' records when the engine lists its containers or fails, and when a container starts or ends.
 
 use super::{Observed, ObservedContainer};
 use std::collections::BTreeMap;
@@ -75,6 +75,42 @@ impl Observed {
             container.found.parts.values_mut().for_each(|part| part.running = part.running && lives(part));
         }
         news
+    }
+
+    /// Stores the engine's answer to a start. Returns false if only a list can tell what has happened: the container has
+    /// ended already, or is another one than was listed.
+    ///
+    /// A list of all containers takes until every other start has ended too, because the engine describes no container
+    /// while it starts it.
+    pub fn note_running(&mut self, started: &docker::ContainerStatus, now: Instant) -> bool {
+        let service = &started.service;
+        let Some(known) = self.containers.get_mut(service) else { return false };
+        let has_ended_since = known.found.started_at == started.started_at && !known.found.running;
+        if !started.running || has_ended_since || known.found.id != started.id {
+            return false;
+        }
+        (known.found, known.ip) = (started.clone(), started.address);
+        let record = self.services.edit(service);
+        (record.ended_by_itself, record.seen_started) = (false, Some(now));
+        record.start.stop_waiting();
+        true
+    }
+
+    /// Corrects a list that was `asked` for before some containers were seen to have started.
+    pub fn keep_later_starts(
+        &mut self,
+        listed: &mut BTreeMap<ServiceName, ObservedContainer>,
+        asked: Instant,
+    ) {
+        for (service, record) in self.services.iter_mut() {
+            let Some(known) = self.containers.get(service) else {
+                record.seen_started = None;
+                continue;
+            };
+            if record.seen_started.is_some_and(|at| at >= asked) {
+                listed.insert(service.clone(), known.clone());
+            }
+        }
     }
 
     /// A container was ended without the engine, which may not report that for long.

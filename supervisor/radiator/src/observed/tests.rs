@@ -1,7 +1,8 @@
-//! Containers that end, and an engine that goes away.
+//! Containers that start and end, and an engine that goes away.
 
 use super::service::RESTART_BACKOFF;
 use super::*;
+use std::net::IpAddr;
 use thermidor_model::telemetry::ENGINE_AWAY_MAX_MS;
 
 pub(super) fn service() -> ServiceName {
@@ -197,4 +198,45 @@ fn replacing_a_field_clears_it_for_the_services_that_are_left_out() {
         assert_eq!(records.replace(|it| &mut it.fenced, fenced), is_new);
         assert_eq!(records.of(&service()).fenced, epoch);
     }
+}
+
+const IP: [u8; 4] = [172, 16, 240, 10];
+
+fn started(running: bool) -> docker::ContainerStatus {
+    let found = seen(running, Some("08:00")).remove(&service()).unwrap().found;
+    docker::ContainerStatus { address: Some(IP.into()), ..found }
+}
+
+#[test]
+fn a_started_container_is_reached_without_a_list_and_an_older_list_does_not_end_it() {
+    let (mut found, asked) = (Observed::default(), Instant::now());
+    let (now, later) = (asked + Duration::from_secs(1), asked + Duration::from_secs(2));
+    found.update_containers(seen(false, None), asked);
+    assert!(found.note_running(&started(true), now));
+    assert_eq!(found.backend(&service()), Some(IpAddr::from(IP)));
+
+    let mut older = seen(false, None);
+    found.keep_later_starts(&mut older, asked);
+    found.update_containers(older, later);
+    assert_eq!((found.backend(&service()), ended_count(&found, later)), (Some(IpAddr::from(IP)), 0));
+
+    let mut newer = seen(false, Some("08:00"));
+    found.keep_later_starts(&mut newer, later);
+    found.update_containers(newer, later);
+    assert_eq!((found.backend(&service()), ended_count(&found, later)), (None, 1));
+}
+
+#[test]
+fn a_container_that_has_ended_or_was_not_listed_is_left_to_the_list() {
+    let (mut found, now) = (Observed::default(), Instant::now());
+    assert!(!found.note_running(&started(true), now), "none was listed");
+    found.update_containers(seen(false, None), now);
+    assert!(!found.note_running(&started(false), now), "it ended at once");
+    assert!(
+        !found.note_running(&docker::ContainerStatus { id: "2".into(), ..started(true) }, now),
+        "another one"
+    );
+    found.update_containers(seen(false, Some("08:00")), now);
+    assert!(!found.note_running(&started(true), now), "a list has shown its end already");
+    assert_eq!((found.backend(&service()), ended_count(&found, now)), (None, 1));
 }

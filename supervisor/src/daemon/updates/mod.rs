@@ -6,7 +6,6 @@ mod images;
 pub(super) mod nightly;
 mod prepared;
 mod snapshots;
-mod time_limits;
 mod verdict;
 
 pub use images::FetchImages;
@@ -30,6 +29,12 @@ use tracing::{info, warn};
 /// Pause before a stage or a report is tried again. A failover, which ends the attempt, takes less than all of them.
 const AGAIN: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: u32 = 4;
+
+/// The engine gives each image an hour, and an app has several.
+const FETCHING_MAX_H: u64 = 3;
+
+/// What the snapshots may take, beyond the grace period of the stop.
+const STOPPING_MAX_MIN: u64 = 10;
 
 /// An update's number, its stage, the epoch in which that is done, and whether it goes back by itself.
 type StageKey = (u64, UpdateStage, u64, bool);
@@ -84,8 +89,8 @@ impl Updates {
             let work = self.do_stage(state, service, update, epoch);
             // After `apply` it may also wait for a secret, a device or a long copy, as it would without an update.
             let is_open_ended = stage == UpdateStage::Fetching && update.applied.is_some();
-            let limit = time_limits::of(stage, grace_s).filter(|_| !is_open_ended);
-            let why = match time_limits::limited(limit, work).await {
+            let limit = time_limit(stage, grace_s).filter(|_| !is_open_ended);
+            let why = match limited(limit, work).await {
                 Ok(result) => break result,
                 Err(e) => format!("{e:#}"),
             };
@@ -173,5 +178,55 @@ impl Updates {
         let found = self.containers.shared.lock();
         let has_own = found.containers.get(service).is_some_and(|seen| !seen.found.unkept.is_empty());
         has_own.then(|| "it has data outside of its volumes, as `thermidor status` says".to_owned())
+    }
+}
+
+/// The limit of a stage, and what is said once it has passed. `Trying` has the person's own limits, and to give up going
+/// back would leave the version that has failed. Giving up a stage before the switch loses nothing: the old version goes
+/// on with its data.
+fn time_limit(stage: UpdateStage, stop_grace_s: u64) -> Option<(Duration, String)> {
+    let (limit_s, why) = match stage {
+        UpdateStage::Fetching => (
+            FETCHING_MAX_H * 3600,
+            format!("the radiators did not get the new images within {FETCHING_MAX_H} hours"),
+        ),
+        UpdateStage::Stopping => (
+            stop_grace_s + STOPPING_MAX_MIN * 60,
+            format!(
+                "it was not stopped and ready for the switch {STOPPING_MAX_MIN} minutes after its grace period"
+            ),
+        ),
+        _ => return None,
+    };
+    Some((Duration::from_secs(limit_s), why))
+}
+
+/// Does a stage, which fails when its limit has passed.
+async fn limited(
+    limit: Option<(Duration, String)>,
+    work: impl Future<Output = anyhow::Result<StageResult>>,
+) -> anyhow::Result<StageResult> {
+    let Some((limit, why)) = limit else { return work.await };
+    tokio::time::timeout(limit, work).await.unwrap_or(Ok(StageResult::Failed(why)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::future::{pending, ready};
+
+    #[tokio::test]
+    async fn a_stage_that_hangs_before_the_switch_fails_and_going_back_is_not_given_up() {
+        for (stage, limit_s) in [(UpdateStage::Fetching, 3 * 3600), (UpdateStage::Stopping, 3600 + 600)] {
+            let (limit, why) = time_limit(stage, 3600).unwrap();
+            assert_eq!(limit.as_secs(), limit_s);
+            let done = limited(Some((limit, why.clone())), ready(Ok(StageResult::Done))).await;
+            assert_eq!(done.unwrap(), StageResult::Done);
+            let hung = limited(Some((Duration::ZERO, why.clone())), pending()).await;
+            assert_eq!(hung.unwrap(), StageResult::Failed(why));
+        }
+        for stage in [UpdateStage::Trying, UpdateStage::Copying, UpdateStage::Swapping] {
+            assert_eq!(time_limit(stage, 10), None);
+        }
     }
 }
