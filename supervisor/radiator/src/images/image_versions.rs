@@ -6,6 +6,7 @@ use crate::command_support::{
 };
 use crate::containers::Containers;
 use crate::observed::ObservedContainer;
+use anyhow::bail;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_api::{CommandError, Expected, Reply};
@@ -76,28 +77,19 @@ fn next_pause(part: &str, last: Option<Duration>) -> Duration {
     if part == WHOLE_SERVICE { BACKOFF.max } else { BACKOFF.after(last.unwrap_or_default()) }
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum NoImages {
-    #[error("it is not declared in home.yaml")]
-    Undeclared,
-    /// Why its containers can't be planned on this radiator.
-    #[error("{0}")]
-    Unplanned(String),
-}
-
 /// The images of a service in the versions that the home runs: by part, or by [`WHOLE_SERVICE`].
 pub fn images_of(
     containers: &Containers,
     service: &ServiceName,
-) -> Result<BTreeMap<PartName, ImageSource>, NoImages> {
+) -> anyhow::Result<BTreeMap<PartName, ImageSource>> {
     let (services, apps) = containers.specs.all_plans();
     match (services.get(service), apps.get(service)) {
         (Some(Ok(plan)), _) => Ok([(WHOLE_SERVICE.to_owned(), plan.image.clone())].into()),
         (_, Some(Ok(app))) => {
             Ok(app.parts.iter().map(|(name, part)| (name.clone(), part.container.image.clone())).collect())
         }
-        (Some(Err(why)), _) | (_, Some(Err(why))) => Err(NoImages::Unplanned(why.clone())),
-        (None, None) => Err(NoImages::Undeclared),
+        (Some(Err(why)), _) | (_, Some(Err(why))) => bail!("{why}"),
+        (None, None) => bail!("it is not declared in home.yaml"),
     }
 }
 

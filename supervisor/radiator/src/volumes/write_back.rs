@@ -2,6 +2,7 @@
 //! kernel alone would keep it in the active radiator's memory for half a minute.
 
 use crate::member_call::{Acknowledged, Body, BodyError, MemberCall, bare_name, call};
+use anyhow::anyhow;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -68,13 +69,9 @@ impl MemberCall for WriteBack {
     type Answer = Acknowledged;
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("can't write the volume back: {0}")]
-pub struct WriteBackError(io::Error);
-
 /// Answers a request of a member.
-pub async fn answer(paths: &Paths, WriteBack(volume): WriteBack) -> Result<Acknowledged, WriteBackError> {
-    here(paths, &volume).await.map(|()| Acknowledged).map_err(WriteBackError)
+pub async fn answer(paths: &Paths, WriteBack(volume): WriteBack) -> anyhow::Result<Acknowledged> {
+    here(paths, &volume).await.map(|()| Acknowledged).map_err(|e| anyhow!("can't write the volume back: {e}"))
 }
 
 /// Runs for as long as the daemon lives.
