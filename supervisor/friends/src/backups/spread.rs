@@ -1,33 +1,22 @@
 //! What a task does besides when its backup is spread over friends.
 
 use super::challenge_file;
+use super::worker::JobContext;
 use crate::friends::spread_connection::{keeps_old_kit, spread_folder};
 use crate::friends::vault_connection::connect_to_vault;
 use futures::future::join_all;
-use std::path::Path;
 use std::time::Duration;
 use thermidor_backup::job::{Forget, VaultJob, is_unfinished};
-use thermidor_backup::restic::Restic;
 use thermidor_backup::schedule::Task;
 use thermidor_backup::spread::{FILL_SLICE, SpreadServer};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::spread::HolderRecord;
-use thermidor_model::state::State;
-use thermidor_raft::Node;
-
-/// What these tasks use of the daemon.
-pub(super) struct SpreadParts<'a> {
-    pub node: &'a Node,
-    pub restic: &'a Restic,
-    /// This radiator's data folder.
-    pub data: &'a Path,
-}
 
 /// Runs a task through the server of a spread backup. `job` is what the task does at a single friend.
 pub(super) async fn run(
-    parts: &SpreadParts<'_>,
+    with: &JobContext<'_>,
     (server, round): (&SpreadServer, &VaultJob<'_>),
     task: Task,
     was: &BackupRecord,
@@ -54,7 +43,7 @@ pub(super) async fn run(
             server.recorded(job.await, unix_ms()).await
         }
         Task::Backup => {
-            server.run(was, unix_ms, async { without_old_keys(parts, server, round, job.await).await }).await
+            server.run(was, unix_ms, async { without_old_keys(with, server, round, job.await).await }).await
         }
         _ => server.run(was, unix_ms, job).await,
     }
@@ -62,7 +51,7 @@ pub(super) async fn run(
 
 /// Once all friends have confirmed a new kit, the keys of earlier ones are deleted.
 async fn without_old_keys(
-    parts: &SpreadParts<'_>,
+    with: &JobContext<'_>,
     server: &SpreadServer,
     round: &VaultJob<'_>,
     record: BackupRecord,
@@ -71,8 +60,9 @@ async fn without_old_keys(
         return record;
     }
     // The kit may have been replaced during the backup, and then the other key is the new one.
-    let now = parts.node.state().borrow();
-    let is_newest = crate::recovery_kit::kit(parts.node).is_ok_and(|kit| kit.as_ref() == Some(round.kit));
+    let node = &with.backups.node;
+    let now = node.state().borrow();
+    let is_newest = crate::recovery_kit::kit(node).is_ok_and(|kit| kit.as_ref() == Some(round.kit));
     match now.spread_of(&round.subject) {
         Some(spread) if is_newest && !keeps_old_kit(&now, &round.subject, &spread) => {
             round.replace_kit(round.kit, &record, unix_ms).await
@@ -83,15 +73,14 @@ async fn without_old_keys(
 
 /// Deletes all of a spread backup, at each friend apart: that works also when too few are left to read it.
 pub(super) async fn forget_everything(
-    parts: &SpreadParts<'_>,
-    state: &State,
+    with: &JobContext<'_>,
     subject: &Subject,
     was: &BackupRecord,
 ) -> BackupRecord {
     let Some(mut spread) = was.spread.clone() else { return BackupRecord::default() };
-    let holders = spread.holders.keys().filter(|friend| state.friends.contains_key(*friend));
+    let holders = spread.holders.keys().filter(|friend| with.state.friends.contains_key(*friend));
     let forgotten = holders.map(|friend| async move {
-        forget_shares(parts, state, subject, friend).await.map_err(|error| format!("{friend}: {error:#}"))
+        forget_shares(with, subject, friend).await.map_err(|error| format!("{friend}: {error:#}"))
     });
     let results = join_all(forgotten).await;
     let failures: Vec<&str> =
@@ -123,12 +112,12 @@ pub(super) async fn forget_everything(
 
 /// Deletes the shares of a friend that `spread:` no longer names, if it has any. The record says whether some are left.
 pub(super) async fn forget_former_shares(
-    parts: &SpreadParts<'_>,
-    state: &State,
+    with: &JobContext<'_>,
     subject: &Subject,
     friend: &HomeName,
 ) -> anyhow::Result<BackupRecord> {
-    let spread = state
+    let spread = with
+        .state
         .spread_of(subject)
         .filter(|spread| spread.holders.get(friend).is_some_and(|holder| holder.is_former));
     let Some(spread) = spread else { return Ok(BackupRecord::default()) };
@@ -136,18 +125,19 @@ pub(super) async fn forget_former_shares(
         !spread.needs_filling(),
         "the shares of {subject} at {friend} may be needed until all friends in `spread:` are filled: try again then"
     );
-    forget_shares(parts, state, subject, friend).await
+    forget_shares(with, subject, friend).await
 }
 
 async fn forget_shares(
-    parts: &SpreadParts<'_>,
-    state: &State,
+    with: &JobContext<'_>,
     subject: &Subject,
     friend: &HomeName,
 ) -> anyhow::Result<BackupRecord> {
-    let (connection, folder) = (connect_to_vault(parts.node, friend).await?, spread_folder(state, subject)?);
+    let JobContext { backups, state, restic, .. } = *with;
+    let (connection, folder) =
+        (connect_to_vault(&backups.node, friend).await?, spread_folder(state, subject)?);
     let round = VaultJob {
-        restic: parts.restic,
+        restic,
         at: connection.local_address(),
         kit: &connection.kit,
         home: connection.home.clone(),
@@ -156,7 +146,7 @@ async fn forget_shares(
         is_place: false,
         subject: subject.clone(),
         folder_name: folder.to_string(),
-        challenges: challenge_file(parts.data, folder.as_str(), friend),
+        challenges: challenge_file(&backups.paths.data, folder.as_str(), friend),
     };
     let mut record = round.forget(Forget::Everything, None, &BackupRecord::default(), unix_ms).await;
     record.failure.take().map_or(Ok(record), |failure| Err(anyhow::Error::msg(failure.why)))

@@ -1,6 +1,7 @@
 //! The folder that restic reads: one for each subject and friend, with the same path each time, so that an upload that
 //! was interrupted finds the files that it has read before.
 
+use super::Backups;
 use super::source::BackupSource;
 use crate::recovery_kit::home_export;
 use anyhow::Context as _;
@@ -12,8 +13,6 @@ use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::durable_file;
 use thermidor_model::backup::Subject;
 use thermidor_model::state::State;
-use thermidor_radiator::images::build_contexts::BuildContexts;
-use thermidor_raft::Node;
 
 /// Emptied when it is dropped.
 pub struct BackupStage {
@@ -27,18 +26,16 @@ fn place(data: &Path) -> PathBuf {
 impl BackupStage {
     /// The home itself is exported for the recovery kit that the friend knows; a service's volumes are mounted.
     pub async fn set_up(
-        node: &Node,
-        data: &Path,
-        build_contexts: &BuildContexts,
+        backups: &Backups,
         state: &State,
         subject: &Subject,
         connection: &VaultConnection,
         source: &BackupSource,
     ) -> anyhow::Result<Self> {
-        let friend = &connection.vault;
-        let stage = Self { dir: place(data).join(format!("{subject}.{friend}")) };
+        let (node, friend) = (&backups.node, &connection.vault);
+        let stage = Self { dir: place(&backups.paths.data).join(format!("{subject}.{friend}")) };
         if *subject == Subject::HomeItself {
-            let whole = build_contexts.state_for_export(state).await;
+            let whole = backups.build_contexts.state_for_export(state).await;
             make_private(&stage.dir)?;
             // A place has the new kit from its claim on, even if a damaged repository keeps the change from ending.
             let has_new_claim = connection.place().is_some() && connection.read_only;

@@ -216,15 +216,12 @@ impl PairTask {
         let friend = &self.friend;
         let mut applied = node.state();
         let seen = applied.wait_for(|state| self.known(state) != *was);
-        match tokio::time::timeout(SEEN_MAX, seen).await {
-            // Applied, or the daemon is ending.
-            Ok(_) => {}
-            Err(_) => {
-                tracing::info!(
-                    subject = %self.subject, %friend,
-                    "the result of a backup is recorded but not yet applied here"
-                )
-            }
+        // Otherwise it is applied, or the daemon is ending.
+        if tokio::time::timeout(SEEN_MAX, seen).await.is_err() {
+            tracing::info!(
+                subject = %self.subject, %friend,
+                "the result of a backup is recorded but not yet applied here"
+            );
         }
     }
 }
@@ -235,18 +232,14 @@ fn forgets_everything(what: Forget, was: &BackupRecord) -> bool {
 }
 
 /// What the friends of a task share.
-struct JobContext<'a> {
-    backups: &'a Backups,
-    state: &'a State,
-    restic: &'a Restic,
+pub(super) struct JobContext<'a> {
+    pub backups: &'a Backups,
+    pub state: &'a State,
+    pub restic: &'a Restic,
     source: Option<&'a BackupSource>,
 }
 
 impl JobContext<'_> {
-    fn spread_parts(&self) -> spread::SpreadParts<'_> {
-        spread::SpreadParts { node: &self.backups.node, restic: self.restic, data: &self.backups.paths.data }
-    }
-
     async fn serve(&self, pair: PairTask) {
         let (subject, friend, task, node) = (&pair.subject, &pair.friend, pair.task, &self.backups.node);
         let mut was = pair.known(self.state);
@@ -299,14 +292,7 @@ impl JobContext<'_> {
             (None, Task::Forget(what)) => {
                 let mut shares = BackupRecord::default();
                 if forgets_everything(what, was) {
-                    match spread::forget_former_shares(
-                        &self.spread_parts(),
-                        state,
-                        &pair.subject,
-                        &pair.friend,
-                    )
-                    .await
-                    {
+                    match spread::forget_former_shares(self, &pair.subject, &pair.friend).await {
                         Ok(left) => shares = left,
                         Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
                     }
@@ -344,9 +330,7 @@ impl JobContext<'_> {
         was: &BackupRecord,
     ) -> BackupRecord {
         let (node, state) = (&self.backups.node, self.state);
-        let (data, contexts) = (&self.backups.paths.data, &self.backups.build_contexts);
-        let set_up = BackupStage::set_up(node, data, contexts, state, &pair.subject, connection, source);
-        let stage = match set_up.await {
+        let stage = match BackupStage::set_up(self.backups, state, &pair.subject, connection, source).await {
             Ok(stage) => stage,
             Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
         };
@@ -395,7 +379,7 @@ impl JobContext<'_> {
         let connected = match (state.is_spread(friend), work.task) {
             (false, _) => connect_to_vault(&backups.node, friend).await,
             (true, Task::Forget(what)) if forgets_everything(what, was) => {
-                let record = spread::forget_everything(&self.spread_parts(), state, &work.subject, was).await;
+                let record = spread::forget_everything(self, &work.subject, was).await;
                 if record.failure.is_none() {
                     changes::tell_forgotten(&backups.node, &work.key(), what).await;
                 }
@@ -462,9 +446,7 @@ impl JobContext<'_> {
         let job = Box::pin(self.carried_out(work, &round, &connection, was));
         let job = async {
             match connection.spread() {
-                Some(server) => {
-                    spread::run(&self.spread_parts(), (server, &round), work.task, was, job).await
-                }
+                Some(server) => spread::run(self, (server, &round), work.task, was, job).await,
                 None => job.await,
             }
         };
