@@ -1,9 +1,9 @@
 //! Starts an app on restored data, in the order of its parts, and waits until all of them work.
 
+use super::TestRestoreError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_model::app_start::{AppDecision, AppRun, HealthAnswer, PartState, decide_parts};
-use thermidor_model::backup::FailureEnds;
 use thermidor_model::host_needs::reaches_host;
 use thermidor_model::spec::{AppSpec, PartName};
 use thermidor_model::telemetry::Readiness;
@@ -26,14 +26,10 @@ pub fn may_start(app: &AppSpec) -> bool {
 }
 
 /// Returns how long the app took until it worked. `engine` and `plan` are those for tests.
-pub async fn start(
-    engine: &Engine,
-    plan: &AppPlan,
-    app: &AppSpec,
-) -> Result<Duration, (FailureEnds, String)> {
+pub async fn start(engine: &Engine, plan: &AppPlan, app: &AppSpec) -> Result<Duration, TestRestoreError> {
     let service = &plan.service;
     let unable =
-        |why: String| (FailureEnds::ByItself, format!("the restored {service} can't be started: {why}"));
+        |why: String| TestRestoreError::for_now(format!("the restored {service} can't be started: {why}"));
     let began = Instant::now();
     std::fs::create_dir_all(&plan.folder).map_err(|e| unable(format!("{}: {e}", plan.folder.display())))?;
     if let Readiness::Preparing(why) | Readiness::Failed(why) = engine.prepare_app(plan).await {
@@ -55,11 +51,7 @@ pub async fn start(
                 Some(true) => format!("the health test of {} does not pass", untested.join(" and ")),
                 _ => decided.detail(),
             };
-            let waited = began.elapsed().as_secs();
-            return Err((
-                FailureEnds::ByAPerson,
-                format!("the restored {service} is not up after {waited} s: {why}"),
-            ));
+            return Err(TestRestoreError::not_up(service, began.elapsed(), &why));
         } else {
             works_since = None;
         }

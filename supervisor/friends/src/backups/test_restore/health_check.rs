@@ -153,19 +153,12 @@ impl<'a> TestedService<'a> {
                 // It had only to keep running: what counts is how long the start took.
                 CheckResult::Well if matches!(knock, ServiceCheck::Steady) => return Ok(self.started),
                 CheckResult::Well => return Ok(waited),
-                CheckResult::Never(why) => {
-                    return Err(TestRestoreError::for_a_person(self.not_up(waited, &why)));
+                CheckResult::NotYet(_) if waited <= knock.patience() => tokio::time::sleep(LOOK).await,
+                CheckResult::NotYet(why) | CheckResult::Never(why) => {
+                    return Err(TestRestoreError::not_up(self.service, waited, &why));
                 }
-                CheckResult::NotYet(why) if waited > knock.patience() => {
-                    return Err(TestRestoreError::for_a_person(self.not_up(waited, &why)));
-                }
-                CheckResult::NotYet(_) => tokio::time::sleep(LOOK).await,
             }
         }
-    }
-
-    fn not_up(&self, waited: Duration, why: &str) -> String {
-        format!("the restored {} is not up after {} s: {why}", self.service, waited.as_secs())
     }
 
     async fn ask(&self, knock: &ServiceCheck, found: &ContainerStatus) -> CheckResult {

@@ -13,7 +13,7 @@ use health_check::{ServiceCheck, TestedService};
 use mailboxes::RestoredMailboxes;
 use sandbox::Sandbox;
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use thermidor_backup::job::{JobError, VaultJob};
 use thermidor_backup::restore::free_for_test_restore;
 use thermidor_backup::vault_connection::VaultConnection;
@@ -47,6 +47,10 @@ impl TestRestoreError {
     /// A failure that a person has to look into.
     fn for_a_person(why: impl ToString) -> Self {
         Self { passes: FailureEnds::ByAPerson, why: why.to_string() }
+    }
+
+    fn not_up(service: &ServiceName, waited: Duration, why: &str) -> Self {
+        Self::for_a_person(format!("the restored {service} is not up after {} s: {why}", waited.as_secs()))
     }
 }
 
@@ -188,8 +192,7 @@ impl RunningTestRestore<'_> {
             let opened = self.backups.specs.sealed.app(self.state, service);
             let app = opened.as_ref().unwrap_or(app);
             let took =
-                app::start(&self.backups.engine.for_test_restores(), &plan.for_test_restore(), app).await;
-            let took = took.map_err(|(passes, why)| TestRestoreError { passes, why })?;
+                app::start(&self.backups.engine.for_test_restores(), &plan.for_test_restore(), app).await?;
             test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
         }
         Ok(())
