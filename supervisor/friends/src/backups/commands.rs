@@ -140,15 +140,6 @@ pub(crate) async fn running(node: &Node, state: &State, left_out: &BTreeSet<Node
     answers.flat_map(|doing| doing.running).map(|(subject, friend, ..)| (subject, friend)).collect()
 }
 
-/// The same without this radiator and those that are gone.
-pub(super) async fn running_elsewhere(
-    node: &Node,
-    state: &State,
-    gone: &BTreeSet<NodeId>,
-) -> BTreeSet<JobKey> {
-    running(node, state, &gone.iter().copied().chain([node.id()]).collect()).await
-}
-
 /// A state with the results of the tasks that these answers report as ended. A radiator records a result before it
 /// reports the end, but this member may apply it later.
 async fn state_after(node: &Node, answers: &[&BackupProgress]) -> Arc<State> {

@@ -69,7 +69,8 @@ impl HoldClaim {
         let hold = Self { active, service: service.clone(), mode, claim: rand::random() };
         let limit_ms = limit.as_millis() as u64;
         let begin = HoldRequest::Begin { service: service.clone(), mode, limit_ms, claim: hold.claim };
-        let begun = hold.ask(node, &begin, stop_max(state, service) + 2 * WRITE_OUT_MAX + ANSWER_MAX).await;
+        let begun =
+            call(node, active, &begin, stop_max(state, service) + 2 * WRITE_OUT_MAX + ANSWER_MAX).await;
         begun.with_context(|| {
             format!("{service} could not be {} on {}", mode.as_str(), state.name_of(active))
         })?;
@@ -79,13 +80,8 @@ impl HoldClaim {
     /// Lets the service go on. Fails if it may have written something since the hold began.
     pub async fn release(self, node: &Node) -> anyhow::Result<()> {
         let end = HoldRequest::End { service: self.service.clone(), claim: self.claim };
-        let ended = self.ask(node, &end, ANSWER_MAX).await;
+        let ended = call(node, self.active, &end, ANSWER_MAX).await.map(drop);
         ended.with_context(|| format!("{} did not stay {} long enough", self.service, self.mode.as_str()))
-    }
-
-    async fn ask(&self, node: &Node, request: &HoldRequest, within: Duration) -> anyhow::Result<()> {
-        call(node, self.active, request, within).await?;
-        Ok(())
     }
 }
 

@@ -73,7 +73,8 @@ pub async fn run(backups: Backups) {
         let gone = backups.gone(&state).await;
         let mut left_out = BTreeSet::new();
         if backups.look(&gone, &left_out, awake).1.iter().any(|run| !run.is_requested()) {
-            left_out = commands::running_elsewhere(&backups.node, &state, &gone).await;
+            let unasked = gone.iter().copied().chain([backups.node.id()]).collect::<BTreeSet<_>>();
+            left_out = running(&backups.node, &state, &unasked).await;
             for subject in wanted::not_yet_run(&state, &backups.leader, false).await {
                 let targets = state.friends_and_places().cloned().chain([HomeName::spread()]);
                 left_out.extend(targets.map(|at| (subject.clone(), at)));

@@ -148,7 +148,8 @@ impl Restores {
                 if unsaid.is_some() || matches!(e.downcast_ref(), Some(ResticError::Damaged(_))) {
                     rest = AGAIN_UNSAID;
                     if why != restore.trouble {
-                        self.tell_of(service, &why).await;
+                        let text = format!("the restore of {service} waits for your decision: {why}");
+                        tell(&self.node, Weight::Mail, format!("restore/{service}/word"), text).await;
                     }
                 }
                 RestoreOrder::Trouble { number, why, never_kept }
@@ -163,13 +164,6 @@ impl Restores {
         if !is_done {
             tokio::time::sleep(rest).await;
         }
-    }
-
-    /// Mails a question that only a person can answer.
-    async fn tell_of(&self, service: &ServiceName, why: &str) {
-        let (weight, key) = (Weight::Mail, format!("restore/{service}/word"));
-        let text = format!("the restore of {service} waits for your decision: {why}");
-        tell(&self.node, weight, key, text).await;
     }
 
     async fn tell_restore(&self, service: &ServiceName, order: RestoreOrder) {

@@ -186,9 +186,8 @@ pub(super) async fn finish_exchanges(
     service: &ServiceName,
 ) -> anyhow::Result<()> {
     for place in places(paths, state, service) {
-        let (root, restored) = (place.root.clone(), place.in_snapshot());
-        let done = tokio::task::spawn_blocking(move || restore::finish(&root, &restored)).await?;
-        if done.with_context(|| format!("the volume {}", place.volume))? {
+        let restored = place.in_snapshot();
+        if place.run(move |root| restore::finish(root, &restored)).await? {
             tracing::warn!(%service, volume = %place.volume, "finished an interrupted exchange of its files");
         }
     }
