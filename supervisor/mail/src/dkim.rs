@@ -3,12 +3,13 @@
 use super::daemon_parts::MailParts;
 use super::dns::lookup;
 use super::in_container::{Tool, run_in};
-use super::turns::propose;
+use super::turns::{is_active, propose};
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 use thermidor_api::format::timestamp;
+use thermidor_dns::Kind;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::mail::dkim::{DkimChange, DkimPublic, DkimStep};
@@ -84,8 +85,7 @@ pub(super) async fn run(parts: &MailParts) {
 fn steps_here<'a>(parts: &MailParts, state: &'a State) -> Vec<(&'a ServiceName, &'a MailSpec, DkimStep)> {
     let mut steps = Vec::new();
     for (service, settings) in state.mail_services() {
-        let active = state.services.get(service).and_then(|known| known.active);
-        if settings.features.dkim && active == Some(parts.node.id()) {
+        if settings.features.dkim && is_active(state, service, parts.node.id()) {
             let view = MailView { at: unix_ms(), service, settings, state };
             let step = state.mail.get(service).map_or(DkimStep::Make, |records| records.dkim.step(view));
             steps.push((service, settings, step));
@@ -171,12 +171,11 @@ async fn make(parts: &MailParts, service: &ServiceName) -> anyhow::Result<DkimCh
 
 /// The domains in which a key's record is not seen, also because no name server answers.
 async fn domains_without(settings: &MailSpec, public: &DkimPublic) -> Vec<String> {
-    let domains: Vec<String> = settings.all_domains().map(str::to_owned).collect();
     let mut without = Vec::new();
     let record = public.record();
-    for domain in domains {
+    for domain in lookup::domains(settings) {
         let name = format!("{}._domainkey.{domain}", record.selector);
-        let found = lookup::txt(settings, &name).await;
+        let found = lookup::values(settings, &name, Kind::TXT).await;
         if !found.inspect_err(|e| warn!("can't look up {name}: {e}")).is_ok_and(|found| record.is_in(&found))
         {
             without.push(domain);

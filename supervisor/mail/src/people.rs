@@ -26,16 +26,13 @@ const NOBODYS_HASH: &str = "$6$0000000000000000$";
 /// Easy to type on a phone, and not to be mistaken for one another. Twenty of them have more than 90 bits.
 const APP_PASSWORD_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz";
 
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PasswordRefusal {
     /// Does not say which of the two.
-    #[error("the account or the password is wrong")]
     Wrong,
     /// The person can mend it, and may read the text.
-    #[error("{0}")]
     Unfit(String),
     /// The home can't do it now; the text is for the log.
-    #[error("{0}")]
     Failed(String),
 }
 

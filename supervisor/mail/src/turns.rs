@@ -9,8 +9,13 @@ use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
-use thermidor_model::{Command, Feature, ServiceName};
+use thermidor_model::{Command, Feature, NodeId, ServiceName};
 use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::home_keys;
+
+pub(super) fn is_active(state: &State, service: &ServiceName, me: NodeId) -> bool {
+    state.services.get(service).is_some_and(|service| service.active == Some(me))
+}
 
 /// Waits for the next tick, and then until a service that `has_work` is active here. Returns those services.
 pub(super) async fn next_turn(
@@ -24,9 +29,10 @@ pub(super) async fn next_turn(
         let state = applied.borrow_and_update();
         let mut due = Vec::new();
         for (name, settings) in state.mail_services() {
-            let is_here =
-                state.services.get(name).and_then(|service| service.active) == Some(parts.node.id());
-            if is_here && state.has(Feature::MailFeatures) && has_work(&state, name, settings) {
+            if is_active(&state, name, parts.node.id())
+                && state.has(Feature::MailFeatures)
+                && has_work(&state, name, settings)
+            {
                 due.push((name.clone(), settings.clone()));
             }
         }
@@ -50,6 +56,22 @@ pub(super) async fn record(
     change: MailChange,
 ) -> anyhow::Result<()> {
     for_the_log(parts.change(service, change).await)
+}
+
+/// Sets a secret, unless it has this value already. Returns whether it was set.
+pub(super) async fn keep_secret(
+    parts: &MailParts,
+    state: &State,
+    name: String,
+    value: &str,
+) -> anyhow::Result<bool> {
+    let kept =
+        state.secrets.get(&name).map(|sealed| home_keys::open(&parts.node, &name, sealed)).transpose()?;
+    if kept.as_deref() == Some(value) {
+        return Ok(false);
+    }
+    let sealed = Some(home_keys::seal(&parts.node, &name, value.as_bytes())?);
+    propose(parts, Command::SetSecret { name, sealed }).await.map(|()| true)
 }
 
 fn for_the_log(answer: Result<Done, CommandError>) -> anyhow::Result<()> {

@@ -1,9 +1,9 @@
 //! In a home with a gateway: keeps a copy of the web server's ACME account, and checks that the CAA records allow no
 //! other. The radiator on which the web server is active does it; that of mail checks a host that has another certificate.
 
-use super::{AWAITED_EVERY, RENEWED_EVERY, is_active, storage, stored};
+use super::{AWAITED_EVERY, RENEWED_EVERY, storage, stored};
 use crate::daemon_parts::MailParts;
-use crate::turns::{LastTroubles, propose};
+use crate::turns::{LastTroubles, is_active, propose};
 use std::time::Duration;
 use thermidor_dns::{DnsError, Kind, Resolver};
 use thermidor_host::ticks::tick;

@@ -5,9 +5,8 @@ pub(super) mod account;
 mod stored;
 
 use super::daemon_parts::MailParts;
-use super::turns::{propose, record};
+use super::turns::{LastTroubles, is_active, keep_secret, propose, record};
 use anyhow::Context as _;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
@@ -17,7 +16,6 @@ use thermidor_model::mail::certificates::{ACME_SECRETS, AcmeChange, acme_secret}
 use thermidor_model::spec::{WEB_DATA, WebSpec};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, NodeId, ServiceName, State};
-use thermidor_radiator::home_keys;
 use tracing::warn;
 
 /// How often the volume is read while a certificate is missing, and when all are there.
@@ -26,19 +24,18 @@ const RENEWED_EVERY: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(parts: &MailParts) {
     let (mut applied, me) = (parts.node.state(), parts.node.id());
-    let mut troubles = BTreeMap::new();
+    let mut troubles = LastTroubles::new();
     loop {
         let has_work = |state: &State| !wanted(state, me).is_empty() || unused_secret(state, me).is_some();
         let waited = applied.wait_for(|state| has_work(state)).await;
         let Ok(state) = waited else { return };
         let mut pause = RENEWED_EVERY;
         for (service, host) in wanted(&state, me) {
-            let trouble = carry_over(parts, &state, service, host).await.err().map(|e| format!("{e:#}"));
-            if trouble.is_some() || state.acme_chain(service).is_none() {
+            let carried = carry_over(parts, &state, service, host).await;
+            if carried.is_err() || state.acme_chain(service).is_none() {
                 pause = AWAITED_EVERY;
             }
-            let before = troubles.insert(host.to_owned(), trouble.clone()).flatten();
-            if let Some(why) = trouble.filter(|why| before.as_ref() != Some(why)) {
+            if let Some(why) = troubles.news(host.to_owned(), carried) {
                 warn!(%service, "can't take the web server's certificate for {host}: {why}");
             }
         }
@@ -50,10 +47,6 @@ pub(super) async fn run(parts: &MailParts) {
         }
         tick(pause).await;
     }
-}
-
-fn is_active(state: &State, service: &ServiceName, me: NodeId) -> bool {
-    state.services.get(service).is_some_and(|service| service.active == Some(me))
 }
 
 /// The mail services whose certificates this radiator looks after, with their present and former host names.
@@ -115,14 +108,9 @@ async fn carry_over(
         let change = AcmeChange { hostname: host.to_owned(), chain_pem: found.chain_pem.clone() };
         record(parts, service, MailChange::Acme(change)).await?;
     }
-    let (name, value) = (acme_secret(host), found.to_secret());
-    let present =
-        state.secrets.get(&name).map(|sealed| home_keys::open(&parts.node, &name, sealed)).transpose()?;
-    if present.as_ref() == Some(&value) {
+    if !keep_secret(parts, state, acme_secret(host), &found.to_secret()).await? {
         return Ok(());
     }
-    let sealed = Some(home_keys::seal(&parts.node, &name, value.as_bytes())?);
-    propose(parts, Command::SetSecret { name, sealed }).await?;
     let text = format!("{service} has a new certificate for {host}");
     propose(parts, Command::Tell { weight: Weight::Note, key: format!("acme/{service}"), text }).await
 }

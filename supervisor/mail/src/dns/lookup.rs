@@ -62,9 +62,9 @@ pub(super) async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Re
     resolver.at_source(name).await.values(name, kind).await.map_err(|e| e.to_string())
 }
 
-/// The texts at a name, each joined from its pieces.
-pub(crate) async fn txt(settings: &MailSpec, name: &str) -> Result<Vec<String>, String> {
-    published(&resolver(settings).await?, name, Kind::TXT).await
+/// The values at a name. Texts are joined from their pieces.
+pub(crate) async fn values(settings: &MailSpec, name: &str, kind: Kind) -> Result<Vec<String>, String> {
+    published(&resolver(settings).await?, name, kind).await
 }
 
 /// The hosts in the MX records of all domains.
@@ -96,7 +96,7 @@ pub(crate) async fn mx_has_turned(
 }
 
 /// As a list, for a task can't keep the iterator while it waits.
-pub(super) fn domains(settings: &MailSpec) -> Vec<String> {
+pub(crate) fn domains(settings: &MailSpec) -> Vec<String> {
     settings.all_domains().map(String::from).collect()
 }
 

@@ -2,10 +2,11 @@
 
 use super::{OrderPace, TURN};
 use crate::daemon_parts::MailParts;
-use crate::turns::{LastTroubles, next_turn, propose, record};
+use crate::dns::lookup;
+use crate::turns::{LastTroubles, keep_secret, next_turn, propose, record};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
-use thermidor_dns::{DnsError, Kind, Resolver};
+use thermidor_dns::Kind;
 use thermidor_friends::friends::vault_status;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::holding::{HeldHome, HoldOrder, HoldRequest, HoldingChange, sealing_key};
@@ -13,7 +14,6 @@ use thermidor_model::name::HomeName;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, ServiceName, State};
-use thermidor_radiator::home_keys;
 use tracing::{debug, info, warn};
 
 pub(super) async fn run(parts: &MailParts) {
@@ -77,11 +77,11 @@ async fn tend(
     let Some(order) = order.filter(|order| pace.is_due(&whose, order)).cloned() else { return Ok(()) };
     if let Some(request) = &request {
         request.check().map_err(anyhow::Error::msg)?;
-        keep_key(parts, state, &friend, &request.key).await?;
+        keep_secret(parts, state, sealing_key(&friend), &request.key).await?;
     }
     let mut proved = BTreeSet::new();
     for domain in &order.domains {
-        let is_proved = match mx_records(settings, domain).await {
+        let is_proved = match lookup::values(settings, domain, Kind::MX).await {
             Ok(records) => comes_after(&records, &order, &settings.hostname),
             Err(e) => {
                 info!(%service, %friend, "can't look up the MX records of {domain}: {e}");
@@ -101,22 +101,6 @@ async fn tend(
     }
     pace.looked(whose, order, is_settled);
     Ok(())
-}
-
-async fn keep_key(parts: &MailParts, state: &State, friend: &HomeName, key: &str) -> anyhow::Result<()> {
-    let name = sealing_key(friend);
-    let kept =
-        state.secrets.get(&name).map(|sealed| home_keys::open(&parts.node, &name, sealed)).transpose()?;
-    if kept.as_deref() == Some(key) {
-        return Ok(());
-    }
-    let sealed = Some(home_keys::seal(&parts.node, &name, key.as_bytes())?);
-    propose(parts, Command::SetSecret { name, sealed }).await
-}
-
-async fn mx_records(settings: &MailSpec, domain: &str) -> Result<Vec<String>, DnsError> {
-    let chosen = settings.features.dns.as_ref().and_then(|dns| dns.resolver.as_deref());
-    Resolver::new(chosen).await?.at_source(domain).await.values(domain, Kind::MX).await
 }
 
 /// Whether the records name the friend's server, and after it this home's.

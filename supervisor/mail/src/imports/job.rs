@@ -9,11 +9,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
-use thermidor_host::ticks::within;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportProgress, ImportsChange, import_secret};
-use thermidor_model::{Backoff, Command, Outcome, ServiceName, State};
-use thermidor_radiator::home_keys;
+use thermidor_model::{Backoff, Command, ServiceName, State};
+use thermidor_radiator::{command_support, home_keys};
 use thermidor_services::mail_import::{ImapCopy, ImportError};
 use thermidor_services::recipe::mail::ImportClient;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -22,7 +21,6 @@ use tracing::{info, warn};
 const ROUND_EVERY: Duration = Duration::from_secs(300);
 /// How often progress is written to the home's state during a round.
 const RECORD_EVERY: Duration = Duration::from_secs(10);
-const RECORD_MAX: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::from_secs(2, 1800);
 /// At this many failures in a row people are told; a move or a provider's hiccup causes fewer. A server that asks for a
 /// pause counts as so many at once.
@@ -176,11 +174,7 @@ impl RunningImport {
     async fn propose(&self, change: ImportsChange) -> bool {
         let command =
             Command::Mail { service: self.service.clone(), change: Box::new(MailChange::Imports(change)) };
-        let why = match self.parts.node.propose(command, within(RECORD_MAX)).await {
-            Ok(Outcome::Refused(refusal)) => refusal.to_string(),
-            Ok(_) => return true,
-            Err(e) => e.to_string(),
-        };
+        let Err(why) = command_support::record(&self.parts.node, command).await else { return true };
         warn!(service = %self.service, "can't record how far {} is: {why}", self.job.title());
         false
     }
