@@ -16,9 +16,10 @@ use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, SecretName};
 use thermidor_model::state::State;
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
+use thermidor_services::recipe::certificate::{self, ChainAndKey};
+use thermidor_services::recipe::mail;
 use thermidor_services::recipe::mail_filter::{self, SigningKey};
 use thermidor_services::recipe::mail_routes::MailRoutes;
-use thermidor_services::recipe::{certificate, mail};
 use tracing::info;
 
 /// Makes the configurations from the home's state. Cheap to clone.
@@ -37,6 +38,10 @@ impl MailConfigs {
 
     pub fn secret(&self, state: &State, name: &SecretName) -> Option<String> {
         home_keys::open_if_set(&self.node, state, name)
+    }
+
+    fn required_secret(&self, state: &State, name: &SecretName) -> anyhow::Result<String> {
+        self.secret(state, name).with_context(|| format!("run `thermidor secret set {}`", name.0))
     }
 
     /// Writes the accounts of YAML and CLI, and the certificate.
@@ -62,10 +67,7 @@ impl MailConfigs {
     ) -> anyhow::Result<mail::MailConfig> {
         let mut accounts = BTreeMap::new();
         for (account, declared) in &settings.accounts {
-            let secret = &declared.password;
-            let password = self
-                .secret(state, secret)
-                .with_context(|| format!("run `thermidor secret set {}`", secret.0))?;
+            let password = self.required_secret(state, &declared.password)?;
             let password_hash = self.hash(&format!("{name}/{account}"), &password)?;
             // Whole addresses are in the files of `people_files`.
             let aliases = declared.aliases.iter().filter(|alias| !alias.contains('@')).cloned().collect();
@@ -77,21 +79,18 @@ impl MailConfigs {
         }
         let probe_password = probe_password(&self.node, name)?;
         let probe_hash = Some(self.hash(&format!("{name}/{PROBE_ACCOUNT}"), &probe_password)?);
-        let (certificate_pem, key_pem) = match &settings.certificate {
-            None => match self.acme_certificate(state, settings, &settings.hostname) {
-                Some(obtained) => (obtained.chain_pem, obtained.key_pem),
-                None => self.certificate(name, &settings.hostname)?,
-            },
+        let ChainAndKey { chain_pem: certificate_pem, key_pem } = match &settings.certificate {
+            None => self.certificate_for(state, name, settings, &settings.hostname)?,
             Some(given) => {
-                let key = self.secret(state, &given.key);
-                let key = key.with_context(|| format!("run `thermidor secret set {}`", given.key.0))?;
-                certificate::fits(&given.chain_pem, &key)?;
-                (given.chain_pem.clone(), key)
+                let key_pem = self.required_secret(state, &given.key)?;
+                certificate::fits(&given.chain_pem, &key_pem)?;
+                ChainAndKey { chain_pem: given.chain_pem.clone(), key_pem }
             }
         };
         let mut files = self.people_files(state, name, settings)?;
         files.extend(mail::search_files(settings));
-        files.extend(self.filter_files(state, name, settings)?);
+        let signing_key = if settings.features.dkim { self.signing_key(state, name)? } else { None };
+        files.extend(mail_filter::files(settings, signing_key.as_ref()));
         files.extend(mail::dots_in_folders_file(settings));
         files.extend(self.route_files(state, name, settings)?);
         files.extend(mail::calendar_files(settings));
@@ -123,15 +122,22 @@ impl MailConfigs {
         Ok(hash)
     }
 
-    /// The certificate that the web server has obtained, once it is in the home's state.
-    fn acme_certificate(
+    /// The certificate that the web server has obtained, once it is in the home's state; otherwise the home's own.
+    fn certificate_for(
         &self,
         state: &State,
+        name: &ServiceName,
         settings: &MailSpec,
         host: &str,
-    ) -> Option<certificate::ChainAndKey> {
-        let name = settings.features.acme.then(|| SecretName(acme_secret(host)))?;
-        certificate::ChainAndKey::from_secret(&self.secret(state, &name)?)
+    ) -> anyhow::Result<ChainAndKey> {
+        if settings.features.acme
+            && let Some(secret) = self.secret(state, &SecretName(acme_secret(host)))
+            && let Some(obtained) = ChainAndKey::from_secret(&secret)
+        {
+            return Ok(obtained);
+        }
+        let (chain_pem, key_pem) = self.certificate(name, host)?;
+        Ok(ChainAndKey { chain_pem, key_pem })
     }
 
     /// Those of its former host names. A certificate from a person's files is shown for every name.
@@ -140,17 +146,10 @@ impl MailConfigs {
         state: &'s State,
         name: &ServiceName,
         settings: &MailSpec,
-    ) -> anyhow::Result<Vec<(&'s str, certificate::ChainAndKey)>> {
+    ) -> anyhow::Result<Vec<(&'s str, ChainAndKey)>> {
         let mut all = Vec::new();
         for host in state.former_mail_hosts(name).into_iter().filter(|_| settings.certificate.is_none()) {
-            let found = match self.acme_certificate(state, settings, host) {
-                Some(obtained) => obtained,
-                None => {
-                    let (chain_pem, key_pem) = self.certificate(name, host)?;
-                    certificate::ChainAndKey { chain_pem, key_pem }
-                }
-            };
-            all.push((host.as_str(), found));
+            all.push((host.as_str(), self.certificate_for(state, name, settings, host)?));
         }
         Ok(all)
     }
@@ -174,17 +173,6 @@ impl MailConfigs {
         durable_file::write_atomic(&key, key_text.as_bytes())?;
         durable_file::write_atomic(&pem, pem_text.as_bytes())?;
         Ok((pem_text, key_text))
-    }
-
-    /// The files of a mail container for signing and for the spam filter.
-    fn filter_files(
-        &self,
-        state: &State,
-        name: &ServiceName,
-        settings: &MailSpec,
-    ) -> anyhow::Result<BTreeMap<String, String>> {
-        let key = if settings.features.dkim { self.signing_key(state, name)? } else { None };
-        Ok(mail_filter::files(settings, key.as_ref()))
     }
 
     /// `None` until the first is made, which takes a running container.

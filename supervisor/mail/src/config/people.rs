@@ -1,7 +1,6 @@
 //! The files that tell a mail container of addresses, quotas and further passwords.
 
 use super::{MailConfigs, import_password};
-use anyhow::Context as _;
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::MailRecords;
@@ -53,9 +52,7 @@ impl MailConfigs {
         let Some(declared) = state.mail_settings(name).and_then(|all| all.accounts.get(account)) else {
             return Ok(None);
         };
-        let password = self.secret(state, &declared.password);
-        let password =
-            password.with_context(|| format!("run `thermidor secret set {}`", declared.password.0))?;
+        let password = self.required_secret(state, &declared.password)?;
         self.hash(&format!("{name}/{account}"), &password).map(Some)
     }
 }
