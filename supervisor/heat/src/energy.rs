@@ -15,11 +15,10 @@ use thermidor_host::ticks::within;
 use thermidor_host::{durable_file, slowness};
 use thermidor_model::energy::EnergySample;
 use thermidor_model::energy_ledger::{CalendarMonth, Ledger, RadiatorLedger};
-use thermidor_model::heat::ByClass;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, Feature, NodeId, Outcome, ServiceName, State};
 use thermidor_radiator::empty_body;
-use thermidor_radiator::member_call::{MemberCall, MemberError, call};
+use thermidor_radiator::member_call::{MemberCall, call};
 use thermidor_raft::Node;
 use tracing::warn;
 
@@ -35,21 +34,6 @@ const NOTE_EVERY_S: f64 = 6.0 * 3600.0;
 const NOTE_MAX: Duration = Duration::from_secs(30);
 /// How long a radiator may take to answer.
 const LEDGER_MAX: Duration = Duration::from_secs(2);
-
-/// What a radiator did since the last sample. `None` is unknown.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Metered<'a> {
-    /// Real time, also in a simulated room.
-    pub seconds: f64,
-    /// W
-    pub given: ByClass,
-    pub service_w: &'a BTreeMap<ServiceName, f64>,
-    pub demand_w: Option<f64>,
-    /// Of a bought kWh.
-    pub price: Option<f64>,
-    /// As in the regulator's inputs, W.
-    pub surplus_w: f64,
-}
 
 /// There is one in a daemon. Its ledger is in [`SharedHeat`], where other members ask for it. It is saved when this is dropped.
 pub(crate) struct EnergyRecorder {
@@ -82,19 +66,15 @@ impl EnergyRecorder {
         recorder
     }
 
-    /// Waits for neither disk nor home.
-    pub fn record(&mut self, metered: Metered<'_>) {
+    /// Counts what the radiator did since the last sample, in real time also in a simulated room. Waits for neither disk nor
+    /// home.
+    pub fn record(&mut self, sample: &EnergySample, service_w: &BTreeMap<ServiceName, f64>) {
         let state = self.node.state().borrow();
         self.follow(&state);
-        let Metered { seconds, given, service_w, demand_w, price, surplus_w } = metered;
-        let declared = state.spec().map(|spec| &spec.heating.energy);
-        let feed_in = declared.map_or(0.0, |energy| energy.feed_in);
-        let co2_g_per_kwh = declared.and_then(|energy| energy.co2_g_per_kwh);
-        let sample = EnergySample { seconds, given, demand_w, price, surplus_w, feed_in, co2_g_per_kwh };
         let month = CalendarMonth::of(jiff::Zoned::now().date());
-        self.shared.lock().energy.record(month, &sample, service_w);
+        self.shared.lock().energy.record(month, sample, service_w);
         self.has_counted = true;
-        self.save_in_s -= seconds.max(0.0);
+        self.save_in_s -= sample.seconds.max(0.0);
         // Its power may be cut next, for a whole summer.
         let off = is_off(&state, self.node.id());
         let goes_off = off && !self.was_off;
@@ -217,16 +197,15 @@ impl MemberCall for ShowLedger {
 pub async fn report(node: &Node, state: &State, month: Option<CalendarMonth>) -> EnergyReport {
     let mut ledgers: BTreeMap<NodeId, RadiatorLedger> =
         state.energy.iter().map(|(id, noted)| (*id, RadiatorLedger::clone(noted))).collect();
-    let (mut radiators, mut asked) = (Vec::new(), Vec::new());
+    let mut asked = Vec::new();
     for (id, member) in &state.members {
         if member.role == Role::Radiator {
-            radiators.push((*id, member.name.clone()));
-            asked.push(ask_for_ledger(node, *id));
+            let answer = call(node, *id, &ShowLedger, slowness::stretched(LEDGER_MAX));
+            asked.push(async move { (*id, member.name.clone(), answer.await) });
         }
     }
-    let answers = join_all(asked).await;
     let mut not_answering = BTreeMap::new();
-    for ((id, radiator), answer) in radiators.into_iter().zip(answers) {
+    for (id, radiator, answer) in join_all(asked).await {
         match answer {
             Ok(present) => {
                 let first = RadiatorLedger { radiator, ledger: Ledger::default() };
@@ -241,13 +220,10 @@ pub async fn report(node: &Node, state: &State, month: Option<CalendarMonth>) ->
     EnergyReport { not_answering, ..EnergyReport::of(ledgers.values(), month, counts_co2) }
 }
 
-async fn ask_for_ledger(node: &Node, radiator: NodeId) -> Result<Ledger, MemberError> {
-    call(node, radiator, &ShowLedger, slowness::stretched(LEDGER_MAX)).await
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::heat::ByClass;
     use thermidor_model::state::Off;
     use thermidor_testing::small_home::SmallHome;
 
@@ -257,14 +233,9 @@ mod tests {
 
     /// Each hour is a kWh.
     fn heat(recorder: &mut EnergyRecorder, hours: f64) {
-        recorder.record(Metered {
-            seconds: hours * 3600.0,
-            given: ByClass { services: 1000.0, ..ByClass::default() },
-            service_w: &BTreeMap::new(),
-            demand_w: None,
-            price: None,
-            surplus_w: 0.0,
-        });
+        let given = ByClass { services: 1000.0, ..ByClass::default() };
+        let sample = EnergySample { seconds: hours * 3600.0, given, ..EnergySample::default() };
+        recorder.record(&sample, &BTreeMap::new());
     }
 
     async fn until(is_so: impl Fn() -> bool) {

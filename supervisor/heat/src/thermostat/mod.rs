@@ -5,7 +5,7 @@ mod heat_sources;
 mod memory_file;
 mod room;
 
-use super::energy::{EnergyRecorder, Metered};
+use super::energy::EnergyRecorder;
 use crate::element::PlugReport;
 use crate::filler::Filler;
 use crate::history;
@@ -23,6 +23,7 @@ use thermidor_api::status::has_filler;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::tick;
+use thermidor_model::energy::EnergySample;
 use thermidor_model::heat::{Activity, Decision, HeatReport};
 use thermidor_model::spec::{HomeHeating, RadiatorHeating, SecretName};
 use thermidor_model::state::Role;
@@ -230,14 +231,16 @@ impl Thermostat {
             && home.radiators.values().all(|spec| spec.heating == RadiatorHeating::default());
         let learns = !has_no_keys || has_filler(state, self.node.id(), &room.spec);
         let clock = now();
-        self.energy.record(Metered {
+        let energy = EnergySample {
             seconds: passed.as_secs_f64(),
             given: self.sources.given(),
-            service_w: &self.sources.reported().service_w,
             demand_w: decision.demand_w,
             price: readings.prices.at(clock.unix_ms, clock.minute_of_day),
             surplus_w: room.surplus_w,
-        });
+            feed_in: home.heating.energy.feed_in,
+            co2_g_per_kwh: home.heating.energy.co2_g_per_kwh,
+        };
+        self.energy.record(&energy, &self.sources.reported().service_w);
         let sample = HistoryPoint {
             at_ms: clock.unix_ms,
             temperature_c: decision.temperature_c,
