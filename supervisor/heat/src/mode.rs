@@ -8,8 +8,7 @@ use thermidor_raft::Node;
 
 pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Done, CommandError> {
     // An older member could not even read the command.
-    let level = node.state().borrow().feature_level;
-    if level < Feature::Heating.level() {
+    if !node.state().borrow().has(Feature::Heating) {
         return Err(older_member());
     }
     if mode.until_ms.is_some() {

@@ -10,7 +10,7 @@ use thermidor_model::energy_ledger::Ledger;
 use thermidor_regulator::{Draw, DrawRound, HeaterWatch};
 use thermidor_services::docker::Cgroup;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct HeatFacts {
     /// Whether Home Assistant has switched the heat here off or on, until the home has stored that.
     pub unstored_heat_off: Option<bool>,

@@ -116,7 +116,8 @@ impl Broker {
 
 /// Where the broker is, and the name and password for it. It has the password in plain text: serialize it only into a
 /// pipe.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("the MQTT broker at {host}:{port}")]
 pub struct Login {
     pub host: String,
     pub port: u16,
@@ -136,12 +137,6 @@ impl Login {
             user: spec.user.clone(),
             password: password.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
         })
-    }
-}
-
-impl fmt::Display for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the MQTT broker at {}:{}", self.host, self.port)
     }
 }
 

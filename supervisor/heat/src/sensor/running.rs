@@ -91,11 +91,11 @@ impl RunningSensor {
         };
         let reader = PayloadReader { quantity, path, topic, conversions: setup.conversions.clone() };
         let (from, stale) = setup.name_and_stale();
-        let task = SensorTask { reader, source: setup.source.clone(), from, stale, tell };
+        let task = SensorTask { reader, setup: setup.clone(), from, stale, tell };
         let link = broker.as_ref().map(Broker::link);
         let task = match broker {
             Some(broker) => tokio::spawn(task.listen(broker)),
-            None => tokio::spawn(task.poll(setup.clone(), pause, sysfs)),
+            None => tokio::spawn(task.poll(pause, sysfs)),
         };
         Self { setup, latest, link, started: since_boot(), task }
     }
@@ -165,7 +165,7 @@ impl Drop for RunningSensor {
 
 struct SensorTask {
     reader: PayloadReader,
-    source: SensorSpec,
+    setup: SensorSetup,
     from: String,
     stale: Duration,
     tell: watch::Sender<LatestReading>,
@@ -175,9 +175,9 @@ struct SensorTask {
 type CountingValue = (SensorValue, Duration);
 
 impl SensorTask {
-    async fn poll(self, setup: SensorSetup, pause_max: Duration, sysfs: PathBuf) {
-        let is_asked = matches!(setup.source, SensorSpec::Http { .. } | SensorSpec::Command { .. });
-        let pause_max = match (&setup.source, self.reader.quantity) {
+    async fn poll(self, pause_max: Duration, sysfs: PathBuf) {
+        let is_asked = matches!(self.setup.source, SensorSpec::Http { .. } | SensorSpec::Command { .. });
+        let pause_max = match (&self.setup.source, self.reader.quantity) {
             _ if is_asked => pause_max,
             (SensorSpec::File { .. }, Quantity::Temperature) => FILE_EVERY,
             _ => LOCAL_EVERY,
@@ -186,7 +186,7 @@ impl SensorTask {
         let mut client = None;
         let mut retry = PRICE_BACKOFF.first;
         loop {
-            let outcome = self.ask(&setup, &mut client, &sysfs).await;
+            let outcome = self.ask(&mut client, &sysfs).await;
             // Public servers of prices limit how often they are asked.
             let pause = match &outcome {
                 Ok((SensorValue::Slots(_), _)) if !is_asked => MINUTE,
@@ -207,14 +207,13 @@ impl SensorTask {
 
     async fn ask(
         &self,
-        setup: &SensorSetup,
         client: &mut Option<reqwest::Client>,
         root: &Path,
     ) -> Result<CountingValue, SensorError> {
         let max_bytes = if self.reader.quantity == Quantity::Price { MESSAGE_MAX } else { ANSWER_MAX };
-        let (bytes, age) = match &setup.source {
+        let (bytes, age) = match &self.setup.source {
             SensorSpec::Http { url, .. } => {
-                let made = client.clone().map_or_else(|| external::client(&setup.headers), Ok)?;
+                let made = client.clone().map_or_else(|| external::client(&self.setup.headers), Ok)?;
                 (external::http(client.insert(made), url, max_bytes).await?, Duration::ZERO)
             }
             SensorSpec::Command { argv, .. } => (external::command(argv, max_bytes).await?, Duration::ZERO),
@@ -295,7 +294,7 @@ impl SensorTask {
             if paths.len() > 1 { Err(Flaw::ambiguous("its messages have", paths)) } else { Ok(said) }
         });
         let needs_sign = self.reader.quantity == Quantity::Power && self.reader.conversions.is_empty();
-        let said = said.map_err(|flaw| flaw.with_line(&self.source, needs_sign));
+        let said = said.map_err(|flaw| flaw.with_line(&self.setup.source, needs_sign));
         let text = String::from_utf8_lossy(&bytes[..bytes.len().min(KEPT_MAX)]).into_owned();
         let place = said.as_ref().map(|said| said.place.clone()).map_err(Flaw::clone);
         self.tell.send_if_modified(|latest| {

@@ -1,9 +1,9 @@
 //! A simulated room, warmed by the heat that the radiator really produces.
 
 use serde::{Deserialize, Serialize};
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
+use thermidor_host::durable_file::read_if_there;
 use thermidor_model::spec::SensorSpec;
 use thermidor_regulator::simulation::Room;
 
@@ -19,6 +19,13 @@ pub struct Control {
     /// Replaces the declared target, °C.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_c: Option<f64>,
+}
+
+impl Control {
+    fn read(path: &Path) -> anyhow::Result<Self> {
+        let Some(bytes) = read_if_there(path)? else { return Ok(Self::default()) };
+        Ok(serde_json::from_slice(&bytes)?)
+    }
 }
 
 #[derive(Debug)]
@@ -75,17 +82,8 @@ impl SimulatedRoom {
 
     /// Reads the control file; an invalid or half written one changes nothing.
     fn obey(&mut self) {
-        match std::fs::read(&self.control_path) {
-            Ok(bytes) => match serde_json::from_slice(&bytes) {
-                Ok(control) => self.control = control,
-                Err(error) => {
-                    tracing::warn!(
-                        path = %self.control_path.display(), %error,
-                        "can't read the control file of the simulated room, which stays as it is"
-                    );
-                }
-            },
-            Err(error) if error.kind() == ErrorKind::NotFound => self.control = Control::default(),
+        match Control::read(&self.control_path) {
+            Ok(control) => self.control = control,
             Err(error) => {
                 tracing::warn!(
                     path = %self.control_path.display(), %error,

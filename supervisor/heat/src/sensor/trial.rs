@@ -6,7 +6,6 @@ use super::readings::{Readings, SensorRole};
 use super::running::RunningSensor;
 use futures::future::join_all;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -37,13 +36,6 @@ pub struct SensorList {
     pub(super) readings: Readings,
     /// What the regulator takes for the temperature of its room or tank, °C.
     pub(super) believed_c: Option<f64>,
-}
-
-impl fmt::Debug for SensorList {
-    /// Their declarations have opened secrets.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.running.keys()).finish()
-    }
 }
 
 impl SensorList {
