@@ -1,7 +1,7 @@
 //! Steers each YaCy that runs here: starts the crawls of its sites, pauses it in a warm room, and reports how far it is.
 
+use crate::WorkParts;
 use crate::crawl_plan::{CrawlRecord, CrawlYield};
-use crate::parts::WorkParts;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

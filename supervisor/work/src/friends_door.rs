@@ -1,7 +1,7 @@
 //! Lets the radiators of friends work on this home's jobs. The vault has checked who they are.
 
+use crate::WorkParts;
 use crate::access::{read_line, send_home};
-use crate::parts::WorkParts;
 use anyhow::{Context, bail};
 use std::time::Duration;
 use thermidor_api::jobs::{JobsReply, JobsRequest};

@@ -1,7 +1,7 @@
 //! Takes a job's image. It may be a stranger's, so the engine gets only an archive that was written here.
 
+use crate::WorkParts;
 use crate::access::JobOwner;
-use crate::parts::WorkParts;
 use anyhow::{Context, ensure};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};

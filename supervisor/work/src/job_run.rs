@@ -1,9 +1,9 @@
 //! This radiator's part of one job: as many sandboxes as the wanted heat has cores, and the account of what they use.
 
+use crate::WorkParts;
 use crate::access::{JobOwner, Refused};
 use crate::lane::{self, Room};
 use crate::lending;
-use crate::parts::WorkParts;
 use crate::sandbox::{SandboxEnd, SandboxOrder};
 use std::collections::BTreeSet;
 use std::path::Path;

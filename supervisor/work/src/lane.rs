@@ -1,8 +1,8 @@
 //! A lane asks for work while the thermostat gives it cores, and runs one job at a time.
 
+use crate::WorkParts;
 use crate::access::{JobOwner, Refused, Unreached};
 use crate::job_run::JobRun;
-use crate::parts::WorkParts;
 use crate::{image, lending, work_disk};
 use anyhow::Context;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Which friends' jobs this radiator may run now, and in which order.
 
-use crate::parts::WorkParts;
+use crate::WorkParts;
 use anyhow::{Context, ensure};
 use thermidor_heat::energy;
 use thermidor_model::State;

@@ -10,13 +10,25 @@ mod image;
 mod job_run;
 mod lane;
 mod lending;
-mod parts;
 mod sandbox;
 mod work_disk;
 pub mod yacy_stop;
 
-pub use parts::WorkParts;
-use thermidor_heat::shared::Lane;
+use thermidor_heat::shared::{Lane, SharedHeat};
+use thermidor_host::paths::Paths;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use thermidor_services::docker::Engine;
+
+/// What all work needs of the daemon. Cheap to clone.
+#[derive(Clone)]
+pub struct WorkParts {
+    pub node: Node,
+    pub paths: Paths,
+    pub engine: Engine,
+    pub shared: SharedObserved,
+    pub heat: SharedHeat,
+}
 
 /// Runs for as long as the daemon lives.
 pub async fn run(parts: WorkParts) {

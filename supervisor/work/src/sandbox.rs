@@ -1,8 +1,8 @@
 //! One sandbox, from its start to its end: it is joined to the job's manager, and takes one task after another.
 
+use crate::WorkParts;
 use crate::access::{JobOwner, JobsLine};
 use crate::lane;
-use crate::parts::WorkParts;
 use crate::work_disk::WorkDisk;
 use anyhow::bail;
 use futures::TryStreamExt;
