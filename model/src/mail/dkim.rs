@@ -1,10 +1,10 @@
 //! The DKIM keys of a mail service: which one signs, which records belong into the DNS, and what is due next.
 
-use super::{MailEvent, MailSurroundings, MailView};
+use super::{MailEvent, MailView};
 use crate::command::Refusal;
 use crate::feature::Feature;
 use crate::name::UnixMs;
-use crate::state::{Sealed, Weight};
+use crate::state::{Sealed, State, Weight};
 use serde::{Deserialize, Serialize};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -125,7 +125,7 @@ impl DkimPublic {
     /// The names of the records that the domains need.
     fn record_names(&self, view: MailView<'_>) -> String {
         let [rsa, ed25519] = dkim_selectors(&self.name);
-        match view.state.has_feature(Feature::OneSignature) {
+        match view.state.has(Feature::OneSignature) {
             true => format!("{rsa}._domainkey"),
             false => format!("{rsa}._domainkey and {ed25519}._domainkey"),
         }
@@ -153,12 +153,12 @@ fn is_written_by_hand(view: MailView<'_>) -> bool {
     view.settings.features.dns.as_ref().is_none_or(|dns| dns.provider.is_none())
 }
 
-fn has_private(key: &DkimKey, state: &dyn MailSurroundings) -> bool {
-    state.has_secret(&key.public.secret())
+fn has_private(key: &DkimKey, state: &State) -> bool {
+    state.secrets.contains_key(&key.public.secret())
 }
 
-fn is_exposed(key: &DkimKey, state: &dyn MailSurroundings) -> bool {
-    key.home_key < state.sealed_under()
+fn is_exposed(key: &DkimKey, state: &State) -> bool {
+    key.home_key < state.keys.sealed_under
 }
 
 fn event(view: MailView<'_>, weight: Weight, about: &str, text: &str) -> MailEvent {
@@ -243,10 +243,10 @@ impl DkimRecord {
         public: &DkimPublic,
         private: &Sealed,
     ) -> Result<Vec<MailEvent>, Refusal> {
-        if !public.is_well_formed() || view.state.has_secret(&public.secret()) {
+        if !public.is_well_formed() || view.state.secrets.contains_key(&public.secret()) {
             return Err(Refusal::Invalid("this is not a new DKIM key".into()));
         }
-        let home_key = view.state.sealed_under();
+        let home_key = view.state.keys.sealed_under;
         if private.key != home_key || self.step(view) != DkimStep::Make {
             return Err(Refusal::Stale("no DKIM key is needed, or the home key has changed".into()));
         }
@@ -328,7 +328,7 @@ impl DkimRecord {
         let mut events = Vec::new();
         for (public, _) in over {
             let mut names = public.record_names(view);
-            if view.state.has_feature(Feature::OneSignature) {
+            if view.state.has(Feature::OneSignature) {
                 names.push_str(&format!(", and any others that begin with {}", public.name));
             }
             let text = format!("an old DKIM key is out of use: {who} the TXT records {names}");

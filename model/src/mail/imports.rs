@@ -189,8 +189,8 @@ impl ImportsRecord {
     pub fn change(&mut self, view: MailView<'_>, change: &ImportsChange) -> Result<Vec<MailEvent>, Refusal> {
         match change {
             ImportsChange::Start { id, account, source, password } => {
-                if password.key != view.state.sealed_under()
-                    || view.state.has_secret(&import_secret(*id))
+                if password.key != view.state.keys.sealed_under
+                    || view.state.secrets.contains_key(&import_secret(*id))
                     || self.jobs.iter().any(|job| job.id == *id)
                 {
                     return Err(Refusal::Stale(

@@ -1,12 +1,25 @@
-//! Mail's settings, keys and surroundings in the home's state.
+//! Mail's settings and keys in the home's state, what a change of one of mail's records may look at, and what it returns.
 
-use super::MailSurroundings;
-use super::addresses::MailNameError;
-use crate::feature::Feature;
-use crate::name::ServiceName;
+use crate::name::{ServiceName, UnixMs};
 use crate::spec::{MailSpec, RecipeSpec};
-use crate::state::State;
-use std::collections::BTreeSet;
+use crate::state::{State, Weight};
+
+#[derive(Clone, Copy)]
+pub struct MailView<'a> {
+    pub at: UnixMs,
+    pub service: &'a ServiceName,
+    pub settings: &'a MailSpec,
+    /// As it was before the change.
+    pub state: &'a State,
+}
+
+/// An event that a change causes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MailEvent {
+    pub weight: Weight,
+    pub key: String,
+    pub text: String,
+}
 
 impl State {
     pub fn mail_settings(&self, service: &ServiceName) -> Option<&MailSpec> {
@@ -27,31 +40,5 @@ impl State {
 
     pub fn dkim_secrets(&self) -> Vec<String> {
         self.mail.values().flat_map(|records| records.dkim.secrets()).collect()
-    }
-}
-
-impl MailSurroundings for State {
-    fn has_feature(&self, feature: Feature) -> bool {
-        self.has(feature)
-    }
-
-    fn has_secret(&self, name: &str) -> bool {
-        self.secrets.contains_key(name)
-    }
-
-    fn sealed_under(&self) -> u64 {
-        self.keys.sealed_under
-    }
-
-    fn accounts(&self, service: &ServiceName) -> BTreeSet<String> {
-        self.mail_account_names(service)
-    }
-
-    fn ensure_account(&self, service: &ServiceName, account: &str) -> Result<(), MailNameError> {
-        self.ensure_mail_account(service, account)
-    }
-
-    fn declares_alias(&self, service: &ServiceName, alias: &str) -> bool {
-        self.mail_aliases(service).iter().any(|known| known.is_declared && known.name == alias)
     }
 }

@@ -20,11 +20,10 @@ pub mod send_limit;
 pub mod spf;
 pub mod sts;
 mod unseen;
-mod view;
 
 pub use addresses::MailNameError;
+pub use in_state::{MailEvent, MailView};
 pub use unseen::Unseen;
-pub use view::{MailEvent, MailSurroundings, MailView};
 
 use crate::auto_update;
 use crate::spec::is_default;

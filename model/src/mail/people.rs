@@ -130,7 +130,7 @@ impl PeopleRecord {
                 view.service
             ));
         }
-        if domain == view.settings.domain && view.state.accounts(view.service).contains(name) {
+        if domain == view.settings.domain && view.state.mail_account_names(view.service).contains(name) {
             return Err(MailNameError::IsAccount(name.to_owned()).to_string());
         }
         ensure_undeclared(view, alias)?;
@@ -188,7 +188,7 @@ impl PeopleRecord {
         hash: &str,
     ) -> Result<String, String> {
         ensure_account(view, account)?;
-        let is_fit = match view.state.has_feature(Feature::FreeLabels) {
+        let is_fit = match view.state.has(Feature::FreeLabels) {
             true => !label.contains(char::is_control),
             false => label.chars().all(|c| c.is_alphanumeric() || " .-_'".contains(c)),
         };
@@ -224,11 +224,13 @@ impl PeopleRecord {
 }
 
 fn ensure_account(view: MailView<'_>, account: &str) -> Result<(), String> {
-    view.state.ensure_account(view.service, account).map_err(|e| e.to_string())
+    view.state.ensure_mail_account(view.service, account).map_err(|e| e.to_string())
 }
 
 fn ensure_undeclared(view: MailView<'_>, alias: &str) -> Result<(), String> {
-    if view.state.declares_alias(view.service, alias) { Err(declared(alias)) } else { Ok(()) }
+    let is_declared =
+        view.state.mail_aliases(view.service).iter().any(|known| known.is_declared && known.name == alias);
+    if is_declared { Err(declared(alias)) } else { Ok(()) }
 }
 
 fn declared(name: &str) -> String {
