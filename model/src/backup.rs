@@ -300,7 +300,8 @@ pub struct BackupRecord {
 }
 
 /// How much a backup contains.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display, Serialize, Deserialize)]
+#[display("{files} files, {} MiB", self.bytes >> 20)]
 pub struct BackupSize {
     pub files: u64,
     pub bytes: u64,
@@ -314,12 +315,6 @@ impl BackupSize {
     pub fn is_far_less_than(self, was: Self) -> bool {
         (was.files >= Self::FEW && self.files.saturating_mul(2) < was.files)
             || self.bytes.saturating_mul(10) < was.bytes
-    }
-}
-
-impl std::fmt::Display for BackupSize {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} files, {} MiB", self.files, self.bytes >> 20)
     }
 }
 

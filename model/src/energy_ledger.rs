@@ -3,9 +3,9 @@
 
 use crate::energy::{ClassTallies, Computing, EnergySample, EnergyTally, amount};
 use crate::name::{HomeName, RadiatorName, ServiceName};
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// A month is kept until the radiator has counted for this long after it, s. No clock has a say in that.
 const KEPT_S: f64 = 731.0 * 86_400.0;
@@ -22,8 +22,9 @@ const FIRST_YEAR: u16 = 2020;
 
 /// A month of the local calendar, written as `2026-01`.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, Serialize, Deserialize, schemars::JsonSchema,
 )]
+#[display("{year:04}-{month:02}")]
 #[serde(try_from = "String", into = "String")]
 pub struct CalendarMonth {
     year: u16,
@@ -69,12 +70,6 @@ impl TryFrom<String> for CalendarMonth {
 impl From<CalendarMonth> for String {
     fn from(month: CalendarMonth) -> String {
         month.to_string()
-    }
-}
-
-impl fmt::Display for CalendarMonth {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:04}-{:02}", self.year, self.month)
     }
 }
 

@@ -1,13 +1,13 @@
 //! The address of a place for backups, in restic's notation.
 
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::str::FromStr;
 
 const LENGTH_MAX: usize = 1000;
 
 /// It is stored and shown as it was written.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display, Serialize, Deserialize)]
+#[display("{text}")]
 #[serde(try_from = "String", into = "String")]
 pub struct PlaceAddress {
     text: String,
@@ -159,12 +159,6 @@ fn rest_server(text: &str) -> Option<PlaceKind> {
     let (server, origin) = Server::of_url(text).filter(|(server, _)| !server.path.contains('/'))?;
     let url = format!("{origin}/{}", server.path).trim_end_matches('/').to_owned();
     Some(PlaceKind::Rest { user: server.user, url })
-}
-
-impl fmt::Display for PlaceAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
 }
 
 impl TryFrom<String> for PlaceAddress {

@@ -156,6 +156,7 @@ fn is_prepared(state: &State, actual: &Actual, name: &ServiceName) -> bool {
 }
 
 /// The state of a service's attached volumes on this radiator.
+#[derive(Default)]
 struct Devices {
     attached: BTreeSet<VolumeName>,
     to_attach: BTreeMap<VolumeName, u64>,
@@ -165,13 +166,7 @@ struct Devices {
 }
 
 fn devices(state: &State, actual: &Actual, name: &ServiceName) -> Devices {
-    let mut found = Devices {
-        attached: BTreeSet::new(),
-        to_attach: BTreeMap::new(),
-        spent: BTreeSet::new(),
-        absent: false,
-        degraded: false,
-    };
+    let mut found = Devices::default();
     for (volume_name, volume) in state.attached_volumes(name) {
         found.degraded |= volume.stops_its_service() && state.service_of_volume(volume_name) == Some(name);
         match actual.devices.get(volume_name).copied().unwrap_or(Device::Absent) {

@@ -35,31 +35,18 @@ impl SensorDoubts {
 }
 
 /// Why a reading is not believed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub(super) enum Disbelief {
+    #[display("the sensor's temperature is impossible, and is ignored: check the sensor and its `unit`")]
     Impossible,
+    #[display("the sensor's temperature has jumped, and is ignored until it settles: check the sensor")]
     Jumped,
+    #[display("the sensor's temperature no longer changes, and is ignored: check the sensor and its battery")]
     Stuck,
+    #[display(
+        "the tank's temperature does not rise with heat, and is ignored: check that the probe is in its place and that the heat arrives"
+    )]
     Loose,
-}
-
-impl Disbelief {
-    pub fn text(self) -> &'static str {
-        match self {
-            Self::Impossible => {
-                "the sensor's temperature is impossible, and is ignored: check the sensor and its `unit`"
-            }
-            Self::Jumped => {
-                "the sensor's temperature has jumped, and is ignored until it settles: check the sensor"
-            }
-            Self::Stuck => {
-                "the sensor's temperature no longer changes, and is ignored: check the sensor and its battery"
-            }
-            Self::Loose => {
-                "the tank's temperature does not rise with heat, and is ignored: check that the probe is in its place and that the heat arrives"
-            }
-        }
-    }
 }
 
 #[derive(Debug, Clone)]

@@ -498,14 +498,17 @@ pub enum OnDegraded {
 }
 
 /// How a volume is stored.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, derive_more::Display, Serialize, Deserialize)]
 pub enum VolumeDriver {
     /// A replicated block device.
     #[default]
+    #[display("replicated")]
     Replicated,
     /// A plain folder on one radiator: `replication: none`.
+    #[display("on one radiator only")]
     Local,
     /// A folder on a file system that all radiators mount: `driver: shared`.
+    #[display("shared in {path}")]
     Shared {
         /// Path on each radiator.
         path: String,
@@ -523,16 +526,6 @@ impl VolumeDriver {
         format!(
             "volume {volume} is {self} and can't become {wanted}: declare another volume, copy the data, and remove this one"
         )
-    }
-}
-
-impl std::fmt::Display for VolumeDriver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Replicated => write!(f, "replicated"),
-            Self::Local => write!(f, "on one radiator only"),
-            Self::Shared { path } => write!(f, "shared in {path}"),
-        }
     }
 }
 

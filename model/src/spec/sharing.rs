@@ -11,19 +11,12 @@ pub const FOLDER_CONTENT: &str = "folder";
 pub const TRAEFIK_NETWORK: &str = "traefik.docker.network";
 
 /// Something that works only between apps on one radiator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum Bond<'a> {
+    #[display("the network {_0}")]
     Network(&'a str),
+    #[display("the folder {_0}")]
     Folder(&'a ServiceName),
-}
-
-impl std::fmt::Display for Bond<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Network(name) => write!(f, "the network {name}"),
-            Self::Folder(name) => write!(f, "the folder {name}"),
-        }
-    }
 }
 
 impl PartSpec {

@@ -285,7 +285,7 @@ impl Regulator {
             _ if self.is_simulated() => inputs.temperature_c.filter(|c| c.is_finite()),
             Ok(temperature_c) => temperature_c,
             Err(why) => {
-                troubles.push(why.text().to_owned());
+                troubles.push(why.to_string());
                 // What it has said before may have been wrong for hours.
                 self.unseen_c.take_if(|c| why == Disbelief::Stuck && *c > FROST_C + 1.0);
                 None
