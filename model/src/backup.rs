@@ -165,12 +165,6 @@ pub enum Evidence {
     Backup,
 }
 
-impl Evidence {
-    fn is_backup(&self) -> bool {
-        *self == Self::Backup
-    }
-}
-
 /// The last failure of a backup at one friend.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFailure {
@@ -185,7 +179,7 @@ pub struct BackupFailure {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub quota_used: bool,
     /// What has to succeed to end it.
-    #[serde(default, skip_serializing_if = "Evidence::is_backup")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub ended_by: Evidence,
     /// An earlier cause needs a person, but that of the last attempt passes by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

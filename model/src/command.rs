@@ -38,7 +38,7 @@ pub enum Command {
         /// The authority's certificate, PEM.
         authority_pem: String,
         timing: Timing,
-        #[serde(default, skip_serializing_if = "crate::state::is_zero")]
+        #[serde(default, skip_serializing_if = "crate::spec::is_default")]
         feature_level: u32,
     },
     /// Every member that takes part understands this feature level.

@@ -48,7 +48,7 @@ pub const TOKENS_MAX: usize = 64;
 pub struct State {
     pub version: u32,
     /// The feature level that every member of the home understands. What came with a higher one is not used yet.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub feature_level: u32,
     /// `None` until the home is founded.
     pub home: Option<HomeName>,
@@ -244,10 +244,6 @@ impl Default for State {
     }
 }
 
-pub(crate) fn is_zero(level: &u32) -> bool {
-    *level == 0
-}
-
 /// Serializes a map whose keys are not strings as a list of pairs.
 mod by_subject {
     use super::{BTreeMap, BackupRecord, HomeName, Subject};
@@ -260,9 +256,7 @@ mod by_subject {
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map, D::Error> {
-        Ok(Vec::<(Subject, BTreeMap<HomeName, BackupRecord>)>::deserialize(deserializer)?
-            .into_iter()
-            .collect())
+        Vec::<(Subject, BTreeMap<HomeName, BackupRecord>)>::deserialize(deserializer).map(Map::from_iter)
     }
 }
 

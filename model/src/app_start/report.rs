@@ -10,12 +10,8 @@ pub struct PartReport {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
     /// Its ends in a row, until it has run for a minute or stays ended.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub ends: u32,
-}
-
-fn is_zero(count: &u32) -> bool {
-    *count == 0
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
