@@ -144,8 +144,7 @@ fn step(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Ste
             Phase::Run => run(state, node, actual, name, service),
             Phase::Stop { .. } => stop(state, actual, name, service),
         },
-        Some(_) => stand_by(state, node, actual, name),
-        None => remove_undeclared(state, node, actual, name),
+        _ => stand_by(state, node, actual, name),
     };
     folders::after_its_users(actual, name, step)
 }
@@ -325,7 +324,8 @@ fn stand_by(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) ->
     if !volumes.is_empty() {
         return Step::Detach { volumes, force: true };
     }
-    let Some(spec) = state.spec().and_then(|s| s.services.get(name)) else {
+    let declared = state.spec().and_then(|s| s.services.get(name));
+    let Some(spec) = declared.filter(|_| state.services.contains_key(name)) else {
         return Step::Rest("is not declared");
     };
     let me = state.members.get(&node).map(|m| &m.name);
@@ -337,14 +337,6 @@ fn stand_by(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) ->
         (_, false, true) => Step::Prepare,
         (_, false, false) => Step::Rest("waits for the container engine"),
     }
-}
-
-fn remove_undeclared(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Step {
-    if running(actual, name).is_some() {
-        return Step::Kill;
-    }
-    let volumes = left_mounted(state, node, actual, name);
-    if volumes.is_empty() { Step::Rest("is not declared") } else { Step::Detach { volumes, force: true } }
 }
 
 /// Whether a volume is still mounted here although it is active elsewhere or nowhere.
