@@ -3,7 +3,6 @@
 
 use crate::name::ServiceName;
 use crate::spec::MountSpec;
-use crate::spec::older_members::mail_of;
 use crate::state::State;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
@@ -100,9 +99,7 @@ impl State {
     }
 
     fn has_dots_in_folders(&self, service: &ServiceName) -> bool {
-        self.spec().is_some_and(|spec| {
-            mail_of(spec).any(|(name, mail)| name == service && mail.features.dots_in_folders)
-        })
+        self.mail_settings(service).is_some_and(|mail| mail.features.dots_in_folders)
     }
 }
 

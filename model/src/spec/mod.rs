@@ -7,7 +7,6 @@ mod comfort;
 mod declaration;
 mod exposure;
 mod heating;
-mod host_folders;
 pub mod mail_sites;
 mod mail_types;
 pub mod masks;

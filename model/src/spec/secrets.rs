@@ -70,12 +70,17 @@ impl HomeSpec {
     }
 }
 
-fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
-    let environment = service.environment.iter().filter_map(|(name, value)| match value {
-        EnvValue::Secret(secret) => Some((format!("environment.{name}"), secret)),
+/// The secrets among named values, each with its path below `key`.
+fn of_values<'a>(key: &str, values: &'a BTreeMap<String, EnvValue>) -> Vec<(String, &'a SecretName)> {
+    let secrets = values.iter().filter_map(|(name, value)| match value {
+        EnvValue::Secret(secret) => Some((format!("{key}.{name}"), secret)),
         EnvValue::Plain(_) => None,
     });
-    let mut used: Vec<(String, &SecretName)> = environment.collect();
+    secrets.collect()
+}
+
+fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
+    let mut used = of_values("environment", &service.environment);
     match &service.recipe {
         Some(RecipeSpec::Mail(mail)) => {
             for (name, account) in &mail.accounts {
@@ -99,10 +104,7 @@ fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
 
 fn of_sensor(sensor: &SensorSpec) -> Vec<(String, &SecretName)> {
     let SensorSpec::Http { token, headers, .. } = sensor.source() else { return Vec::new() };
-    let of_headers = headers.iter().filter_map(|(name, value)| match value {
-        EnvValue::Secret(secret) => Some((format!("http.headers.{name}"), secret)),
-        EnvValue::Plain(_) => None,
-    });
+    let of_headers = of_values("http.headers", headers);
     token.iter().map(|secret| ("http.token".to_string(), secret)).chain(of_headers).collect()
 }
 
@@ -118,12 +120,7 @@ fn of_heating(spec: &HomeSpec) -> Vec<(String, &SecretName)> {
             ]);
         }
         if let FillerSpec::Worker(worker) = filler {
-            used.extend(worker.environment.iter().filter_map(|(name, value)| match value {
-                EnvValue::Secret(secret) => {
-                    Some((format!("filler.{}.environment.{name}", worker.name), secret))
-                }
-                EnvValue::Plain(_) => None,
-            }));
+            used.extend(of_values(&format!("filler.{}.environment", worker.name), &worker.environment));
         }
     }
     for (name, radiator) in &spec.radiators {
