@@ -67,9 +67,7 @@ fn end_without_guard(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision 
         }
         Phase::Stop { .. } => (vec![], format!("{name} is stopping on {place}")),
         Phase::Run if case.others(active).next().is_some() => {
-            let reason = format!("{name} leaves {place}");
-            let stop = Command::Stop { service, epoch_was, next: None, reason: reason.clone() };
-            (vec![stop], reason)
+            case.stop(None, format!("{name} leaves {place}"))
         }
         Phase::Run => record_stop_when_lost(case, active),
     }

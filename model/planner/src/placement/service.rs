@@ -69,22 +69,31 @@ impl ServiceCase<'_> {
         (vec![command], reason)
     }
 
-    pub fn stop(&self, next: NodeId, reason: String) -> ServiceDecision {
-        let command = Command::Stop {
-            service: self.name.clone(),
-            epoch_was: self.service.epoch,
-            next: Some(next),
-            reason: reason.clone(),
-        };
-        (vec![command], reason)
+    pub fn stop(&self, next: Option<NodeId>, reason: String) -> ServiceDecision {
+        let (service, epoch_was) = (self.name.clone(), self.service.epoch);
+        (vec![Command::Stop { service, epoch_was, next, reason: reason.clone() }], reason)
+    }
+
+    /// A move that the service is forced to make.
+    pub fn leave(&self, from: NodeId, to: NodeId, because: String) -> ServiceDecision {
+        let (here, there) = (self.view.name(from), self.view.name(to));
+        self.stop(Some(to), format!("{} leaves {here} for {there}: {because}", self.name))
     }
 
     pub fn stay(&self, node: NodeId, because: String) -> ServiceDecision {
         (vec![], format!("{} stays on {}: {because}", self.name, self.view.name(node)))
     }
 
-    fn radiator(&self, node: NodeId) -> String {
-        self.view.name(node)
+    /// A move was requested to where the service already is.
+    pub fn stay_as_requested(&self, node: NodeId) -> ServiceDecision {
+        let done = Command::ForgetWish { service: self.name.clone(), to: node, why: None };
+        (vec![done], format!("{} stays on {}, as requested", self.name, self.view.name(node)))
+    }
+
+    /// Gives up a requested move; the reason becomes an event, for the person who asked.
+    pub fn cancel_request(&self, to: NodeId, obstacle: &str) -> ServiceDecision {
+        let words = format!("{} can't move to {}: {obstacle}", self.name, self.view.name(to));
+        (vec![Command::ForgetWish { service: self.name.clone(), to, why: Some(words.clone()) }], words)
     }
 }
 
@@ -208,49 +217,31 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
     let name = case.name;
     let mut forgotten = vec![];
     if let Some(wish) = case.service.wish {
-        let to = case.radiator(wish);
         match feasible(case.view, name, case.spec, wish) {
             Ok(()) => {
-                return case.activate(
-                    wish,
-                    ActivationReason::Planned,
-                    format!("{name} starts on {to}, as requested"),
-                );
+                let reason = format!("{name} starts on {}, as requested", case.view.name(wish));
+                return case.activate(wish, ActivationReason::Planned, reason);
             }
-            Err(obstacle) => forgotten.push(cancel_request(
-                case,
-                wish,
-                format!("{name} can't move to {to}: {}", obstacle.words),
-            )),
+            Err(obstacle) => (forgotten, _) = case.cancel_request(wish, &obstacle.words),
         }
     }
     let stopped_on = case.service.moving.and_then(|m| m.to.filter(|to| *to == m.from));
     if let Some(node) = stopped_on.filter(|node| failover::is_getting_ready(case, *node)) {
-        return (forgotten, format!("{name} is starting on {}", case.radiator(node)));
+        return (forgotten, format!("{name} is starting on {}", case.view.name(node)));
     }
     let going =
         case.service.moving.and_then(|m| m.to).filter(|to| case.feasible(*to) && !case.must_leave(*to));
+    let start = |to: NodeId, why: ActivationReason| {
+        let heat = explanation::heat_text(case.view, name, to);
+        case.activate(to, why, format!("{name} starts on {}, which {heat}", case.view.name(to)))
+    };
     let (mut commands, sentence) = match (going, case.ranks.first().filter(|r| r.rank.is_some())) {
-        (Some(to), _) => {
-            let heat = explanation::heat_text(case.view, name, to);
-            case.activate(
-                to,
-                why_moving(case),
-                format!("{name} starts on {}, which {heat}", case.radiator(to)),
-            )
-        }
+        (Some(to), _) => start(to, why_moving(case)),
         (None, Some(_)) if case.service.epoch == 0 && !case.view.enough_reports(name) => {
             (vec![], format!("{name} waits for all radiators to report before its first start"))
         }
-        (None, Some(best)) => {
-            let why = if case.service.moving.is_some() {
-                ActivationReason::Planned
-            } else {
-                ActivationReason::Start
-            };
-            let heat = explanation::heat_text(case.view, name, best.node);
-            case.activate(best.node, why, format!("{name} starts on {}, which {heat}", best.name))
-        }
+        (None, Some(best)) if case.service.moving.is_some() => start(best.node, ActivationReason::Planned),
+        (None, Some(best)) => start(best.node, ActivationReason::Start),
         (None, None) => (vec![], String::new()),
     };
     commands.splice(0..0, forgotten);
@@ -273,11 +264,11 @@ fn why_moving(case: &ServiceCase<'_>) -> ActivationReason {
 
 /// The lease may be valid: the service stays, or is stopped for a move.
 fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> ServiceDecision {
-    let name = case.name;
+    let (name, here) = (case.name, case.view.name(active));
     if let Phase::Stop { next } = case.service.phase {
         let next = next.filter(|n| *n != active);
-        let then = next.map_or(String::new(), |n| format!(", then it moves to {}", case.radiator(n)));
-        return (vec![], format!("{name} is stopping on {}{then}", case.radiator(active)));
+        let then = next.map_or(String::new(), |n| format!(", then it moves to {}", case.view.name(n)));
+        return (vec![], format!("{name} is stopping on {here}{then}"));
     }
     let Some(report) = case.view.report(active) else {
         return case
@@ -290,8 +281,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     if let Some(lack) = case.view.lack(name, active)
         && let Some(to) = case.better_than(active)
     {
-        let (from, to_name) = (case.radiator(active), case.radiator(to));
-        return case.stop(to, format!("{name} leaves {from} for {to_name}: it can't run on {from} ({lack})"));
+        return case.leave(active, to, format!("it can't run on {here} ({lack})"));
     }
     let instance = report.instances.get(name).filter(|i| i.epoch == case.service.epoch);
     // Any move would run it again, so it makes only those that it has to.
@@ -316,45 +306,28 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
         && let Some(Readiness::Failed(why)) = report.images.get(name)
         && let Some(to) = case.better_than(active)
     {
-        let (from, to_name) = (case.radiator(active), case.radiator(to));
-        return case
-            .stop(to, format!("{name} leaves {from} for {to_name}: it can't start on {from} ({why})"));
+        return case.leave(active, to, format!("it can't start on {here} ({why})"));
     }
     // It may still serve, but nothing there would start it again.
     if instance.is_some()
         && report.engine_away_ms >= ENGINE_AWAY_MAX_MS
         && let Some(to) = case.better_than(active)
     {
-        let (from, to_name) = (case.radiator(active), case.radiator(to));
         let away = rounded_duration(ENGINE_AWAY_MAX_MS);
-        let why = format!("the container engine on {from} has not answered for {away}");
-        return case.stop(to, format!("{name} leaves {from} for {to_name}: {why}"));
+        return case.leave(active, to, format!("the container engine on {here} has not answered for {away}"));
     }
     if let Some(decided) = requested_move(case, active) {
         return decided;
     }
     if case.must_leave(active) {
-        let now = format!("{} {}", case.radiator(active), explanation::rank_text(case.view, name, active));
+        let now = format!("{here} {}", explanation::rank_text(case.view, name, active));
         return match case.better_than(active) {
-            Some(to) => {
-                let (from, to_name) = (case.radiator(active), case.radiator(to));
-                case.stop(
-                    to,
-                    format!("{name} leaves {from} for {to_name}: {from} {}", why_must_leave(case, active)),
-                )
-            }
+            Some(to) => case.leave(active, to, format!("{here} {}", why_must_leave(case, active))),
             None if must_end_before_power_off(case, active) => {
-                let here = case.radiator(active);
                 let reason = format!(
                     "{name} stops: {here} is being powered off, and home.yaml allows it no other radiator"
                 );
-                let stop = Command::Stop {
-                    service: name.clone(),
-                    epoch_was: case.service.epoch,
-                    next: None,
-                    reason: reason.clone(),
-                };
-                (vec![stop], reason)
+                case.stop(None, reason)
             }
             None => case.stay(
                 active,
@@ -373,15 +346,16 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
         return case.stay(active, "a command is using its volume".into());
     }
     leave_blocked_port(case, active).unwrap_or_else(|| match move_for_heat(case, active, moving) {
-        (Some(to), why) => case
-            .stop(to, format!("{name} moves from {} to {}: {why}", case.radiator(active), case.radiator(to))),
+        (Some(to), why) => {
+            case.stop(Some(to), format!("{name} moves from {here} to {}: {why}", case.view.name(to)))
+        }
         (None, why) => case.stay(active, why),
     })
 }
 
 /// One of the service's ports has not been open here for a while: moves it to a radiator on which all are.
 fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
-    let (view, name, here) = (case.view, case.name, case.radiator(active));
+    let (view, name, here) = (case.view, case.name, case.view.name(active));
     let why = view.blocked_port(name, active).filter(|blocked| view.has_lasted(blocked))?.describe(&here);
     let Some(to) = case.others(active).find(|r| case.is_suitable(r.node)) else {
         return Some(case.stay(active, format!("{why}; no other radiator is better")));
@@ -393,7 +367,7 @@ fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceD
     if within(view.now, case.service.since_ms, PORT_BLOCKED_MAX_MS) {
         return Some(case.stay(active, format!("{why}; it has only just started, and leaves in a moment")));
     }
-    Some(case.stop(to.node, format!("{name} leaves {here} for {}: {why}", to.name)))
+    Some(case.leave(active, to.node, why))
 }
 
 /// Whether a person waits to pull the plug of the only radiator on which the service may run.
@@ -422,7 +396,7 @@ fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {
 /// The instance keeps crashing: moves it to another radiator, if one is suitable.
 fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> ServiceDecision {
     let name = case.name;
-    let here = case.radiator(active);
+    let here = case.view.name(active);
     let Some(to) = case.better_than(active) else {
         let why = explanation::obstacles(&case.ranks, Some(active));
         return case.stay(
@@ -436,9 +410,7 @@ fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> S
         node: active,
         until_ms: case.view.now.unix_ms + AVOID_MS,
     };
-    let text =
-        format!("{name} leaves {here} for {}: it keeps crashing on {here} ({detail})", case.radiator(to));
-    let (stop, sentence) = case.stop(to, text);
+    let (stop, sentence) = case.leave(active, to, format!("it keeps crashing on {here} ({detail})"));
     (std::iter::once(avoid).chain(stop).collect(), sentence)
 }
 
@@ -446,30 +418,19 @@ fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> S
 fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let name = case.name;
     let wish = case.service.wish?;
-    let to = case.radiator(wish);
+    let to = case.view.name(wish);
     if wish == active {
-        let done = Command::ForgetWish { service: name.clone(), to: wish, why: None };
-        return Some((vec![done], format!("{name} stays on {to}, as requested")));
+        return Some(case.stay_as_requested(wish));
     }
-    let give_up = |why: &str| {
-        let words = format!("{name} can't move to {to}: {why}");
-        (vec![cancel_request(case, wish, words.clone())], words)
-    };
     Some(match feasible_on_request(case.view, name, case.spec, wish) {
-        Ok(()) if case.must_leave(wish) => give_up(&why_must_leave(case, wish)),
-        Ok(()) => {
-            case.stop(wish, format!("{name} moves from {} to {to}, as requested", case.radiator(active)))
-        }
+        Ok(()) if case.must_leave(wish) => case.cancel_request(wish, &why_must_leave(case, wish)),
+        Ok(()) => case
+            .stop(Some(wish), format!("{name} moves from {} to {to}, as requested", case.view.name(active))),
         Err(obstacle) if obstacle.passing => {
             (vec![], format!("{name} will move to {to} as requested, but has to wait: {}", obstacle.words))
         }
-        Err(obstacle) => give_up(&obstacle.words),
+        Err(obstacle) => case.cancel_request(wish, &obstacle.words),
     })
-}
-
-/// Gives up a requested move; the reason becomes an event, for the person who asked.
-pub(super) fn cancel_request(case: &ServiceCase<'_>, to: NodeId, why: String) -> Command {
-    Command::ForgetWish { service: case.name.clone(), to, why: Some(why) }
 }
 
 /// A move by command lasts for the minimum stay, as it does against heat.
@@ -480,7 +441,7 @@ fn follow_the_vote(
     moving: bool,
 ) -> (Option<NodeId>, String) {
     let (why, stay_ms) = (
-        format!("{} has the only vote", case.radiator(voter)),
+        format!("{} has the only vote", case.view.name(voter)),
         case.view.spec.placement.minimum_stay_s * 1000,
     );
     let but = if active == voter {

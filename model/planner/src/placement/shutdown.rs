@@ -8,7 +8,7 @@ use super::view::{has_shutdown_lasted, is_handing_over};
 use crate::voters::is_reachable;
 use thermidor_model::state::{Phase, Role};
 use thermidor_model::telemetry::Observed;
-use thermidor_model::{Command, NodeId, State};
+use thermidor_model::{NodeId, State};
 
 /// How long a service waits for another radiator to become ready for it, ms.
 const STANDBY_WAIT_MS: u64 = 20_000;
@@ -35,7 +35,7 @@ pub(super) fn amend(case: &ServiceCase<'_>, usual: ServiceDecision) -> ServiceDe
     }
     // Even a radiator that is off, or on which it has crashed, is better than none.
     if let Some(to) = case.others(active).next() {
-        return case.stop(to.node, format!("{name} leaves {here} for {}: {here} is shutting down", to.name));
+        return case.leave(active, to.node, format!("{here} is shutting down"));
     }
     let others: Vec<NodeId> = staying(view.state, view.observed).collect();
     let may_get_ready = |node: &NodeId| feasible(view, name, case.spec, *node).is_err_and(|it| it.passing);
@@ -49,8 +49,7 @@ pub(super) fn amend(case: &ServiceCase<'_>, usual: ServiceDecision) -> ServiceDe
     }
     let reason = format!("{name} stops: {here} is shutting down, and no other radiator can run it");
     // When the whole home shuts down, this is a restart, of which nobody is notified.
-    let (next, epoch_was) = (others.is_empty().then_some(active), case.service.epoch);
-    (vec![Command::Stop { service: name.clone(), epoch_was, next, reason: reason.clone() }], reason)
+    case.stop(others.is_empty().then_some(active), reason)
 }
 
 /// What a radiator that shuts down still waits for; `None`: it may lose its power.

@@ -3,14 +3,14 @@
 
 use super::feasible::feasible_on_request;
 use super::rank::ranks;
-use super::service::{ServiceCase, ServiceDecision, cancel_request, decide_alone, move_for_heat};
+use super::service::{ServiceCase, ServiceDecision, decide_alone, move_for_heat};
 use super::site::{self, can_stay, folders_of, obstacle, obstacle_of_group};
 use super::view::{View, location};
 use std::collections::BTreeMap;
 use thermidor_model::host_needs::tie;
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::LeaseState;
-use thermidor_model::{Command, NodeId, ServiceName};
+use thermidor_model::{NodeId, ServiceName};
 
 /// How many other apps a sentence names.
 const NAMED_MAX: usize = 3;
@@ -157,14 +157,11 @@ fn decide_towards(case: &ServiceCase<'_>, to: NodeId) -> ServiceDecision {
 /// `None`: there is no wish, or the site follows it.
 fn answer_wish(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let (name, wish) = (case.name, case.service.wish?);
-    let to = case.view.name(wish);
     if wish == active {
-        let done = Command::ForgetWish { service: name.clone(), to: wish, why: None };
-        return Some((vec![done], format!("{name} stays on {to}, as requested")));
+        return Some(case.stay_as_requested(wish));
     }
     let (why, _) = wish_obstacle(case.view, name, wish).filter(|(_, passes)| !passes)?;
-    let words = format!("{name} can't move to {to}: {why}");
-    Some((vec![cancel_request(case, wish, words.clone())], words))
+    Some(case.cancel_request(wish, &why))
 }
 
 fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, why: &str) -> ServiceDecision {
@@ -192,7 +189,8 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, why: &str)
     // Its port may be taken on both radiators.
     let follows_anyway = active != to && !is_well_here && case.feasible(to);
     let Some(found) = obstacle(view, name, to).filter(|_| !follows_anyway) else {
-        return case.stop(to, format!("{name} moves from {here} to {there} to be with {others}: {why}"));
+        return case
+            .stop(Some(to), format!("{name} moves from {here} to {there} to be with {others}: {why}"));
     };
     match decide_alone(case, true) {
         (commands, _) if commands.is_empty() && active != to => {

@@ -20,11 +20,14 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDe
     let to = wish.or(stays.filter(good)).or_else(|| case.better_than(active)).or(stays);
     Some(match to.or_else(|| case.others(active).next().map(|r| r.node)) {
         Some(to) if to == active => {
-            case.stop(to, format!("{name} restarts on {here}: its volumes changed in home.yaml"))
+            case.stop(Some(to), format!("{name} restarts on {here}: its volumes changed in home.yaml"))
         }
         Some(to) => {
             let there = view.name(to);
-            case.stop(to, format!("{name} moves from {here} to {there}: its volumes changed in home.yaml"))
+            case.stop(
+                Some(to),
+                format!("{name} moves from {here} to {there}: its volumes changed in home.yaml"),
+            )
         }
         None => {
             let obstacle = feasible(view, name, case.spec, active).err();
