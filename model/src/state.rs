@@ -526,6 +526,11 @@ impl State {
         self.members.get(&node).map_or_else(|| format!("member {node}"), |m| m.name.to_string())
     }
 
+    /// Whether a person has turned the member off in order to cut its power.
+    pub fn is_powered_off(&self, node: NodeId) -> bool {
+        self.members.get(&node).and_then(|member| member.off).is_some_and(|off| off.power_off)
+    }
+
     /// The version of an image that a service runs on every radiator; `None`: none is agreed. A service that never ran
     /// begins with the version that another one runs of the same image.
     pub fn image_version(&self, service: &ServiceName, image: &str) -> Option<&str> {

@@ -216,7 +216,7 @@ impl HeaterWatch {
         let silent = watched(state, me).filter(|(id, _)| self.is_silent(state, *id));
         silent
             .map(|(id, spec)| (id, spec, self.notice(id, spec)))
-            .filter(|(id, _, notice)| *notice == HeaterNotice::MayBeOn || !is_powered_off(state, *id))
+            .filter(|(id, _, notice)| *notice == HeaterNotice::MayBeOn || !state.is_powered_off(*id))
             .map(|(id, spec, notice)| sentence(&state.name_of(id), spec, notice))
             .collect()
     }
@@ -224,10 +224,6 @@ impl HeaterWatch {
 
 fn is_in_reach(spec: &RadiatorSpec) -> bool {
     spec.heating.element.as_ref().is_some_and(|element| !element.switch.is_local())
-}
-
-fn is_powered_off(state: &State, radiator: NodeId) -> bool {
-    state.members.get(&radiator).and_then(|member| member.off).is_some_and(|off| off.power_off)
 }
 
 /// The end of a silence is mailed if its beginning was. Each silence has keys of its own, because a key is mailed only once in an hour.
@@ -243,10 +239,10 @@ fn message(
         HeaterNotice::MayBeOn => ("heater", true),
         HeaterNotice::Back => {
             let may_be_on = seen.told.is_some_and(|(_, told)| told == HeaterNotice::MayBeOn);
-            ("back", may_be_on || !is_powered_off(state, radiator))
+            ("back", may_be_on || !state.is_powered_off(radiator))
         }
         HeaterNotice::Cold | HeaterNotice::SentOff => {
-            ("frost", seen.standing_notice().is_none() && !is_powered_off(state, radiator))
+            ("frost", seen.standing_notice().is_none() && !state.is_powered_off(radiator))
         }
     };
     HeaterMessage {

@@ -227,8 +227,7 @@ impl DeclaredVolume<'_> {
 
     /// Whether a radiator may get a replica, as far as people decide that.
     fn may_hold(&self, node: NodeId) -> bool {
-        let member = self.view.state.members.get(&node);
-        self.is_allowed(node) && !member.and_then(|m| m.off).is_some_and(|off| off.power_off)
+        self.is_allowed(node) && !self.view.state.is_powered_off(node)
     }
 
     fn add_missing(&self) -> Option<Command> {
@@ -371,7 +370,7 @@ impl DeclaredVolume<'_> {
             .filter(|n| !is_needed(n))
             .filter(|n| volume.active != Some(*n) && !passed_over(*n) && rest(*n) >= in_sync_wanted)
             .max_by_key(|n| {
-                let away = view.state.members.get(n).is_some_and(|m| m.off.is_some_and(|o| o.power_off));
+                let away = view.state.is_powered_off(*n);
                 (!self.is_allowed(*n), !volume.in_sync.contains(n), away, *n)
             })?;
         Some(self.remove(node))

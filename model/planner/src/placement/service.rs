@@ -372,8 +372,7 @@ fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceD
 
 /// Whether a person waits to pull the plug of the only radiator on which the service may run.
 fn must_end_before_power_off(case: &ServiceCase<'_>, active: NodeId) -> bool {
-    let off = case.view.state.members.get(&active).and_then(|member| member.off);
-    off.is_some_and(|off| off.power_off) && requests::is_confined(case.view, case.spec, active)
+    case.view.state.is_powered_off(active) && requests::is_confined(case.view, case.spec, active)
 }
 
 fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {

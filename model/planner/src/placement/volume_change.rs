@@ -48,9 +48,9 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDe
 /// Whether the service could start again where it is, with its new volumes.
 fn could_restart_here(case: &ServiceCase<'_>, active: NodeId) -> bool {
     let view = case.view;
-    let may_stay = view.state.members.get(&active).is_some_and(|member| {
-        view.forbidden(case.spec, member).is_none() && !member.off.is_some_and(|off| off.power_off)
-    });
+    let may_stay =
+        view.state.members.get(&active).is_some_and(|member| view.forbidden(case.spec, member).is_none())
+            && !view.state.is_powered_off(active);
     let Some(report) = view.report(active) else { return false };
     let is_ready = view
         .state

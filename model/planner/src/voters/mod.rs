@@ -61,8 +61,7 @@ fn is_forgotten(observed: &Observed, timing: &Timing, node: NodeId) -> bool {
 
 /// Whether a member is about to lose its power and no longer runs a service.
 fn gives_up_vote(state: &State, observed: &Observed, node: NodeId) -> bool {
-    let power_off = state.members.get(&node).is_some_and(|m| m.off.is_some_and(|off| off.power_off));
-    (power_off || is_handing_over(state, observed, node))
+    (state.is_powered_off(node) || is_handing_over(state, observed, node))
         && !state.services.values().any(|s| s.active == Some(node))
 }
 
@@ -73,23 +72,19 @@ pub(crate) fn is_reachable(observed: &Observed, node: NodeId) -> bool {
 /// Whether a majority of the voters answered lately. A leader without a majority must not decide anything, even if no
 /// other member has replaced it yet.
 pub fn has_quorum(observed: &Observed) -> bool {
-    let reachable = observed.voters.iter().filter(|n| silence_ms(observed, **n) <= REACHABLE_MS).count();
+    let reachable = observed.voters.iter().filter(|n| is_reachable(observed, **n)).count();
     reachable * 2 > observed.voters.len()
 }
 
 /// The warning that the home can't bear the loss of another voter, if that is so.
 pub fn warning(state: &State, observed: &Observed) -> Option<String> {
     let voters = &observed.voters;
-    let reachable = voters.iter().filter(|n| silence_ms(observed, **n) <= REACHABLE_MS).count();
+    let silent: Vec<String> =
+        voters.iter().filter(|n| !is_reachable(observed, **n)).map(|n| state.name_of(*n)).collect();
     let needed = voters.len() / 2 + 1;
-    if reachable > needed {
+    if voters.len() - silent.len() > needed {
         return None;
     }
-    let silent: Vec<String> = voters
-        .iter()
-        .filter(|n| silence_ms(observed, **n) > REACHABLE_MS)
-        .map(|n| state.name_of(*n))
-        .collect();
     Some(match (voters.len(), state.members.len(), silent.is_empty()) {
         (1, 1, _) => {
             "this home has one radiator, so there is no failover: add another with `thermidor invite`".into()
