@@ -93,7 +93,7 @@ impl HotWater {
         let margin_k = MINIMUM_MARGIN_K * if self.is_low { 3.0 } else { 1.0 };
         self.is_low = store.temperature_c < minimum_c + margin_k;
         let computer_w = mean_ahead_w(spec, targets, REFILL_MAX_S, |limit_w| computing_w(inputs, limit_w));
-        let on_holiday = targets.mode() == Mode::Holiday;
+        let on_holiday = targets.mode == Mode::Holiday;
         let away_s = if on_holiday { targets.mode_ends_in_s.unwrap_or(f64::INFINITY) } else { 0.0 };
         let disinfects = self.disinfection.runs(away_s, || {
             let both_w =

@@ -30,7 +30,7 @@ impl SensorDoubts {
     pub fn condemn_beyond(&self, known: &Self) -> bool {
         let stuck_at_c = |doubts: &Self| doubts.unchanged_c.filter(|_| doubts.stuck);
         (self.stuck && stuck_at_c(self) != stuck_at_c(known))
-            || (self.probe.loose_s().is_some() && known.probe.loose_s().is_none())
+            || (self.probe.loose_s.is_some() && known.probe.loose_s.is_none())
     }
 }
 
@@ -102,7 +102,7 @@ impl Plausibility {
     /// Whether a tank has got all the heat that it can take, and waits for its sensor's next report.
     pub fn may_be_hot(&self) -> bool {
         (self.is_tank && self.stuck && self.unchanged_s < SLOW_S)
-            || self.probe.loose_s().is_some_and(|loose_s| loose_s < SLOW_S)
+            || self.probe.loose_s.is_some_and(|loose_s| loose_s < SLOW_S)
     }
 
     pub fn step_k(&self) -> f64 {
@@ -146,7 +146,7 @@ impl Plausibility {
         if self.is_tank {
             self.probe.observe(reading_c, seconds, expected_k);
         }
-        if self.probe.loose_s().is_some_and(|loose_s| loose_s >= SLOW_S) {
+        if self.probe.loose_s.is_some_and(|loose_s| loose_s >= SLOW_S) {
             return Err(Disbelief::Loose);
         }
         if self.stuck && !self.may_be_hot() {
@@ -313,10 +313,6 @@ impl LooseProbe {
         self.missing_k = if reading_c < LUKEWARM_C { self.missing_k.max(0.0) } else { 0.0 };
         let is_loose = self.missing_k >= MISSING_MAX_K * if self.loose_s.is_some() { 0.5 } else { 1.0 };
         self.loose_s = is_loose.then(|| self.loose_s.unwrap_or(0.0) + seconds);
-    }
-
-    pub fn loose_s(&self) -> Option<f64> {
-        self.loose_s
     }
 
     pub fn is_suspect(&self) -> bool {

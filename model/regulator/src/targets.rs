@@ -38,7 +38,7 @@ pub(super) struct Targets<'a> {
     override_c: Option<f64>,
     /// Time until the override ends, s.
     pub override_ends_in_s: Option<f64>,
-    mode: Mode,
+    pub mode: Mode,
     /// Time until the mode is `Home` again, s.
     pub mode_ends_in_s: Option<f64>,
     /// Local time since Monday, 00:00, s.
@@ -58,10 +58,6 @@ impl<'a> Targets<'a> {
         let override_ends_ms = inputs.override_c.and(inputs.override_ends_ms);
         let override_ends_in_s = override_ends_ms.map(|end| end.saturating_sub(inputs.unix_ms) as f64 / 1e3);
         Self { spec, override_c: inputs.override_c, override_ends_in_s, mode, mode_ends_in_s, second_of_week }
-    }
-
-    pub fn mode(&self) -> Mode {
-        self.mode
     }
 
     /// The minute of the local day after some time.

@@ -33,7 +33,7 @@ impl Regulator {
         let Some(target_c) = decision.target_c else { return paused };
         let Some(temperature_c) = decision.temperature_c else {
             let kept_c = if pause.is_some() { FROST_C } else { target_c };
-            return self.fallback(inputs, kept_c, targets.mode()).unwrap_or(paused);
+            return self.fallback(inputs, kept_c, targets.mode).unwrap_or(paused);
         };
         let store = self.store(temperature_c + self.unreported_k());
         let mut order = self.for_comfort(inputs, &targets, &store, target_c, pause.is_some());
@@ -66,7 +66,7 @@ impl Regulator {
     fn observe(&mut self, inputs: &Inputs<'_>, targets: &Targets<'_>, decision: &mut Decision) -> bool {
         let temperature_c = decision.temperature_c;
         if let Some(tank) = &mut self.tank {
-            tank.observe(inputs, temperature_c, targets.mode());
+            tank.observe(inputs, temperature_c, targets.mode);
             if self.makes_heat && decision.target_c.is_some() && tank.disinfection.is_overdue() {
                 decision.troubles.push(
                     "the tank's disinfection is overdue: it needs an hour at 60 °C; check its sensor, limits and element"
