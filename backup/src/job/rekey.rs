@@ -20,13 +20,7 @@ impl VaultJob<'_> {
             Err(e) => return Err(e.into()),
         }
         let opened = self.repository_opened_by(before)?;
-        match self.restic.add_key(&opened, &repository.key).await {
-            Err(ResticError::Locked(_)) => {
-                self.restic.unlock(&opened).await?;
-                self.restic.add_key(&opened, &repository.key).await?;
-            }
-            added => added?,
-        }
+        self.unlocking(&opened, || self.restic.add_key(&opened, &repository.key)).await?;
         // Makes sure that the new key works.
         self.restic.keys(&repository).await?;
         Ok(true)

@@ -1,12 +1,7 @@
-//! Uses and limits restic's cache. It has the index and the trees of each repository, gigabytes for millions of files,
+//! Limits restic's cache. It has the index and the trees of each repository, gigabytes for millions of files,
 //! and whatever is deleted from it comes again over the friend's uplink. So the cache of a repository that is in use
 //! gives way only to a disk that is short of space.
 
-use super::Restic;
-use super::error::ResticError;
-use super::process::LineUse;
-use super::repository::Repository;
-use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,17 +13,6 @@ use thermidor_host::durable_file::entries_in;
 const IDLE: Duration = Duration::from_secs(35 * 24 * 3600);
 /// The cache takes at most this part of the space that would be free without it.
 const DISK_PART: u64 = 4;
-
-impl Restic {
-    /// Like [`Self::check`], but takes the index and the trees from the cache instead of fetching all of them.
-    pub async fn check_with_cache(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
-        let mut arguments = ["check", "--with-cache"].map(OsString::from).to_vec();
-        if read_mib > 0 {
-            arguments.push(format!("--read-data-subset={read_mib}M").into());
-        }
-        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
-    }
-}
 
 /// A file, or the cache of a repository. The oldest sorts first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

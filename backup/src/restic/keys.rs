@@ -6,7 +6,7 @@ use super::error::ResticError;
 use super::process;
 use super::process::{LineUse, ResticCommand};
 use super::repository::{Repository, Secret};
-use super::{NO_LOCK, Restic, ResticSettings};
+use super::{NO_LOCK, Restic};
 use crate::vault::BlobName;
 use serde::Deserialize;
 use std::ffi::OsString;
@@ -28,9 +28,7 @@ impl RepositoryKey {
 impl Restic {
     /// All keys; exactly one of them is current.
     pub async fn keys(&self, repository: &Repository) -> Result<Vec<RepositoryKey>, ResticError> {
-        let arguments = ["key", "list", "--json", NO_LOCK].map(OsString::from).to_vec();
-        let ended = self.run(repository, arguments, None, |_| LineUse::Kept).await?;
-        let printed = ended.into_output(repository)?;
+        let printed = self.output(repository, &["key", "list", "--json", NO_LOCK]).await?;
         let keys: Vec<RepositoryKey> =
             serde_json::from_str(&printed).map_err(|e| ResticError::Unreadable(e.to_string()))?;
         match keys.iter().filter(|key| key.current).count() {
@@ -44,18 +42,9 @@ impl Restic {
     pub async fn add_key(&self, repository: &Repository, password: &Secret) -> Result<(), ResticError> {
         self.trim().await?;
         let _in_use = self.cache.read().await;
-        let ResticSettings { program, cache, patience, .. } = &self.settings;
+        let (settings, patience) = (&self.settings, self.settings.patience);
         let arguments = ["key", "add", "--new-password-file=/dev/stdin"].map(OsString::from).to_vec();
-        let input = Some(password);
-        let orders = ResticCommand {
-            program,
-            priority: self.settings.priority,
-            arguments,
-            dir: None,
-            cache,
-            patience: *patience,
-            input,
-        };
+        let orders = ResticCommand { settings, arguments, dir: None, patience, input: Some(password) };
         process::run(orders, repository, |_| LineUse::Kept).await?.into_output(repository).map(drop)
     }
 }

@@ -30,7 +30,7 @@ pub use stall_detector::ResticTimeouts;
 
 use output::Line;
 use process::{LineUse, ProcessResult, ResticCommand};
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_model::backup_order::BackupOrder;
@@ -162,8 +162,7 @@ impl Restic {
     }
 
     pub async fn init(&self, repository: &Repository) -> Result<(), ResticError> {
-        let arguments = ["init", "--repository-version", "2"].map(OsString::from).to_vec();
-        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
+        self.output(repository, &["init", "--repository-version", "2"]).await.map(drop)
     }
 
     /// Backs up a folder and sends its progress to `progress`.
@@ -237,19 +236,30 @@ impl Restic {
 
     /// Checks the structure of the repository and reads `read_mib` MiB of random data back.
     pub async fn check(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
-        let mut arguments = vec![OsString::from("check")];
+        self.run_check(repository, vec!["check".into()], read_mib).await
+    }
+
+    /// Like [`Self::check`], but takes the index and the trees from the cache instead of fetching all of them.
+    pub async fn check_with_cache(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
+        self.run_check(repository, vec!["check".into(), "--with-cache".into()], read_mib).await
+    }
+
+    async fn run_check(
+        &self,
+        repository: &Repository,
+        mut arguments: Vec<String>,
+        read_mib: u32,
+    ) -> Result<(), ResticError> {
         if read_mib > 0 {
-            arguments.push(format!("--read-data-subset={read_mib}M").into());
+            arguments.push(format!("--read-data-subset={read_mib}M"));
         }
-        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
+        self.output(repository, &arguments).await.map(drop)
     }
 
     /// All snapshots, the oldest first. Commands that only read take no lock: a vault with a full disk has no space for
     /// one, and it deletes nothing before the agreed time anyway.
     pub async fn snapshots(&self, repository: &Repository) -> Result<Vec<Snapshot>, ResticError> {
-        let arguments = ["snapshots", "--json", NO_LOCK].map(OsString::from).to_vec();
-        let ended = self.run(repository, arguments, None, |_| LineUse::Kept).await?;
-        output::parse_snapshots(&ended.into_output(repository)?)
+        output::parse_snapshots(&self.output(repository, &["snapshots", "--json", NO_LOCK]).await?)
     }
 
     /// Counts the content of a snapshot, or of one file or folder in it.
@@ -279,9 +289,7 @@ impl Restic {
 
     /// Opens a repository for reading its folders and files. `cache` is a folder for this repository alone.
     pub async fn open(&self, repository: &Repository, cache: &Path) -> Result<Reader, ResticError> {
-        let arguments = ["cat", "masterkey", NO_LOCK].map(OsString::from).to_vec();
-        let ended = self.run(repository, arguments, None, |_| LineUse::Kept).await?;
-        let key = Secret::new(ended.into_output(repository)?);
+        let key = Secret::new(self.output(repository, &["cat", "masterkey", NO_LOCK]).await?);
         Reader::open(repository, key.expose(), cache, self.patience_with(repository)).await
     }
 
@@ -296,22 +304,27 @@ impl Restic {
         if restore.verify {
             arguments.push("--verify".into());
         }
-        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
+        self.output(repository, &arguments).await.map(drop)
     }
 
     /// Removes locks of dead processes of this machine, and locks that were not renewed for half an hour.
     pub async fn unlock(&self, repository: &Repository) -> Result<(), ResticError> {
-        self.remove_locks(repository, &[]).await
+        self.output(repository, &["unlock"]).await.map(drop)
     }
 
     /// Removes every lock, also those that look alive.
     pub async fn unlock_all(&self, repository: &Repository) -> Result<(), ResticError> {
-        self.remove_locks(repository, &["--remove-all"]).await
+        self.output(repository, &["unlock", "--remove-all"]).await.map(drop)
     }
 
-    async fn remove_locks(&self, repository: &Repository, options: &[&str]) -> Result<(), ResticError> {
-        let arguments = std::iter::once(&"unlock").chain(options).map(OsString::from).collect();
-        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
+    /// Runs a command that reports no progress, and returns what it has printed.
+    async fn output(
+        &self,
+        repository: &Repository,
+        arguments: &[impl AsRef<OsStr>],
+    ) -> Result<String, ResticError> {
+        let arguments = arguments.iter().map(OsString::from).collect();
+        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository)
     }
 
     async fn run(
@@ -323,7 +336,6 @@ impl Restic {
     ) -> Result<ProcessResult, ResticError> {
         self.trim().await?;
         let _in_use = self.cache.read().await;
-        let ResticSettings { program, cache, .. } = &self.settings;
         let patience = self.patience_with(repository);
         if repository.folder.is_spread() {
             arguments.push(format!("--option=rest.connections={}", crate::spread::PACKS_AT_ONCE).into());
@@ -331,15 +343,7 @@ impl Restic {
                 arguments.push(format!("--stuck-request-timeout={}s", patience.silence.as_secs()).into());
             }
         }
-        let orders = ResticCommand {
-            program,
-            priority: self.settings.priority,
-            arguments,
-            dir,
-            cache,
-            patience,
-            input: None,
-        };
+        let orders = ResticCommand { settings: &self.settings, arguments, dir, patience, input: None };
         process::run(orders, repository, on_line).await
     }
 

@@ -74,6 +74,6 @@ impl Restic {
             ["restore", NO_LOCK, "--verify", snapshot.as_str(), "--target"].map(OsString::from).to_vec();
         arguments.push(target.into());
         arguments.extend(drawn.paths.iter().map(|path| format!("--include={}", escape_pattern(path)).into()));
-        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
+        self.output(repository, &arguments).await.map(drop)
     }
 }

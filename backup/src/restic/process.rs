@@ -1,6 +1,7 @@
 //! One supervised run of restic: its priority, its own process group, secrets in the environment only. The whole group
 //! is stopped when it hangs or is no longer needed.
 
+use super::ResticSettings;
 use super::error;
 use super::error::ResticError;
 use super::line_reader::Lines;
@@ -36,12 +37,9 @@ pub enum ResticPriority {
 
 /// How to run restic.
 pub(super) struct ResticCommand<'a> {
-    pub program: &'a Path,
-    pub priority: ResticPriority,
+    pub settings: &'a ResticSettings,
     pub arguments: Vec<OsString>,
     pub dir: Option<&'a Path>,
-    /// Folder for its cache and temporary files.
-    pub cache: &'a Path,
     pub patience: ResticTimeouts,
     /// A password for its standard input. It has to fit into a pipe's buffer.
     pub input: Option<&'a Secret>,
@@ -94,7 +92,7 @@ pub(super) async fn run(
     mut on_line: impl FnMut(&str) -> LineUse,
 ) -> Result<ProcessResult, ResticError> {
     let (mut child, mut group) = spawn(&orders, repository)?;
-    let broken = |e| ResticError::Io(orders.program.to_owned(), e);
+    let broken = |e| ResticError::Io(orders.settings.program.clone(), e);
     if let (Some(secret), Some(mut input)) = (orders.input, child.stdin.take()) {
         // If restic ended before it read this, its output has the reason.
         if let Err(error) = input.write_all(secret.expose().as_bytes()).await {
@@ -111,7 +109,7 @@ pub(super) async fn run(
     let mut ticks =
         interval((orders.patience.silence / 20).clamp(Duration::from_millis(50), Duration::from_secs(5)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut kept, mut words, mut last_complaint) = (String::new(), OutputExcerpt::default(), None);
+    let (mut kept, mut words, mut last_complaint) = (String::new(), OutputExcerpt::default(), None::<String>);
     let (mut status, mut printed) = (None, 0);
     while status.is_none() || !out.at_end || !err.at_end {
         let (line, is_error) = tokio::select! {
@@ -132,8 +130,7 @@ pub(super) async fn run(
                     Verdict::Stuck => ResticError::Stuck(orders.patience.silence),
                     Verdict::TooLong => ResticError::TooLong(orders.patience.longest),
                     Verdict::Troubled => {
-                        let complaints: Vec<String> = last_complaint.into_iter().collect();
-                        ResticError::Unreachable(error::main_error_line(&complaints, repository))
+                        ResticError::Unreachable(error::main_error_line(last_complaint.as_slice(), repository))
                     }
                 };
                 end(&mut child, group).await;
@@ -191,14 +188,14 @@ impl ProcessResult {
 }
 
 fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, ProcessGroup), ResticError> {
-    let temporary = orders.cache.join("tmp");
+    let temporary = orders.settings.cache.join("tmp");
     std::fs::create_dir_all(&temporary).map_err(|e| ResticError::Io(temporary.clone(), e))?;
-    let mut command = wrapped_command(orders.program, orders.priority);
+    let mut command = wrapped_command(&orders.settings.program, orders.settings.priority);
     command
         .args(&orders.arguments)
         .env("RESTIC_REPOSITORY", repository.url().expose())
         .env("RESTIC_PASSWORD", repository.key.expose())
-        .env("RESTIC_CACHE_DIR", orders.cache)
+        .env("RESTIC_CACHE_DIR", &orders.settings.cache)
         .env("RESTIC_PROGRESS_FPS", "1")
         // /tmp may be a small memory file system.
         .env("TMPDIR", temporary);
@@ -208,7 +205,7 @@ fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, 
     if orders.input.is_some() {
         command.stdin(Stdio::piped());
     }
-    let child = command.spawn().map_err(|e| ResticError::Io(orders.program.to_owned(), e))?;
+    let child = command.spawn().map_err(|e| ResticError::Io(orders.settings.program.clone(), e))?;
     let group = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
     Ok((child, ProcessGroup(group)))
 }

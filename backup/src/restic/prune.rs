@@ -3,7 +3,6 @@
 
 use super::error::ResticError;
 use super::output::{AHEAD_MAX, Snapshot, SnapshotId};
-use super::process::LineUse;
 use super::proxy::ResticProxy;
 use super::repository::Repository;
 use super::{Restic, output};
@@ -128,8 +127,7 @@ impl Restic {
             let days = keep.days_with_pauses(*days, &times);
             arguments.push(format!("--keep-within{which}={days}d").into());
         }
-        let ended = self.run(repository, arguments, None, |_| LineUse::Kept).await?;
-        let mut going = output::parse_forgotten(&ended.into_output(repository)?)?;
+        let mut going = output::parse_forgotten(&self.output(repository, &arguments).await?)?;
         let last = keep.before.and_then(|before| all.iter().rfind(|s| s.time < before));
         going.retain(|s| last.is_none_or(|last| last.id != s.id));
         Ok(going)
@@ -183,8 +181,7 @@ impl Restic {
         arguments.push(format!("--max-unused={UNUSED_MAX}").into());
         arguments.extend(repack_max.map(|bytes| format!("--max-repack-size={bytes}").into()));
         arguments.extend(going.iter().map(|name| name.to_string().into()));
-        let ended = self.run(&overlay.repository, arguments, None, |_| LineUse::Kept).await?;
-        ended.into_output(&overlay.repository)?;
+        self.output(&overlay.repository, &arguments).await?;
         let blobs: Vec<_> = overlay.deleted().into_iter().collect();
         let noted =
             blobs.iter().filter(|(kind, _)| *kind == BlobKind::Snapshots).map(|(_, name)| *name).collect();

@@ -1,14 +1,12 @@
 //! restic's part in a repair: a new index, and the search for snapshots that lack data. Nothing is deleted here.
 
 use super::error::ResticError;
-use super::process::LineUse;
 use super::proxy::ResticProxy;
 use super::prune::no_proxy;
 use super::repository::Repository;
 use super::{NO_LOCK, Restic};
 use crate::vault::{BlobKind, BlobName};
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 
 /// From this version on `rebuild-index` is called `repair index`.
 const REPAIR_COMMAND: (u32, u32) = (0, 16);
@@ -24,9 +22,7 @@ impl Restic {
             ResticProxy::hiding(repository, damaged.iter().copied().collect()).await.map_err(no_proxy)?;
         let command: &[&str] =
             if self.version < REPAIR_COMMAND { &["rebuild-index"] } else { &["repair", "index"] };
-        let arguments = command.iter().map(OsString::from).collect();
-        let ended = self.run(&overlay.repository, arguments, None, |_| LineUse::Kept).await?;
-        ended.into_output(&overlay.repository)?;
+        self.output(&overlay.repository, command).await?;
         Ok(overlay.deleted().into_iter().filter(|(kind, _)| *kind == BlobKind::Index).collect())
     }
 
@@ -61,8 +57,6 @@ impl Restic {
         hidden: impl Iterator<Item = BlobName>,
     ) -> Result<(), ResticError> {
         let overlay = ResticProxy::hiding_snapshots(repository, hidden).await.map_err(no_proxy)?;
-        let arguments = ["check", "--with-cache", NO_LOCK].map(OsString::from).to_vec();
-        let ended = self.run(&overlay.repository, arguments, None, |_| LineUse::Kept).await?;
-        ended.into_output(&overlay.repository).map(drop)
+        self.output(&overlay.repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
     }
 }
