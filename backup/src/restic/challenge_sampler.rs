@@ -8,32 +8,13 @@ use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 /// Collects the challenges. Clones share the stock.
-#[derive(Clone, Default)]
-pub(super) struct SharedChallenges(Arc<Mutex<ChallengeStore>>);
-
-impl SharedChallenges {
-    pub fn new(store: ChallengeStore) -> Self {
-        Self(Arc::new(Mutex::new(store)))
-    }
-
-    fn challenge_store(&self) -> MutexGuard<'_, ChallengeStore> {
-        self.0.lock()
-    }
-
-    pub fn add(&self, challenge: Challenge) {
-        self.challenge_store().add(challenge, &mut rand::rng());
-    }
-
-    pub fn challenge_store_so_far(&self) -> ChallengeStore {
-        self.challenge_store().clone()
-    }
-}
+pub(super) type SharedChallenges = Arc<Mutex<ChallengeStore>>;
 
 /// The challenge for an upload, until the vault has accepted the pack.
 pub(super) type PendingChallenge = Arc<Mutex<Option<Challenge>>>;
@@ -105,7 +86,9 @@ impl Body for SampledBody {
         if is_whole && let Some((drawing, then)) = self.drawing.take() {
             let challenge = drawing.end();
             match (then, challenge) {
-                (ChallengeAction::Keep(drawn), Some(challenge)) => drawn.add(challenge),
+                (ChallengeAction::Keep(drawn), Some(challenge)) => {
+                    drawn.lock().add(challenge, &mut rand::rng())
+                }
                 (ChallengeAction::Wait(pending), challenge) => {
                     *pending.lock() = challenge;
                 }

@@ -66,7 +66,7 @@ impl Drop for ResticProxy {
 
 impl ResticProxy {
     /// A proxy that records deletions. It has its own password, so that other local programs can't record any.
-    pub async fn recording_deletions(over: &Repository) -> io::Result<Self> {
+    pub async fn recording_deletions(over: &Repository) -> Result<Self, ResticError> {
         Self::start(over, Some(Mutex::default()), None).await
     }
 
@@ -74,26 +74,22 @@ impl ResticProxy {
     pub async fn hiding_snapshots(
         over: &Repository,
         snapshots: impl Iterator<Item = BlobName>,
-    ) -> io::Result<Self> {
+    ) -> Result<Self, ResticError> {
         Self::hiding(over, snapshots.map(|name| (BlobKind::Snapshots, name)).collect()).await
     }
 
     /// The same with blobs of any kind, which count as recorded deletions.
-    pub async fn hiding(over: &Repository, hidden: Deleted) -> io::Result<Self> {
+    pub async fn hiding(over: &Repository, hidden: Deleted) -> Result<Self, ResticError> {
         Self::start(over, Some(Mutex::new(hidden)), None).await
-    }
-
-    /// A proxy that adds a challenge to `store` for packs that pass.
-    pub async fn sampling_challenges(over: &Repository, store: ChallengeStore) -> io::Result<Self> {
-        Self::start(over, None, Some(SharedChallenges::new(store))).await
     }
 
     async fn start(
         over: &Repository,
         deleted: Option<Mutex<Deleted>>,
         drawn: Option<SharedChallenges>,
-    ) -> io::Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    ) -> Result<Self, ResticError> {
+        let failed = |e| ResticError::Io("the loopback interface".into(), e);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(failed)?;
         let basic =
             |password: &str| format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{password}", over.home)));
         let password = Secret::new(BlobName::of(&rand::random::<[u8; 32]>()).to_string());
@@ -105,7 +101,8 @@ impl ResticProxy {
             deleted,
             drawn,
         });
-        let repository = Repository { at: listener.local_addr()?, password: Some(password), ..over.clone() };
+        let at = listener.local_addr().map_err(failed)?;
+        let repository = Repository { at, password: Some(password), ..over.clone() };
         let task = tokio::spawn(accept(listener, state.clone()));
         Ok(Self { state, repository, task })
     }
@@ -113,11 +110,6 @@ impl ResticProxy {
     /// The recorded deletions.
     pub fn deleted(&self) -> Deleted {
         self.state.deleted().map(|deleted| deleted.clone()).unwrap_or_default()
-    }
-
-    /// The stock with the challenges so far.
-    pub fn challenge_store(&self) -> ChallengeStore {
-        self.state.drawn.as_ref().map(SharedChallenges::challenge_store_so_far).unwrap_or_default()
     }
 }
 
@@ -232,7 +224,7 @@ async fn upload(
     let reply = pass(state, upstream, Request::from_parts(parts, body)).await?;
     let challenge = pending.lock().take();
     if let (Some(drawn), Some(challenge), StatusCode::OK) = (&state.drawn, challenge, reply.status()) {
-        drawn.add(challenge);
+        drawn.lock().add(challenge, &mut rand::rng());
     }
     Ok(pass_through(reply))
 }
@@ -333,9 +325,7 @@ impl SamplingProxy {
     pub async fn begin(over: &Repository, store: ChallengeStore) -> Result<Self, ResticError> {
         let proxy = match over.folder.is_spread() {
             true => None,
-            false => {
-                Some(ResticProxy::sampling_challenges(over, store).await.map_err(super::prune::no_proxy)?)
-            }
+            false => Some(ResticProxy::start(over, None, Some(Arc::new(Mutex::new(store)))).await?),
         };
         Ok(Self { proxy, over: over.clone() })
     }
@@ -347,6 +337,7 @@ impl SamplingProxy {
 
     /// The stock with the challenges so far.
     pub fn challenge_store(&self) -> ChallengeStore {
-        self.proxy.as_ref().map(ResticProxy::challenge_store).unwrap_or_default()
+        let drawn = self.proxy.as_ref().and_then(|proxy| proxy.state.drawn.as_ref());
+        drawn.map(|drawn| drawn.lock().clone()).unwrap_or_default()
     }
 }

@@ -161,8 +161,8 @@ impl Restic {
             self.forget_dry_run(repository, keep, now).await?
         } else {
             let hidden =
-                ResticProxy::hiding_snapshots(repository, aside.go.union(&aside.stay).copied()).await;
-            self.forget_dry_run(&hidden.map_err(no_proxy)?.repository, keep, now).await?
+                ResticProxy::hiding_snapshots(repository, aside.go.union(&aside.stay).copied()).await?;
+            self.forget_dry_run(&hidden.repository, keep, now).await?
         };
         expired.iter().map(name_of).chain(aside.go.iter().copied().map(Ok)).collect()
     }
@@ -175,7 +175,7 @@ impl Restic {
         repack_max: Option<u64>,
     ) -> Result<PrunePlan, ResticError> {
         let known = self.snapshots(repository).await?;
-        let overlay = ResticProxy::recording_deletions(repository).await.map_err(no_proxy)?;
+        let overlay = ResticProxy::recording_deletions(repository).await?;
         let command: &[&str] = if going.is_empty() { &["prune"] } else { &["forget", "--prune"] };
         let mut arguments: Vec<OsString> = command.iter().map(OsString::from).collect();
         arguments.push(format!("--max-unused={UNUSED_MAX}").into());
@@ -196,8 +196,4 @@ impl Restic {
 fn name_of(snapshot: &Snapshot) -> Result<BlobName, ResticError> {
     BlobName::read(snapshot.id.as_str())
         .ok_or_else(|| ResticError::Unreadable(format!("snapshot {}", snapshot.id)))
-}
-
-pub(super) fn no_proxy(error: std::io::Error) -> ResticError {
-    ResticError::Io("the loopback interface".into(), error)
 }

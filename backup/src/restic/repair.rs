@@ -2,7 +2,6 @@
 
 use super::error::ResticError;
 use super::proxy::ResticProxy;
-use super::prune::no_proxy;
 use super::repository::Repository;
 use super::{NO_LOCK, Restic};
 use crate::vault::{BlobKind, BlobName};
@@ -18,8 +17,7 @@ impl Restic {
         repository: &Repository,
         damaged: &[(BlobKind, BlobName)],
     ) -> Result<Vec<(BlobKind, BlobName)>, ResticError> {
-        let overlay =
-            ResticProxy::hiding(repository, damaged.iter().copied().collect()).await.map_err(no_proxy)?;
+        let overlay = ResticProxy::hiding(repository, damaged.iter().copied().collect()).await?;
         let command: &[&str] =
             if self.version < REPAIR_COMMAND { &["rebuild-index"] } else { &["repair", "index"] };
         self.output(&overlay.repository, command).await?;
@@ -56,7 +54,7 @@ impl Restic {
         repository: &Repository,
         hidden: impl Iterator<Item = BlobName>,
     ) -> Result<(), ResticError> {
-        let overlay = ResticProxy::hiding_snapshots(repository, hidden).await.map_err(no_proxy)?;
+        let overlay = ResticProxy::hiding_snapshots(repository, hidden).await?;
         self.output(&overlay.repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
     }
 }
