@@ -27,7 +27,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, watch};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 /// Connections at the same time; more wait.
 const CONNECTIONS_MAX: usize = 32;
@@ -38,15 +38,9 @@ type PlaceReply = Response<UnsyncBoxBody<Bytes, PlaceError>>;
 
 /// Dropping it closes the port and the place.
 pub struct PlaceServer {
+    _task: JoinSet<()>,
     at: SocketAddr,
     session: Arc<PlaceSession>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for PlaceServer {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 struct PlaceSession {
@@ -80,7 +74,11 @@ impl PlaceServer {
         });
         let serving = session.clone();
         let serve = move |stream, from| serving.clone().serve(stream, from, at);
-        Ok(Self { at, session, task: tokio::spawn(serve_connections(listener, CONNECTIONS_MAX, serve)) })
+        Ok(Self {
+            _task: JoinSet::from_iter([serve_connections(listener, CONNECTIONS_MAX, serve)]),
+            at,
+            session,
+        })
     }
 
     pub fn at(&self) -> SocketAddr {

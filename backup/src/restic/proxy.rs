@@ -26,7 +26,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use thermidor_model::name::HomeName;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 
 /// The longest list that is read, in bytes: half a million names.
 const LIST_MAX: usize = 64 << 20;
@@ -52,16 +52,10 @@ struct ProxyState {
 
 /// The running proxy. Dropping it stops it.
 pub(super) struct ResticProxy {
+    _task: JoinSet<()>,
     state: Arc<ProxyState>,
     /// The repository as seen through the proxy.
     pub repository: Repository,
-    task: JoinHandle<()>,
-}
-
-impl Drop for ResticProxy {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 impl ResticProxy {
@@ -103,8 +97,7 @@ impl ResticProxy {
         });
         let at = listener.local_addr().map_err(failed)?;
         let repository = Repository { at, password: Some(password), ..over.clone() };
-        let task = tokio::spawn(accept(listener, state.clone()));
-        Ok(Self { state, repository, task })
+        Ok(Self { _task: JoinSet::from_iter([accept(listener, state.clone())]), state, repository })
     }
 
     /// The recorded deletions.

@@ -13,19 +13,13 @@ use thermidor_model::backup::{BackupFailure, BackupRecord, DOUBTS_MAX, FailureEn
 use thermidor_model::name::UnixMs;
 use thermidor_model::spread::{HolderRecord, SpreadRecord};
 use tokio::net::TcpListener;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 /// A port on loopback that shows all friends as one vault. Dropping it closes the port.
 pub struct SpreadServer {
+    _task: JoinSet<()>,
     at: SocketAddr,
     spread: Arc<Spread>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for SpreadServer {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 impl SpreadServer {
@@ -33,7 +27,7 @@ impl SpreadServer {
     pub async fn open(setup: SpreadSetup) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let (at, spread) = (listener.local_addr()?, Arc::new(Spread::open(setup).await));
-        Ok(Self { at, spread: spread.clone(), task: tokio::spawn(server::serve(spread, listener, at)) })
+        Ok(Self { _task: JoinSet::from_iter([server::serve(spread.clone(), listener, at)]), at, spread })
     }
 
     pub fn at(&self) -> SocketAddr {

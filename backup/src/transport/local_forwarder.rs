@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 /// Buffer for each direction, in bytes: a few TLS records.
 const CARRIED: usize = 64 << 10;
@@ -30,16 +30,9 @@ const SEGMENT: u32 = 1400;
 
 /// Dropping it closes the port and its connections.
 pub struct Forwarder {
+    _task: JoinSet<()>,
     at: SocketAddr,
-    trouble: Arc<Mutex<Option<String>>>,
-    refused: watch::Receiver<Option<String>>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for Forwarder {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+    route: Arc<VaultRoute>,
 }
 
 struct VaultRoute {
@@ -48,7 +41,7 @@ struct VaultRoute {
     pin: Pin,
     patience: Duration,
     throttle: Throttle,
-    trouble: Arc<Mutex<Option<String>>>,
+    trouble: Mutex<Option<String>>,
     refused: watch::Sender<Option<String>>,
 }
 
@@ -73,19 +66,11 @@ impl Forwarder {
     ) -> io::Result<Self> {
         let listener = listen_with_small_buffers()?;
         let at = listener.local_addr()?;
-        let trouble = Arc::new(Mutex::default());
-        let (refused, refusal) = watch::channel(None);
-        let route = Arc::new(VaultRoute {
-            addresses,
-            own,
-            pin,
-            patience,
-            throttle,
-            trouble: trouble.clone(),
-            refused,
-        });
-        let task = tokio::spawn(serve_connections(listener, CONNECTIONS_MAX, move |client, from| {
-            let route = route.clone();
+        let (trouble, refused) = (Mutex::default(), watch::Sender::default());
+        let route = Arc::new(VaultRoute { addresses, own, pin, patience, throttle, trouble, refused });
+        let served = route.clone();
+        let serving = serve_connections(listener, CONNECTIONS_MAX, move |client, from| {
+            let route = served.clone();
             async move {
                 match local_user(from, at).await {
                     Ok(Some(user)) if user == rustix::process::geteuid().as_raw() => {
@@ -99,8 +84,8 @@ impl Forwarder {
                     }
                 }
             }
-        }));
-        Ok(Self { at, trouble, refused: refusal, task })
+        });
+        Ok(Self { _task: JoinSet::from_iter([serving]), at, route })
     }
 
     pub fn at(&self) -> SocketAddr {
@@ -110,18 +95,13 @@ impl Forwarder {
     /// Why the last connection failed, as words that follow the friend's name. restic reports only that the vault is
     /// unreachable.
     pub fn last_error(&self) -> Option<String> {
-        self.trouble.lock().clone()
+        self.route.trouble.lock().clone()
     }
 
     /// Waits until the vault refuses a connection, and returns the reason. restic itself would try again and again.
     pub async fn wait_for_refusal(&self) -> String {
-        let mut refused = self.refused.clone();
-        let reason = refused.wait_for(Option::is_some).await.map(|reason| reason.clone().unwrap_or_default());
-        match reason {
-            Ok(reason) => reason,
-            // The forwarder is closing: no refusal can follow.
-            Err(_) => std::future::pending().await,
-        }
+        let mut refused = self.route.refused.subscribe();
+        refused.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone()).unwrap_or_default()
     }
 }
 

@@ -33,7 +33,7 @@ use thermidor_model::mail::holding::{HoldOffer, HoldRequest};
 use thermidor_model::name::{HomeName, UnixMs};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// The longest answer in bytes: a list of half a million names.
@@ -99,19 +99,14 @@ impl VaultClientError {
 
 #[derive(Debug)]
 pub struct VaultClient {
+    /// Aborted when it is dropped.
+    _connection: JoinSet<()>,
     send: SendRequest<Full<Bytes>>,
-    connection: JoinHandle<()>,
     home: HomeName,
     vault: HomeName,
     authorization: Option<String>,
     patience: Duration,
     clock: Option<UnixMs>,
-}
-
-impl Drop for VaultClient {
-    fn drop(&mut self) {
-        self.connection.abort();
-    }
 }
 
 #[derive(Deserialize)]
@@ -135,14 +130,14 @@ impl VaultClient {
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let (send, connection) = handshake(TokioIo::new(io)).await.map_err(VaultClientError::Broken)?;
-        let connection = tokio::spawn(async move {
+        let _connection = JoinSet::from_iter([async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "the connection to a vault broke");
             }
-        });
+        }]);
         let basic = |password| format!("Basic {}", BASE64_STANDARD.encode(format!("{home}:{password}")));
         let authorization = password.map(basic);
-        Ok(Self { send, connection, home, vault, authorization, patience, clock: None })
+        Ok(Self { _connection, send, home, vault, authorization, patience, clock: None })
     }
 
     /// The clock of a vault that is reachable at a local address.
