@@ -133,22 +133,6 @@ impl Restic {
         Ok(going)
     }
 
-    /// Computes what can be deleted by letting restic prune the repository through a proxy that only records deletions.
-    /// Partly used packs are packed again and sent. No backup may be made to this repository until the list has been
-    /// announced.
-    pub async fn forget(
-        &self,
-        repository: &Repository,
-        keep: &RetentionPolicy,
-        now: Timestamp,
-    ) -> Result<Option<PrunePlan>, ResticError> {
-        let going = self.expired_snapshots(repository, keep, now, &IgnoredSnapshots::default()).await?;
-        if going.is_empty() {
-            return Ok(None);
-        }
-        self.plan_prune(repository, &going, None).await.map(Some)
-    }
-
     /// The snapshots that are no longer needed at `now`, if some don't count. Changes nothing.
     pub async fn expired_snapshots(
         &self,
@@ -167,7 +151,9 @@ impl Restic {
         expired.iter().map(name_of).chain(aside.go.iter().copied().map(Ok)).collect()
     }
 
-    /// Computes what can be deleted with these snapshots, or without any. At most `repack_max` bytes are packed again.
+    /// Computes what can be deleted with these snapshots, or without any, by letting restic prune the repository through
+    /// a proxy that only records deletions. Partly used packs are packed again and sent, at most `repack_max` bytes. No
+    /// backup may be made to this repository until the list has been announced.
     pub async fn plan_prune(
         &self,
         repository: &Repository,

@@ -4,7 +4,7 @@
 use super::blob::{BlobKind, BlobName};
 use super::capacity::Capacity;
 use super::challenge::{Answer, Challenge, Outcome};
-use super::head::{Finding, Head, compare_heads};
+use super::head::Head;
 use super::listing::Listing;
 use super::pending_deletions::DeletionList;
 use super::request_path::Folder;
@@ -289,21 +289,6 @@ impl VaultClient {
     /// The deletion lists that wait.
     pub async fn deletions(&mut self) -> Result<Vec<DeletionList>, VaultClientError> {
         read(&self.ask(Method::GET, &endpoint_path("deletions", &Folder::ROOT), Vec::new()).await?)
-    }
-
-    /// Compares the vault's head and listing with the last head that was sent. An empty result means that nothing is
-    /// missing.
-    pub async fn compare(
-        &mut self,
-        folder: &Folder,
-        key: &HomeKey,
-        known: (u64, &Head),
-    ) -> Result<Vec<Finding>, VaultClientError> {
-        let shown = self.head(folder, key).await?;
-        let mut findings: Vec<Finding> =
-            compare_heads(known, shown.as_ref().map(|(number, head)| (*number, head))).into_iter().collect();
-        findings.extend(known.1.compare(&self.list(folder, known.1.taken).await?));
-        Ok(findings)
     }
 
     /// The claim about this home's generation that the vault keeps.

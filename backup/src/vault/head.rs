@@ -107,17 +107,6 @@ impl Head {
     }
 }
 
-/// Compares the head that a vault shows with the last one that was sent: first by number, then by content.
-pub fn compare_heads(known: (u64, &Head), shown: Option<(u64, &Head)>) -> Option<Finding> {
-    match shown {
-        None => Some(Finding::HeadMissing),
-        Some((number, _)) if number < known.0 => Some(Finding::HeadOlder { shown: number, known: known.0 }),
-        Some((number, head)) if number == known.0 && head != known.1 => Some(Finding::HeadOther(number)),
-        Some((number, _)) if number > known.0 => Some(Finding::HeadOther(number)),
-        Some(_) => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -138,19 +127,5 @@ mod tests {
         let names = [name(2)].into();
         assert_eq!(head.compare(&less), [Finding::Missing { kind: BlobKind::Snapshots, names }]);
         assert_eq!(head.without(&[(BlobKind::Snapshots, name(2))]).compare(&less), []);
-    }
-
-    #[test]
-    fn an_older_or_different_head_is_detected() {
-        let known = Head::of(5, [(BlobKind::Data, name(1))]);
-        let other = Head::of(5, [(BlobKind::Data, name(2))]);
-        assert_eq!(compare_heads((7, &known), Some((7, &known))), None);
-        assert_eq!(compare_heads((7, &known), None), Some(Finding::HeadMissing));
-        assert_eq!(
-            compare_heads((7, &known), Some((6, &other))),
-            Some(Finding::HeadOlder { shown: 6, known: 7 })
-        );
-        assert_eq!(compare_heads((7, &known), Some((7, &other))), Some(Finding::HeadOther(7)));
-        assert_eq!(compare_heads((7, &known), Some((8, &other))), Some(Finding::HeadOther(8)));
     }
 }

@@ -36,7 +36,7 @@ pub(crate) use challenge::ChallengeBuilder;
 pub use challenge::{Answer, Challenge, Outcome, Question, RANGE_MAX};
 pub use client::{VaultClient, VaultClientError};
 pub use friend_space::AnnouncedKit;
-pub use head::{Finding, Head, SpreadHead, compare_heads};
+pub use head::{Finding, Head, SpreadHead};
 pub use listing::Listing;
 pub use pending_deletions::{DeletionList, LIST_MAX};
 pub use quota::{LOCKS_MAX, QuotaExceeded};

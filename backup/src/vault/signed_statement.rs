@@ -6,7 +6,6 @@ use super::head::Head;
 use crate::transport::TransportKey;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use ring::rand::SystemRandom;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
 use thermidor_model::name::HomeName;
@@ -97,7 +96,7 @@ pub enum SignatureError {
         "the statement has format {0}, but this program reads format {VERSION}: install the newest version"
     )]
     Version(u8),
-    /// The system gives no randomness, or the seed is invalid.
+    /// The seed is invalid.
     #[error("can't make a signing key")]
     Seed,
 }
@@ -105,13 +104,6 @@ pub enum SignatureError {
 impl Signer {
     pub fn from_seed(seed: &[u8; 32]) -> Result<Self, SignatureError> {
         Ed25519KeyPair::from_seed_unchecked(seed).map(Self).map_err(|_| SignatureError::Seed)
-    }
-
-    /// A new random seed from the system.
-    pub fn seed() -> Result<[u8; 32], SignatureError> {
-        let seed: ring::rand::Random<[u8; 32]> =
-            ring::rand::generate(&SystemRandom::new()).map_err(|_| SignatureError::Seed)?;
-        Ok(seed.expose())
     }
 
     pub fn public(&self) -> HomeKey {

@@ -7,7 +7,7 @@ use crate::restic::{assert_same_files, mail, restic, restored, run, run_successf
 use std::time::Duration;
 use thermidor_backup::vault::{
     Answer, BlobKind, BlobName, Challenge, DeletionList, Finding, Head, Outcome, SignedStatement, Signer,
-    Statement, StatementBody, Terms, compare_heads,
+    Statement, StatementBody, Terms,
 };
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -324,7 +324,7 @@ async fn the_credentials_alone_do_not_allow_deletions() {
         let signed: SignedStatement = signer.sign(statement).unwrap();
         stage.ask("POST", "/bob/-/deletions", &serde_json::to_vec(&signed).unwrap()).await.status
     };
-    let thief = Signer::from_seed(&Signer::seed().unwrap()).unwrap();
+    let thief = Signer::from_seed(&[44; 32]).unwrap();
     assert_eq!(post(&statement(1, delete()), &thief).await, 403);
     let elsewhere = Statement { vault: home("carol"), ..statement(1, delete()) };
     assert_eq!(post(&elsewhere, &signer()).await, 403);
@@ -422,8 +422,7 @@ async fn a_rolled_back_vault_is_detected() {
         let StatementBody::Head(head) = statement.says else { panic!("no head") };
         (statement.number, head)
     };
-    let (number, head) = shown(&stage).await;
-    assert_eq!(compare_heads((2, &second), Some((number, &head))), None);
+    assert_eq!(shown(&stage).await, (2, second.clone()));
     assert_eq!(second.compare(&listed(&stage).await), []);
 
     // A snapshot that restic itself would not miss is gone.
@@ -434,9 +433,7 @@ async fn a_rolled_back_vault_is_detected() {
     std::fs::remove_dir_all(stage.folder("records")).unwrap();
     copy(&old.path().join("records"), &stage.folder(""));
     let stage = stage.reopened(agreed()).await;
-    let (number, head) = shown(&stage).await;
-    let older = compare_heads((2, &second), Some((number, &head)));
-    assert_eq!(older, Some(Finding::HeadOlder { shown: 1, known: 2 }));
+    assert_eq!(shown(&stage).await, (1, first.clone()));
     // No head for a missing folder, nor other statements.
     assert_eq!(
         stage.ask("POST", "/bob/-/head/mail", &signed(9, StatementBody::Head(first))).await.status,

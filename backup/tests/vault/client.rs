@@ -86,16 +86,19 @@ async fn a_client_lists_signs_and_compares_the_contents_of_a_vault() {
     assert!(client.is_blob_intact(&mail, BlobKind::Data, names[0].1).await.unwrap());
     let listed = client.list(&mail, 7).await.unwrap();
     assert_eq!(listed, Head::of(7, names.clone()));
-    assert_eq!(client.compare(&mail, &key, (0, &listed)).await.unwrap(), [Finding::HeadMissing]);
+    assert_eq!(client.head(&mail, &key).await.unwrap(), None);
+    assert_eq!(listed.compare(&client.list(&mail, 7).await.unwrap()), []);
     client.send_head(&mail, &sign("mail", "alice", 1, StatementBody::Head(listed.clone()))).await.unwrap();
-    assert_eq!(client.compare(&mail, &key, (1, &listed)).await.unwrap(), []);
+    assert_eq!(client.head(&mail, &key).await.unwrap(), Some((1, listed.clone())));
+    assert_eq!(listed.compare(&client.list(&mail, 7).await.unwrap()), []);
 
     // Blobs that the home itself deletes are no loss.
     client.announce(&sign("mail", "alice", 2, StatementBody::Delete(names[..2].to_vec()))).await.unwrap();
     assert_eq!(client.deletions().await.unwrap().len(), 1);
     let less = listed.clone().without(&names[..2]);
     client.send_head(&mail, &sign("mail", "alice", 3, StatementBody::Head(less.clone()))).await.unwrap();
-    assert_eq!(client.compare(&mail, &key, (3, &less)).await.unwrap(), []);
+    assert_eq!(client.head(&mail, &key).await.unwrap(), Some((3, less.clone())));
+    assert_eq!(less.compare(&client.list(&mail, 7).await.unwrap()), []);
     let more = sign("mail", "alice", 4, StatementBody::Delete(names[2..].to_vec()));
     match client.announce(&more).await {
         Err(VaultClientError::Refused { status, reason }) if status == 422 => {
@@ -110,7 +113,8 @@ async fn a_client_lists_signs_and_compares_the_contents_of_a_vault() {
     let name = names[4].1.to_string();
     std::fs::remove_file(stage.folder("repo/mail/data").join(&name[..2]).join(&name)).unwrap();
     let missing = Finding::Missing { kind: BlobKind::Data, names: [names[4].1].into() };
-    assert_eq!(client.compare(&mail, &key, (3, &less)).await.unwrap(), [missing]);
+    assert_eq!(client.head(&mail, &key).await.unwrap(), Some((3, less.clone())));
+    assert_eq!(less.compare(&client.list(&mail, 7).await.unwrap()), [missing]);
     let challenge = Challenge::generate(BlobKind::Data, &contents[4], &mut rand::rng());
     let outcome = client.challenge(&mail, &challenge).await.unwrap();
     assert!(matches!(outcome, Outcome::Unanswered(_, ref why) if why.contains("404")), "{outcome:?}");

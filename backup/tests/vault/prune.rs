@@ -7,7 +7,9 @@ use crate::restic_process::{backup, repository, restic};
 use jiff::{SignedDuration, Timestamp};
 use std::path::Path;
 use std::time::Duration;
-use thermidor_backup::restic::{Repository, ResticError, Restore, RetentionPolicy, SnapshotId};
+use thermidor_backup::restic::{
+    IgnoredSnapshots, Repository, ResticError, Restore, RetentionPolicy, SnapshotId,
+};
 use thermidor_backup::vault::{BlobKind, Folder, Signer, StatementBody, VaultClient};
 
 const KEEP: RetentionPolicy = RetentionPolicy {
@@ -64,7 +66,8 @@ async fn pruning_deletes_only_what_a_signed_list_names() {
     let lacking = RetentionPolicy { before: Some(now - SignedDuration::from_hours(24 * 10)), ..KEEP };
     assert!(restic.forget_dry_run(&bobs, &lacking, now).await.unwrap().is_empty());
     let used = stage.vault.usage(&home("bob")).unwrap().used;
-    let forget = restic.forget(&bobs, &KEEP, now).await.unwrap().expect("nothing goes");
+    let expired = restic.expired_snapshots(&bobs, &KEEP, now, &IgnoredSnapshots::default()).await.unwrap();
+    let forget = restic.plan_prune(&bobs, &expired, None).await.unwrap();
     assert_eq!(forget.snapshots.iter().collect::<Vec<_>>(), [&going[0].id]);
     let of = |kind| forget.blobs.iter().filter(|(k, _)| *k == kind).count();
     assert_eq!(of(BlobKind::Snapshots), 1);
@@ -116,7 +119,9 @@ async fn pruning_deletes_only_what_a_signed_list_names() {
     restic.check(&bobs, 100).await.unwrap();
     look(&bobs, &newest.snapshot, 13).await;
     look(&bobs, &later.snapshot, 14).await;
-    assert_eq!(restic.forget(&bobs, &KEEP, now).await.unwrap(), None);
+    assert!(
+        restic.expired_snapshots(&bobs, &KEEP, now, &IgnoredSnapshots::default()).await.unwrap().is_empty()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +133,7 @@ async fn a_snapshot_from_the_future_replaces_no_other() {
     restic.init(&bobs).await.unwrap();
     backup(&restic, &bobs, &mail).await.unwrap();
     earlier(&stage, dir.path(), &mail, -400).await;
-    let done = restic.forget(&bobs, &KEEP, Timestamp::now()).await;
+    let done = restic.expired_snapshots(&bobs, &KEEP, Timestamp::now(), &IgnoredSnapshots::default()).await;
     assert!(matches!(done, Err(ResticError::Future(_))), "{done:?}");
     assert_eq!(restic.snapshots(&bobs).await.unwrap().len(), 2);
 }
