@@ -5,7 +5,6 @@
 use crate::job::challenge_store::ChallengeStore;
 use crate::job::{JobError, VaultJob, complete_record};
 use crate::vault::{BlobKind, BlobName, Finding, Folder, Head, Outcome, VaultClient};
-use std::collections::BTreeSet;
 use thermidor_model::backup::{BackupRecord, DOUBTS_MAX};
 use thermidor_model::name::UnixMs;
 
@@ -83,10 +82,7 @@ impl VaultJob<'_> {
             self.last_head(&mut client, folder, record).await
         };
         match shown.await {
-            Ok(Some(head)) => {
-                let there = head.blobs.get(&BlobKind::Data);
-                wrong.retain(|(name, _)| there.is_some_and(|there| there.contains(name)));
-            }
+            Ok(Some(head)) => wrong.retain(|(name, _)| head.names(BlobKind::Data).contains(name)),
             Ok(None) => {}
             Err(error) => {
                 tracing::info!(vault = %self.vault, "the vault's head does not explain the missing answers: {error}")
@@ -104,8 +100,7 @@ impl VaultJob<'_> {
         head: &Head,
     ) -> Result<(), JobError> {
         let Some(asked) = &mut record.asked else { return Ok(()) };
-        let none = BTreeSet::new();
-        let there = head.blobs.get(&BlobKind::Data).unwrap_or(&none);
+        let there = head.names(BlobKind::Data);
         asked.doubtful.retain(|text| BlobName::read(text).is_some_and(|name| there.contains(&name)));
         while let Some(name) = asked.doubtful.first().and_then(|text| BlobName::read(text)) {
             let finding = match client.is_blob_intact(folder, BlobKind::Data, name).await {

@@ -99,10 +99,8 @@ impl ChallengeStore {
 
     /// Drops challenges about blobs that the home has had deleted: they are not in its signed head of that number.
     pub fn reconcile(&mut self, number: u64, head: &Head) {
-        let none = BTreeSet::new();
-        self.challenges.retain(|challenge| {
-            head.blobs.get(&challenge.question.kind).unwrap_or(&none).contains(&challenge.question.name)
-        });
+        self.challenges
+            .retain(|Challenge { question, .. }| head.names(question.kind).contains(&question.name));
         self.head = number;
     }
 

@@ -5,7 +5,7 @@
 use super::{JobError, VaultJob, complete_record};
 use crate::recovery_kit::Kit;
 use crate::restic::{Repository, ResticError};
-use crate::vault::{BlobKind, BlobName, Head, VaultClientError};
+use crate::vault::{BlobKind, BlobName, VaultClientError};
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
 
@@ -112,7 +112,7 @@ impl VaultJob<'_> {
         let keys = self.restic.keys(&self.repository(None)?).await?;
         let ours = keys.into_iter().find(|key| key.current).ok_or(JobError::Kit)?;
         let listed = self.vault_client().await?.list(&self.folder()?, now).await?;
-        Ok(keys_of(&listed).filter(|name| !ours.has_name(name)).copied().collect())
+        Ok(listed.names(BlobKind::Keys).iter().filter(|name| !ours.has_name(name)).copied().collect())
     }
 
     async fn announce_keys(
@@ -123,7 +123,8 @@ impl VaultJob<'_> {
         self.ensure_deletable().await?;
         let mut client = self.vault_client().await?;
         let listed = client.list(&self.folder()?, now()).await?;
-        let gone = keys_of(&listed).filter(|name| record.old_keys.contains(&name.to_string()));
+        let gone =
+            listed.names(BlobKind::Keys).iter().filter(|name| record.old_keys.contains(&name.to_string()));
         let gone: Vec<_> = gone.map(|name| (BlobKind::Keys, *name)).collect();
         if !gone.is_empty() {
             self.delete_blobs(&mut client, gone, None, record, now).await?;
@@ -131,8 +132,4 @@ impl VaultJob<'_> {
         record.old_keys.clear();
         Ok(())
     }
-}
-
-fn keys_of(listed: &Head) -> impl Iterator<Item = &BlobName> {
-    listed.blobs.get(&BlobKind::Keys).into_iter().flatten()
 }

@@ -29,9 +29,7 @@ impl VaultJob<'_> {
         record: &BackupRecord,
     ) -> Result<Option<Vec<(BlobKind, BlobName)>>, JobError> {
         let mut added = self.vault_client().await?.listing(&self.folder()?).await?.sizes;
-        added.retain(|(kind, name), _| {
-            *kind != BlobKind::Locks && before.blobs.get(kind).is_none_or(|names| !names.contains(name))
-        });
+        added.retain(|(kind, name), _| *kind != BlobKind::Locks && !before.names(*kind).contains(name));
         let bytes = added.values().copied().fold(0, u64::saturating_add);
         let has_snapshot = record.snapshot.as_deref().is_some_and(|id| {
             added.keys().any(|(kind, name)| *kind == BlobKind::Snapshots && name.to_string().starts_with(id))

@@ -94,7 +94,7 @@ impl PrunePlan {
     /// Whether it is still valid for the vault's present listing. A newer snapshot may need blobs in it; then it has to
     /// be computed again.
     pub fn is_valid_for(&self, listed: &Head) -> bool {
-        listed.blobs.get(&BlobKind::Snapshots).is_none_or(|now| now.is_subset(&self.known))
+        listed.snapshots().is_subset(&self.known)
     }
 }
 

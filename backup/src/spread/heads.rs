@@ -97,7 +97,7 @@ impl Spread {
     fn adopt(&self, head: Head) {
         let mut known = self.known.lock();
         if let Some(spread) = &head.spread {
-            let packs = head.blobs.get(&BlobKind::Data).into_iter().flatten().copied();
+            let packs = head.names(BlobKind::Data).iter().copied();
             known.pack_lengths.extend(packs.zip(spread.pack_lengths.iter().copied()));
             known.config = Some(spread.config.clone().into());
             known.first_key = spread.first_key.clone().map(Into::into);
@@ -129,7 +129,7 @@ impl Spread {
         }
         let survey = self.survey().await?;
         let mut pack_lengths = Vec::new();
-        for pack in head.blobs.get(&BlobKind::Data).into_iter().flatten() {
+        for pack in head.names(BlobKind::Data) {
             pack_lengths.push(self.cut_of(None, *pack).await?.length);
         }
         let config = self.known.lock().config.clone().ok_or_else(SpreadError::not_found)?.to_vec();

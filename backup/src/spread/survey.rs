@@ -22,7 +22,7 @@ const NAMES_MAX: u64 = 1 << 19;
 /// How many names of a kind a friend may list, so that it can't use up the home's memory: twice those that are signed, and
 /// what a backup of terabytes adds.
 fn names_max(head: Option<&Head>, kind: BlobKind) -> u64 {
-    let signed = head.and_then(|head| head.blobs.get(&kind)).map_or(0, |names| names.len() as u64);
+    let signed = head.map_or(0, |head| head.names(kind).len() as u64);
     let further = match kind {
         BlobKind::Data if signed == 0 => NAMES_MAX,
         BlobKind::Data => 200_000,
@@ -67,7 +67,7 @@ pub(super) fn blobs_of(head: &Head) -> impl Iterator<Item = Blob> {
 }
 
 pub(super) fn is_in(head: Option<&Head>, (kind, name): Blob) -> bool {
-    head.and_then(|head| head.blobs.get(&kind)).is_some_and(|names| names.contains(&name))
+    head.is_some_and(|head| head.names(kind).contains(&name))
 }
 
 impl Spread {

@@ -81,17 +81,20 @@ impl Head {
         head
     }
 
-    pub fn snapshots(&self) -> &BTreeSet<BlobName> {
+    pub fn names(&self, kind: BlobKind) -> &BTreeSet<BlobName> {
         static NONE: BTreeSet<BlobName> = BTreeSet::new();
-        self.blobs.get(&BlobKind::Snapshots).unwrap_or(&NONE)
+        self.blobs.get(&kind).unwrap_or(&NONE)
+    }
+
+    pub fn snapshots(&self) -> &BTreeSet<BlobName> {
+        self.names(BlobKind::Snapshots)
     }
 
     /// What is missing from a newer listing.
     pub fn compare(&self, listed: &Head) -> Vec<Finding> {
-        let none = BTreeSet::new();
-        let missing = self.blobs.iter().map(|(&kind, known)| {
-            let shown = listed.blobs.get(&kind).unwrap_or(&none);
-            Finding::Missing { kind, names: known.difference(shown).copied().collect() }
+        let missing = self.blobs.iter().map(|(&kind, known)| Finding::Missing {
+            kind,
+            names: known.difference(listed.names(kind)).copied().collect(),
         });
         missing.filter(|f| !matches!(f, Finding::Missing { names, .. } if names.is_empty())).collect()
     }
