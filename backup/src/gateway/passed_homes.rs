@@ -6,6 +6,7 @@ use super::send_counts::SendCounts;
 use super::switchboard::{GatewayLine, Switchboard};
 use crate::transport::{TransportKey, home_asked_for, set_socket_options};
 use crate::vault::Vault;
+use crate::vault::rate_limits::pause;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -240,10 +241,7 @@ async fn flow(
         if count == 0 {
             return to.shutdown().await;
         }
-        let delay = delay(count);
-        if !delay.is_zero() {
-            tokio::time::sleep(delay).await;
-        }
+        pause(delay(count)).await;
         to.write_all(&chunk[..count]).await?;
         to.flush().await?;
         if count == chunk.len() {

@@ -4,7 +4,7 @@ use super::error::{PlaceError, if_there};
 use super::files::{NamesAndSizes, Pieces, RepositoryFile, TOP};
 use super::http;
 use crate::restic::Secret;
-use crate::vault::response::V2;
+use crate::vault::download::V2;
 use crate::vault::{BlobKind, BlobName};
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, header};
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! HTTP to one friend's vault, for files and lists. Connections are used again. An upload may take any time while bytes
 //! move, and a download while it keeps up a minimal rate.
 
-use crate::vault::response::V2;
+use crate::vault::download::V2;
 use bytes::buf::Chain;
 use bytes::{Buf, Bytes};
 use http_body_util::{BodyExt, Full};

@@ -1,10 +1,8 @@
 //! The limit on what this radiator sends to its friends.
 
-use crate::vault::rate_limits::TokenBucket;
-use parking_lot::Mutex;
+use crate::vault::rate_limits::{Pacer, pause};
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 /// Bytes that are sent at once under a limit. Connections take turns, and a vault closes one that is silent for a minute.
@@ -13,34 +11,20 @@ const PIECE: usize = 16 << 10;
 const REQUEST_MAX: usize = 1 << 10;
 
 /// The line that uploads share. Clones are the same.
-#[derive(Clone)]
-pub struct Uplink {
-    bucket: Arc<Mutex<TokenBucket>>,
-    begun: Instant,
-}
-
-impl Default for Uplink {
-    fn default() -> Self {
-        Self { bucket: Arc::default(), begun: Instant::now() }
-    }
-}
+#[derive(Clone, Default)]
+pub struct Uplink(Arc<Pacer>);
 
 impl Uplink {
     /// `bytes_s` gives the present limit, if there is one. It is asked again and again during an upload.
     pub fn throttle(&self, bytes_s: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Throttle {
-        Throttle { uplink: self.clone(), bytes_s: Arc::new(bytes_s) }
-    }
-
-    fn delay(&self, bytes: usize, bytes_s: u64) -> Duration {
-        let now_us = self.begun.elapsed().as_micros() as u64;
-        Duration::from_micros(self.bucket.lock().take(bytes as u64, bytes_s, now_us))
+        Throttle { pacer: self.0.clone(), bytes_s: Arc::new(bytes_s) }
     }
 }
 
 /// Keeps what is sent through it, and through all others of its [`Uplink`], below a limit.
 #[derive(Clone)]
 pub struct Throttle {
-    uplink: Uplink,
+    pacer: Arc<Pacer>,
     bytes_s: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
 }
 
@@ -52,7 +36,7 @@ impl Throttle {
     /// Waits until that many bytes may be sent.
     pub(crate) async fn wait_for(&self, bytes: usize) {
         if let Some(bytes_s) = (self.bytes_s)() {
-            tokio::time::sleep(self.uplink.delay(bytes, bytes_s)).await;
+            tokio::time::sleep(self.pacer.delay(bytes, Some(bytes_s))).await;
         }
     }
 
@@ -62,10 +46,7 @@ impl Throttle {
             return to.flush().await;
         };
         for piece in bytes.chunks(PIECE) {
-            let delay = self.uplink.delay(piece.len(), bytes_s);
-            if !delay.is_zero() {
-                tokio::time::sleep(delay).await;
-            }
+            pause(self.pacer.delay(piece.len(), Some(bytes_s))).await;
             to.write_all(piece).await?;
             to.flush().await?;
         }

@@ -4,11 +4,11 @@
 use super::blob::{BlobKind, BlobName};
 use super::capacity::Capacity;
 use super::challenge::{Answer, Challenge, Outcome};
+use super::download::V2;
 use super::head::Head;
 use super::listing::Listing;
 use super::pending_deletions::DeletionList;
 use super::request_path::Folder;
-use super::response::V2;
 use super::signed_statement::{HomeKey, SignatureError, SignedStatement, StatementBody};
 use super::statement_error::StatementError;
 use super::terms::Terms;

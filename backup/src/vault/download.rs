@@ -4,8 +4,8 @@
 use super::blob::{BlobKind, Item};
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
+use super::rate_limits::pause;
 use super::request_path::{Folder, View};
-use super::response::{Body, ServerResponse, V1, V2, pause};
 use bytes::Bytes;
 use futures::stream;
 use http_body_util::{BodyExt, StreamBody};
@@ -21,6 +21,14 @@ use tokio::sync::mpsc;
 const PIECE: usize = 256 << 10;
 /// The same for lists.
 const LIST_PIECE: usize = 64 << 10;
+
+/// Format of lists with sizes.
+pub(crate) const V2: &str = "application/vnd.x.restic.rest.v2";
+/// Format of lists of names alone.
+const V1: &str = "application/vnd.x.restic.rest.v1";
+
+pub(super) type Body = http_body_util::combinators::UnsyncBoxBody<Bytes, io::Error>;
+pub(super) type ServerResponse = Response<Body>;
 
 /// The requested bytes of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use super::error::Refusal;
 use super::listing::Listing;
 use super::pending_deletions::PendingDeletions;
 use super::quota::{Quota, is_shown};
-use super::rate_limits::TokenBucket;
+use super::rate_limits::Pacer;
 use super::request_path::{Folder, View};
 use super::signed_statement::HomeKey;
 use super::terms::Terms;
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::Duration;
 use thermidor_model::mail::holding::HoldRequest;
 use thermidor_model::name::HomeName;
 use tokio::sync::Semaphore;
@@ -71,9 +71,8 @@ pub(super) struct FriendSpace {
     pub statements: Arc<Semaphore>,
     pub records_sent: Arc<Semaphore>,
     pub connections: Semaphore,
-    up: Mutex<TokenBucket>,
-    down: Mutex<TokenBucket>,
-    begun: Instant,
+    up: Pacer,
+    down: Pacer,
 }
 
 impl FriendSpace {
@@ -108,9 +107,8 @@ impl FriendSpace {
             statements: Arc::new(Semaphore::new(1)),
             records_sent: Arc::new(Semaphore::new(RECORDS_SENT_MAX)),
             connections: Semaphore::new(CONNECTIONS_MAX),
-            up: Mutex::default(),
-            down: Mutex::default(),
-            begun: Instant::now(),
+            up: Pacer::default(),
+            down: Pacer::default(),
         })
     }
 
@@ -222,18 +220,13 @@ impl FriendSpace {
         Ok(())
     }
 
-    /// How long to wait after receiving bytes at a minute of the day, in µs.
-    pub fn upload_delay(&self, bytes: usize, minute: u16) -> u64 {
-        self.wait(&self.up, bytes, self.terms().hours.up_at(minute))
+    /// How long to wait after receiving bytes at a minute of the day.
+    pub fn upload_delay(&self, bytes: usize, minute: u16) -> Duration {
+        self.up.delay(bytes, self.terms().hours.up_at(minute))
     }
 
-    /// How long to wait before sending bytes, in µs.
-    pub fn download_delay(&self, bytes: usize) -> u64 {
-        self.wait(&self.down, bytes, self.terms().hours.down)
-    }
-
-    fn wait(&self, bucket: &Mutex<TokenBucket>, bytes: usize, rate: Option<u64>) -> u64 {
-        let now = self.begun.elapsed().as_micros() as u64;
-        rate.map_or(0, |rate| bucket.lock().take(bytes as u64, rate, now))
+    /// How long to wait before sending bytes.
+    pub fn download_delay(&self, bytes: usize) -> Duration {
+        self.down.delay(bytes, self.terms().hours.down)
     }
 }

@@ -18,7 +18,6 @@ mod quota;
 pub(crate) mod rate_limits;
 mod removed_friends;
 pub(crate) mod request_path;
-pub(crate) mod response;
 mod server;
 mod signed_statement;
 mod stale_locks;
@@ -55,8 +54,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::tz::TimeZone;
-use parking_lot::{Mutex, RwLock};
-use rate_limits::TokenBucket;
+use parking_lot::RwLock;
+use rate_limits::Pacer;
 use rustix::fs::FlockOperation;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -135,8 +134,7 @@ struct Inner {
     settings: VaultSettings,
     spaces: RwLock<BTreeMap<HomeName, Arc<FriendSpace>>>,
     connections: Semaphore,
-    up: Mutex<TokenBucket>,
-    begun: Instant,
+    up: Pacer,
     /// Released when the vault is dropped.
     _lock: File,
 }
@@ -161,8 +159,7 @@ impl Vault {
             settings,
             spaces: RwLock::default(),
             connections: Semaphore::new(CONNECTIONS_MAX),
-            up: Mutex::default(),
-            begun: Instant::now(),
+            up: Pacer::default(),
             _lock: lock,
         })))
     }
@@ -185,12 +182,12 @@ impl Vault {
     /// How long bytes from a friend must wait that are passed on for it. They count towards its `up`.
     pub(crate) fn delay_from(&self, friend: &HomeName, bytes: usize) -> Duration {
         let space = self.space(friend.as_str());
-        Duration::from_micros(space.map_or(0, |space| space.upload_delay(bytes, self.minute())))
+        space.map_or(Duration::ZERO, |space| space.upload_delay(bytes, self.minute()))
     }
 
     /// The same for bytes to it, and its `down`.
     pub(crate) fn delay_to(&self, friend: &HomeName, bytes: usize) -> Duration {
-        Duration::from_micros(self.space(friend.as_str()).map_or(0, |space| space.download_delay(bytes)))
+        self.space(friend.as_str()).map_or(Duration::ZERO, |space| space.download_delay(bytes))
     }
 
     /// Refuses a friend's requests from now on. Its data stay on disk.
@@ -315,8 +312,7 @@ impl Vault {
         crate::schedule::minute(self.now(), &self.0.settings.zone)
     }
 
-    fn upload_delay(&self, bytes: usize) -> u64 {
-        let now = self.0.begun.elapsed().as_micros() as u64;
-        self.0.settings.up.map_or(0, |rate| self.0.up.lock().take(bytes as u64, rate, now))
+    fn upload_delay(&self, bytes: usize) -> Duration {
+        self.0.up.delay(bytes, self.0.settings.up)
     }
 }

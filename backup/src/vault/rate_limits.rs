@@ -1,6 +1,8 @@
-//! Bandwidth limits (a token bucket) and the hours at which a friend may send. Pure: the time is an argument. Reading
-//! is never refused, since the friend's house may have burnt down.
+//! Bandwidth limits (a token bucket) and the hours at which a friend may send. Pure, but for `Pacer` and `pause`.
+//! Reading is never refused, since the friend's house may have burnt down.
 
+use parking_lot::Mutex;
+use std::time::{Duration, Instant};
 use thermidor_model::backup::UploadLimit;
 pub use thermidor_model::backup::Window;
 
@@ -53,6 +55,33 @@ impl TokenBucket {
         self.seen_us = self.seen_us.max(now_us);
         self.level = (self.level + gone * rate).min(rate * 250_000) - i128::from(bytes) * 1_000_000;
         u64::try_from(-self.level / rate).unwrap_or(0)
+    }
+}
+
+/// A token bucket that goes by the real time.
+#[derive(Debug)]
+pub struct Pacer {
+    bucket: Mutex<TokenBucket>,
+    begun: Instant,
+}
+
+impl Default for Pacer {
+    fn default() -> Self {
+        Self { bucket: Mutex::default(), begun: Instant::now() }
+    }
+}
+
+impl Pacer {
+    /// How long to wait for bytes at so many a second; `None` is unlimited.
+    pub fn delay(&self, bytes: usize, rate: Option<u64>) -> Duration {
+        let now_us = self.begun.elapsed().as_micros() as u64;
+        Duration::from_micros(rate.map_or(0, |rate| self.bucket.lock().take(bytes as u64, rate, now_us)))
+    }
+}
+
+pub async fn pause(delay: Duration) {
+    if !delay.is_zero() {
+        tokio::time::sleep(delay).await;
     }
 }
 

@@ -1,10 +1,11 @@
 //! HTTP requests and answers. Credentials are checked before anything else.
 
 use super::blob::Item;
+use super::download::{Body, ServerResponse};
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
+use super::rate_limits::pause;
 use super::request_path::{Endpoint, Folder, RequestPath, Resource, View};
-use super::response::{Body, ServerResponse, pause};
 use super::upload::Upload;
 use super::{Caller, Vault, authentication, download, request_path};
 use crate::recovery_kit::rotation::Announcement;
