@@ -3,10 +3,9 @@
 
 use super::blob::{BlobKind, FileInfo, Item};
 use super::blob_store::TemporaryFile;
-use super::content_check::ContentCheck;
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
-use super::verification::is_damage;
+use super::verification::{ContentCheck, is_damage};
 use std::io::Write;
 use std::sync::Arc;
 
