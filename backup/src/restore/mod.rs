@@ -36,7 +36,7 @@ pub use staging::{delete_kept_files, discard_restored, new_staging, staging, syn
 pub use swap::{ExchangeResult, exchange, finish, has_restored, next_files, source};
 pub use unchanged::link_unchanged;
 pub use volume_root::{BEFORE, STAGING, is_not_service_data, remove};
-pub(crate) use volume_root::{RESTORE_ENTRIES, is_there};
+pub(crate) use volume_root::{RESTORE_ENTRIES, is_there, metadata_if_there};
 
 #[cfg(test)]
 mod mail_devices_tests;

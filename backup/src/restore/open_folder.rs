@@ -1,6 +1,7 @@
 //! File operations in a folder that a running service can change. A folder is held open, and no symbolic link is
 //! followed below it, so whatever the service renames or replaces meanwhile, nothing outside of the volume is reached.
 
+use super::volume_root::metadata_if_there;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
@@ -72,10 +73,7 @@ impl OpenFolder {
 
     /// What an entry is; `None` if it does not exist.
     pub fn about(&self, name: impl AsRef<OsStr>) -> io::Result<Option<Metadata>> {
-        match self.entry(name).symlink_metadata() {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            about => about.map(Some),
-        }
+        metadata_if_there(&self.entry(name))
     }
 
     /// The names of its entries, sorted.

@@ -3,7 +3,7 @@
 
 use super::claim::FolderClaim;
 use super::staging::new_staging;
-use super::volume_root::is_not_service_data;
+use super::volume_root::{is_not_service_data, metadata_if_there};
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -39,10 +39,8 @@ pub fn link_unchanged(
             let path = folder.join(entry.file_name());
             let present = root.join(&path);
             // Neither follows a link, and only folders are entered.
-            let (then, now) = match present.symlink_metadata() {
-                Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-                now => (entry.metadata()?, now?),
-            };
+            let Some(now) = metadata_if_there(&present)? else { continue };
+            let then = entry.metadata()?;
             if then.is_dir() && now.is_dir() && !is_not_service_data(path.as_os_str()) {
                 folders.push(path);
             } else if is_unchanged((entry.path().as_path(), &then), (present.as_path(), &now))? {

@@ -1,6 +1,7 @@
 //! What a restore adds to a volume's root beside the data, and file operations that follow no link.
 
 use std::ffi::OsStr;
+use std::fs::Metadata;
 use std::io;
 use std::path::Path;
 
@@ -22,21 +23,21 @@ pub fn is_not_service_data(name: &OsStr) -> bool {
     RESTORE_ENTRIES.iter().chain(&["lost+found"]).any(|ours| name == *ours)
 }
 
-/// Whether a path is a folder and not a link to one: a service may have created links anywhere.
-pub(super) fn is_folder(path: &Path) -> io::Result<bool> {
+/// What is at a path, without following a link; `None` if nothing is.
+pub(crate) fn metadata_if_there(path: &Path) -> io::Result<Option<Metadata>> {
     match path.symlink_metadata() {
-        Ok(about) => Ok(about.is_dir()),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(e) => Err(e),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        about => about.map(Some),
     }
 }
 
+/// Whether a path is a folder and not a link to one: a service may have created links anywhere.
+pub(super) fn is_folder(path: &Path) -> io::Result<bool> {
+    Ok(metadata_if_there(path)?.is_some_and(|about| about.is_dir()))
+}
+
 pub(crate) fn is_there(path: &Path) -> io::Result<bool> {
-    match path.symlink_metadata() {
-        Ok(_) => Ok(true),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(e) => Err(e),
-    }
+    Ok(metadata_if_there(path)?.is_some())
 }
 
 /// Deletes a file, link or folder if it exists.

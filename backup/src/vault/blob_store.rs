@@ -4,6 +4,7 @@
 
 use super::blob::{BlobKind, BlobName, FileInfo, Item};
 use super::request_path::Folder;
+use crate::restore::metadata_if_there;
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags, Timespec, Timestamps, UTIME_OMIT};
 use std::fs::{self, File};
 use std::io;
@@ -117,11 +118,7 @@ impl BlobStore {
     }
 
     pub fn file_info(&self, item: &Item) -> io::Result<Option<FileInfo>> {
-        match fs::symlink_metadata(self.path(item)) {
-            Ok(metadata) => Ok(Some(found(&metadata))),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(e),
-        }
+        Ok(metadata_if_there(&self.path(item))?.as_ref().map(found))
     }
 
     /// Calls `each` for every blob of a kind and skips other files. Stops at the first error of `each`.

@@ -3,7 +3,7 @@
 
 use super::Vault;
 use super::blob_store::make_dir;
-use crate::restore::is_there;
+use crate::restore::{is_there, metadata_if_there};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -103,21 +103,13 @@ fn remove_some(path: &Path, files: &mut usize) -> io::Result<bool> {
 
 /// Bytes of all files below a path; files that vanish meanwhile count as 0.
 fn bytes_in(path: &Path) -> io::Result<u64> {
-    let passed = |e: io::Error| if e.kind() == io::ErrorKind::NotFound { Ok(0) } else { Err(e) };
-    let about = match fs::symlink_metadata(path) {
-        Ok(about) => about,
-        Err(e) => return passed(e),
-    };
+    let Some(about) = metadata_if_there(path)? else { return Ok(0) };
     if !about.is_dir() {
         return Ok(about.len());
     }
-    let entries = match fs::read_dir(path) {
-        Ok(entries) => entries,
-        Err(e) => return passed(e),
-    };
     let mut bytes = 0;
-    for entry in entries {
-        bytes += bytes_in(&entry?.path())?;
+    for entry in entries_in(path)? {
+        bytes += bytes_in(&entry.path())?;
     }
     Ok(bytes)
 }

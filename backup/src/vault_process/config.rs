@@ -13,7 +13,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_host::durable_file::write_if_changed;
+use thermidor_host::durable_file::{read_if_there, write_if_changed};
 use thermidor_model::backup::UploadLimit;
 use thermidor_model::gateway::Passage;
 use thermidor_model::mail::holding::HoldOffer;
@@ -209,11 +209,8 @@ impl ConfigWatcher {
     /// The configuration, if it has changed. An invalid one is reported once.
     pub(super) fn read_if_changed(&mut self, folder: &Path) -> Result<Option<VaultConfig>, ConfigError> {
         let path = folder.join(FILE);
-        let text = match fs::read(&path) {
-            Ok(text) => Zeroizing::new(text),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(e) => return Err(ConfigError::Io(path, e)),
-        };
+        let text = read_if_there(&path).map_err(|e| ConfigError::Io(path.clone(), e))?;
+        let Some(text) = text.map(Zeroizing::new) else { return Ok(None) };
         let hash = blake3::hash(&text);
         if self.0.replace(hash) == Some(hash) {
             return Ok(None);
