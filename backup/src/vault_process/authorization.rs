@@ -37,8 +37,7 @@ pub enum AccessRefusal {
 
 /// Finds the friend with that key.
 pub fn authorize(config: &VaultConfig, key: TransportKey, generation: u64) -> Result<Access, AccessRefusal> {
-    let found = config.friends.iter().find(|(_, friend)| friend.transport == key);
-    let Some((friend, agreed)) = found else {
+    let Some((friend, agreed)) = config.friend_with(key) else {
         if config.transport().is_some_and(|own| own.public() == key) {
             return Err(AccessRefusal::OwnVault(config.home.clone()));
         }
@@ -59,7 +58,7 @@ pub fn friend_of_earlier_generation(
     key: TransportKey,
     generation: u64,
 ) -> Option<HomeName> {
-    let (friend, agreed) = config.friends.iter().find(|(_, friend)| friend.transport == key)?;
+    let (friend, agreed) = config.friend_with(key)?;
     (generation < agreed.generation && generation != RECOVERING_GENERATION).then(|| friend.clone())
 }
 

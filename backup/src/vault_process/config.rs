@@ -162,6 +162,10 @@ impl VaultConfig {
             && !self.passes.keys().any(|passed| passed.as_str() == name)
     }
 
+    pub(super) fn friend_with(&self, key: TransportKey) -> Option<(&HomeName, &FriendConfig)> {
+        self.friends.iter().find(|(_, friend)| friend.transport == key)
+    }
+
     /// The name by which a friend knows this home.
     pub(super) fn name_at(&self, friend: &HomeName) -> &HomeName {
         self.friends.get(friend).and_then(|agreed| agreed.calls_us.as_ref()).unwrap_or(&self.home)

@@ -11,7 +11,7 @@ use crate::transport::{
     serve_connections, welcome,
 };
 use crate::vault::{DeletionList, SignedStatement, Vault};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -63,7 +63,7 @@ struct ConnectionGuard<'a>(&'a Listeners, HomeName);
 
 impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
-        let mut visits = self.0.visits();
+        let mut visits = self.0.visits.lock();
         let visit = visits.entry(self.1.clone()).or_default();
         visit.now = visit.now.saturating_sub(1);
         visit.last = unix_ms();
@@ -88,8 +88,8 @@ impl Listeners {
         Self { vault, gateway, present, run, visits: Mutex::default(), left, guests, handshakes }
     }
 
-    fn visits(&self) -> MutexGuard<'_, BTreeMap<HomeName, ConnectionStats>> {
-        self.visits.lock()
+    fn active_config(&self) -> Option<Arc<ActiveConfig>> {
+        self.present.borrow().clone()
     }
 
     /// Accepts and serves connections. Dropping it closes all of them.
@@ -120,7 +120,7 @@ impl Listeners {
 
     async fn receive(&self, stream: TcpStream) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         const CROWDED: &str = "too many newer handshakes are under way";
-        let Some(present) = self.present.borrow().clone() else { return Ok(()) };
+        let Some(present) = self.active_config() else { return Ok(()) };
         let asked =
             self.handshakes.run(timeout(PATIENCE, peek_server_name(&stream))).await.ok_or(CROWDED)???;
         // A caller that this home's own gateway has passed on still asks for it by name.
@@ -153,12 +153,7 @@ impl Listeners {
 
     /// The claim of a later generation, for a friend that shows an earlier one.
     async fn later_generation_claim(&self, key: TransportKey, generation: u64) -> Option<SignedStatement> {
-        let friend = {
-            let present = self.present.borrow();
-            present
-                .as_ref()
-                .and_then(|present| friend_of_earlier_generation(&present.config, key, generation))
-        }?;
+        let friend = friend_of_earlier_generation(&self.active_config()?.config, key, generation)?;
         let vault = self.vault.clone();
         let read = tokio::task::spawn_blocking(move || vault.generation_claim(&friend)).await;
         read.unwrap_or_else(|error| {
@@ -168,14 +163,10 @@ impl Listeners {
     }
 
     fn note_generation(&self, key: TransportKey, generation: u64) {
-        let friend = {
-            let present = self.present.borrow();
-            let friends = present.iter().flat_map(|present| &present.config.friends);
-            friends.filter(|(_, friend)| friend.transport == key).map(|(name, _)| name.clone()).next()
-        };
-        if let Some(friend) = friend {
-            let mut visits = self.visits();
-            let visit = visits.entry(friend).or_default();
+        let Some(present) = self.active_config() else { return };
+        if let Some((friend, _)) = present.config.friend_with(key) {
+            let mut visits = self.visits.lock();
+            let visit = visits.entry(friend.clone()).or_default();
             visit.generation = visit.generation.max(generation);
         }
     }
@@ -205,12 +196,12 @@ impl Listeners {
                 let why = format!("{friend} is not under passes: in the settings of its vault");
                 return timeout(FIRST_MAX, refuse(&mut io, &why, None)).await?;
             };
-            self.visits().entry(friend).or_default().last = unix_ms();
+            self.visits.lock().entry(friend).or_default().last = unix_ms();
             timeout(FIRST_MAX, welcome(&mut io, first)).await??;
             return self.gateway.serve_line(&passed, io).await;
         }
         {
-            let mut visits = self.visits();
+            let mut visits = self.visits.lock();
             let visit = visits.entry(friend.clone()).or_default();
             if visit.now >= FRIEND_CONNECTIONS_MAX {
                 return Err(io::Error::other(format!("{friend} has too many connections")));
@@ -277,11 +268,9 @@ impl Listeners {
     }
 
     fn status(&self) -> Status {
-        let names: Vec<HomeName> = {
-            let present = self.present.borrow();
-            present.iter().flat_map(|present| present.config.friends.keys().cloned()).collect()
-        };
-        let friends = names.into_iter().map(|name| {
+        let present = self.active_config();
+        let names = present.iter().flat_map(|present| present.config.friends.keys().cloned());
+        let friends = names.map(|name| {
             let mut status = FriendStatus::default();
             if let Some(usage) = self.vault.usage(&name) {
                 status.used = usage.used;
@@ -292,7 +281,7 @@ impl Listeners {
             status.kit_said = self.vault.announced_kit(&name);
             status.hold_request = self.vault.hold_request(&name);
             status.announced = self.vault.deletions(&name).iter().map(announced).collect();
-            if let Some(visits) = self.visits().get(&name) {
+            if let Some(visits) = self.visits.lock().get(&name) {
                 status.last_seen = (visits.last > 0).then_some(visits.last);
                 status.connections = visits.now;
                 status.generation_heard = visits.generation;
