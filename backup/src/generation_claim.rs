@@ -2,7 +2,7 @@
 //! vaults keep the claim and send it to an earlier generation of the home that connects. Only this signed claim makes
 //! the earlier generation stop: what a vault itself reports stops nobody.
 
-use crate::vault::{HomeKey, SignatureError, SignedStatement, Signer, Statement, StatementBody, VERSION};
+use crate::vault::{HomeKey, SignatureError, SignedStatement, Signer, Statement, StatementBody};
 use thermidor_model::name::{HomeName, UnixMs};
 
 /// Who made the claim, and for whose vault.
@@ -44,20 +44,8 @@ pub fn sign(
     between: &HomeAndVault,
     later: LaterGeneration,
 ) -> Result<SignedStatement, SignatureError> {
-    let HomeAndVault { home, vault } = between.clone();
     let LaterGeneration { generation, since } = later;
-    let says = StatementBody::Mine { since };
-    let folder = String::new();
-    signer.sign(&Statement {
-        version: VERSION,
-        home,
-        vault,
-        generation,
-        number: generation,
-        folder,
-        says,
-        scope: None,
-    })
+    signer.sign(&Statement::about_home(between, generation, generation, StatementBody::Mine { since }))
 }
 
 /// Verifies a claim that a vault has sent; `own` is the present generation. Only a later one is returned.
@@ -82,7 +70,7 @@ pub fn verify(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vault::Head;
+    use crate::vault::{Head, VERSION};
 
     fn name(name: &str) -> HomeName {
         HomeName::new(name).unwrap()

@@ -7,8 +7,9 @@ use super::files::RepositoryFile;
 use super::folder::FolderStore;
 use super::http;
 use super::store::Store;
+use crate::generation_claim::HomeAndVault;
 use crate::recovery_kit::Kit;
-use crate::vault::{BlobKind, SignedStatement, Statement, StatementBody, VERSION};
+use crate::vault::{BlobKind, SignedStatement, Statement, StatementBody};
 use std::path::{Path, PathBuf};
 use thermidor_host::durable_file::read_if_there;
 use thermidor_model::backup::HOME_ITSELF;
@@ -157,17 +158,8 @@ impl OwnPlace {
         Writer { generation, since }: Writer,
         number: u64,
     ) -> Result<(), PlaceError> {
-        let (home, vault, says) = (self.home.clone(), self.name.clone(), StatementBody::Mine { since });
-        let claim = Statement {
-            version: VERSION,
-            home,
-            vault,
-            generation,
-            number,
-            folder: String::new(),
-            says,
-            scope: None,
-        };
+        let between = HomeAndVault { home: self.home.clone(), vault: self.name.clone() };
+        let claim = Statement::about_home(&between, generation, number, StatementBody::Mine { since });
         let signed = kit.signer().and_then(|signer| signer.sign(&claim)).map_err(PlaceError::failed)?;
         let text = serde_json::to_string(&signed).map_err(PlaceError::failed)?;
         // Nothing opens without a claim, so there are two. Files are named by their content.

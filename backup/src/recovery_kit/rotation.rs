@@ -6,7 +6,7 @@
 use crate::generation_claim::HomeAndVault;
 use crate::recovery_kit::{CryptoFailed, Kit};
 use crate::transport::TransportKey;
-use crate::vault::{HomeKey, SignatureError, SignedStatement, Statement, StatementBody, VERSION};
+use crate::vault::{HomeKey, SignatureError, SignedStatement, Statement, StatementBody};
 use crate::word_list;
 use ring::pbkdf2;
 use serde::{Deserialize, Serialize};
@@ -74,13 +74,9 @@ impl Announcement {
         between: &HomeAndVault,
         generation: u64,
     ) -> Result<Self, AnnouncementError> {
-        let HomeAndVault { home, vault } = between.clone();
         let NewKeys { key, transport } = NewKeys::of(new)?;
-        let says = StatementBody::Kit { key, transport };
-        let folder = String::new();
         // It needs no number: repeating it changes nothing, and a person decides.
-        let statement =
-            Statement { version: VERSION, home, vault, generation, number: 0, folder, says, scope: None };
+        let statement = Statement::about_home(between, generation, 0, StatementBody::Kit { key, transport });
         Ok(Self { old: old.signer()?.sign(&statement)?, new: new.signer()?.sign(&statement)? })
     }
 

@@ -3,6 +3,7 @@
 
 use super::blob::{BlobKind, BlobName};
 use super::head::Head;
+use crate::generation_claim::HomeAndVault;
 use crate::transport::TransportKey;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -43,6 +44,19 @@ pub struct Statement {
     /// Only for a deletion list. Early versions of the vault ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<DeletionScope>,
+}
+
+impl Statement {
+    /// A statement about the home itself, and so about no repository.
+    pub(crate) fn about_home(
+        between: &HomeAndVault,
+        generation: u64,
+        number: u64,
+        says: StatementBody,
+    ) -> Self {
+        let HomeAndVault { home, vault } = between.clone();
+        Self { version: VERSION, home, vault, generation, number, folder: String::new(), says, scope: None }
+    }
 }
 
 /// What a deletion list is valid for.
