@@ -216,12 +216,9 @@ impl Pairing {
     /// Handles a frame; `now` is in ms since the Unix epoch. After an error the pairing is over, and `error_frame` gives
     /// the frame to send.
     pub fn handle_frame(&mut self, frame: &[u8], now: u64) -> Result<Vec<PairingAction>, PairingError> {
-        let (kind, rest) =
-            match frame.split_first().and_then(|(kind, rest)| Some((FrameKind::of(*kind)?, rest))) {
-                Some(parts) => parts,
-                None => return Err(self.end_with(PairingError::OutOfTurn)),
-            };
         let state = std::mem::replace(&mut self.state, PairingStep::Over);
+        let (kind, rest) = frame.split_first().ok_or(PairingError::OutOfTurn)?;
+        let kind = FrameKind::of(*kind).ok_or(PairingError::OutOfTurn)?;
         match (state, kind) {
             (_, FrameKind::No) => Err(self.refusal_reason(rest)),
             (PairingStep::Waiting { invitation }, FrameKind::Hello) => {
@@ -337,11 +334,6 @@ impl Pairing {
     fn sealed_introduction(&self, keys: &PairingKeys) -> Result<Vec<u8>, PairingError> {
         let text = self.own.text()?;
         Ok(keys.seal(self.side, b"introduction ", &text)?)
-    }
-
-    fn end_with(&mut self, error: PairingError) -> PairingError {
-        self.state = PairingStep::Over;
-        error
     }
 
     fn refusal_reason(&self, rest: &[u8]) -> PairingError {
