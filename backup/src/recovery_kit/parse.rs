@@ -5,7 +5,6 @@ use super::{Kit, WORDS};
 use crate::word_list;
 use bip39::{Language, Mnemonic};
 use ring::digest::{SHA256, digest};
-use std::fmt;
 use zeroize::Zeroizing;
 
 /// Words per row on paper. Each row has two check digits.
@@ -32,9 +31,10 @@ pub(super) const KIT_FORMAT: WordFormat = WordFormat {
 };
 
 /// A mistake that would explain a wrong checksum.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum LikelyMistake {
     /// A word was taken for another.
+    #[display("word {position} is `{fits}`, not `{given}`")]
     Word {
         /// Counted from 1.
         position: usize,
@@ -43,16 +43,8 @@ pub enum LikelyMistake {
         fits: &'static str,
     },
     /// This word and the next are swapped.
+    #[display("words {_0} and {} are swapped", _0 + 1)]
     Swapped(usize),
-}
-
-impl fmt::Display for LikelyMistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Word { position, given, fits } => write!(f, "word {position} is `{fits}`, not `{given}`"),
-            Self::Swapped(first) => write!(f, "words {first} and {} are swapped", first + 1),
-        }
-    }
 }
 
 /// Why a text is not a kit, or not a share.

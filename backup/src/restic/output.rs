@@ -6,7 +6,6 @@ use jiff::{SignedDuration, Timestamp};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use std::collections::{HashMap, HashSet};
-use std::fmt;
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::UnixMs;
 
@@ -39,7 +38,7 @@ pub struct Backup {
 }
 
 /// A snapshot's name: the SHA-256 of its record in hexadecimal digits, or at least the first eight of them.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, derive_more::Display)]
 #[serde(try_from = "String")]
 pub struct SnapshotId(String);
 
@@ -62,12 +61,6 @@ impl TryFrom<String> for SnapshotId {
     type Error = NotASnapshotId;
     fn try_from(text: String) -> Result<Self, NotASnapshotId> {
         Self::new(&text).ok_or(NotASnapshotId(text))
-    }
-}
-
-impl fmt::Display for SnapshotId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
     }
 }
 

@@ -30,11 +30,13 @@ pub struct SpreadHead {
 }
 
 /// How a vault's content differs from what its home knows.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Finding {
     /// The vault has no head although one was sent.
+    #[display("the vault has lost the head of the repository")]
     HeadMissing,
     /// The vault's head is older than the last one that was sent: the repository was rolled back.
+    #[display("the vault shows head {shown}, but {known} was sent: it was rolled back")]
     HeadOlder {
         /// Number of the statement that the vault shows.
         shown: u64,
@@ -42,34 +44,17 @@ pub enum Finding {
         known: u64,
     },
     /// Two heads have the same number: somebody else signs with this home's key.
+    #[display("the vault shows another head {_0} than the one that was sent")]
     HeadOther(u64),
     /// Files that were there are missing.
+    #[display("files missing in {}: {}", kind.as_str(), names.len())]
     Missing { kind: BlobKind, names: BTreeSet<BlobName> },
     /// A pack was read or challenged, and its content differs from what was sent.
+    #[display("pack {} is not what was sent", _0.short())]
     Changed(BlobName),
     /// A pack was to be read or challenged, and the vault returned something else.
+    #[display("the vault does not return pack {} ({_1})", _0.short())]
     Withheld(BlobName, String),
-}
-
-impl std::fmt::Display for Finding {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::HeadMissing => f.write_str("the vault has lost the head of the repository"),
-            Self::HeadOlder { shown, known } => {
-                write!(f, "the vault shows head {shown}, but {known} was sent: it was rolled back")
-            }
-            Self::HeadOther(number) => {
-                write!(f, "the vault shows another head {number} than the one that was sent")
-            }
-            Self::Missing { kind, names } => {
-                write!(f, "files missing in {}: {}", kind.as_str(), names.len())
-            }
-            Self::Changed(name) => write!(f, "pack {} is not what was sent", name.short()),
-            Self::Withheld(name, why) => {
-                write!(f, "the vault does not return pack {} ({why})", name.short())
-            }
-        }
-    }
 }
 
 impl Head {

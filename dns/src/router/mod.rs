@@ -9,7 +9,6 @@ mod upnp;
 pub use forwards::{ForwardKeeper, ForwardOutcome};
 
 use crate::DnsError;
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use upnp::Upnp;
@@ -19,17 +18,12 @@ const SSDP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(239, 255, 255,
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// A port of the router's outer address, and the port at home to which it leads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{outer}{}", if *udp { "/udp" } else { "" })]
 pub struct Forward {
     pub outer: u16,
     pub inner: u16,
     pub udp: bool,
-}
-
-impl fmt::Display for Forward {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.outer, if self.udp { "/udp" } else { "" })
-    }
 }
 
 /// Where the router is asked, and from which address.
