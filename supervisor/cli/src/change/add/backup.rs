@@ -4,10 +4,10 @@ use super::backup_target::BackupTarget;
 use super::home_file::{HomeFile, unsafe_form};
 use super::new_service::FirstLogin;
 use super::password::Password;
-use super::vault;
+use super::{AddArgs, vault};
 use crate::backups::kit::{KitCommand, KitFormat};
 use crate::backups::place_login::PlaceLogin;
-use crate::change::apply::{self, Consent};
+use crate::change::apply;
 use crate::change::edit::{change_for_page, elsewhere, takes_something_away};
 use crate::every_day::checks::print_step;
 use clap::Args;
@@ -33,106 +33,102 @@ pub struct BackupFlags {
     lend: Option<String>,
 }
 
-pub struct AddBackup<'a> {
-    pub flags: &'a BackupFlags,
-    pub name: Option<&'a str>,
-    pub public: Option<&'a str>,
-    pub file: &'a Path,
-    pub consent: &'a Consent,
-    pub no_wait: bool,
-}
-
-impl AddBackup<'_> {
-    pub fn run(&self, paths: &Paths) -> Result<(), CommandError> {
-        let state: State = client::ask(paths, request::State)?;
-        let (old, _) =
-            apply::validate(self.file, &HomeFile::complete(paths, self.file, &state, self.consent)?.text)?;
-        let (name, login) = match BackupTarget::asked(self.flags.to.as_deref(), self.name, &old, &state)? {
+pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
+    let AddArgs { file, consent, .. } = args;
+    let state: State = client::ask(paths, request::State)?;
+    let (old, _) = apply::validate(file, &HomeFile::complete(paths, file, &state, consent)?.text)?;
+    let (name, login) =
+        match BackupTarget::asked(args.backup.to.as_deref(), args.app.name.as_deref(), &old, &state)? {
             BackupTarget::Known(name) => (name, None),
-            BackupTarget::NewPlace(name, address) => {
-                (name, Some(PlaceLogin::asked(address, self.consent.yes)?))
-            }
-            BackupTarget::NewFriend => match self.new_friend(paths, &state)? {
+            BackupTarget::NewPlace(name, address) => (name, Some(PlaceLogin::asked(address, consent.yes)?)),
+            BackupTarget::NewFriend => match new_friend(paths, args, &state)? {
                 Some(name) => (name, None),
                 None => return Ok(()),
             },
         };
-        self.declare(paths, &name, login)?;
-        if self.consent.dry_run {
-            return Ok(());
-        }
-        let mut made = Ok(());
-        if self.no_wait {
-            eprintln!("`thermidor backup ls` shows the progress.");
-        } else {
-            made = crate::backups::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
-            if made.is_err() && state.is_place(&name) && state.has_backups_at(&name) {
-                eprintln!(
-                    "This address belongs to the place `{name}`. For a new disk there, add `--name` with a new name."
-                );
-            }
-        }
-        // A script's output may end up in a log.
-        if made.is_ok() && std::io::stdout().is_terminal() {
+    declare(paths, args, &name, login)?;
+    if consent.dry_run {
+        return Ok(());
+    }
+    let mut made = Ok(());
+    if args.no_wait {
+        eprintln!("`thermidor backup ls` shows the progress.");
+    } else {
+        made = crate::backups::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
+        if made.is_err() && state.is_place(&name) && state.has_backups_at(&name) {
             eprintln!(
-                "\nIf all radiators are lost, only this page opens the backups. Print it, or write its words down:\n"
+                "This address belongs to the place `{name}`. For a new disk there, add `--name` with a new name."
             );
-            return crate::backups::kit::main(paths, &KitCommand::Print { form: KitFormat::Page });
         }
+    }
+    // A script's output may end up in a log.
+    if made.is_ok() && std::io::stdout().is_terminal() {
         eprintln!(
-            "If all radiators are lost, only the recovery kit opens the backups: run `thermidor kit print`."
+            "\nIf all radiators are lost, only this page opens the backups. Print it, or write its words down:\n"
         );
-        made
+        return crate::backups::kit::main(paths, &KitCommand::Print { form: KitFormat::Page });
     }
+    eprintln!(
+        "If all radiators are lost, only the recovery kit opens the backups: run `thermidor kit print`."
+    );
+    made
+}
 
-    /// `None`: the pairing is not finished.
-    fn new_friend(&self, paths: &Paths, state: &State) -> Result<Option<HomeName>, CommandError> {
-        if !vault::has_vault(state) {
-            vault::add(paths, self.file, [self.public, self.flags.lend.as_deref()], self.consent)?;
-        }
-        if self.consent.dry_run {
-            return Ok(None);
-        }
-        let name = self.name.and_then(|name| HomeName::new(name).ok());
-        // Agreeing to a change of home.yaml is not comparing the words.
-        let friend = crate::backups::friends::invite(paths, "1h", name, self.no_wait, false)?;
-        if friend.is_none() {
-            eprintln!(
-                "Once both homes have confirmed, `thermidor add backup --to NAME` backs up to that friend."
-            );
-        }
-        Ok(friend)
+/// `None`: the pairing is not finished.
+fn new_friend(paths: &Paths, args: &AddArgs, state: &State) -> Result<Option<HomeName>, CommandError> {
+    if !vault::has_vault(state) {
+        let (public, lend) = (args.answers.gateway.public.as_deref(), args.backup.lend.as_deref());
+        vault::add(paths, &args.file, [public, lend], &args.consent)?;
     }
+    if args.consent.dry_run {
+        return Ok(None);
+    }
+    let name = args.app.name.as_deref().and_then(|name| HomeName::new(name).ok());
+    // Agreeing to a change of home.yaml is not comparing the words.
+    let friend = crate::backups::friends::invite(paths, "1h", name, args.no_wait, false)?;
+    if friend.is_none() {
+        eprintln!(
+            "Once both homes have confirmed, `thermidor add backup --to NAME` backs up to that friend."
+        );
+    }
+    Ok(friend)
+}
 
-    fn declare(&self, paths: &Paths, name: &HomeName, login: Option<PlaceLogin>) -> Result<(), CommandError> {
-        let (file, state): (_, State) = (self.file, client::ask(paths, request::State)?);
-        if let Some((why, hint)) = state.why_no_backups(name).filter(|_| state.friends.contains_key(name)) {
-            return Err(CommandError::new(why)
-                .with_hint(format!("{hint}, and then `thermidor add backup --to {name}`")));
-        }
-        let home_file = HomeFile::open(paths, file, &state, self.consent)?;
-        let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
-        let text = match &login {
-            Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,
-            None => home_file.text.clone(),
-        };
-        let (text, spec) = with_all_services(file, text, name)?;
-        let proposal = home_file.proposal(paths, &text, self.consent)?;
-        let password = login.and_then(|login| login.password).map(Password::Typed);
-        proposal.show(password.as_ref().map(|_| secret.secret.as_str()).as_slice());
-        if self.consent.dry_run {
-            return proposal.ensure_not_refused();
-        }
-        let has_changes = !proposal.difference.is_empty();
-        if has_changes {
-            proposal.confirm(self.consent)?;
-        }
-        prepare(paths, &state, &spec, name, password.as_ref().and_then(Password::text))?;
-        if has_changes {
-            home_file.declare(paths, proposal, password.as_ref().map(|it| (&secret, it)).as_slice())?;
-        }
-        Ok(())
+fn declare(
+    paths: &Paths,
+    args: &AddArgs,
+    name: &HomeName,
+    login: Option<PlaceLogin>,
+) -> Result<(), CommandError> {
+    let AddArgs { file, consent, .. } = args;
+    let state: State = client::ask(paths, request::State)?;
+    if let Some((why, hint)) = state.why_no_backups(name).filter(|_| state.friends.contains_key(name)) {
+        return Err(
+            CommandError::new(why).with_hint(format!("{hint}, and then `thermidor add backup --to {name}`"))
+        );
     }
+    let home_file = HomeFile::open(paths, file, &state, consent)?;
+    let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
+    let text = match &login {
+        Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,
+        None => home_file.text.clone(),
+    };
+    let (text, spec) = with_all_services(file, text, name)?;
+    let proposal = home_file.proposal(paths, &text, consent)?;
+    let password = login.and_then(|login| login.password).map(Password::Typed);
+    proposal.show(password.as_ref().map(|_| secret.secret.as_str()).as_slice());
+    if consent.dry_run {
+        return proposal.ensure_not_refused();
+    }
+    let has_changes = !proposal.difference.is_empty();
+    if has_changes {
+        proposal.confirm(consent)?;
+    }
+    prepare(paths, &state, &spec, name, password.as_ref().and_then(Password::text))?;
+    if has_changes {
+        home_file.declare(paths, proposal, password.as_ref().map(|it| (&secret, it)).as_slice())?;
+    }
+    Ok(())
 }
 
 /// Backs one service up to a place or friend that the home has already.

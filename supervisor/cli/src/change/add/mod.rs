@@ -23,7 +23,6 @@ use self::password::Password;
 use self::startup_wait::StartupWait;
 use super::apply::{self, Consent};
 use crate::arguments::duration_s;
-use crate::console::outcome::Wait;
 use crate::every_day::checks::{self, clock, firewall, print_obstacle, print_step};
 use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
@@ -74,9 +73,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
             if answers != args.answers || app != args.app {
                 return usage("a backup takes only `--to`, `--name`, `--public` and `--lend`".into());
             }
-            let AddArgs { backup: flags, file, consent, no_wait, .. } = args;
-            let (name, public) = (app.name.as_deref(), answers.gateway.public.as_deref());
-            backup::AddBackup { flags, name, public, file, consent, no_wait: *no_wait }.run(paths)
+            backup::add(paths, args)
         }
         _ if args.backup != Default::default() => {
             usage("`--to` and `--lend` are for `thermidor add backup`".into())
@@ -88,14 +85,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         _ if args.answers != AddAnswers::default() => usage(format!(
             "these options are for mail, yacy or gateway, not for `{wanted}`; an app takes `--web` and `--set`"
         )),
-        _ => args.app.add(
-            paths,
-            wanted,
-            &args.file,
-            &args.floating,
-            &args.consent,
-            Wait { no_wait: args.no_wait },
-        ),
+        _ => store_command::add(paths, wanted, args),
     }
 }
 

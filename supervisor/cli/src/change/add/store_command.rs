@@ -1,6 +1,6 @@
 //! `thermidor add APP` and `add --list`: the flags and questions for an app of a store.
 
-use super::floating_address::AddressFlag;
+use super::AddArgs;
 use super::home_file::HomeFile;
 use super::store_app::{NewApp, choices, free_name, local_site, print_origin, site_of};
 use super::stores::Stores;
@@ -77,6 +77,58 @@ fn media_choice(path: &str, file: &Path, home: &HomeSpec) -> Result<MediaChoice,
     Ok(MediaChoice { is_shared: shared.is_some(), path: shared.unwrap_or_else(|| path.to_owned()) })
 }
 
+pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> {
+    let AddArgs { app: flags, file, floating, consent, .. } = args;
+    let state: State = client::ask(paths, request::State)?;
+    let home_file = HomeFile::open(paths, file, &state, consent)?;
+    let (old, _) = apply::validate(file, &home_file.text)?;
+    let entry = flags.stores(paths, &home_file)?.entry(id)?;
+    let name = free_name(flags.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
+    print_origin(&entry);
+    let may_ask = stdin().is_terminal() && !consent.yes;
+    // Scripts rely on the name that they have always got.
+    let default = if may_ask { local_site(&name, &state) } else { format!("{name}.lan") };
+    let keeps_port = !may_ask && flags.web.is_none() && entry.has_site_and_port_in_scripts();
+    let unasked = if keeps_port { default.as_str() } else { "" };
+    let given = flags.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(unasked));
+    let site = answer("add", &format!("Host name, or `none` [{default}]"), "--web", given, |given| {
+        site_of(given, &default, &entry).map_err(|error| error.text)
+    })?;
+    let answers = flags.answers(&entry, may_ask)?;
+    let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;
+    let (old, _) = apply::validate(file, &text)?;
+    let media = flags.media.as_deref().map(|path| media_choice(path, file, &old)).transpose()?;
+    let choices = AppChoices { media, keeps_port, ..choices(name, site.clone(), answers, &old, &state)? };
+    let mut app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
+    flags.ensure_consent(app.demands(file)?, consent)?;
+
+    let propose = || -> Result<_, CommandError> {
+        Ok((app.folder_beside(file)?, home_file.proposal(paths, &app.text, consent)?))
+    };
+    // The folder is gone again during the question, so Ctrl-C leaves nothing of this app behind.
+    let (_, shown) = propose()?;
+    app.show(paths, &shown);
+    if consent.dry_run {
+        return shown.ensure_not_refused();
+    }
+    shown.confirm(consent)?;
+    let (folder, proposal) = quietly(propose)?;
+    if proposal.revision() != shown.revision()
+        || proposal.difference.to_string() != shown.difference.to_string()
+    {
+        return Err(CommandError::new("the plan has changed meanwhile; nothing was changed")
+            .with_hint("run this again"));
+    }
+    app.declare(paths, proposal, Some((&home_file, folder)))?;
+    home_file.warn_of_guess();
+    if let Some(site) = site {
+        eprintln!("`thermidor web` shows what your devices need to open {site}.");
+    }
+    Wait { no_wait: args.no_wait }.until(paths, "`thermidor status` shows when the app runs.", |home| {
+        all_run(home, &[app.name.to_string()])
+    })
+}
+
 impl StoreFlags {
     fn stores(&self, paths: &Paths, file: &HomeFile<'_>) -> Result<Stores, CommandError> {
         match &self.store {
@@ -95,65 +147,6 @@ impl StoreFlags {
             }
         }
         Ok(())
-    }
-
-    pub fn add(
-        &self,
-        paths: &Paths,
-        id: &str,
-        file: &Path,
-        floating: &AddressFlag,
-        consent: &Consent,
-        wait: Wait,
-    ) -> Result<(), CommandError> {
-        let state: State = client::ask(paths, request::State)?;
-        let home_file = HomeFile::open(paths, file, &state, consent)?;
-        let (old, _) = apply::validate(file, &home_file.text)?;
-        let entry = self.stores(paths, &home_file)?.entry(id)?;
-        let name = free_name(self.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
-        print_origin(&entry);
-        let may_ask = stdin().is_terminal() && !consent.yes;
-        // Scripts rely on the name that they have always got.
-        let default = if may_ask { local_site(&name, &state) } else { format!("{name}.lan") };
-        let keeps_port = !may_ask && self.web.is_none() && entry.has_site_and_port_in_scripts();
-        let unasked = if keeps_port { default.as_str() } else { "" };
-        let given = self.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(unasked));
-        let site = answer("add", &format!("Host name, or `none` [{default}]"), "--web", given, |given| {
-            site_of(given, &default, &entry).map_err(|error| error.text)
-        })?;
-        let answers = self.answers(&entry, may_ask)?;
-        let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;
-        let (old, _) = apply::validate(file, &text)?;
-        let media = self.media.as_deref().map(|path| media_choice(path, file, &old)).transpose()?;
-        let choices = AppChoices { media, keeps_port, ..choices(name, site.clone(), answers, &old, &state)? };
-        let mut app = NewApp::of(paths, &entry, choices, (&text, &old), &state)?;
-        self.ensure_consent(app.demands(file)?, consent)?;
-
-        let propose = || -> Result<_, CommandError> {
-            Ok((app.folder_beside(file)?, home_file.proposal(paths, &app.text, consent)?))
-        };
-        // The folder is gone again during the question, so Ctrl-C leaves nothing of this app behind.
-        let (_, shown) = propose()?;
-        app.show(paths, &shown);
-        if consent.dry_run {
-            return shown.ensure_not_refused();
-        }
-        shown.confirm(consent)?;
-        let (folder, proposal) = quietly(propose)?;
-        if proposal.revision() != shown.revision()
-            || proposal.difference.to_string() != shown.difference.to_string()
-        {
-            return Err(CommandError::new("the plan has changed meanwhile; nothing was changed")
-                .with_hint("run this again"));
-        }
-        app.declare(paths, proposal, Some((&home_file, folder)))?;
-        home_file.warn_of_guess();
-        if let Some(site) = site {
-            eprintln!("`thermidor web` shows what your devices need to open {site}.");
-        }
-        wait.until(paths, "`thermidor status` shows when the app runs.", |home| {
-            all_run(home, &[app.name.to_string()])
-        })
     }
 
     fn ensure_consent(&self, demands: Option<String>, consent: &Consent) -> Result<(), CommandError> {
