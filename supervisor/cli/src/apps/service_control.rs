@@ -141,7 +141,7 @@ fn starts(service: &ServiceOrPart) -> String {
 
 /// Why a running service could not start again at once.
 fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
-    let line = home.services.iter().find(|line| line.name == service.as_str())?;
+    let line = outcome::line(home, service.as_str())?;
     (matches!(line.state, ServiceState::Runs | ServiceState::Sick) && line.ready.is_empty()).then(|| {
         format!("no radiator is ready to start {service} again: `thermidor explain {service}` says why")
     })

@@ -85,7 +85,7 @@ fn failed(problem: &Problem) -> Progress {
     Progress::Failed(CommandError { hint: problem.hint.clone(), ..CommandError::new(&problem.text) })
 }
 
-fn line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {
+pub fn line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {
     home.services.iter().find(|line| line.name == name)
 }
 

@@ -1,13 +1,14 @@
 //! Waits until a new service answers, and shows each step on the way.
 
-use super::new_service::{Endpoint, NewService};
+use super::new_service::Endpoint;
 use crate::arguments::runtime;
+use crate::console::outcome::line;
 use crate::console::output::print_line;
 use crate::every_day::checks::{print_obstacle, print_step};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use thermidor_api::states::{ServiceState, VolumeState};
-use thermidor_api::status::{HomeStatus, ServiceLine, VolumeLine};
+use thermidor_api::status::{HomeStatus, VolumeLine};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::JOBS_PORT;
@@ -36,7 +37,10 @@ const GREETING_MAX: Duration = Duration::from_secs(10);
 /// The wait for a service that was declared.
 pub struct StartupWait<'a> {
     pub paths: &'a Paths,
-    pub new_service: &'a NewService,
+    pub service: &'a ServiceName,
+    pub endpoint: &'a Endpoint,
+    /// Who can log in first; empty if the service has no logins.
+    pub user: &'a str,
     /// The password of its first login, if that is known.
     pub password: Option<&'a str>,
     /// The home's certificate authority.
@@ -47,7 +51,7 @@ pub struct StartupWait<'a> {
 impl StartupWait<'_> {
     /// Ends once the service has answered; its address is then the last line.
     pub fn wait(&self) -> Result<(), CommandError> {
-        let service = &self.new_service.service;
+        let service = self.service;
         eprintln!(
             "  Ctrl-C ends only the wait: the home continues, and `thermidor status` shows how far it is."
         );
@@ -70,7 +74,7 @@ impl StartupWait<'_> {
                     match steps.len() {
                         3 => match runtime.block_on(self.greeted(home)) {
                             Ok(address) => {
-                                if !matches!(self.new_service.endpoint, Endpoint::AfterPairing(_)) {
+                                if !matches!(self.endpoint, Endpoint::AfterPairing(_)) {
                                     print_step("answers");
                                 }
                                 troubles(home, service).iter().for_each(|(_, words)| print_obstacle(words));
@@ -108,9 +112,9 @@ impl StartupWait<'_> {
         if let Some(why) = home.address.as_ref().and_then(|floating| floating.trouble.as_ref()) {
             return Err(format!("the home's address is not there: {why}"));
         }
-        let ip = address(home, &self.new_service.service).ok_or("its address is not known yet")?;
+        let ip = address(home, self.service).ok_or("its address is not known yet")?;
         let asked = async {
-            match &self.new_service.endpoint {
+            match self.endpoint {
                 Endpoint::Page { port } => {
                     let at = SocketAddr::new(ip, *port);
                     let stream = TcpStream::connect(at).await.map_err(|e| format!("{at}: {e}"))?;
@@ -136,18 +140,16 @@ impl StartupWait<'_> {
 
     async fn mail(&self, ip: IpAddr, hostname: &str) -> Result<String, ProbeError> {
         let mut session = greet_imap(SocketAddr::new(ip, 993), hostname, self.authority_pem).await?;
-        let user = self.new_service.login.as_ref().map_or("", |login| &login.user);
         // IMAP has no agreed form for others in a login; mail programs know what to do.
         if let Some(password) = self.password.filter(|password| password.is_ascii()) {
-            session.log_in(user, password).await?;
+            session.log_in(self.user, password).await?;
         }
         self.submission(ip).await
     }
 
     async fn submission(&self, ip: IpAddr) -> Result<String, ProbeError> {
         greet(SocketAddr::new(ip, 587)).await?;
-        let user = self.new_service.login.as_ref().map_or("", |login| &login.user);
-        Ok(format!("{user}: IMAP {ip} port 993 (TLS), SMTP {ip} port 587 (STARTTLS)"))
+        Ok(format!("{}: IMAP {ip} port 993 (TLS), SMTP {ip} port 587 (STARTTLS)", self.user))
     }
 }
 
@@ -156,13 +158,9 @@ pub fn address(home: &HomeStatus, service: &ServiceName) -> Option<IpAddr> {
     if let Some(floating) = &home.address {
         return floating.holder.as_ref().and_then(|_| floating.address.split('/').next()?.parse().ok());
     }
-    let active = line(home, service)?.active.as_ref()?;
+    let active = line(home, service.as_str())?.active.as_ref()?;
     let radiator = home.radiators.iter().find(|radiator| radiator.name == *active)?;
     Some(radiator.address.as_ref()?.parse::<SocketAddr>().ok()?.ip())
-}
-
-fn line<'h>(home: &'h HomeStatus, service: &ServiceName) -> Option<&'h ServiceLine> {
-    home.services.iter().find(|line| line.name == service.as_str())
 }
 
 /// What is wrong with the service on any radiator although it answers, such as a port that another program has.
@@ -175,12 +173,13 @@ fn troubles(home: &HomeStatus, service: &ServiceName) -> Vec<(ProblemCode, Strin
 }
 
 fn is_started(home: &HomeStatus, service: &ServiceName) -> bool {
-    line(home, service).is_some_and(|line| matches!(line.state, ServiceState::Runs | ServiceState::Sick))
+    line(home, service.as_str())
+        .is_some_and(|line| matches!(line.state, ServiceState::Runs | ServiceState::Sick))
 }
 
 /// The steps that are done, in their order: image, volume, start. With patience all replicas of the volume count.
 fn steps(home: &HomeStatus, service: &ServiceName, patient: bool) -> Vec<String> {
-    let Some(found) = line(home, service) else { return vec![] };
+    let Some(found) = line(home, service.as_str()) else { return vec![] };
     let image = (!found.ready.is_empty()).then(|| format!("image ready on {}", found.ready.join(", ")));
     let volumes: Vec<&VolumeLine> = home.volumes.iter().filter(|v| v.service == found.name).collect();
     let follows =
@@ -228,7 +227,7 @@ impl Obstacle {
 }
 
 fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
-    let Some(found) = line(home, service) else {
+    let Some(found) = line(home, service.as_str()) else {
         return Obstacle::passing("the home has not planned it yet", None);
     };
     // These have the planner's sentence, and what a person can do.

@@ -1,6 +1,6 @@
 //! The second half of `mail setup`: waits for the service, sees to its records, and says what is left to do.
 
-use crate::change::add::new_service::{Endpoint, FirstLogin, NewService};
+use crate::change::add::new_service::Endpoint;
 use crate::change::add::startup_wait;
 use crate::change::add::startup_wait::StartupWait;
 use crate::every_day::checks::print_step;
@@ -56,13 +56,9 @@ impl StartedMail<'_> {
     }
 
     fn wait_for_answer(&self) -> Result<(), CommandError> {
-        let new_service = &NewService {
-            service: self.service.clone(),
-            entries: Vec::new(),
-            login: Some(FirstLogin::of_mail(self.account, &self.settings.domain)),
-            endpoint: Endpoint::Submission,
-        };
-        StartupWait { paths: self.paths, new_service, password: None, authority_pem: "", limit: START_MAX }
+        let Self { paths, service, .. } = *self;
+        let (endpoint, user) = (&Endpoint::Submission, &format!("{}@{}", self.account, self.settings.domain));
+        StartupWait { paths, service, endpoint, user, password: None, authority_pem: "", limit: START_MAX }
             .wait()
     }
 
