@@ -1,7 +1,7 @@
 //! `thermidor add backup`: tests a place, backs every service with data up to it, and prints the recovery kit.
 
 use super::backup_target::BackupTarget;
-use super::home_file::{HomeFile, unsafe_form};
+use super::home_file::{HomeFile, quoted, unsafe_form};
 use super::new_service::FirstLogin;
 use super::password::Password;
 use super::{AddArgs, vault};
@@ -192,8 +192,6 @@ fn with_place(
     place: &BackupPlaceSpec,
     secret: &str,
 ) -> Result<String, CommandError> {
-    // As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
-    let quoted = |text: &str| serde_json::Value::from(text.replace('$', "$$"));
     let mut lines = vec![format!("{name}:"), format!("  address: {}", quoted(&place.address.to_string()))];
     lines.extend(place.address.needs_password().then(|| format!("  password: secret:{secret}")));
     lines.extend(place.host_keys.first().map(|_| "  host_keys:".to_owned()));

@@ -1,5 +1,6 @@
 //! Gives a home of several radiators its floating address: proposes one that is free, and checks one that is given.
 
+use super::home_file::{warn_of_kept_key, with_top_key};
 use crate::arguments::runtime;
 use crate::change::apply;
 use crate::change::apply::Consent;
@@ -76,10 +77,10 @@ impl AddressFlag {
         state: &State,
         consent: &Consent,
     ) -> Result<(String, Option<String>), CommandError> {
-        let ((home, _), name) = (apply::validate(file, &text)?, file.display());
+        let (home, _) = apply::validate(file, &text)?;
         if home.address.is_some() {
             if self.floating_address.is_some() {
-                eprintln!("warning: {name} has `address:` already, and that stays as it is: change it there");
+                warn_of_kept_key(file, "address");
             }
             return Ok((text, None));
         }
@@ -102,7 +103,7 @@ impl AddressFlag {
         let Some(value) = chosen else { return Ok((text, None)) };
         let key = NewKey { key: "address".into(), value, comment: "fails over; the router forwards to it" };
         let line = key.line();
-        let text = super::home_file::with_top_key(file, &text, key)?;
+        let text = with_top_key(file, &text, key)?;
         Ok((text, Some(line)))
     }
 }

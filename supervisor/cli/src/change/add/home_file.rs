@@ -257,6 +257,16 @@ pub fn with_top_key(file: &Path, text: &str, key: NewKey) -> Result<String, Comm
     thermidor_yaml::with_keys(text, &[], &[key]).ok_or_else(|| unsafe_form(file, hint))
 }
 
+/// For a key that a flag speaks of, and that the file has already.
+pub fn warn_of_kept_key(file: &Path, key: &str) {
+    eprintln!("warning: {} has `{key}:` already, and that stays as it is: change it there", file.display());
+}
+
+/// As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
+pub fn quoted(value: &str) -> String {
+    serde_json::Value::from(value.replace('$', "$$")).to_string()
+}
+
 pub fn unsafe_form(file: &Path, hint: String) -> CommandError {
     let name = file.display();
     CommandError::new(format!("{name} has a form to which lines can't be added safely; nothing was changed"))

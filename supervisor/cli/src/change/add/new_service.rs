@@ -1,6 +1,7 @@
 //! The services that `thermidor add` knows: what it asks for, and the lines that home.yaml gets.
 
 use super::gateway::{GatewayAnswers, NewPassage};
+use super::home_file::quoted;
 use crate::console::question::answer;
 use clap::{Args, ValueEnum};
 use std::io::IsTerminal;
@@ -235,10 +236,7 @@ fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
         vec!["yacy:".into(), remarked("  recipe: yacy", "a web page on port 8090"), "  settings:".into()];
     lines.push(remarked("    password: secret:yacy", "of the login admin"));
     lines.extend(network.map(|network| format!("    network: {network}")));
-    // As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
-    lines.extend(
-        site.map(|url| format!("    sites: [ {} ]", serde_json::Value::from(url.replace('$', "$$")))),
-    );
+    lines.extend(site.map(|url| format!("    sites: [ {} ]", quoted(&url))));
     lines.push(remarked("  heat: elastic", "it crawls while heat is wanted"));
     lines.push("  volumes: [ \"yacy:/opt/yacy_search_server/DATA\" ]".into());
     Ok(lines)

@@ -1,5 +1,6 @@
 //! What `mail setup` can't know, from flags or from a person: who writes the DNS records, and a relay.
 
+use crate::change::add::home_file::quoted;
 use crate::change::add::new_service::FirstLogin;
 use crate::change::add::password::Password;
 use crate::console::question::answer;
@@ -63,11 +64,6 @@ pub struct RelayFlags {
 pub struct AnsweredKey {
     pub key: NewKey,
     pub secrets: Vec<FirstLogin>,
-}
-
-/// A value as home.yaml reads it back.
-fn quoted(value: &str) -> String {
-    serde_json::Value::from(value.replace('$', "$$")).to_string()
 }
 
 fn listed<T: ToString>(values: &[T]) -> String {

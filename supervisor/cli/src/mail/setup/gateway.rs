@@ -1,6 +1,7 @@
 //! The way out of a closed line that `mail setup` offers: a friend as the home's gateway.
 
 use super::answers::COMMAND;
+use crate::change::add::home_file::{warn_of_kept_key, with_top_key};
 use crate::console::question::answer;
 use clap::Args;
 use std::io::IsTerminal;
@@ -35,10 +36,9 @@ impl GatewayFlag {
         (spec, state): (&HomeSpec, &State),
         findings: &[CheckFinding],
     ) -> Result<Option<String>, CommandError> {
-        let name = file.display();
         if spec.gateway.is_some() {
             if self.gateway.is_some() {
-                eprintln!("warning: {name} has `gateway:` already, and that stays as it is: change it there");
+                warn_of_kept_key(file, "gateway");
             }
             return Ok(None);
         }
@@ -67,7 +67,7 @@ impl GatewayFlag {
         })?;
         let Some(value) = chosen else { return Ok(None) };
         let key = NewKey { key: "gateway".into(), value, comment: "passes connections on to this home" };
-        crate::change::add::home_file::with_top_key(file, text, key).map(Some)
+        with_top_key(file, text, key).map(Some)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The settings of a mail service in the text of home.yaml. Keys are only added: one that is there is a person's choice.
 
+use crate::change::add::home_file::{unsafe_form, warn_of_kept_key};
 use crate::change::apply;
 use clap::ValueEnum;
-use std::collections::BTreeSet;
 use std::path::Path;
 use thermidor_api::CommandError;
 use thermidor_model::ServiceName;
@@ -54,45 +54,33 @@ pub struct SettingsText<'a> {
     service: &'a ServiceName,
     /// The whole file.
     pub text: String,
-    written: BTreeSet<String>,
 }
 
 impl<'a> SettingsText<'a> {
     pub fn of(file: &'a Path, service: &'a ServiceName, text: String) -> Self {
-        let written = thermidor_yaml::written_keys(&text, &["services", service.as_str(), "settings"]);
-        Self { file, service, text, written }
+        Self { file, service, text }
     }
 
     pub fn has(&self, key: &str) -> bool {
-        self.written.contains(key)
+        thermidor_yaml::written_keys(&self.text, &["services", self.service.as_str(), "settings"])
+            .contains(key)
     }
 
     /// For a key that a flag speaks of.
     pub fn warn_if_kept(&self, key: &str) {
         if self.has(key) {
-            eprintln!(
-                "warning: {} has `{key}:` already, and that stays as it is: change it there",
-                self.file.display()
-            );
+            warn_of_kept_key(self.file, key);
         }
     }
 
     /// Adds those of the keys that are missing. Returns what the file then declares.
     pub fn add(&mut self, mut keys: Vec<NewKey>) -> Result<HomeSpec, CommandError> {
         keys.retain(|new| !self.has(&new.key));
-        let (name, service) = (self.file.display(), self.service);
+        let service = self.service;
+        let lines = Vec::from_iter(keys.iter().map(NewKey::line)).join("\n");
+        let hint = format!("add these lines to the `settings:` of {service}, and run this again:\n\n{lines}");
         self.text = thermidor_yaml::with_keys(&self.text, &["services", service.as_str(), "settings"], &keys)
-            .ok_or_else(|| {
-                let lines: Vec<String> = keys.iter().map(NewKey::line).collect();
-                CommandError::new(format!(
-                    "{name} has a form to which lines can't be added safely; nothing was changed"
-                ))
-                .with_hint(format!(
-                    "add these lines to the `settings:` of {service}, and run this again:\n\n{}",
-                    lines.join("\n")
-                ))
-            })?;
-        self.written.extend(keys.iter().map(|new| new.key.to_string()));
+            .ok_or_else(|| unsafe_form(self.file, hint))?;
         let (spec, _) = apply::validate(self.file, &self.text).map_err(|refused| {
             refused.with_hint(
                 "these are errors of the file with the new lines. Check your answers; `--without certificate,pages,calendars` \
