@@ -218,15 +218,7 @@ impl AppFolders {
     }
 
     fn show(&mut self, name: &ServiceName, to: String, consequence: &str) {
-        let (what, consequence) = (format!("apps.{name}.data"), consequence.to_owned());
-        self.changes.push(Change {
-            kind: Kind::Added,
-            what,
-            from: String::new(),
-            to,
-            consequence,
-            loses: false,
-        });
+        self.changes.push(data_change(Kind::Added, name, to, consequence));
     }
 
     /// Adds what only this machine knows, after the other changes of each app.
@@ -244,6 +236,12 @@ impl AppFolders {
         }
         difference.refusals.append(&mut self.refusals);
     }
+}
+
+/// A line of the plan about an app's data.
+pub fn data_change(kind: Kind, app: &ServiceName, to: String, consequence: &str) -> Change {
+    let (what, consequence) = (format!("apps.{app}.data"), consequence.to_owned());
+    Change { kind, what, from: String::new(), to, consequence, loses: false }
 }
 
 /// A machine without an engine has no project.

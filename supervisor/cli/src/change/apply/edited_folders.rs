@@ -1,5 +1,6 @@
 //! Shows and sends what was edited in the folders that apps have as their data.
 
+use super::apps::data_change;
 use super::side_by_side;
 use crate::apps::data_copy::CopyConnection;
 use crate::arguments::refused;
@@ -104,14 +105,7 @@ impl EditedFolders {
                 .into_iter()
                 .chain(replaced);
             all.extend(rows.filter(|(_, files, _)| !files.is_empty()).map(|(kind, files, consequence)| {
-                Change {
-                    kind,
-                    what: format!("apps.{}.data", it.app),
-                    from: String::new(),
-                    to: files.to_string(),
-                    consequence: consequence.into(),
-                    loses: false,
-                }
+                data_change(kind, &it.app, files.to_string(), consequence)
             }));
         }
         all
