@@ -5,7 +5,7 @@ use super::compose_project::ProjectEngine;
 use super::data_copy::{CopyConnection, say, warn_of_kept, warn_of_skipped};
 use super::update::send_order;
 use crate::arguments::{refused, until_signal};
-use crate::console::output::{confirmed, print_line};
+use crate::console::output::{ensure_confirmed, print_line};
 use anyhow::ensure;
 use clap::Args;
 use std::collections::BTreeSet;
@@ -191,8 +191,8 @@ fn show(copy: &DataCopy, containers: &[ProjectContainer]) {
 
 /// `false` for a dry run.
 fn agreed(args: &ImportArgs, question: &str) -> Result<bool, CommandError> {
-    if !args.dry_run && !args.yes && !confirmed(question)? {
-        return Err(CommandError::new("nothing was changed").with_hint("`--yes` does not ask"));
+    if !args.dry_run && !args.yes {
+        ensure_confirmed(question, Some("`--yes` does not ask"))?;
     }
     Ok(!args.dry_run)
 }

@@ -1,7 +1,7 @@
 //! `thermidor update`: shows what is newer, asks, and follows the update, which the daemons carry out.
 
 use crate::arguments::duration_s;
-use crate::console::output::{Format, Output, confirmed, print, print_line, table};
+use crate::console::output::{Format, Output, confirmed, ensure_confirmed, print, print_line, table};
 use clap::Args;
 use std::time::{Duration, Instant};
 use thermidor_api::status::VERSION;
@@ -188,9 +188,7 @@ fn undo(
         eprintln!(
             "{service} goes back to the snapshot from before its update. What was written since is set aside."
         );
-        if !confirmed("Go back?")? {
-            return Err(CommandError::new("nothing was changed").with_hint("answer `y`, or give `--yes`"));
-        }
+        ensure_confirmed("Go back?", Some("answer `y`, or give `--yes`"))?;
     }
     let begun = send_order(paths, service, UpdateOrder::Undo)?;
     ends.extend(follow_order(paths, service, begun)?);

@@ -1,6 +1,6 @@
 //! `kit print`, `kit split`, `kit replace` and `kit show`.
 
-use crate::console::output::{Format, Output, confirmed, print_line};
+use crate::console::output::{Format, Output, ensure_confirmed, print_line};
 use crate::standard_streams::write_output;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::{Path, PathBuf};
@@ -93,9 +93,9 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
          words to them by voice. Until a friend confirms, only the old kit opens the backups there; afterwards, only \
          the new one. Keep both until `thermidor kit show` waits for nobody, and a backup has succeeded after that."
     );
-    if !yes && !confirmed("Replace the recovery kit?")? {
-        return Err(CommandError::new("nothing was changed")
-            .with_hint("`thermidor kit replace --yes` replaces it without asking"));
+    if !yes {
+        let hint = "`thermidor kit replace --yes` replaces it without asking";
+        ensure_confirmed("Replace the recovery kit?", Some(hint))?;
     }
     let done: KitReplaced = client::ask(paths, request::ReplaceKit)?;
     eprintln!("The recovery kit was replaced. Print it now with `thermidor kit print`.");

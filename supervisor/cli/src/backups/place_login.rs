@@ -1,6 +1,6 @@
 //! Asks for what a place needs beside its address: the password, and trust in an SFTP server's keys.
 
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use crate::console::secret_input::read_value;
 use std::io::{IsTerminal, Write};
 use std::process::{Command, Stdio};
@@ -50,8 +50,8 @@ fn host_keys(host: &str, port: u16, is_trusted: bool) -> Result<Vec<String>, Com
         "{host} shows these keys:\n{}",
         openssh("ssh-keygen", &["-lf", "-"], &keys.join("\n"))?.replace(" no comment", "")
     );
-    if !is_trusted && std::io::stdin().is_terminal() && !confirmed("Trust them?")? {
-        return Err(CommandError::new("nothing was changed"));
+    if !is_trusted && std::io::stdin().is_terminal() {
+        ensure_confirmed("Trust them?", None)?;
     }
     Ok(keys)
 }

@@ -1,6 +1,6 @@
 //! `thermidor secret set` and `secret rm`, with what home.yaml says of that secret.
 
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use crate::console::secret_input::{ensure_long_enough, read_value};
 use std::io::IsTerminal;
 use thermidor_api::{CommandError, client, request};
@@ -44,17 +44,14 @@ pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError
     let users = state.spec().and_then(|spec| spec.secrets().remove(name.as_str()));
     if let Some(users) = users.filter(|_| asks && state.secrets.contains_key(&name)) {
         eprintln!("`{}` needs {name}: without it the service can't start again.", users.join("`, `"));
-        if !confirmed("Delete it?")? {
-            return Err(CommandError::new("nothing was changed").with_hint(format!(
-                "take it out of home.yaml first, or delete it nevertheless: `thermidor secret rm {name} --yes`"
-            )));
-        }
+        let hint = format!(
+            "take it out of home.yaml first, or delete it nevertheless: `thermidor secret rm {name} --yes`"
+        );
+        ensure_confirmed("Delete it?", Some(&hint))?;
     }
     if asks && state.secrets.contains_key(&name) && state.dkim_secrets().contains(&name) {
         eprintln!("{name} is a DKIM key. The home will make another, which needs new DNS records.");
-        if !confirmed("Delete it?")? {
-            return Err(CommandError::new("nothing was changed"));
-        }
+        ensure_confirmed("Delete it?", None)?;
     }
     client::ask(paths, request::SetSecret { name, value: None }).map(drop)
 }

@@ -147,6 +147,14 @@ pub fn confirmed(question: &str) -> Result<bool, CommandError> {
     Ok(matches!(line.trim(), "y" | "Y" | "yes"))
 }
 
+/// Ends a command that has changed nothing yet, unless a person agrees.
+pub fn ensure_confirmed(question: &str, hint: Option<&str>) -> Result<(), CommandError> {
+    if confirmed(question)? {
+        return Ok(());
+    }
+    Err(CommandError { hint: hint.map(str::to_owned), ..CommandError::new("nothing was changed") })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

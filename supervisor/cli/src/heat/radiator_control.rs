@@ -2,7 +2,7 @@
 
 use crate::arguments::{MemberAddress, moment_ms};
 use crate::console::outcome::{self, Progress, Wait};
-use crate::console::output::{confirmed, local_time, time_of_day};
+use crate::console::output::{ensure_confirmed, local_time, time_of_day};
 use crate::every_day::show;
 use clap::Args;
 use std::io::IsTerminal;
@@ -41,8 +41,8 @@ pub fn off(
     let home = show::home(paths)?;
     if power_off && let Some(warning) = failover_warning(&home, radiator.as_str()) {
         eprintln!("warning: {warning}");
-        if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("Switch {radiator} off anyway?"))? {
-            return Err(CommandError::new("nothing was changed"));
+        if !yes && std::io::stdin().is_terminal() {
+            ensure_confirmed(&format!("Switch {radiator} off anyway?"), None)?;
         }
     }
     client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;

@@ -3,7 +3,7 @@
 use super::listen_address::{save_address, saved_address};
 use super::system::stop::end_containers;
 use crate::arguments::{name_here, refused, runtime};
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use crate::every_day::checks::{own_engine, print_step};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -71,8 +71,8 @@ pub fn confirm_start_over(paths: &Paths) -> Result<(), CommandError> {
     let Ok(state) = client::ask(paths, request::State) else { return Ok(()) };
     let losses = losses(&state);
     losses.iter().for_each(|words| eprintln!("warning: {words}"));
-    if !losses.is_empty() && std::io::stdin().is_terminal() && !confirmed("Start over?")? {
-        return Err(CommandError::new("nothing was changed"));
+    if !losses.is_empty() && std::io::stdin().is_terminal() {
+        ensure_confirmed("Start over?", None)?;
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! `thermidor leave`: removes a member for good, also one that was stolen.
 
 use crate::arguments::refused;
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use thermidor_api::status::RemovedStolenRadiator;
@@ -36,10 +36,8 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
             "{radiator} leaves the home for good: its copies of volumes no longer count, and to return, it must join \
              again."
         );
-        if !confirmed("Remove it?")? {
-            return Err(CommandError::new("nothing was changed")
-                .with_hint(format!("`thermidor off {radiator}` switches it off for a while")));
-        }
+        let hint = format!("`thermidor off {radiator}` switches it off for a while");
+        ensure_confirmed("Remove it?", Some(&hint))?;
     }
     let left = client::ask(paths, request::Leave { radiator: radiator.clone() });
     left.map_err(|refused| match refused.problem().code == ProblemCode::LastMember {

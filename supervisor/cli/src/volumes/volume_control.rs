@@ -2,7 +2,7 @@
 
 use crate::arguments::refused;
 use crate::backups::restore::mail_devices::before_loss;
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use std::time::Duration;
 use thermidor_api::format::bytes;
 use thermidor_api::repair::{checked_text, damage_problem, snapshot_problem};
@@ -77,10 +77,8 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
             true => eprintln!("This deletes {volume}, which has no data yet."),
             false => eprintln!("This deletes {volume} and all its data on {}, for good.", holders.join(", ")),
         }
-        if !confirmed("Delete it?")? {
-            return Err(refused("nothing was changed")
-                .with_hint(format!("`thermidor volume rm {volume} --yes` deletes it without asking")));
-        }
+        let hint = format!("`thermidor volume rm {volume} --yes` deletes it without asking");
+        ensure_confirmed("Delete it?", Some(&hint))?;
     }
     client::ask(paths, request::RemoveVolume { volume: volume.clone() })?;
     eprintln!("Deleted {volume}. A radiator that is off deletes its replica when it returns.");

@@ -2,7 +2,7 @@
 
 use super::{subject, wait};
 use crate::backups::restore::moment_s;
-use crate::console::output::{confirmed, local_time};
+use crate::console::output::{ensure_confirmed, local_time};
 use clap::Args;
 use thermidor_api::backups::{BackupChange, BackupLine, BackupList, ChangeRequest, StartedTasks};
 use thermidor_api::states::BackupState;
@@ -60,8 +60,8 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
     let name = request.subject.as_str();
     losses(name, &friends, request.change, &list.items).iter().for_each(|line| eprintln!("{line}"));
     let question = if request.change == BackupChange::Repair { "Repair them?" } else { "Delete them?" };
-    if !yes && !confirmed(question)? {
-        return Err(CommandError::new("nothing was changed").with_hint("add `--yes` to do it without asking"));
+    if !yes {
+        ensure_confirmed(question, Some("add `--yes` to do it without asking"))?;
     }
     let mut failed = Vec::new();
     // Only at the friends that were named, whatever has changed meanwhile.

@@ -5,7 +5,9 @@ mod remove;
 
 use crate::change::add::vault;
 use crate::change::apply::Consent;
-use crate::console::output::{Format, Output, confirmed, local_time, print, print_line, table};
+use crate::console::output::{
+    Format, Output, confirmed, ensure_confirmed, local_time, print, print_line, table,
+};
 use clap::Subcommand;
 use serde::Serialize;
 use std::io::IsTerminal;
@@ -284,30 +286,23 @@ fn confirm_kit(paths: &Paths, line: &FriendLine, words: Option<&str>, yes: bool)
          person: `thermidor kit show` must print these words there: {}",
         claim.join(" ")
     );
-    if !yes && !confirmed("Did its admin read these words to you?")? {
-        return Err(not_confirmed(&home));
-    }
+    ensure_compared(&home, "Did its admin read these words to you?", yes)?;
     client::ask(paths, request::ConfirmKit { home: home.clone(), words: claim.clone() })?;
     eprintln!("Confirmed the new recovery kit of {home}. Its old kit is refused from now on.");
     Ok(())
 }
 
-fn not_confirmed(home: &HomeName) -> CommandError {
-    CommandError::new("nothing was changed")
-        .with_hint(format!("`thermidor friend confirm {home} --yes` confirms it without asking"))
+fn ensure_compared(home: &HomeName, question: &str, yes: bool) -> Result<(), CommandError> {
+    let hint = format!("`thermidor friend confirm {home} --yes` confirms it without asking");
+    if yes { Ok(()) } else { ensure_confirmed(question, Some(&hint)) }
 }
 
 fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Result<(), CommandError> {
     let line = known(paths, home, false)?;
-    let ask = |question: &str| -> Result<(), CommandError> {
-        if yes || confirmed(question)? {
-            return Ok(());
-        }
-        Err(not_confirmed(home))
-    };
+
     if !line.confirmed {
         eprintln!("The person of {home} must see the same words: {}", line.words.join(" "));
-        ask("Do they?")?;
+        ensure_compared(home, "Do they?", yes)?;
         client::ask(paths, request::ConfirmFriend { home: home.clone(), words: line.words })?;
         eprintln!("{home} is now a friend.");
         return Ok(());
@@ -323,7 +318,7 @@ fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Re
         "{home} reports that it was recovered or rescued. A thief with its recovery kit could report the same. Once you \
          confirm, only the new home can use its backups here; the earlier one is refused."
     );
-    ask("Has your friend confirmed this, by phone or in person?")?;
+    ensure_compared(home, "Has your friend confirmed this, by phone or in person?", yes)?;
     client::ask(paths, request::ConfirmGeneration { home: home.clone(), generation })?;
     eprintln!("Confirmed the recovery of {home}: it can write backups here again.");
     Ok(())

@@ -1,7 +1,7 @@
 //! `friend rm`: shows which backups each home loses, asks, then removes the friend or the backups it left here.
 
 use super::{friends, time};
-use crate::console::output::{confirmed, local_time};
+use crate::console::output::{ensure_confirmed, local_time};
 use thermidor_api::format::bytes;
 use thermidor_api::friends::{FriendLine, FriendList, HeldShares, RemovedFriendLine};
 use thermidor_api::{CommandError, client, request};
@@ -26,11 +26,9 @@ pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool)
         for line in parting.lost(list.vault_trouble.as_deref()) {
             eprintln!("{line}");
         }
-        if !confirmed(parting.question())? {
-            let flag = if delete_data { " --delete-data" } else { "" };
-            return Err(CommandError::new("nothing was changed")
-                .with_hint(format!("`thermidor friend rm {home}{flag} --yes` does it without asking")));
-        }
+        let flag = if delete_data { " --delete-data" } else { "" };
+        let hint = format!("`thermidor friend rm {home}{flag} --yes` does it without asking");
+        ensure_confirmed(parting.question(), Some(&hint))?;
     }
     client::ask(paths, request::RemoveFriend { home: home.clone(), delete_data })?;
     eprintln!("{}", parting.done());

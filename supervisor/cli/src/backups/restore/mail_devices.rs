@@ -1,6 +1,6 @@
 //! What a person must know before mail goes back in time: mail programs follow the server, and drop what it has lost.
 
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
 use thermidor_model::{ServiceName, State};
@@ -45,10 +45,7 @@ pub fn before_loss(older: &str) -> String {
 /// Prints a warning. If a person `is_asked`, it takes a yes to go on.
 pub fn warn(warning: &str, is_asked: bool) -> Result<(), CommandError> {
     eprintln!("warning: {warning}");
-    match !is_asked || confirmed("Go on?")? {
-        true => Ok(()),
-        false => Err(CommandError::new("nothing was changed")),
-    }
+    if is_asked { ensure_confirmed("Go on?", None) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 pub(crate) mod mail_devices;
 pub(crate) mod progress_bar;
 
-use crate::console::output::{local_time, print_line};
+use crate::console::output::{ensure_confirmed, local_time, print_line};
 use crate::every_day::show::home;
 use clap::Args;
 use progress_bar::ProgressBar;
@@ -138,11 +138,8 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
             "{service} waits for its data. Without it, {service} starts EMPTY, and a later restore has to be combined \
              with what arrives from now on. A friend who is offline may be back soon."
         );
-        if !crate::console::output::confirmed(&format!("Start {service} empty?"))? {
-            return Err(CommandError::new("nothing was changed").with_hint(format!(
-                "`thermidor restore {service} --cancel --yes` starts it empty without asking"
-            )));
-        }
+        let hint = format!("`thermidor restore {service} --cancel --yes` starts it empty without asking");
+        ensure_confirmed(&format!("Start {service} empty?"), Some(&hint))?;
     }
     client::ask(paths, request::Restore { service: service.clone(), ask: ask.clone() })?;
     if is_source_unknown {
@@ -170,10 +167,7 @@ fn confirm_keep(state: &State, service: &ServiceName) -> Result<(), CommandError
     let swapped = state.restores.get(service).filter(|restore| restore.stage == RestoreStage::Swapped);
     let Some((used, aside)) = swapped.map(Restore::files_used_and_aside) else { return Ok(()) };
     eprintln!("{service} runs with {used}, and keeps them.");
-    match crate::console::output::confirmed(&format!("Delete for good {aside}?"))? {
-        true => Ok(()),
-        false => Err(CommandError::new("nothing was changed")),
-    }
+    ensure_confirmed(&format!("Delete for good {aside}?"), None)
 }
 
 /// The home has accepted the request, but this radiator may still show the restore as it was before.

@@ -7,7 +7,7 @@ use super::source_tree::{TreeEntry, cleaned};
 use crate::arguments::refused;
 use crate::change::add::draft::Draft;
 use crate::change::apply;
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use crate::every_day::checks::is_witness;
 use std::collections::BTreeMap;
 use std::fs;
@@ -168,11 +168,8 @@ impl<'a> LocalFiles<'a> {
         if !files.is_empty() && !yes && std::io::stdin().is_terminal() {
             eprintln!("These files differ from the home's, and may undo a change that was made elsewhere:");
             files.iter().for_each(|file| eprintln!("  {}", file.display()));
-            if !confirmed("Set them aside, and continue with the home's?")? {
-                return Err(CommandError::new("nothing was changed").with_hint(
-                    "if your files are right, first run `thermidor apply` in the folder of your home.yaml",
-                ));
-            }
+            let hint = "if your files are right, first run `thermidor apply` in the folder of your home.yaml";
+            ensure_confirmed("Set them aside, and continue with the home's?", Some(hint))?;
         }
         self.set_aside(files, "can't be merged with the home's")
     }

@@ -5,7 +5,7 @@ mod plan;
 
 use self::plan::UpgradeAction;
 use crate::arguments::{duration_s, refused};
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use clap::Args;
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -210,8 +210,8 @@ fn confirm(args: &UpgradeArgs, home: &HomeStatus) -> Result<(), CommandError> {
         );
     }
     // Like `apply`, it asks only in a terminal.
-    if !args.yes && std::io::stdin().is_terminal() && !confirmed("Upgrade?")? {
-        return Err(CommandError::new("nothing was changed"));
+    if !args.yes && std::io::stdin().is_terminal() {
+        ensure_confirmed("Upgrade?", None)?;
     }
     eprintln!(
         "After Ctrl-C the current member finishes by itself, and the same command goes on with the others."
