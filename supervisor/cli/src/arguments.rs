@@ -88,6 +88,11 @@ pub fn refused(error: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!("{error:#}"))
 }
 
+/// An error with the exit code that clap gives for wrong usage.
+pub(crate) fn usage_error(text: impl Into<String>) -> CommandError {
+    CommandError { exit: 2, ..CommandError::new(text) }
+}
+
 /// For the error about a duration.
 pub(crate) const DURATION_UNITS: &str = "the units are s, m, h and d";
 

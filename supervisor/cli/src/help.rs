@@ -1,5 +1,6 @@
 //! The help: commands in groups, examples, what to say about a wrong word, completions and manual pages.
 
+use crate::arguments::usage_error;
 use crate::process_commands::ProcessCommand;
 use crate::standard_streams::write_output;
 use crate::{Cli, CliCommand};
@@ -121,7 +122,7 @@ fn unknown_command(word: &str) -> CommandError {
         NEAR_MISSES.iter().find(|(words, _)| words.contains(&word)).map(|(_, hint)| (*hint).to_owned());
     let near = || nearest(word, GROUPS.iter().flat_map(|(_, names)| *names).copied());
     let hint = known.or_else(|| near().map(|name| format!("did you mean `thermidor {name}`?")));
-    let unknown = CommandError { exit: 2, ..CommandError::new(format!("there is no command `{word}`")) };
+    let unknown = usage_error(format!("there is no command `{word}`"));
     unknown.with_hint(hint.unwrap_or_else(|| "`thermidor help` lists all commands".to_owned()))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::apps::container_path::part_view;
 use crate::apps::data_copy::CopyConnection;
-use crate::arguments::refused;
+use crate::arguments::{refused, usage_error};
 use clap::Args;
 use rustix::process::{getegid, geteuid};
 use std::ffi::OsStr;
@@ -56,8 +56,7 @@ impl<'a> AppPath<'a> {
 
 /// The app's side, and whether it is the destination.
 fn app_side(args: &CpArgs) -> Result<(AppPath<'_>, bool), CommandError> {
-    let wrong =
-        |text: &str, hint: &str| Err(CommandError { exit: 2, ..CommandError::new(text).with_hint(hint) });
+    let wrong = |text: &str, hint: &str| Err(usage_error(text).with_hint(hint));
     match (AppPath::of(&args.source), AppPath::of(&args.destination)) {
         _ if [&args.source, &args.destination].iter().any(|path| path.as_os_str() == "-") => {
             wrong("`cp` does not read or write a stream", "run `tar` or `cat` with `thermidor exec`")

@@ -1,5 +1,6 @@
 //! `thermidor check`: reads a home.yaml or a Compose project as `apply` would, and says what will differ from Compose.
 
+use crate::arguments::usage_error;
 use crate::change::{apply, certificates};
 use crate::console::output::print_line;
 use crate::every_day::checks::print_step;
@@ -50,7 +51,7 @@ pub fn main(args: &FileCheckArgs) -> Result<(), CommandError> {
     }
     if !args.with.is_empty() {
         let text = format!("`--with` is for a Compose project: write the line into {}", path.display());
-        return Err(CommandError { exit: 2, ..CommandError::new(text) });
+        return Err(usage_error(text));
     }
     check_home(&path, &text)
 }

@@ -1,6 +1,6 @@
 //! Questions that a flag answers, or else a person.
 
-use crate::arguments::refused;
+use crate::arguments::{refused, usage_error};
 use std::io::IsTerminal;
 use thermidor_api::CommandError;
 
@@ -27,10 +27,9 @@ pub fn answer<T>(
             .map_err(|why| CommandError::new(format!("{flag}: {why}; nothing was changed")));
     }
     let missing = || {
-        CommandError { exit: 2, ..CommandError::new(format!("{flag} is missing; nothing was changed")) }
-            .with_hint(format!(
-                "without a terminal, pass it as a flag: `thermidor {command} --help` lists them"
-            ))
+        usage_error(format!("{flag} is missing; nothing was changed")).with_hint(format!(
+            "without a terminal, pass it as a flag: `thermidor {command} --help` lists them"
+        ))
     };
     if !std::io::stdin().is_terminal() {
         return Err(missing());

@@ -1,6 +1,6 @@
 //! `thermidor page-deed`: carries out what a button of the web page stands for.
 
-use crate::arguments::refused;
+use crate::arguments::{refused, usage_error};
 use crate::change::add::{backup, store_page};
 use crate::change::{edit, notify};
 use crate::mail::accounts;
@@ -38,7 +38,7 @@ pub fn main(
 pub fn wrong_usage(error: clap::Error) -> CommandError {
     let text = error.to_string();
     let first = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
-    CommandError { exit: 2, ..CommandError::new(first) }
+    usage_error(first)
 }
 
 #[cfg(test)]

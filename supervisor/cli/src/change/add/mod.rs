@@ -22,7 +22,7 @@ use self::new_service::{AddAnswers, Recipe};
 use self::password::Password;
 use self::startup_wait::StartupWait;
 use super::apply::{self, Consent};
-use crate::arguments::duration_s;
+use crate::arguments::{duration_s, usage_error};
 use crate::every_day::checks::{self, clock, firewall, print_obstacle, print_step};
 use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
@@ -63,7 +63,7 @@ pub struct AddArgs {
 
 pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let wanted = args.service.as_deref().unwrap_or_default();
-    let usage = |text: String| Err(CommandError { exit: 2, ..CommandError::new(text) });
+    let usage = |text: String| Err(usage_error(text));
     match Recipe::from_str(wanted, false) {
         _ if args.app.list => args.app.print_list(paths, &args.file, wanted),
         _ if wanted == "backup" && args.app.store.is_none() => {

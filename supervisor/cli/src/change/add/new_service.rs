@@ -2,6 +2,7 @@
 
 use super::gateway::{GatewayAnswers, NewPassage};
 use super::home_file::quoted;
+use crate::arguments::usage_error;
 use crate::console::question::answer;
 use clap::{Args, ValueEnum};
 use std::io::IsTerminal;
@@ -113,7 +114,7 @@ impl Recipe {
     }
 
     pub fn ensure_own_flags(self, answers: &AddAnswers) -> Result<(), CommandError> {
-        let usage = |text| Err(CommandError { exit: 2, ..CommandError::new(text) });
+        let usage = |text| Err(usage_error(text));
         if self != Self::Mail && (answers.domain.is_some() || answers.account.is_some()) {
             usage("`--domain` and `--account` are for mail")
         } else if self != Self::Yacy && (answers.network.is_some() || answers.site.is_some()) {

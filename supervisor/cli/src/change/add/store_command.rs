@@ -4,7 +4,7 @@ use super::AddArgs;
 use super::home_file::HomeFile;
 use super::store_app::{NewApp, choices, free_name, local_site, print_origin, site_of};
 use super::stores::Stores;
-use crate::arguments::refused;
+use crate::arguments::{refused, usage_error};
 use crate::change::apply::{self, Consent};
 use crate::console::outcome::{Wait, all_run};
 use crate::console::output::{confirmed, print_line, table};
@@ -176,13 +176,8 @@ impl StoreFlags {
         if missing.is_empty() {
             return Ok(answers);
         }
-        let error = CommandError::new(format!("the app needs {}; nothing was changed", missing.join(", ")));
-        Err(CommandError {
-            exit: 2,
-            ..error.with_hint(
-                "without a terminal, pass `--set VARIABLE=VALUE`, or `--answers FILE` for passwords",
-            )
-        })
+        Err(usage_error(format!("the app needs {}; nothing was changed", missing.join(", ")))
+            .with_hint("without a terminal, pass `--set VARIABLE=VALUE`, or `--answers FILE` for passwords"))
     }
 }
 

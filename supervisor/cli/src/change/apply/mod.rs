@@ -12,6 +12,7 @@ mod sources_tests;
 mod tests;
 
 use super::certificates;
+use crate::arguments::usage_error;
 use crate::change::home_yaml::borrowed_files::BorrowedFiles;
 use crate::change::home_yaml::local_files::{LocalFiles, missing_projects, whole};
 use crate::change::home_yaml::{HomeCopy, note_applied};
@@ -79,8 +80,8 @@ pub struct Consent {
 pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
     // A script whose variable is empty must not apply whatever lies in its folder.
     if args.file.is_none() && !args.pull && !std::io::stdin().is_terminal() {
-        let error = CommandError::new("without a terminal, `apply` needs the path of home.yaml");
-        return Err(CommandError { exit: 2, ..error.with_hint("run `thermidor apply home.yaml`") });
+        return Err(usage_error("without a terminal, `apply` needs the path of home.yaml")
+            .with_hint("run `thermidor apply home.yaml`"));
     }
     if let Some(file) = args.file.as_deref().or((!args.pull).then_some(Path::new("home.yaml"))) {
         let text = read(file).map_err(|e| match e.hint.is_none() && !file.exists() {

@@ -4,6 +4,7 @@ mod from_files;
 mod from_server;
 
 use super::accounts::account_named;
+use crate::arguments::usage_error;
 use crate::console::output::Format;
 use clap::{ArgGroup, Args};
 use std::net::{IpAddr, SocketAddr};
@@ -65,7 +66,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
             let text =
                 format!("{from} is on this machine, and `--user`, `--root` and `--no-wait` are for a server");
             let hint = format!("leave them out; a server of that name is `--from imaps://{from}`");
-            return Err(CommandError { exit: 2, ..CommandError::new(text).with_hint(hint) });
+            return Err(usage_error(text).with_hint(hint));
         }
         return from_files::import(paths, imports.service, imports.account, Path::new(&from), again, label);
     }
@@ -79,10 +80,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
     })?;
     if !label.is_empty() {
         let text = format!("`--label` is for a Google Takeout, and {from} is not on this machine");
-        return Err(CommandError {
-            exit: 2,
-            ..CommandError::new(text).with_hint("leave it out for a server")
-        });
+        return Err(usage_error(text).with_hint("leave it out for a server"));
     }
     let id = imports.start(host, port, user, root.as_deref(), again)?;
     if no_wait { Ok(()) } else { imports.wait(id) }

@@ -1,5 +1,6 @@
 //! What `mail setup` can't know, from flags or from a person: who writes the DNS records, and a relay.
 
+use crate::arguments::usage_error;
 use crate::change::add::home_file::quoted;
 use crate::change::add::new_service::FirstLogin;
 use crate::change::add::password::Password;
@@ -71,7 +72,7 @@ fn listed<T: ToString>(values: &[T]) -> String {
 }
 
 fn usage(text: String) -> CommandError {
-    CommandError { exit: 2, ..CommandError::new(format!("{text}; nothing was changed")) }
+    usage_error(format!("{text}; nothing was changed"))
 }
 
 /// What a flag says; without it a person is asked, who may leave it empty.
