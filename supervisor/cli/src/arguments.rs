@@ -4,13 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use thermidor_api::CommandError;
 use thermidor_host::paths::HOME_PORT;
 use thermidor_model::RadiatorName;
-use thermidor_model::name::HomeName;
 use tokio::signal::unix::{SignalKind, signal};
-
-/// Parses a home's name for clap.
-pub(crate) fn home_name(text: &str) -> Result<HomeName, String> {
-    HomeName::new(text).map_err(|e| e.to_string())
-}
 
 /// Where a member listens, as a person gave it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

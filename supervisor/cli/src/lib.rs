@@ -57,10 +57,8 @@ enum CliCommand {
     /// Check this machine and the home, and say how to fix each fault.
     Doctor(Output),
     /// Install or remove the systemd units, without the package.
-    System {
-        #[command(subcommand)]
-        verb: machines::system::SystemCommand,
-    },
+    #[command(subcommand)]
+    System(machines::system::SystemCommand),
     /// Upgrade Thermidor on every machine of the home.
     ///
     /// It upgrades one after another, and puts the previous version back where the new one fails.
@@ -95,17 +93,13 @@ enum CliCommand {
     /// It needs the recovery kit and a backup.
     Recover(emergencies::recover::RecoverArgs),
     /// Manage friends: homes that keep one another's backups.
-    Friend {
-        #[command(subcommand)]
-        verb: backups::friends::FriendCommand,
-    },
+    #[command(subcommand)]
+    Friend(backups::friends::FriendCommand),
     /// Restore a service's data from a friend's backup.
     Restore(backups::restore::RestoreArgs),
     /// Manage the recovery kit: words on paper that recover the home.
-    Kit {
-        #[command(subcommand)]
-        verb: backups::kit::KitCommand,
-    },
+    #[command(subcommand)]
+    Kit(backups::kit::KitCommand),
     /// Add mail, a search engine, jobs, or an app from a store.
     ///
     /// It writes the service into home.yaml, applies that, and waits until it answers. An app also gets a folder with its
@@ -124,10 +118,8 @@ enum CliCommand {
     /// It reports errors, and says what will differ from Docker Compose.
     Check(change::file_check::FileCheckArgs),
     /// Test the notifications.
-    Notify {
-        #[command(subcommand)]
-        verb: change::notify::NotifyCommand,
-    },
+    #[command(subcommand)]
+    Notify(change::notify::NotifyCommand),
     /// Move the data of a Compose project here into its app.
     Import(apps::import::ImportArgs),
     /// Write an app out as a Compose project, or mail as Maildirs.
@@ -166,37 +158,25 @@ enum CliCommand {
         output: Output,
     },
     /// List radiators, or show one in detail.
-    Radiator {
-        #[command(subcommand)]
-        verb: RadiatorCommand,
-    },
+    #[command(subcommand)]
+    Radiator(RadiatorCommand),
     /// List services, show one in detail, or stop and start one.
-    Service {
-        #[command(subcommand)]
-        verb: ServiceCommand,
-    },
+    #[command(subcommand)]
+    Service(ServiceCommand),
     /// Manage volumes and their snapshots.
-    Volume {
-        #[command(subcommand)]
-        verb: volumes::volume_commands::VolumeCommand,
-    },
+    #[command(subcommand)]
+    Volume(volumes::VolumeCommand),
     /// List, make and check backups at friends.
-    Backup {
-        #[command(subcommand)]
-        verb: backups::backup::BackupCommand,
-    },
+    #[command(subcommand)]
+    Backup(backups::backup::BackupCommand),
     /// Manage the passwords and keys that home.yaml refers to.
-    Secret {
-        #[command(subcommand)]
-        verb: SecretCommand,
-    },
+    #[command(subcommand)]
+    Secret(SecretCommand),
     /// Set mail up, and manage its accounts, DNS, queue and imports.
     Mail(mail::MailArgs),
     /// Run batch jobs where heat is wanted.
-    Job {
-        #[command(subcommand)]
-        verb: work::job::JobCommand,
-    },
+    #[command(subcommand)]
+    Job(work::job::JobCommand),
     /// Search with the home's YaCy.
     Search(work::search::SearchArgs),
     /// List the sites, their certificates and the DNS entries to make.
@@ -292,10 +272,8 @@ enum CliCommand {
     /// Switch the heat of rooms off or on.
     Heat(heat::heat_control::HeatArgs),
     /// Test the sensors.
-    Sensor {
-        #[command(subcommand)]
-        verb: heat::sensor_test::SensorCommand,
-    },
+    #[command(subcommand)]
+    Sensor(heat::sensor_test::SensorCommand),
     /// Show or set the mode: home, away, holiday or summer.
     Mode(heat::mode::ModeArgs),
     /// Stop a service until you start it again.
@@ -382,7 +360,7 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
     match cli.verb {
         CliCommand::Lab(command) => Err(command.hand_over()),
         CliCommand::Doctor(output) => every_day::doctor::main(paths, output.format),
-        CliCommand::System { verb } => machines::system::main(paths, &verb),
+        CliCommand::System(verb) => machines::system::main(paths, &verb),
         CliCommand::Upgrade(args) => machines::upgrade::main(paths, &args),
         CliCommand::Init(args) => machines::init::init(paths, args),
         CliCommand::Invite(args) => machines::invite::invite(paths, &args),
@@ -396,14 +374,14 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
         }
         CliCommand::Resume { kit_was_stolen } => emergencies::rescue::resume(paths, kit_was_stolen),
         CliCommand::Recover(args) => emergencies::recover::main(paths, &args),
-        CliCommand::Friend { verb } => backups::friends::main(paths, verb),
+        CliCommand::Friend(verb) => backups::friends::main(paths, verb),
         CliCommand::Restore(args) => backups::restore::main(paths, args),
-        CliCommand::Kit { verb } => backups::kit::main(paths, &verb),
+        CliCommand::Kit(verb) => backups::kit::main(paths, &verb),
         CliCommand::Add(args) => change::add::main(paths, &args),
         CliCommand::Apply(args) => change::apply::main(paths, &args),
         CliCommand::Edit(args) => change::edit::main(paths, &args),
         CliCommand::Check(args) => change::file_check::main(&args),
-        CliCommand::Notify { verb } => change::notify::main(paths, verb),
+        CliCommand::Notify(verb) => change::notify::main(paths, verb),
         CliCommand::Cp(args) => apps::cp::main(paths, &args),
         CliCommand::Import(args) => apps::import::main(paths, &args),
         CliCommand::Export(args) => apps::export::main(paths, &args),
@@ -418,33 +396,33 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
             main(Cli { data: cli.data, ..parsed }, run_process, commit)
         }),
         CliCommand::Explain { service, output } => every_day::show::explain(paths, service, output.format),
-        CliCommand::Radiator { verb: RadiatorCommand::Ls(output) } => {
+        CliCommand::Radiator(RadiatorCommand::Ls(output)) => {
             every_day::show::radiators(paths, None, output.format)
         }
-        CliCommand::Radiator { verb: RadiatorCommand::Show { name, output } } => {
+        CliCommand::Radiator(RadiatorCommand::Show { name, output }) => {
             every_day::show::radiators(paths, Some(name.as_str()), output.format)
         }
-        CliCommand::Radiator { verb: RadiatorCommand::Readdress { name, address } } => {
+        CliCommand::Radiator(RadiatorCommand::Readdress { name, address }) => {
             heat::radiator_control::readdress(paths, name, address)
         }
         CliCommand::Ps(output) => every_day::status_screen::list(paths, output.format),
-        CliCommand::Service { verb: ServiceCommand::Ls(output) } => {
+        CliCommand::Service(ServiceCommand::Ls(output)) => {
             every_day::show::services(paths, None, output.format)
         }
-        CliCommand::Service { verb: ServiceCommand::Show { name, output } } => {
+        CliCommand::Service(ServiceCommand::Show { name, output }) => {
             every_day::show::services(paths, Some(name.as_str()), output.format)
         }
-        CliCommand::Service { verb: ServiceCommand::Control(verb) } => {
-            apps::service_control::main(paths, verb)
-        }
+        CliCommand::Service(ServiceCommand::Control(verb)) => apps::service_control::main(paths, verb),
         CliCommand::Stop(args) => apps::service_control::main(paths, ServiceVerb::Stop(args)),
         CliCommand::Start(args) => apps::service_control::main(paths, ServiceVerb::Start(args)),
         CliCommand::Restart(args) => apps::service_control::main(paths, ServiceVerb::Restart(args)),
-        CliCommand::Volume { verb } => volumes::volume_commands::main(paths, verb),
-        CliCommand::Backup { verb } => backups::backup::main(paths, verb),
-        CliCommand::Secret { verb } => secret(paths, verb),
+        CliCommand::Volume(verb) => volumes::main(paths, verb),
+        CliCommand::Backup(verb) => backups::backup::main(paths, verb),
+        CliCommand::Secret(SecretCommand::Ls(output)) => every_day::show::secrets(paths, output.format),
+        CliCommand::Secret(SecretCommand::Set { name }) => change::secrets::set(paths, name),
+        CliCommand::Secret(SecretCommand::Rm { name, yes }) => change::secrets::remove(paths, name, yes),
         CliCommand::Mail(args) => mail::main(paths, args),
-        CliCommand::Job { verb } => work::job::main(paths, verb),
+        CliCommand::Job(verb) => work::job::main(paths, verb),
         CliCommand::Search(args) => work::search::main(paths, &args),
         CliCommand::Web(output) => apps::web::main(paths, output.format),
         CliCommand::Logs { service, follow, tail, since } => {
@@ -467,7 +445,7 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
         CliCommand::Target(args) => heat::radiator_control::target(paths, args),
         CliCommand::Boost(args) => heat::heat_control::boost(paths, args),
         CliCommand::Heat(args) => heat::heat_control::heat(paths, args),
-        CliCommand::Sensor { verb } => heat::sensor_test::main(paths, verb),
+        CliCommand::Sensor(verb) => heat::sensor_test::main(paths, verb),
         CliCommand::Mode(args) => heat::mode::main(paths, &args),
         CliCommand::Process(ProcessCommand::Run(args)) if args.one_off.is_given() => {
             apps::exec::one_off(paths, &args.one_off)
@@ -484,13 +462,5 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
             eprintln!("commit {commit}");
             Ok(())
         }
-    }
-}
-
-fn secret(paths: &Paths, verb: SecretCommand) -> Result<(), CommandError> {
-    match verb {
-        SecretCommand::Ls(output) => every_day::show::secrets(paths, output.format),
-        SecretCommand::Set { name } => change::secrets::set(paths, name),
-        SecretCommand::Rm { name, yes } => change::secrets::remove(paths, name, yes),
     }
 }

@@ -28,7 +28,6 @@ const LEADER_MAX: Duration = Duration::from_secs(20);
 #[derive(Debug, Args)]
 pub struct InitArgs {
     /// Name of the new home.
-    #[arg(value_parser = crate::arguments::home_name)]
     home: HomeName,
     /// Name of this radiator; the machine's host name if omitted.
     #[arg(long, value_name = "NAME")]

@@ -30,12 +30,6 @@ pub struct DnsArgs {
     output: Output,
 }
 
-#[derive(Debug, Args)]
-pub struct CheckArgs {
-    #[command(flatten)]
-    output: Output,
-}
-
 #[derive(serde::Serialize)]
 struct VersionedReport<'a> {
     version: u32,
@@ -162,11 +156,11 @@ fn zone_file(report: &DnsReport) -> String {
     entries.join("\n\n")
 }
 
-pub fn check(paths: &Paths, service: ServiceName, args: CheckArgs) -> Result<(), CommandError> {
+pub fn check(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
     let findings: Vec<CheckFinding> = ask(paths, &service, Check)?;
     let problems = findings.iter().filter(|finding| finding.verdict == CheckVerdict::Problem).count();
     let is_blind = findings.iter().all(says_nothing);
-    match args.output.format {
+    match format {
         Format::Table => paragraphs(&findings).iter().for_each(|text| print_line(text)),
         format => print_list(findings, format)?,
     }

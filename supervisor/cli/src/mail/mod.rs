@@ -7,6 +7,7 @@ mod profile;
 mod queue;
 mod setup;
 
+use crate::console::output::Output;
 use clap::{Args, Subcommand};
 use thermidor_api::CommandError;
 use thermidor_host::paths::Paths;
@@ -41,7 +42,7 @@ enum MailCommand {
     /// Show the DNS records that mail needs, or write them.
     Dns(dns::DnsArgs),
     /// Check the DNS records, port 25, the reverse name and block lists.
-    Check(dns::CheckArgs),
+    Check(Output),
     /// Show the mail that waits to be sent.
     Queue(queue::QueueArgs),
     /// Send a test message, and show what became of it.
@@ -57,7 +58,7 @@ pub fn main(paths: &Paths, MailArgs { verb, service }: MailArgs) -> Result<(), C
         MailCommand::Profile(args) => profile::profile(paths, service, args),
         MailCommand::Import(args) => import::import(paths, service, args),
         MailCommand::Dns(args) => dns::dns(paths, service, args),
-        MailCommand::Check(args) => dns::check(paths, service, args),
+        MailCommand::Check(output) => dns::check(paths, service, output.format),
         MailCommand::Queue(args) => queue::queue(paths, service, args),
         MailCommand::Test(args) => queue::test(paths, service, args),
     }

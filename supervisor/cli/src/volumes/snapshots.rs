@@ -1,11 +1,23 @@
 //! Commands for snapshots: take, list, mount, unmount and delete them.
 
 use crate::console::output::{Format, local_time, print_line, print_list, table};
+use clap::Args;
 use thermidor_api::format::bytes;
 use thermidor_api::status::{SnapshotLine, SnapshotList};
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{RadiatorName, SnapshotName, VolumeName};
+
+#[derive(Debug, Args)]
+pub struct SnapshotArgs {
+    /// Name of the volume.
+    volume: VolumeName,
+    /// Name of the snapshot.
+    name: SnapshotName,
+    /// Radiator that holds the snapshot; needed if several have one of that name.
+    #[arg(long, value_name = "RADIATOR")]
+    on: Option<RadiatorName>,
+}
 
 pub fn ask(
     paths: &Paths,
@@ -68,13 +80,8 @@ pub fn list(paths: &Paths, volume: &VolumeName, format: Format) -> Result<(), Co
 }
 
 /// Prints only the path to standard output, for scripts; the radiator's name goes to standard error.
-pub fn mount(
-    paths: &Paths,
-    volume: &VolumeName,
-    name: SnapshotName,
-    on: Option<RadiatorName>,
-) -> Result<(), CommandError> {
-    let list = ask(paths, volume, on, SnapshotCommand::Mount { name })?;
+pub fn mount(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> Result<(), CommandError> {
+    let list = ask(paths, &volume, on, SnapshotCommand::Mount { name })?;
     let Some(mount) = &list.mount else {
         return Err(CommandError::new("the daemon's answer has no mount point"));
     };
@@ -83,24 +90,14 @@ pub fn mount(
     Ok(())
 }
 
-pub fn unmount(
-    paths: &Paths,
-    volume: &VolumeName,
-    name: SnapshotName,
-    on: Option<RadiatorName>,
-) -> Result<(), CommandError> {
-    let list = ask(paths, volume, on, SnapshotCommand::Unmount { name: name.clone() })?;
+pub fn unmount(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> Result<(), CommandError> {
+    let list = ask(paths, &volume, on, SnapshotCommand::Unmount { name: name.clone() })?;
     eprintln!("Unmounted the snapshot {name} of {volume} on {}.", where_it_is(&list));
     Ok(())
 }
 
-pub fn remove(
-    paths: &Paths,
-    volume: &VolumeName,
-    name: SnapshotName,
-    on: Option<RadiatorName>,
-) -> Result<(), CommandError> {
-    let list = ask(paths, volume, on, SnapshotCommand::Remove { name: name.clone() })?;
+pub fn remove(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> Result<(), CommandError> {
+    let list = ask(paths, &volume, on, SnapshotCommand::Remove { name: name.clone() })?;
     eprintln!("Deleted the snapshot {name} of {volume} on {}.", where_it_is(&list));
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod invite_wait;
 mod remove;
 
+use crate::arguments::refused;
 use crate::change::add::vault;
 use crate::change::apply::Consent;
 use crate::console::output::{
@@ -234,7 +235,7 @@ fn compare(
         );
         return Ok(None);
     }
-    let home = crate::arguments::home_name(home).map_err(CommandError::new)?;
+    let home = HomeName::new(home).map_err(refused)?;
     client::ask(paths, request::ConfirmFriend { home: home.clone(), words: words.clone() })?;
     eprintln!("{home} is now a friend.");
     Ok(Some(home))
@@ -280,7 +281,7 @@ fn claimed<'a>(line: &'a FriendLine, words: Option<&str>) -> Result<&'a [String;
 
 fn confirm_kit(paths: &Paths, line: &FriendLine, words: Option<&str>, yes: bool) -> Result<(), CommandError> {
     let claim = claimed(line, words)?;
-    let home = crate::arguments::home_name(&line.home).map_err(CommandError::new)?;
+    let home = HomeName::new(&line.home).map_err(refused)?;
     eprintln!(
         "{home} reports a new recovery kit. A thief with the old kit could do the same, but with other words. Call its \
          person: `thermidor kit show` must print these words there: {}",

@@ -36,7 +36,7 @@ pub struct RestoreArgs {
     #[arg(conflicts_with_all = ["path", "keep", "undo", "cancel"])]
     part: Option<String>,
     /// Name of the place or friend; the one with the newest backup if omitted.
-    #[arg(long, value_parser = crate::arguments::home_name, value_name = "NAME")]
+    #[arg(long, value_name = "NAME")]
     from: Option<HomeName>,
     /// Snapshot to restore, as `backup ls SERVICE` lists it; the newest if omitted.
     #[arg(long, value_name = "ID", conflicts_with = "as_of")]
