@@ -185,34 +185,11 @@ enum CliCommand {
     #[command(visible_alias = "ls", alias = "list")]
     Ps(Output),
     /// Show a service's logs.
-    Logs {
-        /// Name of the service or app, or APP/PART for one part.
-        service: apps::service_control::ServiceOrPart,
-        /// Follow the log.
-        #[arg(short, long)]
-        follow: bool,
-        /// Number of lines to show from the end of the log.
-        #[arg(long, short = 'n', default_value_t = 100)]
-        tail: u32,
-        /// Show only lines from this time on: a duration like 1h, a time like 08:00, or a date.
-        #[arg(long, value_name = "TIME")]
-        since: Option<String>,
-    },
+    Logs(every_day::show::LogsArgs),
     /// Run a command in a service, or in a part of an app.
     Exec(apps::exec::ExecArgs),
     /// Show what happened in the home.
-    Events {
-        /// Show only the events that name this service, radiator or friend.
-        name: Option<String>,
-        /// Keep printing new events.
-        #[arg(short, long)]
-        follow: bool,
-        /// Number of events to show from the end.
-        #[arg(long, short = 'n', conflicts_with = "follow")]
-        tail: Option<usize>,
-        #[command(flatten)]
-        output: Output,
-    },
+    Events(every_day::show::EventsArgs),
     /// Watch power, temperatures and services; `q` quits.
     Top {
         /// Print them once and exit.
@@ -243,21 +220,7 @@ enum CliCommand {
         wait: Wait,
     },
     /// Move a radiator's services away, then stop heating with it.
-    Off {
-        /// Name of the radiator.
-        radiator: RadiatorName,
-        /// When to switch it on again: a duration like 12h, a time like 18:00, `tomorrow`, or a date like 2026-09-15.
-        #[arg(long, value_name = "TIME")]
-        until: Option<String>,
-        /// Also give up its vote, because its power will be cut.
-        #[arg(long)]
-        power_off: bool,
-        /// Do not ask if that leaves the home without failover.
-        #[arg(long, short)]
-        yes: bool,
-        #[command(flatten)]
-        wait: Wait,
-    },
+    Off(heat::radiator_control::OffArgs),
     /// Heat with a radiator again.
     On {
         /// Name of the radiator.
@@ -425,22 +388,16 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
         CliCommand::Job(verb) => work::job::main(paths, verb),
         CliCommand::Search(args) => work::search::main(paths, &args),
         CliCommand::Web(output) => apps::web::main(paths, output.format),
-        CliCommand::Logs { service, follow, tail, since } => {
-            every_day::show::logs(paths, service, follow, tail, since.as_deref())
-        }
+        CliCommand::Logs(args) => every_day::show::logs(paths, args),
         CliCommand::Exec(args) => apps::exec::main(paths, &args),
-        CliCommand::Events { name, follow, tail, output } => {
-            every_day::show::events(paths, name.as_deref(), follow, tail, output.format)
-        }
+        CliCommand::Events(args) => every_day::show::events(paths, args),
         CliCommand::Top { once, output } => every_day::top::main(paths, once, output.format),
         CliCommand::History(args) => heat::history::main(paths, &args),
         CliCommand::Energy(args) => heat::energy::main(paths, &args),
         CliCommand::Move { service, radiator, wait } => {
             apps::service_control::move_service(paths, service, radiator, wait)
         }
-        CliCommand::Off { radiator, until, power_off, yes, wait } => {
-            heat::radiator_control::off(paths, radiator, until.as_deref(), (power_off, yes), wait)
-        }
+        CliCommand::Off(args) => heat::radiator_control::off(paths, args),
         CliCommand::On { radiator, wait } => heat::radiator_control::on(paths, radiator, wait),
         CliCommand::Target(args) => heat::radiator_control::target(paths, args),
         CliCommand::Boost(args) => heat::heat_control::boost(paths, args),

@@ -3,9 +3,11 @@
 use super::details;
 use crate::apps::service_control::ServiceOrPart;
 use crate::console::output::{
-    Format, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table, watts,
+    Format, Output, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table,
+    watts,
 };
 use crate::heat::heat_text;
+use clap::Args;
 use serde::Serialize;
 use thermidor_api::format::bytes;
 use thermidor_api::page::view::AppFacts;
@@ -241,15 +243,24 @@ pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<()
     Ok(())
 }
 
-pub fn logs(
-    paths: &Paths,
-    source: ServiceOrPart,
+#[derive(Debug, Args)]
+pub struct LogsArgs {
+    /// Name of the service or app, or APP/PART for one part.
+    service: ServiceOrPart,
+    /// Follow the log.
+    #[arg(short, long)]
     follow: bool,
+    /// Number of lines to show from the end of the log.
+    #[arg(long, short = 'n', default_value_t = 100)]
     tail: u32,
-    since: Option<&str>,
-) -> Result<(), CommandError> {
-    let since_ms = since.map(crate::arguments::past_moment_ms).transpose()?;
-    let ServiceOrPart { service, part } = source;
+    /// Show only lines from this time on: a duration like 1h, a time like 08:00, or a date.
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+}
+
+pub fn logs(paths: &Paths, args: LogsArgs) -> Result<(), CommandError> {
+    let LogsArgs { service: ServiceOrPart { service, part }, follow, tail, since } = args;
+    let since_ms = since.as_deref().map(crate::arguments::past_moment_ms).transpose()?;
     client::follow(paths, request::Logs { service, part, follow, tail, since_ms }, None, |line| {
         print_line(&line);
         true
@@ -262,13 +273,22 @@ fn names(text: &str, name: &str) -> bool {
     text.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).any(|word| word == name)
 }
 
-pub fn events(
-    paths: &Paths,
-    name: Option<&str>,
+#[derive(Debug, Args)]
+pub struct EventsArgs {
+    /// Show only the events that name this service, radiator or friend.
+    name: Option<String>,
+    /// Keep printing new events.
+    #[arg(short, long)]
     follow: bool,
+    /// Number of events to show from the end.
+    #[arg(long, short = 'n', conflicts_with = "follow")]
     tail: Option<usize>,
-    format: Format,
-) -> Result<(), CommandError> {
+    #[command(flatten)]
+    output: Output,
+}
+
+pub fn events(paths: &Paths, args: EventsArgs) -> Result<(), CommandError> {
+    let (name, follow, tail, format) = (args.name.as_deref(), args.follow, args.tail, args.output.format);
     let mut printed = Ok(());
     let mut show = |line: String| {
         match (format, serde_json::from_str::<EventLine>(&line)) {

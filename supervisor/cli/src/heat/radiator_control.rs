@@ -30,14 +30,26 @@ pub struct TargetArgs {
     until: Option<String>,
 }
 
-pub fn off(
-    paths: &Paths,
+#[derive(Debug, Args)]
+pub struct OffArgs {
+    /// Name of the radiator.
     radiator: RadiatorName,
-    until: Option<&str>,
-    (power_off, yes): (bool, bool),
+    /// When to switch it on again: a duration like 12h, a time like 18:00, `tomorrow`, or a date like 2026-09-15.
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// Also give up its vote, because its power will be cut.
+    #[arg(long)]
+    power_off: bool,
+    /// Do not ask if that leaves the home without failover.
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
     wait: Wait,
-) -> Result<(), CommandError> {
-    let until_ms = until.map(moment_ms).transpose()?;
+}
+
+pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
+    let OffArgs { radiator, until, power_off, yes, wait } = args;
+    let until_ms = until.as_deref().map(moment_ms).transpose()?;
     let home = show::home(paths)?;
     if power_off && let Some(warning) = failover_warning(&home, radiator.as_str()) {
         eprintln!("warning: {warning}");
