@@ -37,6 +37,20 @@ pub fn print_list<T: Serialize>(items: Vec<T>, format: Format) -> Result<(), Com
     print(&Listing { version: VERSION, items }, format)
 }
 
+/// Prints a list as a table with one row for each item, or as JSON or YAML.
+pub fn print_rows<T: Serialize, const N: usize>(
+    items: Vec<T>,
+    format: Format,
+    header: [&str; N],
+    row: impl Fn(T) -> [String; N],
+) -> Result<(), CommandError> {
+    if format != Format::Table {
+        return print_list(items, format);
+    }
+    print_line(&table(header, items.into_iter().map(row)));
+    Ok(())
+}
+
 /// Prints a line. A closed pipe (`| head`) is not an error.
 pub fn print_line(text: &str) {
     println!("{text}");
@@ -73,6 +87,10 @@ pub fn local_time(at_ms: u64) -> String {
         Some(at) => at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
         None => at_ms.to_string(),
     }
+}
+
+pub fn time_or_dash(at_ms: Option<u64>) -> String {
+    at_ms.map_or("-".into(), local_time)
 }
 
 /// A time near `now` as a person would say it: `04:12` today, else with its date.

@@ -3,8 +3,8 @@
 use super::details;
 use crate::apps::service_control::ServiceOrPart;
 use crate::console::output::{
-    Format, Output, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table,
-    watts,
+    Format, Output, celsius, local_time, print, print_line, print_list, print_rows, probe_text,
+    replica_state, table, watts,
 };
 use crate::heat::heat_text;
 use clap::Args;
@@ -32,6 +32,11 @@ pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
 
 pub fn home(paths: &Paths) -> Result<HomeStatus, CommandError> {
     client::ask(paths, request::Status)
+}
+
+pub fn services_on(home: &HomeStatus, radiator: &str) -> Vec<String> {
+    let here = home.services.iter().filter(|line| line.active.as_deref() == Some(radiator));
+    here.map(|line| line.name.clone()).collect()
 }
 
 /// `thermidor status --wide`
@@ -165,13 +170,10 @@ fn pick<T>(
 pub fn radiators(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
     let home = home(paths)?;
     let lines = pick(home.radiators.clone(), name, |r| &r.name, "radiator")?;
-    let hosts = |r: &RadiatorLine| -> Vec<String> {
-        let here = home.services.iter().filter(|s| s.active.as_deref() == Some(&r.name));
-        here.map(|s| s.name.clone()).collect()
-    };
+
     let hint =
         lines.first().filter(|_| name.is_some() && format == Format::Table).and_then(heat_text::cold_hint);
-    show(lines, name, format, |r| details::radiator(r, &hosts(r)), radiator_table)?;
+    show(lines, name, format, |r| details::radiator(r, &services_on(&home, &r.name)), radiator_table)?;
     if let Some(hint) = hint {
         eprintln!("\nhint: {hint}");
     }
@@ -215,11 +217,7 @@ pub fn volumes(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), 
 
 pub fn secrets(paths: &Paths, format: Format) -> Result<(), CommandError> {
     let names: Vec<String> = client::ask(paths, request::Secrets)?;
-    match format {
-        Format::Table => print_line(&table(["SECRET"], names.into_iter().map(|n| [n]))),
-        format => print_list(names, format)?,
-    }
-    Ok(())
+    print_rows(names, format, ["SECRET"], |name| [name])
 }
 
 pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {

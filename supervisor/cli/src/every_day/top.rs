@@ -1,6 +1,7 @@
 //! `thermidor top`: power, temperatures and services, drawn again every two seconds.
 
-use super::show::home;
+use super::show::{home, services_on};
+use super::status_screen::heat_w;
 use crate::console::output::{Format, celsius, print, print_line, probe_text, table, watts};
 use crate::heat::heat_text;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -44,9 +45,8 @@ pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandErro
 }
 
 fn text(home: &HomeStatus) -> String {
-    let given = |r: &RadiatorLine| r.heat.as_ref().map(|heat| heat.given.total()).or(r.power_w);
-    let missing = |r: &RadiatorLine| Some(r.demand_w? - given(r)?);
-    let heat: f64 = home.radiators.iter().filter_map(given).fold(0.0, |sum, w| sum + w);
+    let missing = |r: &RadiatorLine| Some(r.demand_w? - heat_w(r)?);
+    let heat: f64 = home.radiators.iter().filter_map(heat_w).fold(0.0, |sum, w| sum + w);
     let wanted: f64 =
         home.radiators.iter().filter_map(missing).filter(|w| *w > 0.0).fold(0.0, |sum, w| sum + w);
     let leader = home.leader.as_deref().unwrap_or("none");
@@ -59,8 +59,7 @@ fn text(home: &HomeStatus) -> String {
         false => format!("{}: without a majority, the heat of the other radiators is unknown", home.home),
     };
     let radiators = home.radiators.iter().map(|r| {
-        let hosts = home.services.iter().filter(|s| s.active.as_deref() == Some(&r.name));
-        let hosts: Vec<&str> = hosts.map(|s| s.name.as_str()).collect();
+        let hosts = services_on(home, &r.name);
         [
             r.name.clone(),
             r.state.word(),

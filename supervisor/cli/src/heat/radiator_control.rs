@@ -66,9 +66,7 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
         ),
         false => (": its services move away, and its computer keeps running", "it heats only against frost"),
     };
-    let is_here =
-        |line: &&thermidor_api::status::ServiceLine| line.active.as_deref() == Some(radiator.as_str());
-    let moving: Vec<String> = home.services.iter().filter(is_here).map(|line| line.name.clone()).collect();
+    let moving = show::services_on(&home, radiator.as_str());
     wait.until(paths, &format!("{radiator} is going off{going}."), |home| {
         let caveat = if power_off { unplugging_caveat(home, radiator.as_str()) } else { String::new() };
         match (not_off_yet(home, radiator.as_str(), power_off), outcome::all_run(home, &moving)) {

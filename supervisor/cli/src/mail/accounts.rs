@@ -1,7 +1,7 @@
 //! `thermidor mail account`, `alias` and `app-password`.
 
 use crate::change::secrets::print_lost_app_passwords;
-use crate::console::output::{Format, Output, local_time, print_line, print_list, table};
+use crate::console::output::{Format, Output, local_time, print_line, print_rows};
 use crate::console::secret_input::read_new_password;
 use clap::Subcommand;
 use std::convert::Infallible;
@@ -232,7 +232,7 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
         AliasArgs::Ls(output) => {
             let lines: Vec<AliasLine> = client::ask(paths, request::Mail { service, ask: Aliases })?;
             let row = |line: AliasLine| [line.alias, line.accounts.join(" "), line.from];
-            return list(lines, output.format, ["ALIAS", "ACCOUNTS", "SET IN"], row);
+            return print_rows(lines, output.format, ["ALIAS", "ACCOUNTS", "SET IN"], row);
         }
         AliasArgs::Add { alias, accounts } => {
             let accounts = named(accounts)?;
@@ -262,7 +262,7 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
             let lines: Vec<AppPasswordLine> =
                 client::ask(paths, request::Mail { service, ask: AppPasswords })?;
             let row = |line: AppPasswordLine| [line.account, line.label, local_time(line.made_ms)];
-            list(lines, output.format, ["ACCOUNT", "LABEL", "MADE"], row)
+            print_rows(lines, output.format, ["ACCOUNT", "LABEL", "MADE"], row)
         }
         AppPasswordArgs::Add { account, label } => {
             let account = account_named(paths, &service, account)?;
@@ -285,7 +285,7 @@ fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<
     let mut lines: Vec<AccountLine> = client::ask(paths, request::MailAccounts { service: service.clone() })?;
     if lines.iter().all(|line| line.quota_bytes.is_none()) {
         let row = |line: AccountLine| [line.address, line.aliases.join(" "), line.from];
-        return list(lines, format, ["ACCOUNT", "ALIASES", "SET IN"], row);
+        return print_rows(lines, format, ["ACCOUNT", "ALIASES", "SET IN"], row);
     }
     match client::ask(paths, request::Mail { service, ask: UsedSpace }) {
         Ok(used) => {
@@ -299,20 +299,7 @@ fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<
     let row = |line: AccountLine| {
         [line.address, line.aliases.join(" "), line.from, size(line.used_bytes), size(line.quota_bytes)]
     };
-    list(lines, format, ["ACCOUNT", "ALIASES", "SET IN", "USED", "QUOTA"], row)
-}
-
-fn list<T: serde::Serialize, const N: usize>(
-    lines: Vec<T>,
-    format: Format,
-    header: [&str; N],
-    row: impl Fn(T) -> [String; N],
-) -> Result<(), CommandError> {
-    if format != Format::Table {
-        return print_list(lines, format);
-    }
-    print_line(&table(header, lines.into_iter().map(row)));
-    Ok(())
+    print_rows(lines, format, ["ACCOUNT", "ALIASES", "SET IN", "USED", "QUOTA"], row)
 }
 
 #[cfg(test)]

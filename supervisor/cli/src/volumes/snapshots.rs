@@ -1,6 +1,6 @@
 //! Commands for snapshots: take, list, mount, unmount and delete them.
 
-use crate::console::output::{Format, local_time, print_line, print_list, table};
+use crate::console::output::{Format, local_time, print_line, print_rows};
 use clap::Args;
 use thermidor_api::format::bytes;
 use thermidor_api::status::{SnapshotLine, SnapshotList};
@@ -69,14 +69,8 @@ pub fn list(paths: &Paths, volume: &VolumeName, format: Format) -> Result<(), Co
     for silent in &list.silent {
         eprintln!("warning: no answer from {silent}; its snapshots are missing");
     }
-    match format {
-        Format::Table => {
-            let header = ["SNAPSHOT", "RADIATOR", "TAKEN", "METHOD", "SPACE", "STATE"];
-            print_line(&table(header, list.items.iter().map(row)));
-            Ok(())
-        }
-        format => print_list(list.items, format),
-    }
+    let header = ["SNAPSHOT", "RADIATOR", "TAKEN", "METHOD", "SPACE", "STATE"];
+    print_rows(list.items, format, header, |line| row(&line))
 }
 
 /// Prints only the path to standard output, for scripts; the radiator's name goes to standard error.

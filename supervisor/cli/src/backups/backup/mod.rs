@@ -5,7 +5,7 @@ mod join;
 
 use crate::arguments::refused;
 use crate::backups::place_login::PlaceLogin;
-use crate::console::output::{Format, Output, local_time, print_line, print_list, table};
+use crate::console::output::{Format, Output, local_time, print_line, print_list, table, time_or_dash};
 use clap::{Args, Subcommand};
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -97,7 +97,6 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
 }
 
 fn row(line: &BackupLine) -> [String; 7] {
-    let time = |ms: Option<u64>| ms.map_or("-".into(), local_time);
     let state = match (&line.progress, &line.failure) {
         (Some((done, total)), _) if *total > 0 => format!("running: {} of {}", bytes(*done), bytes(*total)),
         (_, Some(why)) => format!("{}: {why}", line.state),
@@ -106,8 +105,8 @@ fn row(line: &BackupLine) -> [String; 7] {
     [
         line.subject.clone(),
         line.friend.clone(),
-        time(line.made_ms),
-        time(line.proved_ms),
+        time_or_dash(line.made_ms),
+        time_or_dash(line.proved_ms),
         tried(line),
         asked(line),
         state,
@@ -130,19 +129,12 @@ fn spread_text(line: &BackupLine) -> Option<String> {
 
 /// The result of the last restore test.
 fn tried(line: &BackupLine) -> String {
-    match &line.drill {
-        Some(test_restore) if test_restore.failure.is_some() => {
-            format!(
-                "failed {}: {}",
-                local_time(test_restore.at_ms),
-                test_restore.failure.as_deref().unwrap_or_default()
-            )
-        }
-        Some(test_restore) => match test_restore.by_imap {
-            Some(shown) => format!("{}, {shown} messages", local_time(test_restore.at_ms)),
-            None => local_time(test_restore.at_ms),
-        },
-        None => line.drilled_ms.map_or("-".into(), local_time),
+    let Some(test_restore) = &line.drill else { return time_or_dash(line.drilled_ms) };
+    let at = local_time(test_restore.at_ms);
+    match (&test_restore.failure, test_restore.by_imap) {
+        (Some(why), _) => format!("failed {at}: {why}"),
+        (None, Some(shown)) => format!("{at}, {shown} messages"),
+        (None, None) => at,
     }
 }
 

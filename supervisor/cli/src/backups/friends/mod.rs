@@ -7,7 +7,7 @@ use crate::arguments::refused;
 use crate::change::add::vault;
 use crate::change::apply::Consent;
 use crate::console::output::{
-    Format, Output, confirmed, ensure_confirmed, local_time, print, print_line, table,
+    Format, Output, confirmed, ensure_confirmed, print, print_line, table, time_or_dash,
 };
 use clap::Subcommand;
 use serde::Serialize;
@@ -325,10 +325,6 @@ fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Re
     Ok(())
 }
 
-fn time(at: Option<u64>) -> String {
-    at.map_or("-".into(), local_time)
-}
-
 fn row(line: &FriendLine) -> [String; 7] {
     let size = |n: Option<u64>| n.map_or("-".into(), bytes);
     let state = match (line.confirmed, line.claims) {
@@ -346,9 +342,9 @@ fn row(line: &FriendLine) -> [String; 7] {
         state,
         size(line.lent_bytes),
         size(line.used_bytes),
-        time(line.newest_here_ms),
-        time(line.newest_there_ms),
-        time(line.proven_there_ms),
+        time_or_dash(line.newest_here_ms),
+        time_or_dash(line.newest_there_ms),
+        time_or_dash(line.proven_there_ms),
     ]
 }
 

@@ -1,7 +1,7 @@
 //! `friend rm`: shows which backups each home loses, asks, then removes the friend or the backups it left here.
 
-use super::{friends, time};
-use crate::console::output::{ensure_confirmed, local_time};
+use super::friends;
+use crate::console::output::{ensure_confirmed, local_time, time_or_dash};
 use thermidor_api::format::bytes;
 use thermidor_api::friends::{FriendLine, FriendList, HeldShares, RemovedFriendLine};
 use thermidor_api::{CommandError, client, request};
@@ -158,7 +158,7 @@ fn theirs(line: &FriendLine, delete_data: bool, vault_trouble: Option<&str>) -> 
             format!(
                 "{home} has {} of backups here, the last one from {}. {becomes}",
                 bytes(used),
-                time(line.newest_here_ms)
+                time_or_dash(line.newest_here_ms)
             )
         }
         None => {

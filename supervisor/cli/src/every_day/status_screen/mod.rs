@@ -125,7 +125,7 @@ fn plain(text: impl Into<String>) -> (String, Colour) {
     (text.into(), Colour::Plain)
 }
 
-fn heat_w(line: &RadiatorLine) -> Option<f64> {
+pub fn heat_w(line: &RadiatorLine) -> Option<f64> {
     line.heat.as_ref().map(|heat| heat.given.total()).or(line.power_w)
 }
 
