@@ -19,18 +19,14 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const VOLUME_ROOTS: [&str; 8] =
     ["folder", "outside", "paths", "volumes", "unnamed", "configs", "secrets", ".thermidor"];
 
-pub struct UnplacedPath(ContainerPathError);
-
-impl UnplacedPath {
-    /// `with_part` is how the command takes a path together with a part.
-    pub fn advised(self, app: &ServiceName, with_part: &str) -> CommandError {
-        refused(format!("{app}: {}", self.0)).with_hint(match self.0 {
-            ContainerPathError::Outside { .. } => {
-                "give one of these paths, or one below it; the image's own files, `host:` folders and a NAS are not in the volume".into()
-            }
-            _ => format!("name one of these parts: {with_part}"),
-        })
-    }
+/// `with_part` is how the command takes a path together with a part.
+pub fn unplaced(error: ContainerPathError, app: &ServiceName, with_part: &str) -> CommandError {
+    refused(format!("{app}: {error}")).with_hint(match error {
+        ContainerPathError::Outside { .. } => {
+            "give one of these paths, or one below it; the image's own files, `host:` folders and a NAS are not in the volume".into()
+        }
+        _ => format!("name one of these parts: {with_part}"),
+    })
 }
 
 pub fn part_view(
@@ -39,9 +35,9 @@ pub fn part_view(
     app: &AppSpec,
     part: Option<&str>,
     path: &Path,
-) -> Result<PartView, UnplacedPath> {
+) -> Result<PartView, ContainerPathError> {
     if app.is_folder {
-        return PartView::containing(app, &ImageVolumes::new(), part, path).map_err(UnplacedPath);
+        return PartView::containing(app, &ImageVolumes::new(), part, path);
     }
     let answer = LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, PATIENCE), &[]);
     let images = answer.and_then(|answer| match answer {
@@ -54,7 +50,7 @@ pub fn part_view(
         );
         ImageVolumes::new()
     });
-    PartView::containing(app, &images, part, path).map_err(UnplacedPath)
+    PartView::containing(app, &images, part, path)
 }
 
 /// Turns `/PATH` or `PART:/PATH` in a container of an app into a path from the root of its volume. What already is such
@@ -76,17 +72,17 @@ pub fn for_restore(
     {
         return Ok(typed.into());
     }
-    let advised = |e: UnplacedPath| e.advised(name, &format!("PART:{text}"));
+    let advised = |e| unplaced(e, name, &format!("PART:{text}"));
     let view = match part_view(paths, name, app, part, &path) {
         // A backup may have mounts that the volume has never had.
-        Err(UnplacedPath(ContainerPathError::Outside { .. }))
+        Err(ContainerPathError::Outside { .. })
             if part.is_none() && VOLUME_ROOTS.iter().any(|root| path.starts_with(rooted(root))) =>
         {
             return Ok(typed.into());
         }
         view => view.map_err(advised)?,
     };
-    let place = view.place(&path).map_err(UnplacedPath).map_err(advised)?;
+    let place = view.place(&path).map_err(advised)?;
     // That stops other apps too, and `--keep` and `--undo` would need the folder's name.
     if let Some(folder) = &view.shared_folder {
         return Err(refused(format!("{text} is in the shared folder {folder}, which has its own backups"))

@@ -1,6 +1,6 @@
 //! `thermidor cp`: copies files between this machine and an app's volume, wherever that is.
 
-use crate::apps::container_path::part_view;
+use crate::apps::container_path::{part_view, unplaced};
 use crate::apps::data_copy::CopyConnection;
 use crate::arguments::{refused, usage_error};
 use clap::Args;
@@ -89,7 +89,7 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let name = ServiceName::new(side.app).map_err(refused)?;
     let state: State = client::ask(paths, request::State)?;
     let view = part_view(paths, &name, declared(&state, &name)?, side.part, &rooted(side.path))
-        .map_err(|e| e.advised(&name, &format!("{name}/PART:PATH")))?;
+        .map_err(|e| unplaced(e, &name, &format!("{name}/PART:PATH")))?;
     let name = view.shared_folder.clone().unwrap_or(name);
     let failed = |e: anyhow::Error| refused(format!("{name}: {e:#}"));
     if !is_inward {

@@ -53,10 +53,6 @@ pub struct CopyConnection<'a> {
 }
 
 impl<'a> CopyConnection<'a> {
-    pub fn new(paths: &'a Paths, app: &'a ServiceName, copy: &DataCopy) -> Self {
-        Self::waiting(paths, app, copy.bytes(), COPY_PATIENCE)
-    }
-
     pub fn waiting(paths: &'a Paths, app: &'a ServiceName, total_bytes: u64, patience: Duration) -> Self {
         let now = Instant::now();
         Self {

@@ -2,7 +2,7 @@
 //! last difference, and its data is only read.
 
 use super::compose_project::ProjectEngine;
-use super::data_copy::{CopyConnection, say, warn_of_kept, warn_of_skipped};
+use super::data_copy::{COPY_PATIENCE, CopyConnection, say, warn_of_kept, warn_of_skipped};
 use super::update::send_order;
 use crate::arguments::{refused, until_signal};
 use crate::console::output::{ensure_confirmed, print_line};
@@ -122,7 +122,7 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     if !first.versions.is_empty() {
         send_order(paths, name, UpdateOrder::Adopt { versions: first.versions.clone() })?;
     }
-    let mut to = CopyConnection::new(paths, name, &copy);
+    let mut to = CopyConnection::waiting(paths, name, copy.bytes(), COPY_PATIENCE);
     let imported =
         import(&mut copy, &mut to, &old, &project.containers, |to| until_prepared(paths, name, &first, to));
     to.end_stage();
@@ -207,7 +207,7 @@ fn start_empty(paths: &Paths, args: &ImportArgs, state: &State) -> Result<(), Co
     }
     let mut copy =
         DataCopy::of(Vec::new(), awaited.into_keys().map(str::to_owned).collect()).map_err(refused)?;
-    let mut to = CopyConnection::new(paths, name, &copy);
+    let mut to = CopyConnection::waiting(paths, name, copy.bytes(), COPY_PATIENCE);
     copy.at_rest(&mut to).map_err(refused)?;
     say(&format!("{name} starts without that data: `thermidor status` shows it.\n"));
     Ok(())

@@ -38,8 +38,3 @@ pub fn wait_for_daemon(paths: &Paths, awaited: bool, then: &str) -> Option<Strin
     }
     None
 }
-
-/// What to do after this machine got a home: start its daemon if none `awaited` it, `then` the rest.
-pub fn next_steps(paths: &Paths, awaited: bool, then: &str) -> String {
-    wait_for_daemon(paths, awaited, then).unwrap_or_else(|| format!("It is running. Next: {then}."))
-}

@@ -184,18 +184,18 @@ pub(super) fn check_before(
     service: &ServiceName,
     settings: MailSpec,
 ) -> Result<Vec<CheckFinding>, CommandError> {
-    shown_as_steps(ask(paths, service, CheckBefore { settings: Box::new(settings) }))
+    let findings = ask(paths, service, CheckBefore { settings: Box::new(settings) })?;
+    show_as_steps(&findings);
+    Ok(findings)
 }
 
 /// Shows all findings about a service as steps. A problem is no error.
 pub(super) fn check_again(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
-    shown_as_steps(ask(paths, service, Check)).map(drop)
+    ask(paths, service, Check).map(|findings| show_as_steps(&findings))
 }
 
-fn shown_as_steps(
-    findings: Result<Vec<CheckFinding>, CommandError>,
-) -> Result<Vec<CheckFinding>, CommandError> {
-    findings.inspect(|all| paragraphs(all).iter().for_each(|text| eprintln!("{text}")))
+fn show_as_steps(findings: &[CheckFinding]) {
+    paragraphs(findings).iter().for_each(|text| eprintln!("{text}"));
 }
 
 /// Of the checks that failed for one reason, such as a dead resolver, the first is shown and the others are counted.

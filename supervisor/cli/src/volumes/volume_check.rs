@@ -14,8 +14,6 @@ use thermidor_volume::image_check::{CheckStage, ImageCheck};
 const LOOK: Duration = Duration::from_millis(500);
 /// How long a comparison may make no progress before the user is told why.
 const STILL: Duration = Duration::from_secs(10);
-/// How often the progress is read.
-const FAILED_POLL: Duration = Duration::from_millis(500);
 
 pub fn main(
     paths: &Paths,
@@ -119,7 +117,7 @@ fn check_failed(
             eprint!("\r{} of {}  ", offset_text(checked.done), checked.of);
             let _ = std::io::stderr().flush();
         }
-        std::thread::sleep(FAILED_POLL);
+        std::thread::sleep(LOOK);
     };
     if on_terminal {
         eprintln!();

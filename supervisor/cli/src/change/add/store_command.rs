@@ -152,7 +152,7 @@ impl StoreFlags {
     fn ensure_consent(&self, demands: Option<String>, consent: &Consent) -> Result<(), CommandError> {
         let Some(demands) = demands else { return Ok(()) };
         eprintln!("warning: {demands}");
-        if self.allow_root || consent.dry_run || (stdin().is_terminal() && confirmed("Allow that?")?) {
+        if self.allow_root || consent.dry_run || confirmed("Allow that?")? {
             return Ok(());
         }
         Err(CommandError::new("this access needs your consent; nothing was changed")

@@ -12,6 +12,7 @@ use crate::arguments::{listen_address, refused};
 use crate::backups::place_login::PlaceLogin;
 use crate::backups::restore::mail_devices;
 use crate::console::output::print_line;
+use crate::machines::waiting_daemon::{daemon_is_waiting, wait_for_daemon};
 use clap::Args;
 use search::{ExportSearch, FoundExport};
 use std::cell::Cell;
@@ -96,18 +97,15 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
         listen,
         is_asked: std::io::stdin().is_terminal(),
     };
-    let awaited = crate::machines::waiting_daemon::daemon_is_waiting(paths);
+    let awaited = daemon_is_waiting(paths);
     crate::machines::listen_address::save_listen_address(paths, listen)?;
     let done = crate::arguments::runtime()?.block_on(recover(paths, wanted))?;
     print_line(&done);
-    eprintln!(
-        "{}",
-        crate::machines::waiting_daemon::next_steps(
-            paths,
-            awaited,
-            "run `thermidor invite` for each further machine"
-        )
-    );
+    let then = "run `thermidor invite` for each further machine";
+    match wait_for_daemon(paths, awaited, then) {
+        Some(words) => eprintln!("{words}"),
+        None => eprintln!("It is running. Next: {then}."),
+    }
     Ok(())
 }
 

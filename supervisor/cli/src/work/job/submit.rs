@@ -2,6 +2,7 @@
 
 use super::server::{JobsServer, reply};
 use crate::apps::exec::{engine_client, no_client};
+use crate::change::add::vault::has_vault;
 use clap::Args;
 use std::fs;
 use std::io::{self, BufWriter, Write};
@@ -213,10 +214,7 @@ fn ensure_reachable(state: &State, friends: &[HomeName]) -> Result<(), CommandEr
         return Err(CommandError::new(format!("{stranger} is not a friend"))
             .with_hint("`thermidor friend ls` lists all friends"));
     }
-    let mut services = state.spec().into_iter().flat_map(|home| home.services.values());
-    if !friends.is_empty()
-        && !services.any(|it| matches!(it.recipe, Some(thermidor_model::spec::RecipeSpec::Vault(_))))
-    {
+    if !friends.is_empty() && !has_vault(state) {
         return Err(CommandError::new("friends fetch jobs at this home's vault, and it has none")
             .with_hint("add a service of the recipe `vault` with `thermidor edit`"));
     }
