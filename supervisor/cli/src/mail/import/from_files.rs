@@ -1,5 +1,6 @@
 //! Imports mail from files on this machine. The command itself stores the messages, wherever mail runs.
 
+use super::AccountImports;
 use crate::arguments::runtime;
 use crate::console::output::print_line;
 use crate::console::question::answer;
@@ -9,11 +10,9 @@ use std::fs::File;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_api::mail::imports::{Access, Address};
-use thermidor_api::{CommandError, client, request};
-use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
 use thermidor_model::mail::imports::ImportCounts;
 use thermidor_services::mail_import::files::{
     FileReport, LabelRule, MailFiles, copy_files, count_messages, survey,
@@ -25,25 +24,17 @@ const SHOW_EVERY: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: u32 = 20;
 const PAUSE: Duration = Duration::from_secs(3);
 
-pub fn import(
-    paths: &Paths,
-    service: ServiceName,
-    account: String,
+pub(super) fn import(
+    imports: &AccountImports<'_>,
     from: &Path,
     again: bool,
     labels: Vec<LabelRule>,
 ) -> Result<(), CommandError> {
     let files = survey(from).map_err(|e| CommandError::new(e.to_string()))?;
     let _lock = lock(from)?;
-    let ask = |again: bool| {
-        let ask = Access { account: account.clone(), again };
-        client::ask(paths, request::Mail { service: service.clone(), ask })
-    };
+    let ask = |again: bool| imports.ask(Access { account: imports.account.clone(), again });
     // A wrong account is refused at once. An access would run out while a large export is counted.
-    client::ask(
-        paths,
-        request::Mail { service: service.clone(), ask: Address { account: account.clone() } },
-    )?;
+    imports.ask(Address { account: imports.account.clone() })?;
     eprintln!("Counting the messages in {}", from.display());
     let files = files
         .with_label_rules(labels)

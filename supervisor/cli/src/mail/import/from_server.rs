@@ -1,15 +1,14 @@
 //! Starts, shows and ends the imports from IMAP servers, which the home carries out.
 
+use super::AccountImports;
 use crate::console::output::{Format, local_time, print_line, print_list};
 use crate::console::secret_input::read_secret;
 use crate::console::text_file;
 use std::path::Path;
 use std::time::Duration;
+use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
-use thermidor_api::mail::imports::{Address, ImportPhase, ImportView, ImportsRequest, List, Start, Stop};
-use thermidor_api::{Ask, CommandError, client, request};
-use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
+use thermidor_api::mail::imports::{Address, ImportPhase, ImportView, List, Start, Stop};
 use thermidor_model::mail::imports::{DAYS_AFTER_MX, ImportSource};
 use thermidor_services::imap::client_config;
 
@@ -18,17 +17,7 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 const MISSES_MAX: u32 = 20;
 const ROOT_BYTES_MAX: usize = 32 << 10;
 
-pub struct ServerImports<'a> {
-    pub paths: &'a Paths,
-    pub service: ServiceName,
-    pub account: String,
-}
-
-impl ServerImports<'_> {
-    fn ask<A: Ask<Table = ImportsRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
-        client::ask(self.paths, request::Mail { service: self.service.clone(), ask })
-    }
-
+impl AccountImports<'_> {
     fn list(&self) -> Result<Vec<ImportView>, CommandError> {
         self.ask(List { account: self.account.clone() })
     }

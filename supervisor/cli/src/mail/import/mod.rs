@@ -9,7 +9,8 @@ use crate::console::output::Format;
 use clap::{ArgGroup, Args};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use thermidor_api::CommandError;
+use thermidor_api::mail::imports::ImportsRequest;
+use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_services::mail_import::files::LabelRule;
@@ -52,10 +53,22 @@ pub struct MailImportArgs {
     format: Option<Format>,
 }
 
+struct AccountImports<'a> {
+    paths: &'a Paths,
+    service: ServiceName,
+    account: String,
+}
+
+impl AccountImports<'_> {
+    fn ask<A: Ask<Table = ImportsRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
+        client::ask(self.paths, request::Mail { service: self.service.clone(), ask })
+    }
+}
+
 pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Result<(), CommandError> {
     let MailImportArgs { account, from, user, root, no_wait, again, label, status, stop, format } = args;
     let account = account_named(paths, &service, account)?;
-    let imports = from_server::ServerImports { paths, service, account };
+    let imports = AccountImports { paths, service, account };
     let from = match (from, status, stop) {
         (Some(from), ..) => from,
         (None, false, true) => return imports.stop(),
@@ -68,7 +81,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
             let hint = format!("leave them out; a server of that name is `--from imaps://{from}`");
             return Err(usage_error(text).with_hint(hint));
         }
-        return from_files::import(paths, imports.service, imports.account, Path::new(&from), again, label);
+        return from_files::import(&imports, Path::new(&from), again, label);
     }
     let (host, port) = server(&from).ok_or_else(|| {
         CommandError::new(format!(
