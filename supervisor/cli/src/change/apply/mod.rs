@@ -17,7 +17,7 @@ use crate::change::home_yaml::borrowed_files::BorrowedFiles;
 use crate::change::home_yaml::local_files::{LocalFiles, missing_projects, whole};
 use crate::change::home_yaml::{HomeCopy, note_applied};
 use crate::console::outcome::{self, Wait};
-use crate::console::output::confirmed;
+use crate::console::output::ensure_confirmed;
 use crate::console::text_file;
 use crate::every_day::checks::{firewall, is_witness};
 use apps::{AppFolders, PendingCopies};
@@ -424,10 +424,18 @@ impl Proposal {
     /// Fails if it can't be applied, or if a person does not agree.
     pub fn confirm(&self, consent: &Consent) -> Result<(), CommandError> {
         self.ensure_not_refused()?;
+        if consent.yes {
+            return Ok(());
+        }
         let question =
             if self.copies.has_media { "Apply, and copy those folders all the same?" } else { "Apply?" };
-        if !consent.yes && !agreed(question, !self.difference.needs_consent())? {
-            return Err(CommandError::new("nothing was changed"));
+        if std::io::stdin().is_terminal() {
+            return ensure_confirmed(question, None);
+        }
+        if self.difference.needs_consent() {
+            let hint = "if they are right, add `--yes`; `--keep-overrides` also keeps what was set on the command line";
+            return Err(CommandError::new("nothing was changed: these changes need your confirmation")
+                .with_hint(hint));
         }
         Ok(())
     }
@@ -573,18 +581,6 @@ fn compared(
     difference.refusals.extend(oversized_volumes(new, state, home));
     difference.refusals.extend(new.backup_refusals(state));
     difference
-}
-
-fn agreed(question: &str, plain: bool) -> Result<bool, CommandError> {
-    if !std::io::stdin().is_terminal() {
-        return match plain {
-            true => Ok(true),
-            false => Err(CommandError::new("nothing was changed: these changes need your confirmation").with_hint(
-                "if they are right, add `--yes`; `--keep-overrides` also keeps what was set on the command line",
-            )),
-        };
-    }
-    confirmed(question)
 }
 
 /// Volumes that are new or to grow, and would be larger than the disk of every radiator.
