@@ -64,7 +64,7 @@ impl HostAccess {
                 return Err(StoreError::Refused(format!("it mounts {path}, which is outside its folder")));
             }
         }
-        for mount in app.parts.values().chain(app.on_demand.values()).flat_map(|part| &part.mounts) {
+        for mount in app.all_parts().flat_map(|part| &part.mounts) {
             match &mount.source {
                 MountSource::Volume { .. } => {}
                 MountSource::HostIfThere(_) if mount.read_only => {}

@@ -211,14 +211,7 @@ enum CliCommand {
         kit_was_stolen: bool,
     },
     /// Move a service to another radiator.
-    Move {
-        /// Name of the service.
-        service: ServiceName,
-        /// Name of the radiator to move it to.
-        radiator: RadiatorName,
-        #[command(flatten)]
-        wait: Wait,
-    },
+    Move(apps::service_control::MoveArgs),
     /// Move a radiator's services away, then stop heating with it.
     Off(heat::radiator_control::OffArgs),
     /// Heat with a radiator again.
@@ -394,9 +387,7 @@ pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), Comma
         CliCommand::Top { once, output } => every_day::top::main(paths, once, output.format),
         CliCommand::History(args) => heat::history::main(paths, &args),
         CliCommand::Energy(args) => heat::energy::main(paths, &args),
-        CliCommand::Move { service, radiator, wait } => {
-            apps::service_control::move_service(paths, service, radiator, wait)
-        }
+        CliCommand::Move(args) => apps::service_control::move_service(paths, args),
         CliCommand::Off(args) => heat::radiator_control::off(paths, args),
         CliCommand::On { radiator, wait } => heat::radiator_control::on(paths, radiator, wait),
         CliCommand::Target(args) => heat::radiator_control::target(paths, args),

@@ -193,7 +193,7 @@ fn find_part(state: &State, target: &str, verb: &str) -> Result<(ServiceName, Op
     if !state.services.contains_key(&name) {
         return Err(state.unknown_service(&name).into());
     }
-    let app = state.spec().and_then(|spec| spec.services.get(&name)?.app.as_deref());
+    let app = state.declared_app(&name);
     let parts: Vec<&str> = app.iter().flat_map(|app| app.parts.keys()).map(String::as_str).collect();
     let part = match (part, parts.as_slice()) {
         (None, []) => None,

@@ -74,12 +74,18 @@ pub enum ServiceVerb {
     },
 }
 
-pub fn move_service(
-    paths: &Paths,
+#[derive(Debug, Args)]
+pub struct MoveArgs {
+    /// Name of the service.
     service: ServiceName,
+    /// Name of the radiator to move it to.
     radiator: RadiatorName,
+    #[command(flatten)]
     wait: Wait,
-) -> Result<(), CommandError> {
+}
+
+pub fn move_service(paths: &Paths, args: MoveArgs) -> Result<(), CommandError> {
+    let MoveArgs { service, radiator, wait } = args;
     client::ask(paths, request::Move { service: service.clone(), radiator: radiator.clone() })?;
     let moving = format!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
     wait.until(paths, &moving, |home| outcome::runs(home, service.as_str(), Some(radiator.as_str())))

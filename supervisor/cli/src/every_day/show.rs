@@ -170,7 +170,6 @@ fn pick<T>(
 pub fn radiators(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
     let home = home(paths)?;
     let lines = pick(home.radiators.clone(), name, |r| &r.name, "radiator")?;
-
     let hint =
         lines.first().filter(|_| name.is_some() && format == Format::Table).and_then(heat_text::cold_hint);
     show(lines, name, format, |r| details::radiator(r, &services_on(&home, &r.name)), radiator_table)?;

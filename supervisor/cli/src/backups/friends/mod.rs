@@ -300,7 +300,6 @@ fn ensure_compared(home: &HomeName, question: &str, yes: bool) -> Result<(), Com
 
 fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Result<(), CommandError> {
     let line = known(paths, home, false)?;
-
     if !line.confirmed {
         eprintln!("The person of {home} must see the same words: {}", line.words.join(" "));
         ensure_compared(home, "Do they?", yes)?;
