@@ -29,7 +29,7 @@ mod inspect;
 mod inspected_image;
 mod lifecycle;
 mod listed_network;
-mod logs_and_stats;
+mod logs_and_events;
 mod mask;
 mod network;
 mod network_holder;
@@ -53,7 +53,7 @@ pub use error::{EngineError, ExecError};
 pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
 pub use inspect::ignores_sigterm;
 pub use lifecycle::ContainerStatus;
-pub use logs_and_stats::{ContainerEvent, LogLine, Usage};
+pub use logs_and_events::{ContainerEvent, LogLine};
 pub use own_volume::{OwnVolume, SET_ASIDE};
 
 use app::memory::AppMemory;

@@ -226,8 +226,6 @@ async fn a_control_group_is_killed_and_measured_without_docker() {
     while group.cpu_ns().unwrap() < 50_000_000 || group.processes().unwrap().len() < 5 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let usage = stage.engine.usage(&busy).await.unwrap();
-    assert!(usage.cpu_ns >= 50_000_000 && usage.memory_bytes > 0);
     thermidor_fence::kill(group.folder(), PATIENCE).unwrap();
     assert_eq!(group.processes().unwrap(), []);
     let ended = stage.until(&busy, "seen as ended", |found| !found.running).await;

@@ -1,8 +1,8 @@
-//! Logs, events, and CPU and memory use of containers.
+//! Logs and events of containers.
 
 use super::{Engine, EngineError, LABEL_HOME, LABEL_SERVICE};
 use bollard::container::LogOutput;
-use bollard::query_parameters::{EventsOptionsBuilder, LogsOptions, LogsOptionsBuilder, StatsOptionsBuilder};
+use bollard::query_parameters::{EventsOptionsBuilder, LogsOptions, LogsOptionsBuilder};
 use futures::{Stream, StreamExt};
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
@@ -28,13 +28,6 @@ pub struct ContainerEvent {
 /// The requested events: Docker's names, and for two of them also Podman's.
 const EVENTS: [&str; 9] =
     ["start", "die", "died", "oom", "kill", "stop", "destroy", "remove", "health_status"];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Usage {
-    /// CPU time since its start, ns.
-    pub cpu_ns: u64,
-    pub memory_bytes: u64,
-}
 
 impl Engine {
     /// A container's output: the last `tail` lines (`None`: all), and with `follow` also all later ones.
@@ -125,35 +118,5 @@ impl Engine {
                 Err(e) => Some(Err(EngineError::from_bollard("report events", e))),
             }
         }))
-    }
-
-    /// CPU and memory use of a running container or app, from Docker. The guard and the heat meter read
-    /// [`super::Cgroup::cpu_ns`] instead, which costs nothing.
-    pub async fn usage(&self, service: &ServiceName) -> Result<Usage, EngineError> {
-        let Some(app) = self.find_app(service).await? else {
-            return self.usage_of(service, &self.container(service)).await;
-        };
-        let mut sum = Usage { cpu_ns: 0, memory_bytes: 0 };
-        for part in app.parts.values() {
-            if part.running {
-                let usage = self.usage_of(service, &part.id).await?;
-                sum.cpu_ns += usage.cpu_ns;
-                sum.memory_bytes += usage.memory_bytes;
-            }
-        }
-        Ok(sum)
-    }
-
-    async fn usage_of(&self, service: &ServiceName, container: &str) -> Result<Usage, EngineError> {
-        let client = self.client().await?;
-        let what = format!("measure {service}");
-        let options = StatsOptionsBuilder::default().stream(false).one_shot(true).build();
-        let mut stats = client.stats(container, Some(options));
-        let first = async { stats.next().await.transpose() };
-        let garbled = || EngineError::Garbled { what: what.clone(), why: "it contains no figures".into() };
-        let stats = self.call(&what, self.config.limits.ask, first).await?.ok_or_else(garbled)?;
-        let cpu = stats.cpu_stats.and_then(|c| c.cpu_usage).and_then(|u| u.total_usage);
-        let memory = stats.memory_stats.and_then(|m| m.usage);
-        Ok(Usage { cpu_ns: cpu.ok_or_else(garbled)?, memory_bytes: memory.unwrap_or(0) })
     }
 }
