@@ -1,7 +1,7 @@
 //! Creates containers before they are needed, so that a failover only has to start one.
 
 use super::lifecycle::planned_mounts;
-use super::listed_network::ListedNetwork;
+use super::network::ListedNetwork;
 use super::{
     BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
     LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_NETWORK, LABEL_PLAN, LABEL_SERVICE,

@@ -2,9 +2,9 @@
 //! a name that contains the context's hash.
 
 use super::image_build::BuildOrder;
+use super::image_facts::InspectedImage;
 use super::image_supply::{Fetching, ImageSupply, WantedImage};
 use super::image_version::tag_for_digest;
-use super::inspected_image::InspectedImage;
 use super::{Engine, EngineError, ImageSource, PREVIOUS_IMAGE};
 use bollard::models::{BuildInfo, CreateImageInfo};
 use bollard::query_parameters::CreateImageOptionsBuilder;

@@ -1,8 +1,7 @@
 //! Inspects containers. Only the fields that are used here are parsed, because Docker's client library rejects a whole
 //! answer for one unknown word, such as Podman's state `stopped`.
 
-use super::retry::retry_while;
-use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, LABEL_PART, OwnVolume, cgroup_of};
+use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, LABEL_PART, OwnVolume, cgroup_of, retry_while};
 use crate::http_client::{self, HttpError};
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST};

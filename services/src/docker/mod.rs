@@ -26,18 +26,14 @@ mod image_supply;
 mod image_transfer;
 mod image_version;
 mod inspect;
-mod inspected_image;
 mod lifecycle;
-mod listed_network;
 mod logs_and_events;
-mod mask;
 mod network;
 mod network_holder;
 mod own_volume;
 mod populate_volume;
 mod previous_image;
 mod registries;
-mod retry;
 pub mod sandbox;
 mod subpath;
 mod test_restore;
@@ -61,13 +57,13 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;
 use network_holder::HolderMemory;
 use registries::Registries;
-use retry::retry_while;
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_host::slowness;
+use thermidor_model::spec::ValueMask;
 use tokio::sync::Mutex;
 
 /// Label: the home that a container belongs to, and where radiators share an engine also the radiator.
@@ -100,6 +96,8 @@ const TRIAL_PREFIX: &str = "thermidor-trial";
 
 /// The limit inside the client library; the shorter ones below are those that matter.
 const CLIENT_LIMIT_S: u64 = 24 * 3600;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Time limits by kind of call.
 #[derive(Debug, Clone, Copy)]
@@ -186,11 +184,11 @@ pub struct Engine {
     /// Digests that images on this machine are known to have, by the images' ids.
     digests: Arc<parking_lot::Mutex<HashMap<String, String>>>,
     /// By the images' ids.
-    images: Arc<parking_lot::Mutex<HashMap<String, Arc<inspected_image::ImageFacts>>>>,
+    images: Arc<parking_lot::Mutex<HashMap<String, Arc<image_facts::ImageFacts>>>>,
     apps: Arc<AppMemory>,
     /// Whether its apps are those of restore tests.
     is_trial: bool,
-    mask: Arc<dyn Fn() -> Arc<thermidor_model::spec::ValueMask> + Send + Sync>,
+    mask: Arc<dyn Fn() -> Arc<ValueMask> + Send + Sync>,
 }
 
 impl Engine {
@@ -297,5 +295,43 @@ impl Engine {
         request: impl Fn() -> F,
     ) -> Result<T, EngineError> {
         retry_while(EngineError::is_podmans_ended_process, limit, || self.call(what, limit, request())).await
+    }
+
+    /// The same engine, which also masks the values that `mask` gives at the time.
+    pub fn with_mask(self, mask: impl Fn() -> Arc<ValueMask> + Send + Sync + 'static) -> Self {
+        Self { mask: Arc::new(mask), ..self }
+    }
+
+    /// The engine repeats what it was given, such as the password among a mount's options, and so do builds and health
+    /// tests. Their words end in `status`, in events and in mail, so they are masked as they arrive.
+    fn masked(&self, text: &str) -> String {
+        if text.is_empty() { String::new() } else { (self.mask)().apply(text) }
+    }
+
+    fn masked_error(&self, mut error: EngineError) -> EngineError {
+        if let EngineError::Refused { why, .. }
+        | EngineError::Garbled { why, .. }
+        | EngineError::Image { why, .. } = &mut error
+        {
+            *why = self.masked(why);
+        }
+        error
+    }
+}
+
+/// Repeats a request that the engine has refused only because of what it was doing at that moment: while its error
+/// `is_passing`. After `limit` it returns that error.
+async fn retry_while<T, F: Future<Output = Result<T, EngineError>>>(
+    is_passing: fn(&EngineError) -> bool,
+    limit: Duration,
+    request: impl Fn() -> F,
+) -> Result<T, EngineError> {
+    let began = Instant::now();
+    loop {
+        match request().await {
+            Err(e) if is_passing(&e) && began.elapsed() < limit => {}
+            answer => return answer,
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }

@@ -2,13 +2,14 @@
 
 use super::inspect::Inspected;
 use super::lifecycle::ignore_statuses;
-use super::listed_network::ListedNetwork;
 use super::{Engine, EngineError, LABEL_HOME, LABEL_NETWORK, LABEL_SERVICE};
 use bollard::models::{EndpointSettings, Ipam, IpamConfig, NetworkConnectRequest, NetworkCreateRequest};
+use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Display;
+use std::net::Ipv4Addr;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppNetwork, AppSubnet};
 use thermidor_network::{KernelRoute, Subnet, bridge_name, free_subnet, kernel_routes};
@@ -21,13 +22,57 @@ const PODMANS_CREATE: &str = "/v4.0.0/libpod/networks/create";
 
 const LIST_TRIES: u32 = 3;
 
+/// A network as the engine lists it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct ListedNetwork {
+    pub id: String,
+    pub name: String,
+    pub labels: Option<HashMap<String, String>>,
+    #[serde(rename = "IPAM")]
+    pub addresses: ListedAddresses,
+}
+
 impl ListedNetwork {
+    pub(super) fn label(&self, name: &str) -> Option<&String> {
+        self.labels.as_ref()?.get(name)
+    }
+
     /// The service of this home that it was created for.
     fn service(&self, home: &str) -> Option<ServiceName> {
-        let labels = self.labels.as_ref()?;
-        labels.get(LABEL_HOME).filter(|of| *of == home)?;
-        ServiceName::new(labels.get(LABEL_SERVICE)?.clone()).ok()
+        self.label(LABEL_HOME).filter(|of| *of == home)?;
+        ServiceName::new(self.label(LABEL_SERVICE)?.clone()).ok()
     }
+
+    /// A subnet of IPv6 counts only if it is written alike.
+    pub(super) fn overlaps(&self, subnet: &str) -> bool {
+        match Subnet::parse(subnet) {
+            Some(wanted) => self.subnets().any(|(used, _)| used.overlaps(wanted)),
+            None => self.addresses.config.iter().flatten().any(|it| it.subnet.eq_ignore_ascii_case(subnet)),
+        }
+    }
+
+    /// Its subnets of IPv4, each with the radiator's address in it.
+    pub(super) fn subnets(&self) -> impl Iterator<Item = (Subnet, Ipv4Addr)> {
+        self.addresses.config.iter().flatten().filter_map(|listed| {
+            let subnet = Subnet::parse(&listed.subnet)?;
+            let gateway = listed.gateway.as_ref().and_then(|gateway| gateway.parse().ok());
+            Some((subnet, gateway.unwrap_or(subnet.gateway())))
+        })
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct ListedAddresses {
+    pub config: Option<Vec<ListedSubnet>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct ListedSubnet {
+    pub subnet: String,
+    pub gateway: Option<String>,
 }
 
 #[derive(Default)]

@@ -3,8 +3,7 @@
 
 use super::image_owners::ImageOwners;
 use super::inspect::Inspected;
-use super::retry::retry_while;
-use super::{BindMount, Engine, EngineError};
+use super::{BindMount, Engine, EngineError, retry_while};
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{CreateContainerOptionsBuilder, DownloadFromContainerOptionsBuilder};
 use bytes::Bytes;

@@ -1,8 +1,7 @@
 //! The engine's networks of an app: one bridge for each that it declares, and what it shares with other apps.
 
 use super::plan::AppPlan;
-use crate::docker::listed_network::ListedNetwork;
-use crate::docker::network::{NewNetwork, routes, used_subnets, with_gateway};
+use crate::docker::network::{ListedNetwork, NewNetwork, routes, used_subnets, with_gateway};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PLAN, LABEL_SERVICE};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;

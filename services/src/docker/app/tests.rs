@@ -13,7 +13,7 @@ use super::seed::{InImage, Seeding};
 use super::stop::{PartStep, dependents_first};
 use super::wiring::{PartWiring, wire};
 use crate::docker::inspect::Inspected;
-use crate::docker::listed_network::ListedNetwork;
+use crate::docker::network::ListedNetwork;
 use crate::docker::{BindMount, Engine, EngineConfig, EngineError, LABEL_HOME};
 use crate::recipe::{self, ResolveInputs, VolumePlace};
 use bollard::models::ContainerCreateBody;

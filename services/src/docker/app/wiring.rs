@@ -2,7 +2,7 @@
 
 use super::plan::{AppPlan, PartPlan};
 use crate::docker::EngineError;
-use crate::docker::listed_network::ListedNetwork;
+use crate::docker::network::ListedNetwork;
 use bollard::models::{EndpointIpamConfig, EndpointSettings};
 use serde::Serialize;
 use std::collections::BTreeMap;
