@@ -1,12 +1,13 @@
 //! What Docker Compose has left of a project on this machine, for `thermidor import`. Nothing here deletes data.
 
+use super::lifecycle::ignore_statuses;
 use super::{Engine, EngineError, ImageSource, LABEL_HOME};
 use bollard::models::{
     ContainerInspectResponse, ContainerSummary, ContainerSummaryStateEnum, ContainerUpdateBody, MountPoint,
     RestartPolicy, RestartPolicyNameEnum, Volume,
 };
 use bollard::query_parameters::{
-    InspectContainerOptions, ListContainersOptionsBuilder, StartContainerOptions, StopContainerOptionsBuilder,
+    InspectContainerOptions, ListContainersOptionsBuilder, StopContainerOptionsBuilder,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -228,19 +229,11 @@ impl Engine {
         let options = StopContainerOptionsBuilder::default().t(seconds).build();
         let limit = self.config.limits.act + Duration::from_secs(container.stop_grace_s);
         let stopping = client.stop_container(&container.id, Some(options));
-        match self.call(&format!("stop {}", container.name), limit, stopping).await {
-            Err(e) if e.is_status(304) || e.is_status(404) => Ok(()),
-            stopped => stopped,
-        }
+        ignore_statuses(self.call(&format!("stop {}", container.name), limit, stopping).await, &[304, 404])
     }
 
     pub async fn start_project_container(&self, container: &ProjectContainer) -> Result<(), EngineError> {
-        let client = self.client().await?;
-        let starting = client.start_container(&container.id, None::<StartContainerOptions>);
-        match self.call(&format!("start {}", container.name), self.config.limits.act, starting).await {
-            Err(e) if e.is_status(304) => Ok(()),
-            started => started,
-        }
+        ignore_statuses(self.start_named(&container.id, &container.name).await, &[304])
     }
 
     /// Its stopped containers can't start afterwards until Compose creates them again.

@@ -8,8 +8,8 @@ use super::{
     PREVIOUS_IMAGE,
 };
 use bollard::models::{
-    ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, Mount, MountBindOptions,
-    MountBindOptionsPropagationEnum, MountType, RestartPolicy, RestartPolicyNameEnum,
+    ContainerCreateBody, ContainerCreateResponse, HealthConfig, HostConfig, HostConfigLogConfig, Mount,
+    MountBindOptions, MountBindOptionsPropagationEnum, MountType, RestartPolicy, RestartPolicyNameEnum,
 };
 use bollard::query_parameters::{CreateContainerOptionsBuilder, RenameContainerOptionsBuilder};
 use std::collections::HashMap;
@@ -143,8 +143,6 @@ impl Engine {
         network: Option<ListedNetwork>,
         own_volumes: Vec<Mount>,
     ) -> Result<(), EngineError> {
-        let client = self.client().await?;
-        let what = format!("create {name}");
         let mut labels = HashMap::from([
             (LABEL_HOME.to_owned(), self.config.home.clone()),
             (LABEL_SERVICE.to_owned(), plan.service.to_string()),
@@ -167,9 +165,7 @@ impl Engine {
         if plan.wants_holder() {
             self.give_holder(&plan.service, &self.container(&plan.service), &mut body, &[]).await?;
         }
-        let options = CreateContainerOptionsBuilder::default().name(name).build();
-        let made =
-            self.call(&what, self.config.limits.act, client.create_container(Some(options), body)).await;
+        let made = self.create_named(name, body).await;
         for bind in plan.mounts.iter().filter(|bind| bind.subpath.is_some()) {
             super::subpath::clear_unmounted(&bind.host);
         }
@@ -177,6 +173,17 @@ impl Engine {
             tracing::warn!(service = %plan.service, "{warning}");
         }
         Ok(())
+    }
+
+    pub(super) async fn create_named(
+        &self,
+        name: &str,
+        body: ContainerCreateBody,
+    ) -> Result<ContainerCreateResponse, EngineError> {
+        let client = self.client().await?;
+        let options = CreateContainerOptionsBuilder::default().name(name).build();
+        let created = client.create_container(Some(options), body);
+        self.call(&format!("create {name}"), self.config.limits.act, created).await
     }
 }
 

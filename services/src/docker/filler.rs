@@ -5,9 +5,7 @@ use super::create::body;
 use super::lifecycle::ignore_statuses;
 use super::{ContainerSpec, Engine, EngineError};
 use crate::recipe::boinc;
-use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, ListContainersOptionsBuilder, StartContainerOptions,
-};
+use bollard::query_parameters::ListContainersOptionsBuilder;
 use std::collections::HashMap;
 use std::time::Duration;
 use thermidor_model::ServiceName;
@@ -42,11 +40,8 @@ impl Engine {
             host.auto_remove = Some(plan.service == crate::recipe::boinc::name());
             host.oom_score_adj = Some(OOM_SCORE);
         }
-        let (client, limit) = (self.client().await?, self.config.limits.act);
-        let options = CreateContainerOptionsBuilder::default().name(&name).build();
-        self.call(&format!("create {name}"), limit, client.create_container(Some(options), body)).await?;
-        let started = client.start_container(&name, None::<StartContainerOptions>);
-        self.call(&format!("start {name}"), limit, started).await?;
+        self.create_named(&name, body).await?;
+        self.start_named(&name, &name).await?;
         let inspected = self.inspect_named(&name).await?;
         Ok(inspected.and_then(|inspected| self.container_status(plan.service.clone(), &inspected).pid))
     }

@@ -140,15 +140,20 @@ impl Engine {
         inspected: &Inspected,
         shown: &str,
     ) -> Result<(), EngineError> {
-        let client = self.client().await?;
-        let started = client.start_container(&inspected.id, None::<StartContainerOptions>);
-        let started = self.call(&format!("start {shown}"), self.config.limits.act, started).await;
+        let started = self.start_named(&inspected.id, shown).await;
         if started.as_ref().is_err_and(|e| e.is_leftover_of(&inspected.id)) {
             self.unstartable.lock().insert(inspected.id.clone());
         } else if matches!(started, Err(EngineError::Refused { .. })) {
             self.note_lost_network(inspected).await?;
         }
         started
+    }
+
+    /// Starts the container of that name. An error calls it `shown`.
+    pub(super) async fn start_named(&self, name: &str, shown: &str) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let started = client.start_container(name, None::<StartContainerOptions>);
+        self.call(&format!("start {shown}"), self.config.limits.act, started).await
     }
 
     /// Stops the container; Docker kills what is left after the grace period. Succeeds if there is none, or if it has

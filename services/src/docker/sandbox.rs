@@ -8,8 +8,8 @@ use crate::recipe::boinc::USER;
 use bollard::container::LogOutput;
 use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType};
 use bollard::query_parameters::{
-    AttachContainerOptionsBuilder, CreateContainerOptionsBuilder, CreateImageOptionsBuilder,
-    InspectContainerOptions, ListContainersOptionsBuilder, RemoveImageOptionsBuilder, StartContainerOptions,
+    AttachContainerOptionsBuilder, CreateImageOptionsBuilder, InspectContainerOptions,
+    ListContainersOptionsBuilder, RemoveImageOptionsBuilder,
 };
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -147,14 +147,12 @@ impl Engine {
             host_config: Some(host_config),
             ..ContainerCreateBody::default()
         };
-        let options = CreateContainerOptionsBuilder::default().name(&name).build();
-        self.call(&format!("create {name}"), limit, client.create_container(Some(options), body)).await?;
+        self.create_named(&name, body).await?;
         let options =
             AttachContainerOptionsBuilder::default().stdin(true).stdout(true).stderr(true).stream(true);
         let attached = client.attach_container(&name, Some(options.build()));
         let attached = self.call(&format!("attach to {name}"), limit, attached).await?;
-        let started = client.start_container(&name, None::<StartContainerOptions>);
-        self.call(&format!("start {name}"), limit, started).await?;
+        self.start_named(&name, &name).await?;
         let state = self.sandbox_state(&name).await?;
         let output = attached.output.map_err(io::Error::other).map_ok(|said| match said {
             LogOutput::StdOut { message } => SandboxOutput::Line(message),

@@ -9,7 +9,7 @@ use super::{
     subpath,
 };
 use bollard::models::ContainerCreateBody;
-use bollard::query_parameters::{CreateContainerOptionsBuilder, LogsOptionsBuilder, StartContainerOptions};
+use bollard::query_parameters::LogsOptionsBuilder;
 use futures::StreamExt;
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
@@ -37,16 +37,12 @@ impl Engine {
     /// test's folders.
     pub async fn start_test_restore(&self, plan: &ContainerSpec) -> Result<ContainerStatus, EngineError> {
         let name = self.test_container(&plan.service);
-        let client = self.client().await?;
-        let limit = self.config.limits.act;
         plan.mounts.iter().try_for_each(subpath::create)?;
-        let options = CreateContainerOptionsBuilder::default().name(&name).build();
         let body = ContainerCreateBody {
             image: Some(self.local_name(&plan.image).await?),
             ..self.trial_body(plan)?
         };
-        let made = client.create_container(Some(options), body);
-        self.call(&format!("create {name}"), limit, made).await?;
+        self.create_named(&name, body).await?;
         let gone = || EngineError::NotPrepared { service: name.clone() };
         let inspected = self.inspect_named(&name).await?.ok_or_else(gone)?;
         for bind in planned_mounts(&inspected)? {
@@ -54,8 +50,7 @@ impl Engine {
                 self.seed(&name, self.trial_labels(), &inspected, &bind).await?;
             }
         }
-        let started = client.start_container(&inspected.id, None::<StartContainerOptions>);
-        self.call(&format!("start {name}"), limit, started).await?;
+        self.start_named(&inspected.id, &name).await?;
         self.find_test_restore(&plan.service).await?.ok_or_else(gone)
     }
 
@@ -112,11 +107,10 @@ impl Engine {
 
     fn trial_body(&self, plan: &ContainerSpec) -> Result<ContainerCreateBody, EngineError> {
         let mut body = body(plan, self.trial_labels(), &self.config)?;
-        let mut host = body.host_config.take().unwrap_or_default();
+        let host = body.host_config.get_or_insert_default();
         host.network_mode = Some(NO_NETWORK.into());
         host.cpu_shares = Some(CPU_SHARES);
         host.oom_score_adj = Some(OOM_SCORE);
-        body.host_config = Some(host);
         Ok(body)
     }
 }

@@ -7,7 +7,7 @@ use bollard::models::{
     ContainerCreateBody, EndpointSettings, HostConfig, HostConfigLogConfig, Mount, MountBindOptions,
     MountType,
 };
-use bollard::query_parameters::{CreateContainerOptionsBuilder, CreateImageOptionsBuilder};
+use bollard::query_parameters::CreateImageOptionsBuilder;
 use std::collections::HashMap;
 use std::path::Path;
 use thermidor_model::ServiceName;
@@ -96,9 +96,7 @@ impl Engine {
         if let Some(earlier) = self.inspect_alone(name).await? {
             self.remove_holder(&earlier.id).await?;
         }
-        let (client, options) = (self.client().await?, CreateContainerOptionsBuilder::default().name(name));
-        let creating = client.create_container(Some(options.build()), body);
-        let id = self.call(&format!("create {name}"), self.config.limits.act, creating).await?.id;
+        let id = self.create_named(name, body).await?.id;
         self.join_networks(&id, name, further).await?;
         Ok(id)
     }
