@@ -332,7 +332,6 @@ impl Engine {
             networks.into_iter().flat_map(|n| n.values()).filter_map(|n| n.ip_address.as_ref());
         ContainerStatus {
             epoch: self.epochs.read(&service, &id),
-            service,
             plan_hash: inspected
                 .label(LABEL_PLAN)
                 .filter(|_| !inspected.is_outdated() && !self.is_outdated_by_holder(inspected))
@@ -351,10 +350,7 @@ impl Engine {
             error: self.masked(state.error.as_deref().unwrap_or_default()),
             is_cut_off: inspected.is_cut_off,
             unkept: inspected.own_volumes(),
-            folders: BTreeSet::new(),
-            addresses: Vec::new(),
-            parts: BTreeMap::new(),
-            id,
+            ..ContainerStatus::new(service, id)
         }
     }
 }

@@ -24,7 +24,7 @@ const PODMANS_CREATE: &str = "/v4.0.0/libpod/containers/create";
 
 /// Whether a volume is empty, or its fill was interrupted.
 pub(super) fn is_empty(folder: &Path) -> Result<bool, EngineError> {
-    let failed = |e| files(folder, e);
+    let failed = |e| cant_fill(folder, e);
     let mut only_lost_and_found = true;
     for entry in fs::read_dir(folder).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name();
@@ -50,7 +50,7 @@ impl Engine {
         let folder = bind.source();
         let filled = tokio::task::spawn_blocking(move || fill(&folder, &archive, &owners)).await;
         let filled = filled.unwrap_or_else(|e| Err(io::Error::other(e)));
-        filled.map_err(|e| files(&bind.source(), e))?;
+        filled.map_err(|e| cant_fill(&bind.source(), e))?;
         tracing::info!(container, path = %bind.path, "filled the empty volume from the image");
         Ok(())
     }
@@ -188,7 +188,7 @@ fn fill(folder: &Path, archive: &[u8], owners: &ImageOwners) -> io::Result<()> {
     fs::remove_file(&marker)
 }
 
-fn files(folder: &Path, source: io::Error) -> EngineError {
+pub(super) fn cant_fill(folder: &Path, source: io::Error) -> EngineError {
     EngineError::Files { what: format!("can't fill {} from the image", folder.display()), source }
 }
 

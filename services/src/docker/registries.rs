@@ -97,13 +97,17 @@ impl DockerSettings {
         let saved = saved?;
         let text = String::from_utf8_lossy(&saved.auth);
         let (username, password) = text.split_once(':')?;
-        Some(DockerCredentials {
-            username: Some(username.to_owned()),
-            password: Some(password.trim_end_matches('\0').to_owned()),
-            identitytoken: saved.identitytoken.clone(),
-            serveraddress: Some(key.to_owned()),
-            ..Default::default()
-        })
+        let login = password_login(key, username, password.trim_end_matches('\0'));
+        Some(DockerCredentials { identitytoken: saved.identitytoken.clone(), ..login })
+    }
+}
+
+fn password_login(key: &str, username: &str, password: &str) -> DockerCredentials {
+    DockerCredentials {
+        username: Some(username.to_owned()),
+        password: Some(password.to_owned()),
+        serveraddress: Some(key.to_owned()),
+        ..Default::default()
     }
 }
 
@@ -126,16 +130,11 @@ async fn ask_helper(mut helper: Command, key: &str) -> io::Result<DockerCredenti
         return Err(io::Error::other(String::from_utf8_lossy(&answer.stdout).trim().to_owned()));
     }
     let login: HelperLogin = serde_json::from_slice(&answer.stdout)?;
-    let serveraddress = Some(key.to_owned());
     Ok(if login.username == "<token>" {
+        let serveraddress = Some(key.to_owned());
         DockerCredentials { identitytoken: Some(login.secret), serveraddress, ..Default::default() }
     } else {
-        DockerCredentials {
-            username: Some(login.username),
-            password: Some(login.secret),
-            serveraddress,
-            ..Default::default()
-        }
+        password_login(key, &login.username, &login.secret)
     })
 }
 
@@ -217,13 +216,7 @@ impl Registries {
     fn declared(&self) -> BTreeMap<String, DockerCredentials> {
         let logins = self.supply.get().map(|supply| supply.logins()).unwrap_or_default();
         let logins = logins.into_iter().map(|(registry, (user, password))| {
-            let serveraddress = Some(key_of(&registry).to_owned());
-            let login = DockerCredentials {
-                username: Some(user),
-                password: Some(password),
-                serveraddress,
-                ..Default::default()
-            };
+            let login = password_login(key_of(&registry), &user, &password);
             (registry, login)
         });
         logins.collect()
@@ -278,7 +271,10 @@ impl Registries {
 
     /// Adds what helps to the error of a registry. One that limits downloads is then left alone for a while.
     pub(super) fn explain(&self, image: &str, error: EngineError, now: Instant) -> EngineError {
-        let Some(said) = refusal(&error) else { return error };
+        let (EngineError::Refused { why, .. } | EngineError::Image { why, .. }) = &error else {
+            return error;
+        };
+        let said = without_last_output(why);
         let lower = said.to_lowercase();
         let is_one_of = |words: &[&str]| words.iter().any(|word| lower.contains(word));
         let registry = registry_of(image);
@@ -293,16 +289,6 @@ impl Registries {
             return error;
         };
         EngineError::Image { image: image.to_owned(), why }
-    }
-}
-
-/// What the engine or the registry said, without the last output of a build.
-fn refusal(error: &EngineError) -> Option<String> {
-    match error {
-        EngineError::Refused { why, .. } | EngineError::Image { why, .. } => {
-            Some(without_last_output(why).to_owned())
-        }
-        _ => None,
     }
 }
 

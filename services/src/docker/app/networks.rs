@@ -88,24 +88,17 @@ impl Engine {
     /// Removes the networks of one app, or of all.
     pub(super) async fn remove_app_networks(&self, service: Option<&ServiceName>) -> Result<(), EngineError> {
         let _one_at_a_time = self.networking.lock().await;
-        for network in self.networks_of(service).await? {
+        let [home, name] = self.owner_labels();
+        for network in self.networks().await? {
+            let owner = network.label(name).map(String::as_str);
+            let is_meant = network.label(home) == Some(&self.config.home)
+                && service.is_none_or(|service| owner == Some(service.as_str()));
             // The network of a service with that name has no such label.
-            if network.label(LABEL_PLAN).is_some() {
+            if is_meant && network.label(LABEL_PLAN).is_some() {
                 self.remove_network(&network).await?;
             }
         }
         Ok(())
-    }
-
-    async fn networks_of(&self, service: Option<&ServiceName>) -> Result<Vec<ListedNetwork>, EngineError> {
-        let [home, name] = self.owner_labels();
-        let mut all = self.networks().await?;
-        all.retain(|network| {
-            let owner = network.label(name).map(String::as_str);
-            network.label(home) == Some(&self.config.home)
-                && service.is_none_or(|service| owner == Some(service.as_str()))
-        });
-        Ok(all)
     }
 
     /// The engine's name for the network that a label calls by its name under Compose.

@@ -4,6 +4,7 @@
 use super::folders::{VolumeEntry, plain, subpath};
 use super::label::FoundPart;
 use super::plan::{AppPlan, short_hash};
+use crate::docker::populate_volume::cant_fill;
 use crate::docker::subpath::create_below;
 use crate::docker::{BindMount, Engine, EngineError};
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
@@ -96,10 +97,7 @@ impl Seeding {
     }
 
     fn failed(&self, source: io::Error) -> EngineError {
-        EngineError::Files {
-            what: format!("can't fill {} from the image", self.bind.source().display()),
-            source,
-        }
+        cant_fill(&self.bind.source(), source)
     }
 }
 
