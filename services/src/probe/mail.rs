@@ -1,7 +1,7 @@
 //! The mail round trip: submit a message with a token over TLS as a logged-in user, wait until IMAP finds it, delete
 //! it.
 
-use super::{Legs, ProbeError, Probed, connect, within};
+use super::{Legs, ProbeError, connect, within};
 use crate::imap::{ImapSession, client_config};
 use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
@@ -57,13 +57,7 @@ impl fmt::Debug for MailProbe {
 }
 
 impl MailProbe {
-    pub(super) async fn run(&self) -> Probed {
-        let mut legs = Legs::new();
-        let result = self.round_trip(&mut legs).await;
-        legs.end(result)
-    }
-
-    async fn round_trip(&self, legs: &mut Legs) -> Result<(), ProbeError> {
+    pub(super) async fn round_trip(&self, legs: &mut Legs) -> Result<(), ProbeError> {
         let mut random = [0; 12];
         rand::rng().fill_bytes(&mut random);
         let token: String = random.iter().map(|b| format!("{b:02x}")).collect();

@@ -2,16 +2,18 @@
 //! received, read and deleted. Every leg is timed and has a limit.
 
 mod error;
-mod http;
 mod mail;
 pub mod mailboxes;
 pub mod web;
 
 pub use error::ProbeError;
-pub use http::page;
 pub use mail::{MailProbe, greet, greet_imap};
 
 use crate::docker::Engine;
+use crate::http_client::{self, HttpError};
+use bytes::Bytes;
+use hyper::Request;
+use hyper::header::{CONNECTION, HOST};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -131,22 +133,18 @@ impl Legs {
 impl Probe {
     /// Probes a service at an address. `engine` is used only for [`Probe::Health`].
     pub async fn run(&self, service: &ServiceName, address: IpAddr, engine: &Engine) -> Probed {
-        match self {
-            Self::Health => health(service, engine).await,
-            Self::Mail(probe) => probe.run().await,
+        let mut legs = Legs::new();
+        let result = match self {
+            Self::Health => return health(service, engine).await,
+            Self::Mail(probe) => probe.round_trip(&mut legs).await,
             Self::Greeting { port, begins, limit } => {
-                let mut legs = Legs::new();
-                let asked = greeting(SocketAddr::new(address, *port), begins, &mut legs);
-                let result = within(*limit, asked).await;
-                legs.end(result)
+                within(*limit, greeting(SocketAddr::new(address, *port), begins, &mut legs)).await
             }
             Self::Http { port, path, limit } => {
-                let mut legs = Legs::new();
-                let asked = http::get(SocketAddr::new(address, *port), path, &mut legs);
-                let result = within(*limit, asked).await;
-                legs.end(result)
+                within(*limit, http_get(SocketAddr::new(address, *port), path, &mut legs)).await
             }
-        }
+        };
+        legs.end(result)
     }
 }
 
@@ -155,10 +153,7 @@ async fn within<T>(
     limit: Duration,
     asked: impl Future<Output = Result<T, ProbeError>>,
 ) -> Result<T, ProbeError> {
-    match tokio::time::timeout(limit, asked).await {
-        Ok(result) => result,
-        Err(_) => Err(ProbeError::Silent(limit)),
-    }
+    tokio::time::timeout(limit, asked).await.map_err(|_| ProbeError::Silent(limit))?
 }
 
 async fn connect(address: SocketAddr) -> Result<TcpStream, ProbeError> {
@@ -182,6 +177,30 @@ async fn greeting(address: SocketAddr, begins: &str, legs: &mut Legs) -> Result<
     }
     legs.pass("greeting");
     Ok(())
+}
+
+/// One GET over plain HTTP/1.1, enough to see whether a server answers.
+async fn http_get(address: SocketAddr, path: &str, legs: &mut Legs) -> Result<(), ProbeError> {
+    let stream = connect(address).await?;
+    legs.pass("connect");
+    page(stream, &address, path).await?;
+    legs.pass("answer");
+    Ok(())
+}
+
+/// Sends a GET over an open connection; status 2xx or 3xx is a success. `address` is the host's name in the request and
+/// in errors. The caller sets the time limit.
+pub async fn page(stream: TcpStream, address: &impl fmt::Display, path: &str) -> Result<(), ProbeError> {
+    let address = address.to_string();
+    let request = Request::get(path).header(HOST, &address).header(CONNECTION, "close").body(Bytes::new());
+    let request = request.map_err(|e| ProbeError::invalid(path, e))?;
+    match http_client::status(stream, request).await {
+        Ok(status) if status.is_success() || status.is_redirection() => Ok(()),
+        Ok(status) => Err(ProbeError::Status { path: path.to_owned(), code: status.as_u16() }),
+        Err(HttpError::Closed) => Err(ProbeError::ClosedBeforeAnswer { address }),
+        Err(HttpError::NotHttp(why)) => Err(ProbeError::NotHttp { address, why: why.to_string() }),
+        Err(e) => Err(ProbeError::connection(address, e)),
+    }
 }
 
 async fn health(service: &ServiceName, engine: &Engine) -> Probed {
