@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{HealthSpec, PortSpec};
 use thermidor_model::update::FIRST_BUILD;
@@ -152,6 +152,11 @@ pub struct BindMount {
 }
 
 impl BindMount {
+    /// All of `host`. It waits for no mount, and is not filled from the image.
+    pub(crate) fn plain(host: &Path, path: &str, read_only: bool) -> Self {
+        Self { host: host.into(), subpath: None, path: path.into(), read_only, mountpoint: None, seed: false }
+    }
+
     /// What is mounted: `host`, or the folder below it.
     pub fn source(&self) -> PathBuf {
         match &self.subpath {

@@ -6,7 +6,7 @@ use crate::docker::compose_project::ComposeNames;
 use crate::docker::{AppPlan, BindMount, ContainerSpec, ImageSource, PartPlan};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{AppSpec, Arrival, MountSource, Origin, PartSpec, ServiceSpec};
+use thermidor_model::spec::{AppSpec, Arrival, MountSource, Origin, PartMount, PartSpec, ServiceSpec};
 
 /// Limit of processes and threads of a part that declares none. A database may have thousands.
 const PART_PIDS_MAX: i64 = 32_768;
@@ -117,18 +117,19 @@ fn plain_name(part: &str) -> String {
     }
 }
 
+fn bind(place: &VolumePlace, at: &str, mount: &PartMount) -> BindMount {
+    BindMount {
+        subpath: Some(at.to_owned()),
+        mountpoint: place.mountpoint.clone(),
+        ..BindMount::plain(&place.folder, &mount.path, mount.read_only)
+    }
+}
+
 fn binds(app: &AppSpec, part: &PartSpec, place: &VolumePlace) -> Vec<BindMount> {
     let binds = part.mounts.iter().filter_map(|mount| {
         let MountSource::Volume { at, seed } = &mount.source else { return None };
         let is_file = app.contents.get(at).is_some_and(|content| content.arrival.is_file());
-        Some(BindMount {
-            host: place.folder.clone(),
-            subpath: Some(at.clone()),
-            path: mount.path.clone(),
-            read_only: mount.read_only,
-            mountpoint: place.mountpoint.clone(),
-            seed: *seed && !is_file,
-        })
+        Some(BindMount { seed: *seed && !is_file, ..bind(place, at, mount) })
     });
     binds.collect()
 }
@@ -144,14 +145,7 @@ fn shared_binds(
         let MountSource::Shared { folder, at } = &mount.source else { continue };
         let missing = || RecipeError::NoSharedFolder { service: service.clone(), folder: folder.clone() };
         let place = inputs.volumes.get(folder.as_str()).ok_or_else(missing)?;
-        binds.push(BindMount {
-            host: place.folder.clone(),
-            subpath: Some(at.clone()),
-            path: mount.path.clone(),
-            read_only: mount.read_only,
-            mountpoint: place.mountpoint.clone(),
-            seed: false,
-        });
+        binds.push(bind(place, at, mount));
     }
     Ok(binds)
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file;
@@ -126,14 +126,6 @@ impl BoincFolders {
 
     /// The container on these folders.
     pub fn plan(&self) -> ContainerSpec {
-        let bind = |host: &Path, path: &str, read_only| BindMount {
-            host: host.to_owned(),
-            subpath: None,
-            path: path.into(),
-            read_only,
-            mountpoint: None,
-            seed: false,
-        };
         ContainerSpec {
             service: name(),
             image: boinc_image(),
@@ -141,7 +133,10 @@ impl BoincFolders {
             entrypoint: None,
             environment: BTreeMap::new(),
             ports: vec![],
-            mounts: vec![bind(&self.data, "/srv/boinc", false), bind(&self.config, "/etc/thermidor", true)],
+            mounts: vec![
+                BindMount::plain(&self.data, "/srv/boinc", false),
+                BindMount::plain(&self.config, "/etc/thermidor", true),
+            ],
             tmpfs: BTreeMap::from([("/tmp".to_owned(), "size=64m,mode=1777".to_owned())]),
             healthcheck: None,
             user: Some(format!("{USER}:{USER}")),

@@ -33,7 +33,7 @@ pub(super) fn plan(
         entrypoint: spec.entrypoint.clone(),
         environment: revealed_all(&spec.environment, inputs)?,
         ports: super::ports(spec),
-        mounts: binds(service, &spec.volumes, inputs, true)?,
+        mounts: binds(service, &spec.volumes, inputs)?,
         tmpfs: BTreeMap::new(),
         healthcheck: spec.healthcheck.clone(),
         user: spec.user.clone(),

@@ -16,14 +16,7 @@ pub(super) fn mount(plan: &mut ContainerSpec, folder: &Path) {
     for mount in &mut plan.mounts {
         mount.seed = false;
     }
-    plan.mounts.push(BindMount {
-        host: folder.to_owned(),
-        subpath: None,
-        path: CONFIG.into(),
-        read_only: true,
-        mountpoint: None,
-        seed: false,
-    });
+    plan.mounts.push(BindMount::plain(folder, CONFIG, true));
 }
 
 /// Makes these files, by name, the content of `folder/current`. Returns whether anything changed; an equal set is not

@@ -153,7 +153,6 @@ pub(super) fn ports(declared: &[PortSpec]) -> Vec<PortSpec> {
 pub(super) fn resolve(
     service: &ServiceName,
     spec: &ServiceSpec,
-    _settings: &MailSpec,
     inputs: &ResolveInputs<'_>,
 ) -> Result<ContainerSpec, RecipeError> {
     demand_volume_at(service, spec, DATA)?;

@@ -86,7 +86,7 @@ pub fn resolve(
 ) -> Result<ContainerSpec, RecipeError> {
     match &spec.recipe {
         None => compose::resolve(service, spec, inputs),
-        Some(RecipeSpec::Mail(settings)) => mail::resolve(service, spec, settings, inputs),
+        Some(RecipeSpec::Mail(_)) => mail::resolve(service, spec, inputs),
         Some(RecipeSpec::Yacy(settings)) => yacy::resolve(service, spec, settings, inputs),
         Some(RecipeSpec::Vault(settings)) => vault::resolve(service, spec, settings, inputs),
         Some(RecipeSpec::Web(_)) => web::resolve(service, spec, inputs),
@@ -122,7 +122,6 @@ fn binds(
     service: &ServiceName,
     mounts: &[MountSpec],
     inputs: &ResolveInputs<'_>,
-    seed: bool,
 ) -> Result<Vec<BindMount>, RecipeError> {
     let bind = |mount: &MountSpec| {
         let place = inputs.volumes.get(&mount.volume).ok_or_else(|| RecipeError::NoVolume {
@@ -135,7 +134,7 @@ fn binds(
             path: mount.path.clone(),
             read_only: mount.read_only,
             mountpoint: place.mountpoint.clone(),
-            seed: seed && !mount.read_only,
+            seed: !mount.read_only,
         })
     };
     mounts.iter().map(bind).collect()

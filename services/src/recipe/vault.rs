@@ -1,10 +1,9 @@
 //! The recipe for a vault: Debian's base image, in which this radiator's own program serves the friends. Its
 //! configuration is in the folder that the daemon writes; two sockets beside it connect it with the daemon.
 
-use super::{RecipeError, ResolveInputs, compose, demand_volume_at};
+use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at};
 use crate::docker::{BindMount, ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
-use std::path::Path;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{PortSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 
@@ -13,7 +12,7 @@ pub const IMAGE: &str = "debian:trixie-slim";
 /// Mountpoint of the friends' backups.
 pub const DATA: &str = "/srv/vault";
 /// Mountpoint of the daemon's file.
-pub const CONFIG: &str = "/etc/thermidor";
+pub const CONFIG: &str = config_files::CONFIG;
 /// Mountpoint of the sockets.
 pub const RUN: &str = "/run/thermidor";
 /// Mountpoint of the program.
@@ -36,22 +35,9 @@ pub(super) fn resolve(
     demand_volume_at(service, spec, DATA)?;
     let reference = spec.image.clone().unwrap_or_else(|| IMAGE.to_owned());
     let mut plan = compose::plan(service, spec, inputs, ImageSource::pull(reference))?;
-    for mount in &mut plan.mounts {
-        mount.seed = false;
-    }
-    let bind = |host: &Path, path: &str, read_only| BindMount {
-        host: host.to_owned(),
-        subpath: None,
-        path: path.to_owned(),
-        read_only,
-        mountpoint: None,
-        seed: false,
-    };
-    plan.mounts.extend([
-        bind(inputs.config, CONFIG, true),
-        bind(inputs.run, RUN, false),
-        bind(inputs.program, PROGRAM, true),
-    ]);
+    config_files::mount(&mut plan, inputs.config);
+    plan.mounts.push(BindMount::plain(inputs.run, RUN, false));
+    plan.mounts.push(BindMount::plain(inputs.program, PROGRAM, true));
     plan.entrypoint = Some(vec![PROGRAM.to_owned()]);
     plan.command = Some(vec![VERB.to_owned()]);
     // A container that has run since before an upgrade has a program that passes nothing on. This replaces it.

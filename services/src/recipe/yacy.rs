@@ -31,24 +31,13 @@ const START: [&str; 3] = ["/bin/sh", "/opt/yacy_search_server/startYACY.sh", "-f
 
 /// The image of the stand-in, which implements YaCy's documented endpoints.
 pub fn stand_in() -> ImageSource {
+    let asset = |path, bytes: &'static [u8]| Asset { path, bytes, executable: false };
     image(
         "yacy-standin",
         &[
-            Asset {
-                path: "Dockerfile",
-                bytes: include_bytes!("../../yacy-standin/Dockerfile"),
-                executable: false,
-            },
-            Asset {
-                path: "standin.py",
-                bytes: include_bytes!("../../yacy-standin/standin.py"),
-                executable: false,
-            },
-            Asset {
-                path: "yacy.init",
-                bytes: include_bytes!("../../yacy-standin/yacy.init"),
-                executable: false,
-            },
+            asset("Dockerfile", include_bytes!("../../yacy-standin/Dockerfile")),
+            asset("standin.py", include_bytes!("../../yacy-standin/standin.py")),
+            asset("yacy.init", include_bytes!("../../yacy-standin/yacy.init")),
         ],
     )
 }
