@@ -7,6 +7,9 @@ use super::mail_people::word;
 use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at};
 use crate::docker::{ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use thermidor_host::durable_file::{remove_if_there, write_if_changed};
 use thermidor_model::spec::{MailSpec, PortSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
 
@@ -16,7 +19,6 @@ pub use super::mail_config::{
     write_config,
 };
 pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_file};
-pub use super::mail_search::{NO_SEARCH_INDEX, pace_indexer, search_files};
 
 /// Mountpoint in the container of the volume with mailboxes and queue.
 pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
@@ -35,6 +37,11 @@ pub const PROXY_OFFSET: u16 = 10_000;
 /// Needed by Postfix and Dovecot for their own users, low ports, and files of several owners.
 const CAPABILITIES: [&str; 7] =
     ["CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"];
+
+/// The file that switches the search index off.
+pub const NO_SEARCH_INDEX: &str = "no-search-index";
+/// It is beside the sets of files, so that the container need not take a new configuration for it.
+const NO_HEAT_WANTED: &str = "no-heat-wanted";
 
 /// A file of `services/mail`. One that begins with `#!` is a program.
 macro_rules! asset {
@@ -175,19 +182,28 @@ pub fn mail_authority(state: &State, settings: &MailSpec) -> String {
     format!("{declared}{}", state.acme_chains(settings))
 }
 
+/// An empty file that is there while a setting is on.
+fn switch_file(name: &str, is_on: bool) -> Option<(String, String)> {
+    is_on.then(|| (name.to_owned(), String::new()))
+}
+
+pub fn search_files(settings: &MailSpec) -> BTreeMap<String, String> {
+    switch_file(NO_SEARCH_INDEX, settings.features.no_search_index).into_iter().collect()
+}
+
 /// The file that switches calendars and contacts on in the mail container.
 pub fn calendar_files(settings: &MailSpec) -> BTreeMap<String, String> {
-    settings.features.calendars.then(|| ("calendars".to_owned(), String::new())).into_iter().collect()
+    switch_file("calendars", settings.features.calendars).into_iter().collect()
 }
 
 /// The file of `services/mail/features/folders.sh`.
 pub fn dots_in_folders_file(settings: &MailSpec) -> Option<(String, String)> {
-    settings.features.dots_in_folders.then(|| ("dots-in-folders".to_owned(), String::new()))
+    switch_file("dots-in-folders", settings.features.dots_in_folders)
 }
 
 /// The file that switches webmail on in the mail container.
 pub fn webmail_files(settings: &MailSpec) -> BTreeMap<String, String> {
-    settings.features.webmail.then(|| ("webmail".to_owned(), String::new())).into_iter().collect()
+    switch_file("webmail", settings.features.webmail).into_iter().collect()
 }
 
 /// The files that have the server show each of these certificates to a client that asks for its host name.
@@ -201,4 +217,29 @@ pub fn former_name_files(all: Vec<(&str, ChainAndKey)>) -> Result<BTreeMap<Strin
         files.insert(format!("{file}.key"), certificate.key_pem);
     }
     Ok(files)
+}
+
+/// Slows the indexer down while the radiator is known to want no heat. `folder` has the container's configuration.
+pub fn pace_indexer(folder: &Path, demand_w: Option<f64>) -> io::Result<()> {
+    let file = folder.join(NO_HEAT_WANTED);
+    if demand_w.is_some_and(|watts| watts <= 0.0) {
+        write_if_changed(&file, b"").map(drop)
+    } else {
+        remove_if_there(&file).map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_indexer_is_slowed_down_only_while_no_heat_is_wanted() {
+        let folder = tempfile::tempdir().unwrap();
+        for (demand_w, is_slow) in [(Some(0.0), true), (None, false), (Some(-5.0), true), (Some(40.0), false)]
+        {
+            pace_indexer(folder.path(), demand_w).unwrap();
+            assert_eq!(folder.path().join(NO_HEAT_WANTED).exists(), is_slow, "{demand_w:?}");
+        }
+    }
 }

@@ -13,7 +13,6 @@ pub mod mail_filter;
 pub mod mail_pages;
 mod mail_people;
 pub mod mail_routes;
-mod mail_search;
 pub mod publications;
 pub mod vault;
 pub mod web;
