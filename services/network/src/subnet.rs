@@ -1,7 +1,7 @@
 //! IPv4 subnets: those to which this machine has routes, and the choice of one for a service.
 
+use std::io;
 use std::net::Ipv4Addr;
-use std::{fmt, io};
 use thermidor_host::ip_routes::IpRoute;
 
 /// Where the subnets of services come from, the best first. The first is in 172.16.0.0/12, where images expect a proxy,
@@ -17,7 +17,8 @@ const SERVICE_PREFIX: u8 = 29;
 /// A route with a shorter prefix leads to the internet: the default route, or the halves of it that a VPN adds.
 const NETWORK_PREFIX_MIN: u8 = 8;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}/{prefix}", self.address())]
 pub struct Subnet {
     first: u32,
     prefix: u8,
@@ -65,12 +66,6 @@ impl Subnet {
 
 const fn mask(prefix: u8) -> u32 {
     if prefix == 0 { 0 } else { u32::MAX << (32 - prefix) }
-}
-
-impl fmt::Display for Subnet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", Ipv4Addr::from(self.first), self.prefix)
-    }
 }
 
 /// A subnet for this bridge that overlaps none of those in use. The search begins at a place that the name gives, so a

@@ -2,7 +2,6 @@
 
 use super::mail_config::{ConfigError, check, checked_hash};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 
 /// With this name's password, the IMAP user `ACCOUNT*thermidor-import` opens any account.
@@ -14,21 +13,13 @@ pub fn refusal_file(account: &str) -> String {
 }
 
 /// From where [`IMPORT_LOGIN`] works.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum ImportClient {
     /// The radiator of the container, past the ingress.
+    #[display("host")]
     Host,
     /// A radiator that comes through the ingress from this address.
     Radiator(IpAddr),
-}
-
-impl fmt::Display for ImportClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Host => f.write_str("host"),
-            Self::Radiator(address) => write!(f, "{address}"),
-        }
-    }
 }
 
 #[derive(Clone, Default)]
