@@ -11,8 +11,6 @@ use thermidor_model::spec::{PortSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 pub const IMAGE: &str = "debian:trixie-slim";
 /// Mountpoint of the friends' backups.
 pub const DATA: &str = "/srv/vault";
-/// Mountpoint of the daemon's file.
-pub const CONFIG: &str = config_files::CONFIG;
 /// Mountpoint of the sockets.
 pub const RUN: &str = "/run/thermidor";
 /// Mountpoint of the program.
