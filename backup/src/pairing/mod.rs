@@ -63,6 +63,8 @@ pub enum PairingError {
     OutOfTurn,
     #[error("the other home pairs with protocol version {0}, this one with {VERSION}: upgrade the older one")]
     Version(u8),
+    #[error("the other home pairs with another version of the protocol: upgrade the older one")]
+    VersionRefused,
     #[error("a message from the other side was changed on its way")]
     Changed,
     #[error("the other home does not accept this home as a friend: its log has the reason")]
@@ -341,6 +343,7 @@ impl Pairing {
             [1, ..] => PairingError::Burnt,
             [2, ..] => PairingError::Expired,
             [3, ..] => PairingError::WrongCode,
+            [4, ..] => PairingError::VersionRefused,
             [5, 1, ..] if self.spent => IntroductionError::SameName(self.own.home.clone()).into(),
             [5, 2, ..] if self.spent => IntroductionError::KeepsItsName.into(),
             [5, 3, ..] if self.spent => PairingError::NameRefused,

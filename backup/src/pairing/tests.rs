@@ -288,6 +288,9 @@ fn unexpected_frames_are_refused() {
     let spent = Cell::new(0);
     let mut host = Party::host(&invitation, &spent);
     assert!(matches!(host.handle_frame(&[1, 9, 0, 0], NOW), Err(PairingError::Version(9))));
+    let (mut guest, _) = Party::guest(&invitation.code, &spent);
+    let refusal = [&[FrameKind::No as u8], reason(&PairingError::Version(9))].concat();
+    assert!(matches!(guest.handle_frame(&refusal, NOW), Err(PairingError::VersionRefused)));
     // Nothing is accepted after an error.
     let (_, first) = Party::guest(&invitation.code, &spent);
     assert!(matches!(host.handle_frame(&first, NOW), Err(PairingError::OutOfTurn)));
