@@ -42,7 +42,7 @@ impl Restic {
     pub async fn add_key(&self, repository: &Repository, password: &Secret) -> Result<(), ResticError> {
         self.trim().await?;
         let _in_use = self.cache.read().await;
-        let (settings, patience) = (&self.settings, self.settings.patience);
+        let (settings, patience) = (&self.settings, self.patience_with(repository));
         let arguments = ["key", "add", "--new-password-file=/dev/stdin"].map(OsString::from).to_vec();
         let orders = ResticCommand { settings, arguments, dir: None, patience, input: Some(password) };
         process::run(orders, repository, |_| LineUse::Kept).await?.into_output(repository).map(drop)
