@@ -169,6 +169,7 @@ pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Resu
 async fn run_due_deletions(vault: &Vault) {
     let vault = vault.clone();
     let done = tokio::task::spawn_blocking(move || vault.run_due_deletions()).await;
+    let done = done.inspect_err(|error| tracing::error!(%error, "the due deletions have failed"));
     for (friend, done) in done.unwrap_or_default() {
         if let Err(error) = done {
             tracing::warn!(%friend, %error, "can't carry out the due deletions: trying again in 3 minutes");

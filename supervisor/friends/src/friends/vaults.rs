@@ -202,7 +202,7 @@ async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &
 /// Records which friends have connected with a higher generation to the vault that is active here, and which have
 /// stopped sending backups.
 async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserved, state: &State) {
-    let mut quiet_friends = Vec::new();
+    let (mut quiet_friends, mut is_known) = (Vec::new(), true);
     for name in vaults(state) {
         if state.services.get(name).and_then(|service| service.active) != Some(node.id()) {
             continue;
@@ -211,6 +211,7 @@ async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserve
             Ok(status) => status,
             Err(e) => {
                 debug!(service = %name, "{e}");
+                is_known = false;
                 continue;
             }
         };
@@ -231,7 +232,9 @@ async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserve
             }
         }
     }
-    shared.lock().set_troubles(thermidor_model::ProblemCode::FriendQuiet, quiet_friends);
+    if is_known {
+        shared.lock().set_troubles(thermidor_model::ProblemCode::FriendQuiet, quiet_friends);
+    }
 }
 
 #[cfg(test)]

@@ -149,7 +149,10 @@ impl Restores {
                     rest = AGAIN_UNSAID;
                     if why != restore.trouble {
                         let text = format!("the restore of {service} waits for your decision: {why}");
-                        tell(&self.node, Weight::Mail, format!("restore/{service}/word"), text).await;
+                        // Once the trouble is recorded, the question is not sent again.
+                        if !tell(&self.node, Weight::Mail, format!("restore/{service}/word"), text).await {
+                            return tokio::time::sleep(rest).await;
+                        }
                     }
                 }
                 RestoreOrder::Trouble { number, why, never_kept }
