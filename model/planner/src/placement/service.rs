@@ -422,7 +422,9 @@ fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecis
         return Some(case.stay_as_requested(wish));
     }
     Some(match feasible_on_request(case.view, name, case.spec, wish) {
-        Ok(()) if case.must_leave(wish) => case.cancel_request(wish, &why_must_leave(case, wish)),
+        Ok(()) if case.must_leave(wish) => {
+            case.cancel_request(wish, &format!("{to} {}", why_must_leave(case, wish)))
+        }
         Ok(()) => case
             .stop(Some(wish), format!("{name} moves from {} to {to}, as requested", case.view.name(active))),
         Err(obstacle) if obstacle.passing => {
