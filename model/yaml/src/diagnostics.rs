@@ -37,15 +37,9 @@ impl Place {
 
     /// The same position, limited to the text and to its first line.
     fn within(self, text: &str) -> Self {
-        let mut offset = self.offset.min(text.len());
-        while !text.is_char_boundary(offset) {
-            offset -= 1;
-        }
-        let mut len = text[offset..].bytes().take(self.len).take_while(|byte| *byte != b'\n').count();
-        while !text.is_char_boundary(offset + len) {
-            len -= 1;
-        }
-        let len = text[offset..offset + len].trim_end().len();
+        let offset = text.floor_char_boundary(self.offset);
+        let len = text[offset..].bytes().take(self.len).take_while(|byte| *byte != b'\n').count();
+        let len = text[offset..text.floor_char_boundary(offset + len)].trim_end().len();
         Self { offset, len, ..self }
     }
 }
@@ -81,7 +75,8 @@ impl Problem {
 }
 
 /// A warning: something is ignored, or has another effect than written.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{}:{}: {message}", place.line, place.column)]
 pub struct Notice {
     /// The name of the file in which `place` is.
     pub file: String,
@@ -89,12 +84,6 @@ pub struct Notice {
     pub message: String,
     /// A line for the app's entry in home.yaml that makes it behave as under Compose.
     pub remedy: Option<String>,
-}
-
-impl fmt::Display for Notice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {}", self.place.line, self.place.column, self.message)
-    }
 }
 
 /// All errors of a file, in the order of its lines. `Display` prints one line for each; [`SpecErrors::render`] also
@@ -117,11 +106,8 @@ impl std::error::Error for SpecErrors {}
 
 impl fmt::Display for SpecErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, p) in self.problems.iter().enumerate() {
-            let gap = if i == 0 { "" } else { "\n" };
-            write!(f, "{gap}{}", self.in_one_line(p))?;
-        }
-        Ok(())
+        let lines = Vec::from_iter(self.problems.iter().map(|problem| self.in_one_line(problem)));
+        f.write_str(&lines.join("\n"))
     }
 }
 
@@ -172,21 +158,11 @@ impl SpecErrors {
 /// A file with a longer line is not quoted: miette panics beyond column 65,535, and a tab takes four columns.
 const SHOWN_LINE_MAX_BYTES: usize = 16_000;
 
+#[derive(Debug, derive_more::Display)]
+#[display("{}", problem.message)]
 struct Shown<'a> {
     problem: &'a Problem,
     source: &'a NamedSource<String>,
-}
-
-impl fmt::Debug for Shown<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self.problem, f)
-    }
-}
-
-impl fmt::Display for Shown<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.problem.message)
-    }
 }
 
 impl std::error::Error for Shown<'_> {}

@@ -10,35 +10,124 @@ use thermidor_model::spec::{
     AppSpec, Condition, EnvValue, MountSource, Origin, PartName, PartNetwork, PartSpec, Restart, ServiceSpec,
 };
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 enum Deviation {
+    #[display(
+        "outside the project, but copied into the app's volume, where other programs don't see it. For a media \
+         disk or a NAS, list it under the app's `host:`. To share it with other apps, add \
+         `NAME: {{ folder: PATH }}` under `apps:`"
+    )]
     OutsideFolder,
+    #[display(
+        "the app writes to a copy in its replicated volume, so its files do not appear here. Your edits arrive \
+         with `thermidor apply`. `thermidor cp` copies files in and out, and feeds an inbox with `--move`. For \
+         a library or a folder that other programs use, list it under the app's `host:`"
+    )]
     WrittenFolder,
+    #[display("the app reads a copy in its volume, so an edit here has no effect before `thermidor apply`")]
     ReadFolder,
+    #[display(
+        "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has on its \
+         own disk"
+    )]
     NamedVolume,
+    #[display(
+        "may have the app's only data in memory, so the app does not move for heat. A failover loses that data, \
+         as a reboot would"
+    )]
     MemoryStore,
+    #[display(
+        "nothing writable is mounted, so a move keeps only what is in an image's `VOLUME`. If the app has data \
+         elsewhere, mount that folder, or prevent moves with `place: {{ only: RADIATOR }}`"
+    )]
     NoStorage,
+    #[display(
+        "a move or failover loses files outside the mounts and the image's `VOLUME`s, as `docker compose down` \
+         does. Mount every folder that holds data"
+    )]
     UnmountedData,
+    #[display(
+        "copied into a volume of its own, which the app's backup leaves out. The apps that mount it move together"
+    )]
     SharedFolder,
+    #[display("the apps on it run on one radiator, and move together")]
     SharedNetwork,
+    #[display("the app runs only on radiators that have this. It is not replicated or backed up")]
     HostPath,
+    #[display("the app runs only on radiators that have this device")]
     Device,
+    #[display(
+        "needs a GPU or a special runtime, so the app runs on, and fails over to, only radiators that have it"
+    )]
     Gpu,
+    #[display("uses its radiator's network, so its address changes when the app moves")]
     HostNetwork,
+    #[display("its ports on 127.0.0.1 answer at that address on every radiator, and not on the LAN")]
     Loopback,
+    #[display(
+        "may connect to a program on its own machine. If that is not part of the home, keep the app there with \
+         `place: {{ only: RADIATOR }}`"
+    )]
     HostProgram,
+    #[display(
+        "the app publishes no port, and this fixed address can be reached only from the radiator that runs it. \
+         Keep it there with `place: {{ only: RADIATOR }}`, or serve it with `web: {{ name: NAME, part: PART, port: PORT }}`"
+    )]
     FixedAddress,
+    #[display(
+        "`extra_hosts` has a private address. If that is your old server's, and what it served moves into the \
+         home, make it the home's `address:` or replace it with that"
+    )]
     FixedHost,
+    #[display(
+        "sees only the containers of its present radiator, and those that it creates are not moved, replicated or \
+         backed up. Parts have Compose's project and service \
+         labels and their `container_name`, but no port bindings, and look stopped while they run on another \
+         radiator. Start, stop and update them only with `thermidor`"
+    )]
     EngineSocket,
+    #[display(
+        "`docker_socket: {{ root_on: RADIATOR }}` keeps it with one engine, and gives the parts of all apps \
+         Compose's names in place of thermidor.HOME.APP.PART"
+    )]
     ChangingEngine,
+    #[display(
+        "Watchtower skips the home's containers. `auto_update: true` at an app does its job every night, and \
+         rolls back if the update fails"
+    )]
     Updater,
+    #[display(
+        "has Watchtower's label, but Watchtower skips the home's containers. For nightly updates, give the app \
+         `auto_update: true`"
+    )]
     UpdateLabel,
+    #[display(
+        "finds a part's image as NAME:TAG@DIGEST, or without its tag if it came from another radiator, so it may \
+         miss updates. `thermidor update --check` covers all apps"
+    )]
     ImageWatcher,
+    #[display(
+        "Nextcloud AIO does not start without its own Docker volume, and keeps your files in containers that the \
+         home can't replicate. Use a Compose file that lists Nextcloud's services itself"
+    )]
     NextcloudAio,
+    #[display(
+        "each radiator needs Docker with this log driver. Where the driver fails, the part runs with a local log"
+    )]
     Logging,
+    #[display("has IPv6 between parts and for clients, but not for outbound connections")]
     Ipv6,
+    #[display("in an inactive profile: use `thermidor run APP/PART`, or set the app's `profiles:`")]
     OnDemand,
+    #[display(
+        "runs again after each move and failover. If that would overwrite your changes, as an import of sample \
+         data does, list it under the app's `once:`"
+    )]
     Job,
+    #[display(
+        "restarts after a failure. If it has completed, it runs again after each move and failover, unless the \
+         app's `once:` lists it"
+    )]
     RestartPolicy,
 }
 
@@ -52,108 +141,6 @@ impl Deviation {
                 | Self::FixedAddress
                 | Self::ChangingEngine
         )
-    }
-
-    fn text(self) -> &'static str {
-        match self {
-            Self::OutsideFolder => {
-                "outside the project, but copied into the app's volume, where other programs don't see it. For a media \
-                 disk or a NAS, list it under the app's `host:`. To share it with other apps, add \
-                 `NAME: { folder: PATH }` under `apps:`"
-            }
-            Self::WrittenFolder => {
-                "the app writes to a copy in its replicated volume, so its files do not appear here. Your edits arrive \
-                 with `thermidor apply`. `thermidor cp` copies files in and out, and feeds an inbox with `--move`. For \
-                 a library or a folder that other programs use, list it under the app's `host:`"
-            }
-            Self::ReadFolder => {
-                "the app reads a copy in its volume, so an edit here has no effect before `thermidor apply`"
-            }
-            Self::NamedVolume => {
-                "kept in the app's volume, not in Docker's. `thermidor import` copies what Docker has on its \
-                 own disk"
-            }
-            Self::MemoryStore => {
-                "may have the app's only data in memory, so the app does not move for heat. A failover loses that data, \
-                 as a reboot would"
-            }
-            Self::NoStorage => {
-                "nothing writable is mounted, so a move keeps only what is in an image's `VOLUME`. If the app has data \
-                 elsewhere, mount that folder, or prevent moves with `place: { only: RADIATOR }`"
-            }
-            Self::UnmountedData => {
-                "a move or failover loses files outside the mounts and the image's `VOLUME`s, as `docker compose down` \
-                 does. Mount every folder that holds data"
-            }
-            Self::SharedFolder => {
-                "copied into a volume of its own, which the app's backup leaves out. The apps that mount it move together"
-            }
-            Self::SharedNetwork => "the apps on it run on one radiator, and move together",
-            Self::HostPath => {
-                "the app runs only on radiators that have this. It is not replicated or backed up"
-            }
-            Self::Device => "the app runs only on radiators that have this device",
-            Self::Gpu => {
-                "needs a GPU or a special runtime, so the app runs on, and fails over to, only radiators that have it"
-            }
-            Self::HostNetwork => "uses its radiator's network, so its address changes when the app moves",
-            Self::Loopback => {
-                "its ports on 127.0.0.1 answer at that address on every radiator, and not on the LAN"
-            }
-            Self::HostProgram => {
-                "may connect to a program on its own machine. If that is not part of the home, keep the app there with \
-                 `place: { only: RADIATOR }`"
-            }
-            Self::FixedAddress => {
-                "the app publishes no port, and this fixed address can be reached only from the radiator that runs it. \
-                 Keep it there with `place: { only: RADIATOR }`, or serve it with `web: { name: NAME, part: PART, port: PORT }`"
-            }
-            Self::FixedHost => {
-                "`extra_hosts` has a private address. If that is your old server's, and what it served moves into the \
-                 home, make it the home's `address:` or replace it with that"
-            }
-            Self::EngineSocket => {
-                "sees only the containers of its present radiator, and those that it creates are not moved, replicated or \
-                 backed up. Parts have Compose's project and service \
-                 labels and their `container_name`, but no port bindings, and look stopped while they run on another \
-                 radiator. Start, stop and update them only with `thermidor`"
-            }
-            Self::ChangingEngine => {
-                "`docker_socket: { root_on: RADIATOR }` keeps it with one engine, and gives the parts of all apps \
-                 Compose's names in place of thermidor.HOME.APP.PART"
-            }
-            Self::Updater => {
-                "Watchtower skips the home's containers. `auto_update: true` at an app does its job every night, and \
-                 rolls back if the update fails"
-            }
-            Self::UpdateLabel => {
-                "has Watchtower's label, but Watchtower skips the home's containers. For nightly updates, give the app \
-                 `auto_update: true`"
-            }
-            Self::ImageWatcher => {
-                "finds a part's image as NAME:TAG@DIGEST, or without its tag if it came from another radiator, so it may \
-                 miss updates. `thermidor update --check` covers all apps"
-            }
-            Self::NextcloudAio => {
-                "Nextcloud AIO does not start without its own Docker volume, and keeps your files in containers that the \
-                 home can't replicate. Use a Compose file that lists Nextcloud's services itself"
-            }
-            Self::Logging => {
-                "each radiator needs Docker with this log driver. Where the driver fails, the part runs with a local log"
-            }
-            Self::Ipv6 => "has IPv6 between parts and for clients, but not for outbound connections",
-            Self::OnDemand => {
-                "in an inactive profile: use `thermidor run APP/PART`, or set the app's `profiles:`"
-            }
-            Self::Job => {
-                "runs again after each move and failover. If that would overwrite your changes, as an import of sample \
-                 data does, list it under the app's `once:`"
-            }
-            Self::RestartPolicy => {
-                "restarts after a failure. If it has completed, it runs again after each move and failover, unless the \
-                 app's `once:` lists it"
-            }
-        }
     }
 }
 
@@ -182,7 +169,7 @@ pub fn differences_from_compose(app: &AppSpec, service: &ServiceSpec) -> Vec<Str
     all.into_iter()
         .filter(|(kind, _)| !(is_pinned(service) && kind.is_solved_by_pinning()))
         .filter(|(kind, _)| !(app.auto_update && *kind == Deviation::UpdateLabel))
-        .map(|(kind, subjects)| format!("{}: {}", Vec::from_iter(subjects).join(", "), kind.text()))
+        .map(|(kind, subjects)| format!("{}: {kind}", Vec::from_iter(subjects).join(", ")))
         .collect()
 }
 
