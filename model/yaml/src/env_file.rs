@@ -1,7 +1,7 @@
 //! `.env` files and those of `env_file:`, read as Compose reads them.
 
 use super::interpolate::{
-    EXPANDED_MAX_BYTES, InterpolationError, TOO_LARGE, escape_lone_dollars, expand, is_cut_hash,
+    EXPANDED_MAX_BYTES, TOO_LARGE, VariableError, escape_lone_dollars, expand, is_cut_hash,
 };
 use std::collections::BTreeMap;
 
@@ -84,11 +84,9 @@ fn read(
         } else {
             let escaped = escape_lone_dollars(&raw);
             let expanded = expand(&escaped, &scope, 0).map_err(|failure| match failure {
-                InterpolationError::Required { name, .. } => wrong(&format!("${{{name}}} must be set")),
-                InterpolationError::TooLarge => wrong(TOO_LARGE),
-                InterpolationError::Malformed(_) => {
-                    wrong("a ${ begins no variable: write $$ for a dollar sign")
-                }
+                VariableError::Required { name, .. } => wrong(&format!("${{{name}}} must be set")),
+                VariableError::TooLarge => wrong(TOO_LARGE),
+                VariableError::Malformed(_) => wrong("a ${ begins no variable: write $$ for a dollar sign"),
             })?;
             if is_cut_hash(&raw, &expanded) {
                 // Released versions take a hash of which every piece reads as a variable, so only apps refuse that.

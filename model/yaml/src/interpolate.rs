@@ -2,7 +2,7 @@
 
 use super::diagnostics::{Findings, Place};
 use super::sealed_text::HIDDEN;
-use super::yaml_tree::{Node, Value};
+use super::yaml_tree::Node;
 use std::collections::BTreeMap;
 
 /// How deep defaults may be nested: `${A:-${B:-${C}}}`.
@@ -17,58 +17,53 @@ pub(super) fn expand_counted(
     text: &str,
     env: &BTreeMap<String, String>,
     findings: &mut Findings,
-) -> Result<Expanded, InterpolationError> {
+) -> Result<Expanded, VariableError> {
     if findings.expanded_bytes > EXPANDED_MAX_BYTES {
         return Ok(Expanded { text: text.to_owned(), unset: Vec::new() });
     }
     let expanded = expand(text, env, 0);
     findings.expanded_bytes += match &expanded {
         Ok(expanded) => expanded.text.len(),
-        Err(InterpolationError::TooLarge) => EXPANDED_MAX_BYTES + 1,
+        Err(VariableError::TooLarge) => EXPANDED_MAX_BYTES + 1,
         Err(_) => 0,
     };
-    if findings.expanded_bytes > EXPANDED_MAX_BYTES { Err(InterpolationError::TooLarge) } else { expanded }
+    if findings.expanded_bytes > EXPANDED_MAX_BYTES { Err(VariableError::TooLarge) } else { expanded }
 }
 
 /// Replaces the variables in every value, but not in keys.
 pub(super) fn interpolate(node: &mut Node, env: &BTreeMap<String, String>, findings: &mut Findings) {
-    match &mut node.value {
-        Value::Null => {}
-        Value::Text(text)
-            if text.strip_suffix(HIDDEN).is_some_and(|name| name.is_empty() || name.ends_with('=')) =>
-        {
+    node.for_each_text(&mut |text, place| {
+        if text.strip_suffix(HIDDEN).is_some_and(|name| name.is_empty() || name.ends_with('=')) {
             findings
-                .error(node.place, "a witness has printed this file, and has left this value out")
+                .error(place, "a witness has printed this file, and has left this value out")
                 .help("run `thermidor home-yaml` on a radiator");
-        }
-        Value::Text(text) if text.contains('$') => match expand_counted(text, env, findings) {
-            Ok(expanded) => {
-                findings.variables.note(text, env, &expanded.unset);
-                for name in expanded.unset {
-                    findings.notice(node.place, format!("${{{name}}} is not set, so it is empty"));
+        } else if text.contains('$') {
+            match expand_counted(text, env, findings) {
+                Ok(expanded) => {
+                    findings.variables.note(text, env, &expanded.unset);
+                    for name in expanded.unset {
+                        findings.notice(place, format!("${{{name}}} is not set, so it is empty"));
+                    }
+                    *text = expanded.text;
                 }
-                *text = expanded.text;
+                Err(failure) => report(failure, place, findings),
             }
-            Err(failure) => report(failure, node.place, findings),
-        },
-        Value::Text(_) => {}
-        Value::List(items) => items.iter_mut().for_each(|i| interpolate(i, env, findings)),
-        Value::Map(entries) => entries.iter_mut().for_each(|(_, v)| interpolate(v, env, findings)),
-    }
+        }
+    });
 }
 
-pub(super) fn report(failure: InterpolationError, place: Place, findings: &mut Findings) {
+pub(super) fn report(failure: VariableError, place: Place, findings: &mut Findings) {
     match failure {
-        InterpolationError::Required { name, message } => {
+        VariableError::Required { name, message } => {
             let why = if message.is_empty() { String::new() } else { format!(": {message}") };
             findings
                 .error(place, format!("${{{name}}} must be set{why}"))
                 .help(format!("export {name}=..., or put it in the .env file beside the YAML"));
         }
-        InterpolationError::TooLarge => {
+        VariableError::TooLarge => {
             findings.error(place, TOO_LARGE).help("mount long texts as files instead");
         }
-        InterpolationError::Malformed(what) => {
+        VariableError::Malformed(what) => {
             findings
                 .error(place, format!("{what} is not a variable"))
                 .help("write ${NAME}, ${NAME:-default}, or $$ for a dollar sign");
@@ -83,10 +78,13 @@ pub(super) struct Expanded {
     pub unset: Vec<String>,
 }
 
-#[derive(Debug, PartialEq)]
-pub(super) enum InterpolationError {
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum VariableError {
+    #[error("the variable {name} must be set")]
     Required { name: String, message: String },
+    #[error("{0} is not a variable")]
     Malformed(String),
+    #[error("{TOO_LARGE}")]
     TooLarge,
 }
 
@@ -96,15 +94,15 @@ pub(super) fn expand(
     text: &str,
     env: &BTreeMap<String, String>,
     depth: usize,
-) -> Result<Expanded, InterpolationError> {
+) -> Result<Expanded, VariableError> {
     if depth > NESTING_MAX {
-        return Err(InterpolationError::Malformed("a default nested deeper than 8".to_string()));
+        return Err(VariableError::Malformed("a default nested deeper than 8".to_string()));
     }
     let mut out = Expanded { text: String::with_capacity(text.len()), unset: Vec::new() };
     let mut rest = text;
     while let Some(dollar) = rest.find('$') {
         if out.text.len() > EXPANDED_MAX_BYTES {
-            return Err(InterpolationError::TooLarge);
+            return Err(VariableError::TooLarge);
         }
         out.text.push_str(&rest[..dollar]);
         rest = &rest[dollar + 1..];
@@ -112,13 +110,13 @@ pub(super) fn expand(
             out.text.push('$');
             rest = after;
         } else if let Some(after) = rest.strip_prefix('{') {
-            let end = closing(after).ok_or_else(|| InterpolationError::Malformed(format!("`${rest}`")))?;
+            let end = closing(after).ok_or_else(|| VariableError::Malformed(format!("`${rest}`")))?;
             braced(&after[..end], env, depth, &mut out)?;
             rest = &after[end + 1..];
         } else {
             let len = name_len(rest);
             if len == 0 {
-                return Err(InterpolationError::Malformed(format!("`${rest}`")));
+                return Err(VariableError::Malformed(format!("`${rest}`")));
             }
             plain(&rest[..len], env, &mut out);
             rest = &rest[len..];
@@ -140,11 +138,11 @@ fn braced(
     env: &BTreeMap<String, String>,
     depth: usize,
     out: &mut Expanded,
-) -> Result<(), InterpolationError> {
+) -> Result<(), VariableError> {
     let len = name_len(inner);
     let (name, rest) = inner.split_at(len);
     if name.is_empty() {
-        return Err(InterpolationError::Malformed(format!("`${{{inner}}}`")));
+        return Err(VariableError::Malformed(format!("`${{{inner}}}`")));
     }
     if rest.is_empty() {
         plain(name, env, out);
@@ -155,7 +153,7 @@ fn braced(
         None => (false, rest),
     };
     let value = env.get(name).filter(|v| !(empty_is_unset && v.is_empty()));
-    let mut nested = |text: &str| -> Result<(), InterpolationError> {
+    let mut nested = |text: &str| -> Result<(), VariableError> {
         let expanded = expand(text, env, depth + 1)?;
         out.text.push_str(&expanded.text);
         out.unset.extend(expanded.unset);
@@ -165,14 +163,11 @@ fn braced(
         (Some('-'), _, Some(value)) | (Some('?'), _, Some(value)) => out.text.push_str(value),
         (Some('-'), Some(default), None) => nested(default)?,
         (Some('?'), Some(message), None) => {
-            return Err(InterpolationError::Required {
-                name: name.to_string(),
-                message: message.to_string(),
-            });
+            return Err(VariableError::Required { name: name.to_string(), message: message.to_string() });
         }
         (Some('+'), Some(other), Some(_)) => nested(other)?,
         (Some('+'), _, None) => {}
-        _ => return Err(InterpolationError::Malformed(format!("`${{{inner}}}`"))),
+        _ => return Err(VariableError::Malformed(format!("`${{{inner}}}`"))),
     }
     Ok(())
 }
@@ -247,10 +242,10 @@ mod tests {
             assert_eq!(expand(text, &env(), 0).unwrap().text, expected, "{text}");
         }
         assert_eq!(expand("$B", &env(), 0).unwrap().unset, ["B"]);
-        let required = InterpolationError::Required { name: "B".into(), message: "say it".into() };
+        let required = VariableError::Required { name: "B".into(), message: "say it".into() };
         assert_eq!(expand("${B:?say it}", &env(), 0), Err(required));
         for bad in ["${", "${A", "$", "$1", "${}", "${A!x}", "${A:}"] {
-            assert!(matches!(expand(bad, &env(), 0), Err(InterpolationError::Malformed(_))), "{bad}");
+            assert!(matches!(expand(bad, &env(), 0), Err(VariableError::Malformed(_))), "{bad}");
         }
         assert!(expand(&format!("{}x{}", "${Q:-".repeat(20), "}".repeat(20)), &env(), 0).is_err());
     }

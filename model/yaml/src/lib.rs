@@ -59,7 +59,7 @@ mod yacy;
 mod yaml_tree;
 
 pub use addition::{Addition, Entry, adds_only, extended};
-pub use app::as_data::{VariableError, compose_as_json, with_variables};
+pub use app::as_data::{compose_as_json, with_variables};
 pub use app::differences::{differences_from_compose, relies_on_its_machine};
 pub use app::entry::{SOCKET_CONSENT, radiators_in_entry};
 pub use app::load::USUAL_NAMES as COMPOSE_FILE_NAMES;
@@ -74,6 +74,7 @@ pub use emptied_variables::FormerDeclaration;
 pub use env_file::{EnvFileError, parse_env_file, parse_literal_file};
 pub use files::{FileError, ReadFile, no_files};
 pub use home::{parse, parse_with_variables};
+pub use interpolate::VariableError;
 pub use mail::SIEVE_PORT;
 pub use mail::certificate::CERTIFICATE_KEYS;
 pub use mail::relays::relay_address;

@@ -1,7 +1,7 @@
 //! A Compose file as plain data, for a caller that rewrites it. No other file is read.
 
 use crate::diagnostics::{Findings, SpecErrors};
-use crate::interpolate::{InterpolationError, TOO_LARGE, escape_lone_dollars, expand};
+use crate::interpolate::{VariableError, escape_lone_dollars, expand};
 use crate::yaml_tree::{Node, Value, YamlMarks, documents};
 use std::collections::BTreeMap;
 
@@ -27,22 +27,7 @@ fn json(node: &Node, marks: &YamlMarks) -> serde_json::Value {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum VariableError {
-    #[error("the variable {0} must be set")]
-    Required(String),
-    #[error("{0} is not a variable")]
-    Malformed(String),
-    #[error("{TOO_LARGE}")]
-    TooLarge,
-}
-
 /// Replaces the variables in one value, as Compose does.
 pub fn with_variables(text: &str, variables: &BTreeMap<String, String>) -> Result<String, VariableError> {
-    match expand(&escape_lone_dollars(text), variables, 0) {
-        Ok(expanded) => Ok(expanded.text),
-        Err(InterpolationError::Required { name, .. }) => Err(VariableError::Required(name)),
-        Err(InterpolationError::Malformed(what)) => Err(VariableError::Malformed(what)),
-        Err(InterpolationError::TooLarge) => Err(VariableError::TooLarge),
-    }
+    Ok(expand(&escape_lone_dollars(text), variables, 0)?.text)
 }

@@ -4,11 +4,9 @@
 use super::tree::entries_mut;
 use crate::diagnostics::{Findings, Place};
 use crate::env_file::{EnvFileError, parse_env_file, parse_env_file_after};
-use crate::interpolate::{
-    InterpolationError, escape_lone_dollars, expand, expand_counted, is_cut_hash, report,
-};
+use crate::interpolate::{VariableError, escape_lone_dollars, expand, expand_counted, is_cut_hash, report};
 use crate::service::SpecInputs;
-use crate::yaml_tree::{Node, Value};
+use crate::yaml_tree::Node;
 use std::collections::BTreeMap;
 use thermidor_model::spec::{EnvValue, SecretName};
 
@@ -73,9 +71,8 @@ pub(super) fn interpolate(
     example: Option<&str>,
     findings: &mut Findings,
 ) {
-    let place = node.place;
-    match &mut node.value {
-        Value::Text(text) if text.contains('$') => {
+    node.for_each_text(&mut |text, place| {
+        if text.contains('$') {
             match expand_counted(&escape_lone_dollars(text), variables, findings) {
                 Ok(expanded) if is_cut_hash(text, &expanded) => {
                     findings
@@ -90,7 +87,7 @@ pub(super) fn interpolate(
                     expanded.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
                     *text = expanded.text;
                 }
-                Err(InterpolationError::Required { name, message }) => {
+                Err(VariableError::Required { name, message }) => {
                     let why = if message.is_empty() { String::new() } else { format!(": {message}") };
                     findings.error(place, format!("${{{name}}} must be set{why}")).help(with_example(
                         "set it in the project's .env, or in the app's `environment:` in home.yaml; the app's \
@@ -101,14 +98,7 @@ pub(super) fn interpolate(
                 Err(failure) => report(failure, place, findings),
             }
         }
-        Value::Null | Value::Text(_) => {}
-        Value::List(items) => {
-            items.iter_mut().for_each(|item| interpolate(item, variables, example, findings))
-        }
-        Value::Map(entries) => {
-            entries.iter_mut().for_each(|(_, node)| interpolate(node, variables, example, findings))
-        }
-    }
+    });
 }
 
 /// The variables of an env file that is named at `place`.
@@ -178,12 +168,7 @@ pub(super) fn env_value(text: &str, place: Place, findings: &mut Findings) -> En
 
 /// Reports every secret in the values below a node.
 pub(super) fn refuse_secrets(node: &mut Node, findings: &mut Findings) {
-    match &mut node.value {
-        Value::Null => {}
-        Value::Text(text) => *text = without_secret(std::mem::take(text), node.place, findings),
-        Value::List(items) => items.iter_mut().for_each(|item| refuse_secrets(item, findings)),
-        Value::Map(entries) => entries.iter_mut().for_each(|(_, node)| refuse_secrets(node, findings)),
-    }
+    node.for_each_text(&mut |text, place| *text = without_secret(std::mem::take(text), place, findings));
 }
 
 /// The same for a service, except in its `environment:`, which checks its values itself.

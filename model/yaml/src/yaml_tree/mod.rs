@@ -31,6 +31,16 @@ impl Node {
             node.key_at(rest)
         }
     }
+
+    /// Visits every single value in it, but no key.
+    pub fn for_each_text(&mut self, visit: &mut impl FnMut(&mut String, Place)) {
+        match &mut self.value {
+            Value::Null => {}
+            Value::Text(text) => visit(text, self.place),
+            Value::List(items) => items.iter_mut().for_each(|item| item.for_each_text(visit)),
+            Value::Map(entries) => entries.iter_mut().for_each(|(_, node)| node.for_each_text(visit)),
+        }
+    }
 }
 
 /// A key and its position.
