@@ -30,7 +30,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     let spread = given_spread.map_or(Some(Vec::new()), |n| spread(n, &fields.at("spread"), findings));
     let to = match given_spread {
         Some(_) => fields.take("to").map_or(Some(Vec::new()), |n| friends(n, &fields.at("to"), findings)),
-        None => fields.need("to", "[alice]", findings).and_then(|n| friends(n, &fields.at("to"), findings)),
+        None => fields.read_needed("to", "[alice]", friends, findings),
     };
     let windows = match fields.take("windows") {
         Some(node) => windows(node, &fields.at("windows"), findings),

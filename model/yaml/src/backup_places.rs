@@ -21,8 +21,7 @@ pub(super) fn read(
 
 fn place(key: &Key, node: &Node, findings: &mut Findings) -> Option<BackupPlaceSpec> {
     let mut fields = Fields::of(node, key.place, &format!("backup_places.{}", key.text), findings)?;
-    let given = fields.need("address", "/mnt/usb", findings);
-    let address = given.and_then(|node| address(node, &fields.at("address"), findings));
+    let address = fields.read_needed("address", "/mnt/usb", address, findings);
     let usual_secret = format!("backup/{}", key.text);
     let secret = match address.as_ref().is_some_and(PlaceAddress::needs_password) {
         true => fields.need("password", &format!("secret:{usual_secret}"), findings),

@@ -72,18 +72,13 @@ fn starts_timer(switch: &SwitchSpec) -> bool {
 }
 
 fn switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<SwitchSpec> {
-    if key.text == "mqtt" && matches!(node.value, Value::Text(_)) {
-        return Some(SwitchSpec::Mqtt {
-            topic: topic(node, path, findings)?,
-            on: "ON".into(),
-            off: "OFF".into(),
-        });
-    }
-    let mut fields = Fields::of(node, key.place, path, findings)?;
+    let mut fields = match key.text.as_str() {
+        "mqtt" => Fields::of_or_short(node, key.place, path, findings)?,
+        _ => Fields::of(node, key.place, path, findings)?,
+    };
     match key.text.as_str() {
         "mqtt" => {
-            let given = fields.need("topic", "cmnd/plug/POWER", findings);
-            let topic = given.and_then(|n| topic(n, &fields.at("topic"), findings));
+            let topic = fields.read_needed("topic", "cmnd/plug/POWER", topic, findings);
             let both = [("on", "ON"), ("off", "OFF")].map(|(key, usual)| {
                 fields.take(key).map_or(Some(usual.to_string()), |n| payload(n, &fields.at(key), findings))
             });

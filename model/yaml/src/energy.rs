@@ -52,8 +52,7 @@ fn price(node: &Node, findings: &mut Findings) -> Option<PriceSpec> {
         .iter()
         .any(|(key, _)| key.text == "usual" || key.text.starts_with(|c: char| c.is_ascii_digit()))
     {
-        let usual =
-            fields.need("usual", "0.25", findings).and_then(|n| euros(n, &fields.at("usual"), findings));
+        let usual = fields.read_needed("usual", "0.25", euros, findings);
         let hours = day_spans::read(fields, "0.18", "euros", findings, euros);
         return Some(PriceSpec::Fixed { usual: usual?, hours });
     }

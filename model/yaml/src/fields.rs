@@ -38,6 +38,8 @@ pub(super) struct Fields<'n> {
     /// Position of the mapping, or of the key that contains it.
     pub place: Place,
     entries: Vec<(&'n Key, &'n Node)>,
+    /// The value that is written in place of the mapping; see [`Self::of_or_short`].
+    short: Option<&'n Node>,
 }
 
 impl<'n> Fields<'n> {
@@ -66,12 +68,20 @@ impl<'n> Fields<'n> {
                 None => entries.push((key, value)),
             }
         }
-        Some(Self { path: path.to_string(), place, entries })
+        Some(Self { path: path.to_string(), place, entries, short: None })
+    }
+
+    /// The same where a single value may stand for the one required key, which [`Self::read_needed`] reads.
+    pub fn of_or_short(node: &'n Node, place: Place, path: &str, findings: &mut Findings) -> Option<Self> {
+        match node.value {
+            Value::Text(_) => Some(Self { short: Some(node), ..Self::empty(place, path) }),
+            _ => Self::of(node, place, path, findings),
+        }
     }
 
     /// An empty mapping, in place of one that was not written.
     pub fn empty(place: Place, path: &str) -> Self {
-        Self { path: path.to_string(), place, entries: Vec::new() }
+        Self { path: path.to_string(), place, entries: Vec::new(), short: None }
     }
 
     /// Takes a key's value; `None` if it is missing or empty.
@@ -98,6 +108,20 @@ impl<'n> Fields<'n> {
         findings: &mut Findings,
     ) -> Option<T> {
         reader(self.take(key)?, &self.at(key), range, findings)
+    }
+
+    /// The same for a required key.
+    pub fn read_needed<T>(
+        &mut self,
+        key: &str,
+        example: &str,
+        reader: impl FnOnce(&'n Node, &str, &mut Findings) -> Option<T>,
+        findings: &mut Findings,
+    ) -> Option<T> {
+        match self.short.take() {
+            Some(node) => reader(node, &self.path, findings),
+            None => reader(self.need(key, example, findings)?, &self.at(key), findings),
+        }
     }
 
     /// Takes a key and its value; `None` if it is missing or empty.

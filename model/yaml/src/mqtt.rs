@@ -3,7 +3,7 @@
 use super::diagnostics::Findings;
 use super::fields::{Fields, boolean, non_empty_text, text, whole};
 use super::secret_reference::password;
-use super::yaml_tree::{Key, Node, Value};
+use super::yaml_tree::{Key, Node};
 use std::net::IpAddr;
 use thermidor_model::spec::MqttSpec;
 
@@ -14,13 +14,8 @@ const DISCOVERY_PREFIX: &str = "homeassistant";
 const TOPIC_MAX: usize = 1024;
 
 pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<MqttSpec> {
-    let (mut fields, host) = if matches!(node.value, Value::Text(_)) {
-        (Fields::empty(key.place, "mqtt"), host(node, "mqtt", findings))
-    } else {
-        let mut fields = Fields::of(node, key.place, "mqtt", findings)?;
-        let host = fields.need("host", "broker.lan", findings).and_then(|n| host(n, "mqtt.host", findings));
-        (fields, host)
-    };
+    let mut fields = Fields::of_or_short(node, key.place, "mqtt", findings)?;
+    let host = fields.read_needed("host", "broker.lan", host, findings);
     let tls = fields.take("tls").and_then(|n| boolean(n, "mqtt.tls", findings)).unwrap_or(false);
     let port = fields.take("port").and_then(|n| whole(n, "mqtt.port", 1..=u16::MAX, findings));
     if let (None, Some(place)) = (fields.place_of("user"), fields.place_of("password")) {

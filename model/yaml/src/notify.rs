@@ -3,7 +3,7 @@
 use super::diagnostics::Findings;
 use super::fields::{Fields, boolean, items, non_empty_text, whole};
 use super::secret_reference::password;
-use super::yaml_tree::{Key, Node, Value};
+use super::yaml_tree::{Key, Node};
 use std::collections::BTreeSet;
 use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl, Reminder, SmtpSpec};
 
@@ -29,12 +29,9 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<No
 /// A URL, or `{ url: …, token: secret:NAME }`.
 fn url_with_token(name: &str, node: &Node, findings: &mut Findings) -> Option<NotifyUrl> {
     let path = format!("notify.{name}");
-    if matches!(node.value, Value::Text(_)) {
-        return Some(NotifyUrl { url: url(name, node, findings)?, token: None });
-    }
-    let mut fields = Fields::of(node, node.place, &path, findings)?;
-    let address =
-        fields.need("url", "https://ntfy.example/topic", findings).and_then(|n| url(name, n, findings));
+    let mut fields = Fields::of_or_short(node, node.place, &path, findings)?;
+    let read = |node: &Node, _: &str, findings: &mut Findings| url(name, node, findings);
+    let address = fields.read_needed("url", "https://ntfy.example/topic", read, findings);
     let token = fields.take("token").and_then(|n| password(n, &format!("{path}.token"), name, findings));
     fields.finish(&["url", "token"], findings);
     Some(NotifyUrl { url: address?, token })
@@ -94,8 +91,7 @@ fn mailbox(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
 
 fn smtp_server(node: &Node, findings: &mut Findings) -> Option<SmtpSpec> {
     let mut fields = Fields::of(node, node.place, "notify.smtp", findings)?;
-    let host = fields.need("host", "smtp.elsewhere.example", findings);
-    let host = host.and_then(|n| non_empty_text(n, "notify.smtp.host", findings)).map(str::to_string);
+    let host = fields.read_needed("host", "smtp.elsewhere.example", non_empty_text, findings);
     let port =
         fields.take("port").map_or(Some(465), |n| whole(n, "notify.smtp.port", 1..=u16::MAX, findings));
     let tls = fields.take("tls").map_or(Some(true), |n| boolean(n, "notify.smtp.tls", findings));
@@ -117,5 +113,5 @@ fn smtp_server(node: &Node, findings: &mut Findings) -> Option<SmtpSpec> {
     let user = user.and_then(|(_, n)| non_empty_text(n, "notify.smtp.user", findings)).map(str::to_string);
     let password = secret.and_then(|(_, n)| password(n, "notify.smtp.password", "notify", findings));
     fields.finish(&["host", "port", "tls", "user", "password"], findings);
-    Some(SmtpSpec { host: host?, port: port?, tls: tls?, user, password })
+    Some(SmtpSpec { host: host?.to_string(), port: port?, tls: tls?, user, password })
 }

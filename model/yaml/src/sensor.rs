@@ -4,7 +4,7 @@ use super::diagnostics::Findings;
 use super::fields::{Fields, choice, duration, non_empty_text, number, temperature, text};
 use super::mqtt::topic;
 use super::secret_reference::secret_name;
-use super::service::argv;
+use super::service::{absolute, argv};
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::spec::units::{METER_SIGN_HINT, TEMPERATURE_UNITS};
@@ -267,42 +267,25 @@ fn kernel_name(node: &Node, path: &str, findings: &mut Findings) -> Option<Strin
 fn source(key: &Key, node: &Node, path: &str, of: SensorUse, findings: &mut Findings) -> Option<SensorSpec> {
     let path = format!("{path}.{}", key.text);
     match (key.text.as_str(), &node.value) {
-        ("http", Value::Text(_)) => {
-            let url = http_url(node, &path, findings)?;
-            Some(SensorSpec::Http {
-                url,
-                path: String::new(),
-                stale_s: ASKED_STALE_S,
-                token: None,
-                headers: Default::default(),
-            })
-        }
         ("http", _) => {
-            let mut fields = Fields::of(node, key.place, &path, findings)?;
-            let url = fields.need("url", "http://sensor.lan/state", findings);
-            let url = url.and_then(|n| http_url(n, &fields.at("url"), findings));
+            let mut fields = Fields::of_or_short(node, key.place, &path, findings)?;
+            let url = fields.read_needed("url", "http://sensor.lan/state", http_url, findings);
             let inner = fields.take("path").map_or(Some(""), |n| text(n, &fields.at("path"), findings));
             let stale_s = stale(&mut fields, ASKED_STALE_S, of, findings);
             let (token, headers) = http_login(&mut fields, findings);
             fields.finish(&["url", "path", "stale", "token", "headers"], findings);
             Some(SensorSpec::Http { url: url?, path: inner?.to_string(), stale_s: stale_s?, token, headers })
         }
-        ("file", Value::Text(_)) => {
-            let path = super::service::absolute(node, &path, findings)?;
-            Some(SensorSpec::File { path, stale_s: FILE_STALE_S })
-        }
         ("file", _) => {
-            let mut fields = Fields::of(node, key.place, &path, findings)?;
-            let file = fields.need("path", "/run/sensors/room", findings);
-            let file = file.and_then(|n| super::service::absolute(n, &fields.at("path"), findings));
+            let mut fields = Fields::of_or_short(node, key.place, &path, findings)?;
+            let file = fields.read_needed("path", "/run/sensors/room", absolute, findings);
             let stale_s = stale(&mut fields, FILE_STALE_S, of, findings);
             fields.finish(&["path", "stale"], findings);
             Some(SensorSpec::File { path: file?, stale_s: stale_s? })
         }
         ("command", Value::Map(_)) => {
             let mut fields = Fields::of(node, key.place, &path, findings)?;
-            let run = fields.need("run", "[/usr/local/bin/temperature, salon]", findings);
-            let run = run.and_then(|n| program(n, &fields.at("run"), findings));
+            let run = fields.read_needed("run", "[/usr/local/bin/temperature, salon]", program, findings);
             let stale_s = stale(&mut fields, ASKED_STALE_S, of, findings);
             fields.finish(&["run", "stale"], findings);
             Some(SensorSpec::Command { argv: run?, stale_s: stale_s? })
@@ -311,26 +294,17 @@ fn source(key: &Key, node: &Node, path: &str, of: SensorUse, findings: &mut Find
             let argv = program(node, &path, findings)?;
             Some(SensorSpec::Command { argv, stale_s: ASKED_STALE_S })
         }
-        ("mqtt", Value::Text(_)) => {
-            let topic = topic(node, &path, findings)?;
-            Some(SensorSpec::Mqtt { topic, path: String::new(), stale_s: of.mqtt_stale_s() })
-        }
         ("mqtt", _) => {
-            let mut fields = Fields::of(node, key.place, &path, findings)?;
-            let given = fields.need("topic", "zigbee2mqtt/salon", findings);
-            let topic = given.and_then(|n| topic(n, &fields.at("topic"), findings));
+            let mut fields = Fields::of_or_short(node, key.place, &path, findings)?;
+            let topic = fields.read_needed("topic", "zigbee2mqtt/salon", topic, findings);
             let inner = fields.take("path").map_or(Some(""), |n| text(n, &fields.at("path"), findings));
             let stale_s = stale(&mut fields, of.mqtt_stale_s(), of, findings);
             fields.finish(&["topic", "path", "stale"], findings);
             Some(SensorSpec::Mqtt { topic: topic?, path: inner?.to_string(), stale_s: stale_s? })
         }
-        ("hwmon", Value::Text(_)) => {
-            Some(SensorSpec::Hwmon { chip: kernel_name(node, &path, findings)?, input: String::new() })
-        }
         ("hwmon", _) => {
-            let mut fields = Fields::of(node, key.place, &path, findings)?;
-            let chip = fields.need("chip", "nct6775", findings);
-            let chip = chip.and_then(|n| kernel_name(n, &fields.at("chip"), findings));
+            let mut fields = Fields::of_or_short(node, key.place, &path, findings)?;
+            let chip = fields.read_needed("chip", "nct6775", kernel_name, findings);
             let input = fields
                 .take("input")
                 .map_or(Some(String::new()), |n| kernel_name(n, &fields.at("input"), findings));

@@ -62,8 +62,7 @@ pub(super) fn read(
     outside: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Option<MailSpec> {
-    let domain = fields.need("domain", "example.org", findings);
-    let domain = domain.and_then(|n| host_name(n, &fields.at("domain"), findings));
+    let domain = fields.read_needed("domain", "example.org", host_name, findings);
     let hostname = fields.take("hostname").map(|n| host_name(n, &fields.at("hostname"), findings));
     let message_max_bytes = fields.take("message_max").map_or(Some(MESSAGE_DEFAULT_BYTES), |n| {
         size(n, &fields.at("message_max"), 64 << 10..=1 << 30, findings)

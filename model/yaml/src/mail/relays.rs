@@ -60,8 +60,7 @@ fn relay(
     findings: &mut Findings,
 ) -> Option<RelaySpec> {
     let mut fields = Fields::of(node, node.place, path, findings)?;
-    let host = fields.need("host", "smtp.example.net:587", findings);
-    let address = host.and_then(|n| address(n, &fields.at("host"), findings));
+    let address = fields.read_needed("host", "smtp.example.net:587", address, findings);
     let login = login(&mut fields, findings);
     let used_for = fields
         .take("for")
