@@ -1,7 +1,7 @@
 //! `air:` of a radiator: further sensors of its room, and what is mailed about them.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, duration, items, number, text};
+use super::fields::{Fields, duration, number};
 use super::sensor::{self, SensorUse};
 use super::yaml_tree::{Key, Node};
 use thermidor_model::backup::Window;
@@ -53,14 +53,13 @@ fn mail(mut fields: Fields<'_>, findings: &mut Findings) -> AirMailSpec {
     let window_s = window_ms.map(|ms| ms.div_ceil(1000));
     let mut mail = AirMailSpec { co2_ppm, humidity_percent, window_s, ..AirMailSpec::default() };
     let path = fields.at("presence");
-    for item in fields.take("presence").map(|n| items(n, &path, findings)).unwrap_or_default() {
-        let Some(given) = text(item, &path, findings) else { continue };
+    for (given, place) in fields.take_texts("presence", findings) {
         match span_minutes(given).filter(|(from, to)| from != to) {
             Some((from, to)) => mail.presence_hours.push(Window { from, to }),
             None if given == "away" => mail.presence_away = true,
             None => {
                 findings
-                    .error(item.place, format!("`{path}`: `{given}` is neither `away` nor a time span"))
+                    .error(place, format!("`{path}`: `{given}` is neither `away` nor a time span"))
                     .help("write it as in `[away, \"00:00-06:00\"]`");
             }
         }

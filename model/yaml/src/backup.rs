@@ -32,10 +32,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         Some(_) => fields.take("to").map_or(Some(Vec::new()), |n| friends(n, &fields.at("to"), findings)),
         None => fields.read_needed("to", "[alice]", friends, findings),
     };
-    let windows = match fields.take("windows") {
-        Some(node) => windows(node, &fields.at("windows"), findings),
-        None => Vec::new(),
-    };
+    let windows = windows(&mut fields, "windows", findings);
     let drill_ms = match fields.take("drill") {
         None => Some(TEST_RESTORE_DEFAULT_MS),
         Some(node) if text(node, &fields.at("drill"), findings) == Some("never") => Some(0),
@@ -111,15 +108,14 @@ fn spread(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeNa
     Some(friends)
 }
 
-pub(super) fn windows(node: &Node, path: &str, findings: &mut Findings) -> Vec<Window> {
-    let mut windows = Vec::new();
-    for item in items(node, path, findings) {
-        let Some(given) = text(item, path, findings) else { continue };
+pub(super) fn windows(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Vec<Window> {
+    let (path, mut windows) = (fields.at(key), Vec::new());
+    for (given, place) in fields.take_texts(key, findings) {
         match span_minutes(given).filter(|(from, to)| from != to) {
             Some((from, to)) => windows.push(Window { from, to }),
             None => {
                 findings
-                    .error(item.place, format!("`{path}`: `{given}` is not a time span"))
+                    .error(place, format!("`{path}`: `{given}` is not a time span"))
                     .help("write it as in `\"22:00-06:00\"`; it may pass midnight");
             }
         }

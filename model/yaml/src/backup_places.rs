@@ -1,7 +1,7 @@
 //! `backup_places:`, the disks, servers and buckets that take backups.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, items, name, non_empty_text, text};
+use super::fields::{Fields, name, non_empty_text};
 use super::secret_reference::password;
 use super::yaml_tree::{Key, Node};
 use std::collections::BTreeMap;
@@ -28,9 +28,7 @@ fn place(key: &Key, node: &Node, findings: &mut Findings) -> Option<BackupPlaceS
         false => fields.take("password"),
     };
     let password = secret.and_then(|node| password(node, &fields.at("password"), &usual_secret, findings));
-    let host_keys = fields
-        .take("host_keys")
-        .map_or_else(Vec::new, |node| host_keys(node, &fields.at("host_keys"), findings));
+    let host_keys = host_keys(&mut fields, findings);
     if host_keys.is_empty()
         && matches!(address.as_ref().map(PlaceAddress::kind), Some(PlaceKind::Sftp { .. }))
     {
@@ -54,16 +52,16 @@ fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<PlaceAddr
     parsed.ok()
 }
 
-fn host_keys(node: &Node, path: &str, findings: &mut Findings) -> Vec<String> {
-    let mut keys = Vec::new();
-    for item in items(node, path, findings) {
-        match text(item, path, findings).map(BackupPlaceSpec::host_key_in) {
-            Some(None) => {
+fn host_keys(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> {
+    let (path, mut keys) = (fields.at("host_keys"), Vec::new());
+    for (given, place) in fields.take_texts("host_keys", findings) {
+        match BackupPlaceSpec::host_key_in(given) {
+            Some(key) => keys.push(key),
+            None => {
                 findings
-                    .error(item.place, format!("`{path}`: this is not a key"))
+                    .error(place, format!("`{path}`: this is not a key"))
                     .help("write it as in `ssh-ed25519 AAAAC3…`");
             }
-            key => keys.extend(key.flatten()),
         }
     }
     keys

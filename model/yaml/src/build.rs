@@ -66,12 +66,7 @@ pub(super) fn read(node: &Node, service: &str, findings: &mut Findings) -> Optio
                 .help("a build is a folder, its Dockerfile and `args:`; put the rest into the Dockerfile");
         }
     }
-    for ignored in BUILD_IGNORED {
-        if let Some((key, _)) = fields.take_entry(ignored) {
-            findings
-                .notice(key.place, format!("`{ignored}` is ignored: every radiator builds its own image"));
-        }
-    }
+    fields.ignore(BUILD_IGNORED, "every radiator builds its own image", findings);
     fields.finish(&["context", "dockerfile", "args"], findings);
     Some(BuildSpec { context: context?, dockerfile: dockerfile?, args, hash: None })
 }

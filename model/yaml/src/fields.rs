@@ -152,6 +152,30 @@ impl<'n> Fields<'n> {
         found
     }
 
+    /// Takes the items of the list at a key.
+    pub fn take_items(&mut self, key: &str, findings: &mut Findings) -> &'n [Node] {
+        self.take(key).map(|node| items(node, &self.at(key), findings)).unwrap_or_default()
+    }
+
+    /// The same for a list of single values.
+    pub fn take_texts(&mut self, key: &str, findings: &mut Findings) -> Vec<(&'n str, Place)> {
+        let (path, all) = (self.at(key), self.take_items(key, findings));
+        all.iter().filter_map(|item| Some((text(item, &path, findings)?, item.place))).collect()
+    }
+
+    /// Takes the entries of the mapping at a key.
+    pub fn take_entries(&mut self, key: &str, findings: &mut Findings) -> Vec<(&'n Key, &'n Node)> {
+        let Some((given, node)) = self.take_entry(key) else { return Vec::new() };
+        Self::of(node, given.place, &self.at(key), findings).map_or_else(Vec::new, |inner| inner.entries)
+    }
+
+    /// Takes keys that have no effect, and says why.
+    pub fn ignore(&mut self, keys: &[&str], why: &str, findings: &mut Findings) {
+        for (key, _) in keys.iter().filter_map(|key| self.take_entry(key)) {
+            findings.notice(key.place, format!("`{}` is ignored: {why}", key.text));
+        }
+    }
+
     pub fn take_all(&mut self) -> Vec<(&'n Key, &'n Node)> {
         std::mem::take(&mut self.entries)
     }

@@ -51,16 +51,10 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
 }
 
 /// Each friend has a list of ports, or `ports:` and `sends:`.
-pub(super) fn passes(
-    key: &Key,
-    node: &Node,
-    path: &str,
-    findings: &mut Findings,
-) -> BTreeMap<HomeName, Passage> {
+pub(super) fn passes(settings: &mut Fields<'_>, findings: &mut Findings) -> BTreeMap<HomeName, Passage> {
     let (mut all, mut owners) = (BTreeMap::new(), BTreeMap::new());
-    let entries = Fields::of(node, key.place, path, findings).map(|mut fields| fields.take_all());
-    for (key, node) in entries.unwrap_or_default() {
-        let path = format!("{path}.{}", key.text);
+    for (key, node) in settings.take_entries("passes", findings) {
+        let path = format!("{}.{}", settings.at("passes"), key.text);
         let (ports, sends_a_day) = terms(key, node, &path, findings);
         // Every friend has the vault's port, whether it is named or not.
         let ports = BTreeMap::from_iter(ports.into_iter().filter(|(port, _)| *port != VAULT_PORT));

@@ -86,14 +86,16 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let address = fields.take("address").and_then(|n| address(n, findings));
     let router_forwards = fields.take("router").is_some_and(|n| super::router::read(n, address, findings));
     let placement = fields.take("placement").map_or_else(PlacementSpec::default, |n| placement(n, findings));
-    let radiators: BTreeMap<RadiatorName, _> = section(&mut fields, "radiators", findings)
+    let radiators: BTreeMap<RadiatorName, _> = fields
+        .take_entries("radiators", findings)
         .into_iter()
         .filter_map(|(key, node)| {
             Some((name(&key.text, key.place, findings)?, (key, radiator::read(key, node, findings))))
         })
         .collect();
     let count = u32::try_from(radiators.len()).unwrap_or(u32::MAX);
-    let mut volumes: BTreeMap<VolumeName, _> = section(&mut fields, "volumes", findings)
+    let mut volumes: BTreeMap<VolumeName, _> = fields
+        .take_entries("volumes", findings)
         .into_iter()
         .filter_map(|(key, node)| {
             Some((
@@ -102,7 +104,8 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
             ))
         })
         .collect();
-    let mut services: BTreeMap<ServiceName, Draft> = section(&mut fields, "services", findings)
+    let mut services: BTreeMap<ServiceName, Draft> = fields
+        .take_entries("services", findings)
         .into_iter()
         .filter_map(|(key, node)| {
             let name = name(&key.text, key.place, findings);
@@ -111,12 +114,12 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         })
         .collect();
     let home_facts = app::HomeFacts { inputs: outside, radiators: count, address };
-    let apps = section(&mut fields, "apps", findings);
+    let apps = fields.take_entries("apps", findings);
     app::add_all(&apps, &home_facts, &mut services, &mut volumes, findings);
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify::read(k, n, findings));
     let silence = fields.take("silence").map(|n| notify::silence(n, findings)).unwrap_or_default();
     let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));
-    let backup_places = super::backup_places::read(section(&mut fields, "backup_places", findings), findings);
+    let backup_places = super::backup_places::read(fields.take_entries("backup_places", findings), findings);
     let heating = HomeHeating {
         mqtt: fields.take_entry("mqtt").and_then(|(k, n)| mqtt::read(k, n, findings)),
         outdoor: sensor::take(&mut fields, "outdoor", SensorUse::Temperature, findings),
@@ -127,7 +130,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
             .map_or_else(Vec::new, |n| filler::read(n, &services, outside, findings)),
         lending: fields.take("jobs").map(|n| super::lending::read(n, findings)).unwrap_or_default(),
     };
-    let registries = super::registries::read(section(&mut fields, "registries", findings), findings);
+    let registries = super::registries::read(fields.take_entries("registries", findings), findings);
     super::stores::take(&mut fields, findings);
     // The key alone opens the page.
     let page = fields.take_entry_or_empty("page");
@@ -170,12 +173,6 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     spec.gateway = gateway.and_then(|(key, node)| super::gateway::read(key, node, &spec, findings));
     app::drop_taken_loopback_ports(&mut spec, &services, findings);
     Some(spec)
-}
-
-/// The entries of a top-level section.
-fn section<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Findings) -> Vec<(&'n Key, &'n Node)> {
-    let Some((key, node)) = fields.take_entry(key) else { return Vec::new() };
-    Fields::of(node, key.place, &key.text, findings).map_or_else(Vec::new, |mut f| f.take_all())
 }
 
 fn address(node: &Node, findings: &mut Findings) -> Option<AddressSpec> {

@@ -9,10 +9,8 @@ use thermidor_model::spec::LendingTerms;
 
 pub(super) fn read(node: &Node, findings: &mut Findings) -> BTreeMap<HomeName, LendingTerms> {
     let Some(mut fields) = Fields::of(node, node.place, "jobs", findings) else { return BTreeMap::new() };
-    let friends =
-        fields.take_entry("for").and_then(|(key, node)| Fields::of(node, key.place, "jobs.for", findings));
+    let friends = fields.take_entries("for", findings);
     fields.finish(&["for"], findings);
-    let friends = friends.map(|mut all| all.take_all()).unwrap_or_default();
     let read = |(key, node): (&Key, &Node)| {
         let terms = terms(key, node, findings);
         name(&key.text, key.place, findings).zip(terms)

@@ -37,7 +37,7 @@ fn settings(mut fields: Fields<'_>, home: &HomeSpec, page: &mut PageSpec, findin
     if let Some(port) = fields.take("port").and_then(|n| whole(n, "page.port", 1..=u16::MAX, findings)) {
         page.port = port;
     }
-    for node in fields.take("names").map(|n| items(n, "page.names", findings)).unwrap_or_default() {
+    for node in fields.take_items("names", findings) {
         let Some(given) = non_empty_text(node, "page.names", findings) else { continue };
         match host_name(given) {
             Some(name) => drop(page.names.insert(name)),
@@ -51,9 +51,7 @@ fn settings(mut fields: Fields<'_>, home: &HomeSpec, page: &mut PageSpec, findin
     if let Some(range_c) = fields.take("family_range").and_then(|n| family_range(n, findings)) {
         page.family_range_c = range_c;
     }
-    if let Some((key, node)) = fields.take_entry("titles") {
-        page.titles = titles(key, node, home, findings);
-    }
+    page.titles = titles(&mut fields, home, findings);
     fields.finish(&["port", "names", "family_range", "titles"], findings);
 }
 
@@ -71,12 +69,11 @@ fn family_range(node: &Node, findings: &mut Findings) -> Option<(f64, f64)> {
     None
 }
 
-fn titles(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findings) -> BTreeMap<String, String> {
+fn titles(fields: &mut Fields<'_>, home: &HomeSpec, findings: &mut Findings) -> BTreeMap<String, String> {
     let names =
         || home.radiators.keys().map(|it| it.as_str()).chain(home.services.keys().map(|it| it.as_str()));
     let mut titles = BTreeMap::new();
-    let entries = Fields::of(node, key.place, "page.titles", findings).map(|mut fields| fields.take_all());
-    for (key, node) in entries.unwrap_or_default() {
+    for (key, node) in fields.take_entries("titles", findings) {
         let path = format!("page.titles.{}", key.text);
         let Some(title) = non_empty_text(node, &path, findings) else { continue };
         if title.chars().count() > LABEL_MAX || title.contains(char::is_control) {

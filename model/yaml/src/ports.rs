@@ -78,12 +78,6 @@ fn take_unused(fields: &mut Fields<'_>, findings: &mut Findings) {
             .error(key.place, format!("`{}`: `host_ip` is refused", fields.path))
             .help(format!("{OPEN_TO_LAN}, or {AS_APP}"));
     }
-    for ignored in ["mode", "name", "app_protocol"] {
-        if let Some((key, _)) = fields.take_entry(ignored) {
-            findings.notice(
-                key.place,
-                format!("`{ignored}` is ignored: every port is published on the home's address"),
-            );
-        }
-    }
+    let why = "every port is published on the home's address";
+    fields.ignore(&["mode", "name", "app_protocol"], why, findings);
 }

@@ -167,27 +167,14 @@ fn vault(mut fields: Fields<'_>, findings: &mut Findings) -> Option<VaultSpec> {
         None => Some(Vec::new()),
     };
     let mut friends = BTreeMap::new();
-    if let Some((key, node)) = fields.take_entry("friends")
-        && let Some(mut all) = Fields::of(node, key.place, &fields.at("friends"), findings)
-    {
-        for (key, node) in all.take_all() {
-            let path = all.at(&key.text);
-            let friend = name_of::<HomeName>(&key.text, key.place, findings);
-            let terms = terms(key, node, &path, findings);
-            if let (Some(friend), Some(terms)) = (friend, terms) {
-                friends.insert(friend, terms);
-            }
-        }
+    for (key, node) in fields.take_entries("friends", findings) {
+        let path = format!("{}.{}", fields.at("friends"), key.text);
+        let friend = name_of::<HomeName>(&key.text, key.place, findings);
+        friends.extend(friend.zip(terms(key, node, &path, findings)));
     }
-    let passes = fields.take_entry("passes");
-    let passes = passes.map(|(key, node)| super::gateway::passes(key, node, &fields.at("passes"), findings));
+    let passes = super::gateway::passes(&mut fields, findings);
     fields.finish(&["addresses", "lend", "friends", "passes"], findings);
-    Some(VaultSpec {
-        addresses: addresses?,
-        lend_bytes: lend_bytes?,
-        friends,
-        passes: passes.unwrap_or_default(),
-    })
+    Some(VaultSpec { addresses: addresses?, lend_bytes: lend_bytes?, friends, passes })
 }
 
 fn addresses(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
@@ -229,10 +216,7 @@ fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<
         }
         up => (up.map(|node| size(node, &fields.at("up"), RATE_BYTES_S, findings)), Vec::new()),
     };
-    let hours = match fields.take("hours") {
-        Some(node) => super::backup::windows(node, &fields.at("hours"), findings),
-        None => Vec::new(),
-    };
+    let hours = super::backup::windows(&mut fields, "hours", findings);
     fields.finish(&["lend", "up", "down", "hours"], findings);
     let given = |read: Option<Option<u64>>| match read {
         None => Some(None),

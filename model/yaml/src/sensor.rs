@@ -324,10 +324,8 @@ fn http_login(
     let token_node = fields.take("token");
     let token = token_node.and_then(|node| secret(node, &fields.at("token"), findings));
     let path = fields.at("headers");
-    let given =
-        fields.take_entry("headers").and_then(|(key, node)| Fields::of(node, key.place, &path, findings));
     let mut headers = BTreeMap::new();
-    for (key, node) in given.map_or_else(Vec::new, |mut given| given.take_all()) {
+    for (key, node) in fields.take_entries("headers", findings) {
         let (name, at) = (&key.text, format!("{path}.{}", key.text));
         let is_login = name.eq_ignore_ascii_case("authorization");
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {

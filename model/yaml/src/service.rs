@@ -180,12 +180,9 @@ pub(super) fn read_place(
     let Some(mut fields) = Fields::of(node, node.place, &path, findings) else { return Default::default() };
     let mut names = |key: &'static str, fields: &mut Fields<'_>, findings: &mut Findings| {
         let mut set = BTreeSet::new();
-        let Some(node) = fields.take(key) else { return set };
-        let path = fields.at(key);
-        for item in items(node, &path, findings) {
-            let Some(given) = text(item, &path, findings) else { continue };
-            let Some(name) = name::<RadiatorName>(given, item.place, findings) else { continue };
-            places.push((name.clone(), item.place));
+        for (given, place) in fields.take_texts(key, findings) {
+            let Some(name) = name::<RadiatorName>(given, place, findings) else { continue };
+            places.push((name.clone(), place));
             set.insert(name);
         }
         set
@@ -213,9 +210,7 @@ fn health(node: &Node, path: &str, findings: &mut Findings) -> Option<HealthSpec
     let interval_ms = time("interval", &mut fields, findings);
     let timeout_ms = time("timeout", &mut fields, findings);
     let start_period_ms = time("start_period", &mut fields, findings);
-    if let Some((key, _)) = fields.take_entry("start_interval") {
-        findings.notice(key.place, "`start_interval` is ignored: `interval` counts from the start");
-    }
+    fields.ignore(&["start_interval"], "`interval` counts from the start", findings);
     let retries = fields.read_within("retries", super::fields::whole, 1..=1000u32, findings).unwrap_or(0);
     let disable = fields.read("disable", super::fields::boolean, findings).unwrap_or(false);
     let test = match fields.take("test") {

@@ -83,9 +83,7 @@ fn read_mount(
         WrittenMount::read(item, path, |_| true, "write `VOLUME:/path` or `VOLUME:/path:ro`", findings)?;
     let read_only = fields.read("read_only", boolean, findings).unwrap_or(false);
     let subpath = volume_options(&mut fields, recipe_path.is_some(), findings);
-    if let Some((key, _)) = fields.take_entry("consistency") {
-        findings.notice(key.place, "`consistency` is ignored: no other service uses the volume");
-    }
+    fields.ignore(&["consistency"], "no other service uses the volume", findings);
     // Their `type` is refused below, with a hint.
     for refused_by_type in ["bind", "tmpfs"] {
         fields.take(refused_by_type);
@@ -164,8 +162,8 @@ fn instead_of_bind(source: &str) -> &'static str {
 fn volume_options(mount: &mut Fields<'_>, has_recipe: bool, findings: &mut Findings) -> Option<String> {
     let (key, node) = mount.take_entry("volume")?;
     let mut fields = Fields::of(node, key.place, &mount.at("volume"), findings)?;
-    if has_recipe && let Some((key, _)) = fields.take_entry("subpath") {
-        findings.notice(key.place, "`subpath` is ignored: the recipe uses the whole volume");
+    if has_recipe {
+        fields.ignore(&["subpath"], "the recipe uses the whole volume", findings);
     }
     let below = subpath(&mut fields, false, findings);
     for (key, _) in fields.take_all() {
@@ -384,9 +382,6 @@ fn compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
             findings,
         );
     }
-    for (ignored, why) in [("name", "the key is the name"), ("labels", "labels are not passed on")] {
-        if let Some((key, _)) = fields.take_entry(ignored) {
-            findings.notice(key.place, format!("`{ignored}` is ignored: {why}"));
-        }
-    }
+    fields.ignore(&["name"], "the key is the name", findings);
+    fields.ignore(&["labels"], "labels are not passed on", findings);
 }

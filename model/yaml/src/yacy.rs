@@ -1,7 +1,7 @@
 //! The settings of the recipe `yacy`, and warnings about what YaCy can't run with.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, boolean, choice, duration, items, size, text, whole};
+use super::fields::{Fields, boolean, choice, duration, size, text, whole};
 use super::secret_reference::password;
 use super::yaml_tree::{Node, Value};
 use thermidor_model::spec::{CrawledSite, HomeSpec, RecipeSpec, YACY_NETWORKS, YacySpec, exact_size_text};
@@ -33,7 +33,7 @@ pub(super) fn read(mut fields: Fields<'_>, findings: &mut Findings) -> Option<Ya
     }
     yacy.password =
         fields.take("password").and_then(|n| password(n, &fields.at("password"), "search", findings));
-    yacy.sites = fields.take("sites").map(|n| sites(n, &fields.at("sites"), findings)).unwrap_or_default();
+    yacy.sites = sites(fields.take_items("sites", findings), &fields.at("sites"), findings);
     if let Some(node) = fields.take("contribute") {
         yacy.contributes = contribution(node, &fields.at("contribute"), findings);
         if yacy.contributes.is_some() && yacy.network != YACY_NETWORKS[0] {
@@ -46,9 +46,9 @@ pub(super) fn read(mut fields: Fields<'_>, findings: &mut Findings) -> Option<Ya
     (findings.problems.len() == before).then_some(yacy)
 }
 
-fn sites(node: &Node, path: &str, findings: &mut Findings) -> Vec<CrawledSite> {
+fn sites(items: &[Node], path: &str, findings: &mut Findings) -> Vec<CrawledSite> {
     let mut all: Vec<CrawledSite> = Vec::new();
-    for item in items(node, path, findings) {
+    for item in items {
         let Some(site) = site(item, path, findings) else { continue };
         if all.iter().any(|other| other.url == site.url) {
             findings.error(item.place, format!("`{path}` names {} twice", site.url)).help("once is enough");

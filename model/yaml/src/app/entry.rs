@@ -125,7 +125,7 @@ struct HostEntry {
 /// Each entry is a path, or `{ path: PATH, shared: true }`.
 fn host_paths(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<HostEntry> {
     let at = fields.at("host");
-    let given = fields.take("host").map(|node| items(node, &at, findings)).unwrap_or_default();
+    let given = fields.take_items("host", findings);
     let read = |item: &Node| {
         if !matches!(item.value, Value::Map(_)) {
             let path = text(item, &at, findings).filter(|path| !path.is_empty())?;

@@ -6,7 +6,7 @@ use super::tree::entries;
 use super::variables::{Variables, env_value, has_nul, read_env_text, without_secret};
 use crate::compose_syntax::WrittenEnvFile;
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{Fields, items, text};
+use crate::fields::{Fields, text};
 use crate::yaml_tree::{Node, Value, text_weight};
 use std::collections::BTreeMap;
 use thermidor_model::spec::EnvValue;
@@ -83,7 +83,7 @@ pub(super) fn read(
     let path = fields.at("env_file");
     let mut of_files = Variables::new();
     let mut places: BTreeMap<String, Place> = BTreeMap::new();
-    for item in fields.take("env_file").map(|node| items(node, &path, findings)).unwrap_or_default() {
+    for item in fields.take_items("env_file", findings) {
         // As in Compose, a variable in a file comes from the project, else from `environment:`, else from earlier lines.
         let mut outer: Variables =
             declared.iter().filter_map(|pair| Some((pair.name.clone(), pair.value.clone()?))).collect();

@@ -5,7 +5,7 @@ use super::values::{child, close, flag, integer, no_effect, pass_over, size, wor
 use super::variables::with_example;
 use crate::compose_syntax::{WrittenMount, has_drive, subpath};
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{Fields, items};
+use crate::fields::Fields;
 use thermidor_model::spec::app_paths::clean;
 
 pub(super) enum MountKind {
@@ -43,7 +43,7 @@ pub(super) fn read(
         project.env_example.as_deref(),
     );
     let mut lines: Vec<MountLine> = Vec::new();
-    for item in fields.take("volumes").map(|node| items(node, &path, findings)).unwrap_or_default() {
+    for item in fields.take_items("volumes", findings) {
         let Some(written) = WrittenMount::read(item, &path, is_volume, &help, findings) else { continue };
         let line = with_options(written, findings);
         if !line.target.starts_with('/') || line.target == "/" {

@@ -8,7 +8,7 @@ use super::values::{
 };
 use super::variables::env_value;
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{Fields, items, text};
+use crate::fields::{Fields, text};
 use crate::yaml_tree::Node;
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::{is_compose_name, resolve};
@@ -57,7 +57,7 @@ pub(super) fn read(
     }
     for (section, folder) in [("configs", "/"), ("secrets", "/run/secrets")] {
         let path = fields.at(section);
-        for item in fields.take(section).map(|node| items(node, &path, findings)).unwrap_or_default() {
+        for item in fields.take_items(section, findings) {
             let Some((name, target)) = file_and_target(item, &path, findings) else { continue };
             let Some(source) = file_source(section, &name, item.place, project, findings) else { continue };
             let target = resolve(folder, target.as_deref().unwrap_or(&name));

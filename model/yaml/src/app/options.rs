@@ -6,7 +6,7 @@ use super::tree::{as_text, entries, get};
 use super::values::{child, close, flag, integer, needed_word, no_effect, placed_words, word, words};
 use super::variables::Variables;
 use crate::diagnostics::Findings;
-use crate::fields::{Fields, items};
+use crate::fields::Fields;
 use crate::yaml_tree::{Node, whole_number};
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::clean;
@@ -55,7 +55,7 @@ pub(super) fn read(
         ..EngineOptions::default()
     };
     let path = fields.at("devices");
-    for item in fields.take("devices").map(|node| items(node, &path, findings)).unwrap_or_default() {
+    for item in fields.take_items("devices", findings) {
         let Some(device) = device(item, &path, findings) else { continue };
         if device.host.starts_with('/') {
             options.devices.retain(|earlier| earlier.path != device.path);

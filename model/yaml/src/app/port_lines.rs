@@ -4,7 +4,7 @@ use super::project::ComposeProject;
 use super::values::{no_effect, pass_over, placed_words};
 use crate::compose_syntax::{PortError, WrittenPort, port_line};
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{Fields, items};
+use crate::fields::Fields;
 use std::net::{IpAddr, Ipv4Addr};
 
 #[derive(Clone, Copy)]
@@ -26,7 +26,7 @@ pub(super) fn read(
 ) -> Vec<FilePort> {
     let path = fields.at("ports");
     let mut ports = Vec::new();
-    for item in fields.take("ports").map(|node| items(node, &path, findings)).unwrap_or_default() {
+    for item in fields.take_items("ports", findings) {
         let Some(line) = port_line(item, &path, "target published host_ip protocol", take_unused, findings)
         else {
             continue;

@@ -2,7 +2,7 @@
 //! leaves, counts as not given.
 
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{Fields, items, text, unknown};
+use crate::fields::{Fields, text, unknown};
 use crate::yaml_tree::{Value, whole_number};
 use std::ops::RangeInclusive;
 use thermidor_model::spec::size_bytes;
@@ -20,11 +20,8 @@ pub(super) fn child<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Findi
 /// The mappings of the list at a key.
 pub(super) fn children<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Findings) -> Vec<Fields<'n>> {
     let path = fields.at(key);
-    let Some(node) = fields.take(key) else { return Vec::new() };
-    items(node, &path, findings)
-        .iter()
-        .filter_map(|item| Fields::of(item, item.place, &path, findings))
-        .collect()
+    let all = fields.take_items(key, findings);
+    all.iter().filter_map(|item| Fields::of(item, item.place, &path, findings)).collect()
 }
 
 /// Reports all keys that are left as unknown, except extensions. `known` has the others, with spaces between them.
@@ -89,14 +86,10 @@ pub(super) fn placed_words(
     key: &str,
     findings: &mut Findings,
 ) -> Vec<(String, Place)> {
-    let path = fields.at(key);
     let mut words: Vec<(String, Place)> = Vec::new();
-    for item in fields.take(key).map(|node| items(node, &path, findings)).unwrap_or_default() {
-        if let Some(given) = text(item, &path, findings)
-            && !given.is_empty()
-            && words.iter().all(|(earlier, _)| earlier != given)
-        {
-            words.push((given.to_string(), item.place));
+    for (given, place) in fields.take_texts(key, findings) {
+        if !given.is_empty() && words.iter().all(|(earlier, _)| earlier != given) {
+            words.push((given.to_string(), place));
         }
     }
     words

@@ -2,7 +2,7 @@
 
 use super::relays::relay_address;
 use crate::diagnostics::Findings;
-use crate::fields::{Fields, items, non_empty_text, text, unknown};
+use crate::fields::{Fields, non_empty_text, text, unknown};
 use crate::secret_reference::password;
 use crate::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
@@ -23,10 +23,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         return Some(MailDnsSpec::default());
     }
     let mut fields = Fields::of(node, key.place, path, findings)?;
-    let addresses = match fields.take("addresses") {
-        Some(node) => addresses(node, &fields.at("addresses"), findings),
-        None => Vec::new(),
-    };
+    let addresses = addresses(&mut fields, findings);
     let resolver = fields.read("resolver", resolver, findings);
     let mut known = vec!["provider", "addresses", "resolver"];
     let named = match fields.take("provider") {
@@ -88,18 +85,17 @@ fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Fi
     DnsProviderSpec { name: provider.name.to_string(), values, secrets }
 }
 
-fn addresses(node: &Node, path: &str, findings: &mut Findings) -> Vec<IpAddr> {
-    let mut read = Vec::new();
-    for item in items(node, path, findings) {
-        let Some(given) = text(item, path, findings) else { continue };
+fn addresses(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<IpAddr> {
+    let (path, mut read) = (fields.at("addresses"), Vec::new());
+    for (given, place) in fields.take_texts("addresses", findings) {
         match given.trim().parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified() && !ip.is_multicast()) {
             Some(ip) if read.contains(&ip) => {
-                findings.error(item.place, format!("`{path}` names {ip} twice")).help("keep one of them");
+                findings.error(place, format!("`{path}` names {ip} twice")).help("keep one of them");
             }
             Some(ip) => read.push(ip),
             None => {
                 findings
-                    .error(item.place, format!("`{path}`: `{given}` is not the IP address of a machine"))
+                    .error(place, format!("`{path}`: `{given}` is not the IP address of a machine"))
                     .help("write the router's address in the internet, or leave `addresses` out to have it found");
             }
         }

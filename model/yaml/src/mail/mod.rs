@@ -8,7 +8,7 @@ mod people;
 pub(crate) mod relays;
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, duration, items, name, size, text};
+use super::fields::{Fields, boolean, duration, name, size};
 use super::service::SpecInputs;
 use super::yaml_tree::Value;
 use crate::yaml_tree::Node;
@@ -123,8 +123,7 @@ fn switches(fields: &mut Fields<'_>, findings: &mut Findings) -> MailFeatures {
 
 fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Findings) -> BTreeSet<String> {
     let (path, mut read) = (fields.at("domains"), BTreeSet::new());
-    let Some(node) = fields.take("domains") else { return read };
-    for item in items(node, &path, findings) {
+    for item in fields.take_items("domains", findings) {
         let Some(domain) = host_name(item, &path, findings) else { continue };
         if first == Some(domain.as_str()) {
             findings
@@ -140,11 +139,9 @@ fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Fi
 /// Whether they are friends is checked against the home's state.
 fn friends(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> BTreeSet<HomeName> {
     let (path, mut read) = (fields.at(key), BTreeSet::new());
-    let Some(node) = fields.take(key) else { return read };
-    for item in items(node, &path, findings) {
-        let Some(given) = text(item, &path, findings) else { continue };
-        if name::<HomeName>(given, item.place, findings).is_some_and(|friend| !read.insert(friend)) {
-            findings.error(item.place, format!("`{path}` names {given} twice")).help("keep one of them");
+    for (given, place) in fields.take_texts(key, findings) {
+        if name::<HomeName>(given, place, findings).is_some_and(|friend| !read.insert(friend)) {
+            findings.error(place, format!("`{path}` names {given} twice")).help("keep one of them");
         }
     }
     read

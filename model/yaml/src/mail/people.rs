@@ -104,12 +104,9 @@ impl AddressBook<'_> {
             .need("password", &format!("secret:{suggest}"), findings)
             .and_then(|n| password(n, &fields.at("password"), &suggest, findings));
         let mut aliases = BTreeSet::new();
-        if let Some(node) = fields.take("aliases") {
-            for item in items(node, &fields.at("aliases"), findings) {
-                let Some(alias) = text(item, &fields.at("aliases"), findings) else { continue };
-                let owner = format!("an alias of {}", key.text);
-                aliases.extend(self.claim(alias, item.place, owner, path, findings));
-            }
+        for (alias, place) in fields.take_texts("aliases", findings) {
+            let owner = format!("an alias of {}", key.text);
+            aliases.extend(self.claim(alias, place, owner, path, findings));
         }
         features.quotas.extend(quota(&mut fields, findings).map(|bytes| (key.text.clone(), bytes)));
         features.send_limits.extend(send_limit(&mut fields, findings).map(|limit| (key.text.clone(), limit)));
