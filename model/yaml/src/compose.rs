@@ -1,7 +1,7 @@
 //! What happens with each field of a Compose service: it is read, ignored with a warning, or refused.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, boolean, join, text, unknown};
+use super::fields::{Fields, join, text, unknown};
 use super::yaml_tree::{Key, Node, Value};
 
 /// The way out of most refusals.
@@ -255,12 +255,5 @@ pub(super) fn restart(node: &Node, key: &Key, path: &str, findings: &mut Finding
                 .help("write no, always, on-failure or unless-stopped");
             None
         }
-    }
-}
-
-/// A boolean that must not be true: `external: true`.
-pub(super) fn must_be_false(node: &Node, path: &str, instead: &str, findings: &mut Findings) {
-    if boolean(node, path, findings) == Some(true) {
-        findings.error(node.place, format!("`{path}: true` is refused")).help(instead);
     }
 }

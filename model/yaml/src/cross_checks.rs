@@ -75,15 +75,12 @@ fn volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
                     .error(*place, format!("`services.{service}.volumes`: there is no volume `{volume}`"))
                     .help(help);
             }
-            match users.get(volume) {
-                Some((other, first)) if *other != service => {
-                    findings
-                        .error(*place, format!("volume `{volume}` is used by {other} and by {service}"))
-                        .also(*first, format!("{other} uses it here"))
-                        .help("a volume belongs to one service: give each its own, or run both in one container");
-                }
-                Some(_) => {}
-                None => drop(users.insert(volume, (service, *place))),
+            let (other, first) = *users.entry(volume).or_insert((service, *place));
+            if other != service {
+                findings
+                    .error(*place, format!("volume `{volume}` is used by {other} and by {service}"))
+                    .also(first, format!("{other} uses it here"))
+                    .help("a volume belongs to one service: give each its own, or run both in one container");
             }
         }
     }

@@ -57,14 +57,13 @@ pub fn parse_with_variables(
 
 /// Whether it has `services:`, and no key that marks a home.yaml.
 fn is_compose_file(root: &Node) -> bool {
-    let Value::Map(entries) = &root.value else { return false };
-    let has = |name: &str| entries.iter().any(|(key, _)| key.text == name);
+    let has = |name: &str| yaml_tree::get(root, name).is_some();
     has("services") && !has("home") && !has("radiators") && !has("apps")
 }
 
 /// All sections as read, with positions for the checks across sections.
 pub(super) struct Drafts<'n> {
-    pub radiators: BTreeMap<RadiatorName, (&'n Key, Option<RadiatorSpec>)>,
+    pub radiators: BTreeMap<RadiatorName, Option<RadiatorSpec>>,
     pub services: BTreeMap<ServiceName, Draft>,
     pub volumes: BTreeMap<VolumeName, (&'n Key, Option<VolumeSpec>)>,
 }
@@ -90,7 +89,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         .take_entries("radiators", findings)
         .into_iter()
         .filter_map(|(key, node)| {
-            Some((name(&key.text, key.place, findings)?, (key, radiator::read(key, node, findings))))
+            Some((name(&key.text, key.place, findings)?, radiator::read(key, node, findings)))
         })
         .collect();
     let count = u32::try_from(radiators.len()).unwrap_or(u32::MAX);
@@ -144,7 +143,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         formerly,
         address,
         router_forwards,
-        radiators: drafts.radiators.into_iter().filter_map(|(n, (_, r))| Some((n, r?))).collect(),
+        radiators: drafts.radiators.into_iter().filter_map(|(n, r)| Some((n, r?))).collect(),
         placement,
         services: services.iter().map(|(n, d)| (n.clone(), d.spec.clone())).collect(),
         volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),

@@ -2,7 +2,7 @@
 
 use super::diagnostics::{Findings, Place};
 use super::fields::{last, text};
-use super::yaml_tree::{Node, Value};
+use super::yaml_tree::Node;
 use thermidor_model::spec::SecretName;
 
 /// The NAME of `secret:NAME`. Its parts become a path, so only safe characters are allowed.
@@ -28,16 +28,17 @@ pub(super) fn password(
     suggest: &str,
     findings: &mut Findings,
 ) -> Option<SecretName> {
-    let Value::Text(given) = &node.value else {
-        text(node, path, findings);
-        return None;
-    };
+    let help = format!("run `thermidor secret set {suggest}` and write `{}: secret:{suggest}`", last(path));
+    secret(node, path, &help, findings)
+}
+
+/// A value that must be given as `secret:NAME`. `help` is for any other.
+pub(super) fn secret(node: &Node, path: &str, help: &str, findings: &mut Findings) -> Option<SecretName> {
+    let given = text(node, path, findings)?;
     if given.starts_with("secret:") {
         return secret_name(given, node.place, findings);
     }
     findings.conceal(node.place);
-    findings
-        .error(node.place, format!("`{path}` must not be in the file"))
-        .help(format!("run `thermidor secret set {suggest}` and write `{}: secret:{suggest}`", last(path)));
+    findings.error(node.place, format!("`{path}` must not be in the file")).help(help);
     None
 }

@@ -3,7 +3,7 @@
 use super::diagnostics::Findings;
 use super::fields::{Fields, choice, duration, non_empty_text, number, temperature, text};
 use super::mqtt::topic;
-use super::secret_reference::secret_name;
+use super::secret_reference::secret;
 use super::service::{absolute, argv};
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
@@ -19,6 +19,8 @@ const FILE_STALE_S: u64 = 600;
 const ASKED_STALE_S: u64 = 300;
 
 const SOURCES: &[&str] = &["http", "file", "command", "mqtt", "hwmon", "thermal", "simulated"];
+
+const SEAL_IT: &str = "run `thermidor secret set sensor` and write `secret:sensor`; `token: secret:sensor` sends it after `Bearer`";
 
 /// What a sensor is there for, which decides what may be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -322,7 +324,7 @@ fn http_login(
     findings: &mut Findings,
 ) -> (Option<SecretName>, BTreeMap<String, EnvValue>) {
     let token_node = fields.take("token");
-    let token = token_node.and_then(|node| secret(node, &fields.at("token"), findings));
+    let token = token_node.and_then(|node| secret(node, &fields.at("token"), SEAL_IT, findings));
     let path = fields.at("headers");
     let mut headers = BTreeMap::new();
     for (key, node) in fields.take_entries("headers", findings) {
@@ -347,26 +349,13 @@ fn http_login(
 fn header(node: &Node, path: &str, is_login: bool, findings: &mut Findings) -> Option<EnvValue> {
     let given = text(node, path, findings)?;
     if is_login || given.starts_with("secret:") {
-        return secret(node, path, findings).map(EnvValue::Secret);
+        return secret(node, path, SEAL_IT, findings).map(EnvValue::Secret);
     }
     if given.contains(char::is_control) {
         findings.error(node.place, format!("`{path}` must be a single line"));
         return None;
     }
     Some(EnvValue::Plain(given.to_string()))
-}
-
-/// A value that must be given as `secret:NAME`.
-fn secret(node: &Node, path: &str, findings: &mut Findings) -> Option<SecretName> {
-    let given = text(node, path, findings)?;
-    if given.starts_with("secret:") {
-        return secret_name(given, node.place, findings);
-    }
-    findings.conceal(node.place);
-    findings.error(node.place, format!("`{path}` must not be in the file")).help(
-        "run `thermidor secret set sensor` and write `secret:sensor`; `token: secret:sensor` sends it after `Bearer`",
-    );
-    None
 }
 
 pub(super) fn http_url(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {

@@ -1,7 +1,7 @@
 //! Translates the labels of Traefik 2 and 3 into a line of `web:`. It is only proposed, because a middleware that it
 //! lacks may be the app's only login.
 
-use super::web_sites::{host_name, site_path};
+use super::web_sites::{host_name, site_path, tcp_ports_of_part};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::{AppSpec, PartSpec};
 
@@ -75,12 +75,7 @@ impl<'a> TraefikLabels<'a> {
     fn target(&self, router: &str, part: &PartSpec) -> String {
         let service = self.get("routers", router, "service").or(self.names("services").first().copied());
         let server = |key: &str| self.get("services", service?, &format!("loadbalancer.server.{key}"));
-        let known = part
-            .ports
-            .iter()
-            .filter(|port| !port.udp)
-            .map(|port| port.target)
-            .chain(part.inner_ports.iter().copied());
+        let known = tcp_ports_of_part(part);
         let port = server("port").and_then(|port| port.parse::<u16>().ok()).or(known.min());
         let tls = if server("scheme") == Some("https") { ", tls: true" } else { "" };
         format!("port: {}{tls}", port.map_or_else(|| "PORT".to_owned(), |port| port.to_string()))

@@ -374,13 +374,12 @@ fn compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
             compose::AS_APP
         ));
     }
-    if let Some(node) = fields.take("external") {
-        compose::must_be_false(
-            node,
-            &fields.at("external"),
-            "the home creates its volumes: set `size:`",
-            findings,
-        );
+    if let Some(node) = fields.take("external")
+        && boolean(node, &fields.at("external"), findings) == Some(true)
+    {
+        findings
+            .error(node.place, format!("`{}: true` is refused", fields.at("external")))
+            .help("the home creates its volumes: set `size:`");
     }
     fields.ignore(&["name"], "the key is the name", findings);
     fields.ignore(&["labels"], "labels are not passed on", findings);

@@ -155,15 +155,12 @@ fn server(
                     .help("give it another one: write `https: { recipe: web }` under `services:`");
                 return None;
             }
-            spec.services.insert(name.clone(), plain_server());
+            // What `{ recipe: web }` gives.
+            let recipe = Some(RecipeSpec::Web(WebSpec::default()));
+            spec.services.insert(name.clone(), ServiceSpec { recipe, ..ServiceSpec::bare() });
             Some((name, place))
         }
     }
-}
-
-/// What `{ recipe: web }` gives.
-fn plain_server() -> ServiceSpec {
-    ServiceSpec { recipe: Some(RecipeSpec::Web(WebSpec::default())), ..ServiceSpec::bare() }
 }
 
 /// Gives the web server the ports and the volume that it does not declare.

@@ -5,7 +5,9 @@ use super::fields::{Fields, boolean, choice, non_empty_text, whole};
 use super::yaml_tree::{Node, Value};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use thermidor_model::spec::{LAN_DOMAINS, PartName, PartNetwork, ServiceSpec, WebSite, mail_domain};
+use thermidor_model::spec::{
+    LAN_DOMAINS, PartName, PartNetwork, PartSpec, ServiceSpec, WebSite, mail_domain,
+};
 
 /// The usual ports of SSH, mail, DNS, directories, shares, brokers, databases, caches, search engines and torrents.
 const NOT_HTTP: [u16; 35] = [
@@ -244,10 +246,12 @@ impl SiteDraft {
 /// The TCP ports in a container that its declaration names.
 fn tcp_ports(service: &ServiceSpec, part: Option<&PartName>) -> Vec<u16> {
     match service.app.as_ref().zip(part).and_then(|(app, part)| app.parts.get(part)) {
-        Some(part) => {
-            let published = part.ports.iter().filter(|port| !port.udp).map(|port| port.target);
-            published.chain(part.inner_ports.iter().copied()).collect()
-        }
+        Some(part) => tcp_ports_of_part(part).collect(),
         None => service.ports.iter().map(|port| port.target).collect(),
     }
+}
+
+pub(super) fn tcp_ports_of_part(part: &PartSpec) -> impl Iterator<Item = u16> {
+    let published = part.ports.iter().filter(|port| !port.udp).map(|port| port.target);
+    published.chain(part.inner_ports.iter().copied())
 }

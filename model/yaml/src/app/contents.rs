@@ -45,14 +45,12 @@ pub(super) fn place(
     for (name, MountDraft { source, target, read_only, place }) in mounts {
         let source = match source {
             DraftSource::Settled(source) => source,
-            DraftSource::Stored { at, origin, seed, subpath: None } => {
+            DraftSource::Stored { mut at, origin, seed, subpath } => {
                 add(&at, origin);
-                MountSource::Volume { at, seed }
-            }
-            DraftSource::Stored { at, origin, seed, subpath: Some(subpath) } => {
-                add(&at, origin);
-                let at = format!("{at}/{subpath}");
-                add(&at, Origin::Nothing);
+                if let Some(subpath) = subpath {
+                    at = format!("{at}/{subpath}");
+                    add(&at, Origin::Nothing);
+                }
                 MountSource::Volume { at, seed }
             }
             DraftSource::Path { path, seed, propagation, is_config } => {

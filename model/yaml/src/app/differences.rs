@@ -2,6 +2,7 @@
 //! cover the keys that it ignores or changes.
 
 use super::docker_tools::is_image_of;
+use super::networks::has_fixed_address;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use thermidor_model::host_needs::{memory_store, mounts_no_storage};
@@ -189,13 +190,7 @@ fn reached_only_by_address(app: &AppSpec, service: &ServiceSpec) -> Vec<PartName
     if has_ports || !service.web.is_empty() || app.shared_networks().next().is_some() {
         return Vec::new();
     }
-    let is_fixed = |part: &PartSpec| match &part.network {
-        PartNetwork::Joined(all) => {
-            all.values().any(|it| it.ipv4_address.is_some() || it.ipv6_address.is_some())
-        }
-        _ => false,
-    };
-    app.parts.iter().filter(|(_, part)| is_fixed(part)).map(|(name, _)| name.clone()).collect()
+    app.parts.iter().filter(|(_, part)| has_fixed_address(part)).map(|(name, _)| name.clone()).collect()
 }
 
 fn calls_its_machine(part: &PartSpec) -> bool {

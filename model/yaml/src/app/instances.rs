@@ -1,5 +1,6 @@
 //! `scale:` and `deploy.replicas:`. The first instance keeps the service's name, so scaling up leaves its data in place.
 
+use super::networks::has_fixed_address;
 use super::values::{OVERRIDE_FILE, integer};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
@@ -61,9 +62,9 @@ fn unique_setting(part: &PartSpec) -> Option<&'static str> {
     if part.options.container_name.is_some() {
         return Some("a `container_name`");
     }
-    let PartNetwork::Joined(networks) = &part.network else { return None };
-    let has_address = networks.values().any(|it| it.ipv4_address.is_some() || it.ipv6_address.is_some());
-    (has_address || part.options.mac_address.is_some()).then_some("a fixed address")
+    let has_mac_address =
+        matches!(part.network, PartNetwork::Joined(_)) && part.options.mac_address.is_some();
+    (has_fixed_address(part) || has_mac_address).then_some("a fixed address")
 }
 
 fn separate_unnamed_volumes(app: &mut AppSpec, part: &mut PartSpec, first: &str, instance: &str) {

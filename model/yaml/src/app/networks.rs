@@ -11,7 +11,7 @@ use crate::fields::Fields;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use thermidor_model::spec::app_paths::is_compose_name;
-use thermidor_model::spec::{AppNetwork, AppSubnet, Attachment, EngineOptions, PartNetwork};
+use thermidor_model::spec::{AppNetwork, AppSubnet, Attachment, EngineOptions, PartNetwork, PartSpec};
 
 const BY_MODE: &str = "these networks of `network_mode:` join only this app's parts: %; to share one, name it under `networks:`";
 
@@ -190,4 +190,9 @@ fn subnet(mut fields: Fields<'_>, findings: &mut Findings) -> Option<AppSubnet> 
     pass_over(&mut fields, "aux_addresses", "nothing else is on an app's network", findings);
     close(fields, "subnet ip_range gateway", findings);
     Some(AppSubnet { subnet: subnet?, gateway, ip_range })
+}
+
+pub(super) fn has_fixed_address(part: &PartSpec) -> bool {
+    let PartNetwork::Joined(networks) = &part.network else { return false };
+    networks.values().any(|it| it.ipv4_address.is_some() || it.ipv6_address.is_some())
 }
