@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS, Subject};
 use thermidor_model::spec::older_members::unknown_key;
-use thermidor_model::spec::units::{clock_text, duration_text, size_text};
+use thermidor_model::spec::units::{duration_text, size_text, span_text};
 use thermidor_model::{Feature, ServiceName, State};
 
 /// Compares the present declaration with a new one, and with the home's state.
@@ -315,12 +315,8 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
     let optional = |text: &Option<String>| text.clone().unwrap_or_default();
     out.field(what("image"), optional(&was.image), optional(&now.image), RESTARTS);
     settings::settings(name, was.recipe.as_ref(), now.recipe.as_ref(), out);
-    out.field(
-        what("build"),
-        words_of(&was.build, value_text::build),
-        words_of(&now.build, value_text::build),
-        RESTARTS,
-    );
+    let build = |s: &ServiceSpec| words_of(&s.build, value_text::build);
+    out.field(what("build"), build(was), build(now), RESTARTS);
     let variables = format!("services.{name}.environment");
     apps::by_name(&variables, &was.environment, &now.environment, |_| RESTARTS, out);
     let restarting = |s: &ServiceSpec| {
@@ -347,18 +343,18 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
     let [from, to] =
         [was, now].map(|s| Vec::from_iter(s.ports.iter().copied().filter(|port| is_own(s, port))));
     set(what("ports"), &from, &to, port_text, "", out);
-    let quiet = |s: &ServiceSpec| {
-        [
-            ("stop_grace_period", format!("{}s", s.stop_grace_s)),
-            ("restart", s.restart.to_string()),
-            ("heat", value_text::heat(s.heat).into()),
-            ("place", value_text::place(&s.place)),
-            ("backup", s.backup.as_ref().map_or_else(String::new, backup_text)),
-        ]
-    };
-    for ((key, from), (_, to)) in quiet(was).into_iter().zip(quiet(now)) {
-        out.field(what(key), from, to, if key == "place" { "it may move" } else { "" });
-    }
+    let grace = |s: &ServiceSpec| format!("{}s", s.stop_grace_s);
+    out.field(what("stop_grace_period"), grace(was), grace(now), "");
+    out.field(what("restart"), was.restart.to_string(), now.restart.to_string(), "");
+    common_fields(&format!("services.{name}"), was, now, out);
+}
+
+/// The keys that services and apps both have, and whose change restarts nothing.
+fn common_fields(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+    let what = |key: &str| format!("{path}.{key}");
+    out.field(what("heat"), value_text::heat(was.heat).into(), value_text::heat(now.heat).into(), "");
+    out.field(what("place"), value_text::place(&was.place), value_text::place(&now.place), "it may move");
+    out.field(what("backup"), words_of(&was.backup, backup_text), words_of(&now.backup, backup_text), "");
 }
 
 /// `every 1h to alice, 22:00-06:00, a test restore every 7 days, again after 10m`.
@@ -372,7 +368,7 @@ fn backup_text(backup: &BackupSpec) -> String {
         }
     }
     for window in &backup.windows {
-        text.push_str(&format!(", {}-{}", clock_text(window.from), clock_text(window.to)));
+        text.push_str(&format!(", {}", span_text(*window)));
     }
     if backup.drill_ms > 0 {
         const DAY_MS: u64 = 86_400_000;

@@ -1,7 +1,8 @@
 //! Changes of apps, and their refusal during an upgrade. Values are shown only for images, ports, mounts and devices: a Compose
 //! file may put a password from its `.env` anywhere else.
 
-use super::{Difference, Kind, backup_text, set, value_text};
+use super::value_text::listed;
+use super::{Difference, Kind, common_fields, set, words_of};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::app_data::is_within;
@@ -80,17 +81,9 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
 
 /// The keys of its entry in home.yaml.
 fn own_keys(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
-    let keys = |s: &ServiceSpec| {
-        [
-            ("lan", s.lan.map_or_else(String::new, |lan| lan.to_string()), APP_RESTARTS),
-            ("heat", value_text::heat(s.heat).into(), ""),
-            ("place", value_text::place(&s.place), "it may move"),
-            ("backup", s.backup.as_ref().map_or_else(String::new, backup_text), ""),
-        ]
-    };
-    for ((key, from, consequence), (_, to, _)) in keys(was).into_iter().zip(keys(now)) {
-        out.field(format!("apps.{name}.{key}"), from, to, consequence);
-    }
+    let lan = |s: &ServiceSpec| words_of(&s.lan, bool::to_string);
+    out.field(format!("apps.{name}.lan"), lan(was), lan(now), APP_RESTARTS);
+    common_fields(&format!("apps.{name}"), was, now, out);
 }
 
 fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out: &mut Difference) {
@@ -114,18 +107,16 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
     for (part, spec) in was.parts.iter().filter(|(part, _)| !now.parts.contains_key(*part)) {
         out.remove(what(part), part_text(spec), format!("{APP_RESTARTS}; its data stays in the volume"));
     }
-    let shared = |app: &AppSpec| app.shared_paths.iter().cloned().collect::<Vec<_>>().join(", ");
-    out.field(what("host.shared"), shared(was), shared(now), "");
+    out.field(what("host.shared"), listed(&was.shared_paths), listed(&now.shared_paths), "");
     out.field(what("sync_writes"), was.sync_writes.to_string(), now.sync_writes.to_string(), APP_RESTARTS);
     out.field(what("auto_update"), was.auto_update.to_string(), now.auto_update.to_string(), "");
     let loopback = |app: &AppSpec| {
-        let each =
-            app.loopback_ports.iter().map(|(part, it)| format!("{} to {part}:{}", it.published, it.target));
-        each.collect::<Vec<_>>().join(", ")
+        listed(
+            app.loopback_ports.iter().map(|(part, it)| format!("{} to {part}:{}", it.published, it.target)),
+        )
     };
     out.field(what("ports on 127.0.0.1"), loopback(was), loopback(now), "");
-    let once = |app: &AppSpec| app.once.iter().cloned().collect::<Vec<_>>().join(", ");
-    out.field(what("once"), once(was), once(now), "");
+    out.field(what("once"), listed(&was.once), listed(&now.once), "");
     by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
     by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);
     let both = now.contents.iter().filter_map(|(at, content)| Some((at, was.contents.get(at)?, content)));

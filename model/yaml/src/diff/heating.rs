@@ -1,6 +1,6 @@
 //! Changes of the keys for making heat, each key by itself, and their refusal during an upgrade.
 
-use super::value_text::{line, sensor};
+use super::value_text::{line, listed, sensor};
 use super::{Difference, words_of};
 use thermidor_model::backup::Window;
 use thermidor_model::spec::older_members::unknown_key;
@@ -107,18 +107,9 @@ fn home_keys(heating: &HomeHeating) -> KeyTexts {
         ("energy.surplus", words_of(&energy.surplus, sensor)),
         ("energy.co2", amount(energy.co2_g_per_kwh, "g/kWh")),
         ("energy.limit", amount(energy.limit.as_ref().map(|limit| limit.limit_w), "W")),
-        (
-            "energy.shed",
-            energy
-                .limit
-                .iter()
-                .flat_map(|it| &it.shed)
-                .map(|name| name.as_str())
-                .collect::<Vec<_>>()
-                .join(", "),
-        ),
-        ("filler", filler.iter().map(work).collect::<Vec<_>>().join(", ")),
-        ("jobs.for", lending.iter().map(lent).collect::<Vec<_>>().join(", ")),
+        ("energy.shed", listed(energy.limit.iter().flat_map(|it| &it.shed))),
+        ("filler", listed(filler.iter().map(work))),
+        ("jobs.for", listed(lending.iter().map(lent))),
     ]
 }
 

@@ -1,6 +1,6 @@
 //! Changes of the settings of mail. It applies them without a restart.
 
-use super::value_text::secret;
+use super::value_text::{listed, secret};
 use super::{Difference, value_text};
 use std::collections::BTreeSet;
 use thermidor_model::spec::units::duration_text;
@@ -68,10 +68,6 @@ fn mail_to(name: &str, now: &MailSpec) -> String {
         Some(accounts) => format!("mail to it goes to {accounts}"),
         None => "mail to it is refused".into(),
     }
-}
-
-fn listed<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
-    names.into_iter().map(|name| name.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 fn accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {

@@ -1,5 +1,6 @@
 //! Which apps come to run together, or no longer do.
 
+use super::value_text::listed;
 use super::{Difference, Kind};
 use std::collections::BTreeSet;
 use thermidor_model::spec::{HomeSpec, ServiceSpec};
@@ -9,7 +10,6 @@ type Group<'a> = BTreeSet<&'a ServiceName>;
 
 pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let (before, now) = (old.map(HomeSpec::groups).unwrap_or_default(), new.groups());
-    let names = |group: &Group<'_>| group.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     let bonds = new.bonds();
     for group in &now {
         let limit = limit(new, state, group);
@@ -21,12 +21,12 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
         let shared = shared.collect::<Vec<_>>().join(" and ");
         out.add(
             "together",
-            names(group),
+            listed(group),
             format!("they share {shared}, so they run, move and fail over together{limit}"),
         );
     }
     for group in before.iter().filter(|group| now.iter().all(|other| other.is_disjoint(group))) {
-        out.push(Kind::Changed, "together", names(group), "each on its own", "");
+        out.push(Kind::Changed, "together", listed(group), "each on its own", "");
     }
     let is_folder = |service: &ServiceSpec| service.app.as_ref().is_some_and(|app| app.is_folder);
     for (name, service) in &new.services {

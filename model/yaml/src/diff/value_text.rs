@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use thermidor_model::RadiatorName;
 use thermidor_model::backup::{UploadLimit, Window};
-use thermidor_model::spec::units::{TEMPERATURE_UNITS, clock_text, duration_text};
+use thermidor_model::spec::units::{TEMPERATURE_UNITS, duration_text, span_text};
 use thermidor_model::spec::{
     BuildSpec, CertificateSpec, ComfortSpec, EnvValue, HealthSpec, HeatClass, OnDegraded, PlaceSpec,
     SecretName, SensorSpec, VaultTermsSpec, exact_size_text,
@@ -123,6 +123,10 @@ pub(super) fn on_degraded(then: OnDegraded) -> &'static str {
     }
 }
 
+pub(super) fn listed<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
+    names.into_iter().map(|name| name.to_string()).collect::<Vec<_>>().join(", ")
+}
+
 pub(super) fn secret(name: &SecretName) -> String {
     format!("secret:{}", name.0)
 }
@@ -141,7 +145,7 @@ pub(super) fn certificate(given: &CertificateSpec) -> String {
 pub(super) fn vault_terms(terms: &VaultTermsSpec) -> String {
     let bytes = |what: &str, bytes: Option<u64>| Some(format!("{what} {}", exact_size_text(bytes?)));
     let rate = |what, bytes_s| Some(format!("{}/s", bytes(what, bytes_s)?));
-    let hours = |window: &Window| Some(format!("{}-{}", clock_text(window.from), clock_text(window.to)));
+    let hours = |window: &Window| Some(span_text(*window));
     let by_hours =
         (!terms.up_by_hours.is_empty()).then(|| format!("up {}", upload_limits(&terms.up_by_hours)));
     let up = rate("up", terms.up_bytes_s).or(by_hours);
@@ -153,9 +157,8 @@ pub(super) fn vault_terms(terms: &VaultTermsSpec) -> String {
 /// `256 KiB/s at 07:00-23:00, 2 MiB/s at 23:00-07:00`
 pub(super) fn upload_limits(limits: &[UploadLimit]) -> String {
     let words = |limit: &UploadLimit| {
-        let hours =
-            limit.hours.map(|hours| format!(" at {}-{}", clock_text(hours.from), clock_text(hours.to)));
+        let hours = limit.hours.map(|hours| format!(" at {}", span_text(hours)));
         format!("{}/s{}", exact_size_text(limit.bytes_s), hours.unwrap_or_default())
     };
-    limits.iter().map(words).collect::<Vec<_>>().join(", ")
+    listed(limits.iter().map(words))
 }
