@@ -2,10 +2,10 @@
 
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, duration, fahrenheit_hint, from_fahrenheit, number, temperature};
-use super::schedule;
 use super::yaml_tree::Node;
 use std::ops::RangeInclusive;
-use thermidor_model::spec::{ComfortSpec, Heats, ROOM_MAX_C, RadiatorHeating};
+use thermidor_model::spec::units::span_minutes;
+use thermidor_model::spec::{ComfortSpan, ComfortSpec, Heats, ROOM_MAX_C, RadiatorHeating, Weekdays};
 
 /// Allowed targets of a room, °C: from frost protection to a hot bathroom.
 const ROOM_C: RangeInclusive<f64> = 5.0..=ROOM_MAX_C;
@@ -17,6 +17,8 @@ const WATER_C: RangeInclusive<f64> = 20.0..=75.0;
 const HELD_MAX_C: f64 = 62.0;
 
 const STOP: &str = "all heat stops at 65 °C";
+
+const SPAN_HELP: &str = "write it as in `\"22:00-06:00\": 17`, `\"mon-fri 08:00-17:00\": 17` or `weekend: 21`; it may pass midnight";
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -62,7 +64,7 @@ pub(super) fn read(
     let target = target.and_then(|n| Some((wanted(n, &fields.at("target"), findings)?, n.place)));
     let spans =
         fields.take("schedule").and_then(|n| Fields::of(n, n.place, &fields.at("schedule"), findings));
-    let schedule = spans.map_or_else(Vec::new, |spans| schedule::read(spans, findings, wanted));
+    let schedule = spans.map_or_else(Vec::new, |spans| schedule(spans, findings, wanted));
 
     let (others, is, has): (&[&str], _, _) = match is_tank {
         true => {
@@ -141,4 +143,42 @@ fn beside_target(
             .help(format!("write {target_c} or {way}"));
     }
     Some(given_c)
+}
+
+/// `comfort.schedule`: targets for spans of the day, for days of the week, or for both.
+fn schedule(
+    mut fields: Fields<'_>,
+    findings: &mut Findings,
+    target: impl Fn(&Node, &str, &mut Findings) -> Option<f64>,
+) -> Vec<ComfortSpan> {
+    let mut spans: Vec<(ComfortSpan, Place)> = Vec::new();
+    for (key, node) in fields.take_all() {
+        let (path, when) = (&fields.path, days_and_hours(&key.text));
+        if when.is_none() {
+            findings.error(key.place, format!("`{path}`: `{}` is not a time span", key.text)).help(SPAN_HELP);
+        }
+        let (Some((days, (from_minute, until_minute))), Some(target_c)) =
+            (when, target(node, &fields.at(&key.text), findings))
+        else {
+            continue;
+        };
+        let span = ComfortSpan { from_minute, until_minute, target_c, days };
+        if let Some((other, place)) = spans.iter().find(|(other, _)| span.clashes_with(other)) {
+            findings
+                .error(key.place, format!("`{path}`: {} overlaps {}", span.text(), other.text()))
+                .also(*place, format!("{} is {} °C here", other.text(), other.target_c))
+                .help("let one end where the other begins");
+        }
+        spans.push((span, key.place));
+    }
+    spans.into_iter().map(|(span, _)| span).collect()
+}
+
+fn days_and_hours(text: &str) -> Option<(Option<Weekdays>, (u16, u16))> {
+    let (days, hours) = text.split_at(text.find(|c: char| c.is_ascii_digit()).unwrap_or(text.len()));
+    let hours = if hours.is_empty() { (0, 0) } else { span_minutes(hours)? };
+    match days.trim() {
+        "" => (hours.0 != hours.1).then_some((None, hours)),
+        days => Some((Some(Weekdays::parse(days)?), hours)).filter(|_| hours.0 != hours.1 || hours.0 == 0),
+    }
 }

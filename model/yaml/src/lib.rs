@@ -44,7 +44,6 @@ mod recipe;
 mod registries;
 mod room;
 mod router;
-mod schedule;
 mod schema;
 mod sealed_text;
 mod secret_reference;

@@ -12,7 +12,6 @@ mod docker_tools;
 pub(crate) mod entry;
 mod environment;
 mod instances;
-mod lan;
 pub(crate) mod load;
 mod merge;
 mod mount_lines;

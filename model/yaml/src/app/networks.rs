@@ -11,9 +11,14 @@ use crate::fields::Fields;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use thermidor_model::spec::app_paths::is_compose_name;
-use thermidor_model::spec::{AppNetwork, AppSubnet, Attachment, EngineOptions, PartNetwork, PartSpec};
+use thermidor_model::spec::{
+    AddressSpec, AppNetwork, AppSpec, AppSubnet, Attachment, EngineOptions, PartNetwork, PartSpec,
+};
 
 const BY_MODE: &str = "these networks of `network_mode:` join only this app's parts: %; to share one, name it under `networks:`";
+const OVERLAPS: &str =
+    "these subnets overlap the LAN, so the app will not start: %; change them in an override file";
+const MAY_OVERLAP: &str = "the app will not start if one of these subnets overlaps your LAN: %";
 
 /// A network of an app, as other projects know it.
 pub(super) struct NetworkName {
@@ -195,4 +200,34 @@ fn subnet(mut fields: Fields<'_>, findings: &mut Findings) -> Option<AppSubnet> 
 pub(super) fn has_fixed_address(part: &PartSpec) -> bool {
     let PartNetwork::Joined(networks) = &part.network else { return false };
     networks.values().any(|it| it.ipv4_address.is_some() || it.ipv6_address.is_some())
+}
+
+/// Warns of the subnets of a project that collide with the home's LAN.
+pub(super) fn warn_of_subnets(
+    app: &AppSpec,
+    address: Option<AddressSpec>,
+    place: Place,
+    findings: &mut Findings,
+) {
+    for subnet in app.networks.values().flat_map(|network| &network.subnets).map(|it| it.subnet.as_str()) {
+        let range = subnet
+            .split_once('/')
+            .and_then(|(ip, prefix)| ip.parse::<IpAddr>().ok().zip(prefix.parse::<u8>().ok()));
+        match (address, range) {
+            (Some(lan), Some((ip, prefix))) if overlaps(lan, ip, prefix) => {
+                findings.sum_up(place, OVERLAPS, subnet)
+            }
+            (None, _) if subnet.starts_with("192.168.") => findings.sum_up(place, MAY_OVERLAP, subnet),
+            _ => {}
+        }
+    }
+}
+
+fn overlaps(lan: AddressSpec, ip: IpAddr, prefix: u8) -> bool {
+    let equal_bits = match (lan.ip, ip) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        _ => return false,
+    };
+    equal_bits >= u32::from(lan.prefix.min(prefix))
 }

@@ -1,8 +1,7 @@
 //! A whole project: its parts, and what ties them together.
 
 use super::entry::AppEntry;
-use super::lan::warn_of_subnets;
-use super::networks::{NetworkName, name_of};
+use super::networks::{NetworkName, name_of, warn_of_subnets};
 use super::part::{self, PartDraft};
 use super::part_names::PartNames;
 use super::project::ComposeProject;

@@ -3,19 +3,18 @@
 pub(crate) mod certificate;
 mod dns;
 mod junk;
-mod names;
 mod people;
 pub(crate) mod relays;
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, duration, name, size};
+use super::fields::{Fields, boolean, duration, name, non_empty_text, size};
 use super::service::SpecInputs;
-use super::yaml_tree::Value;
-use crate::yaml_tree::Node;
-use names::host_name;
+use super::yaml_tree::{Node, Value};
 use std::collections::BTreeSet;
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::{HomeSpec, MailFeatures, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec};
+use thermidor_model::spec::{
+    HomeSpec, MailFeatures, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec, mail_domain,
+};
 
 /// SMTP, submissions, submission, IMAPS.
 const PORTS: [u16; 4] = [25, 465, 587, 993];
@@ -119,6 +118,18 @@ fn switches(fields: &mut Fields<'_>, findings: &mut Findings) -> MailFeatures {
         auto_update: is_on("auto_update"),
         ..MailFeatures::default()
     }
+}
+
+fn host_name(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
+    let given = non_empty_text(node, path, findings)?;
+    let domain = mail_domain(given);
+    if domain.is_none() {
+        let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
+        findings
+            .error(node.place, format!("`{path}` is `{given}`, which is not a domain"))
+            .help("write it as in `example.org`");
+    }
+    domain
 }
 
 fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Findings) -> BTreeSet<String> {

@@ -1,13 +1,14 @@
 //! Who gets which mail, and how much: `accounts`, `aliases`, `catch_all`, `quota` and `send_limit`.
 
-use super::names::local_part;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items, size, text};
 use crate::secret_reference::password;
 use crate::yaml_tree::{Key, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use thermidor_model::spec::{MailAccountSpec, MailFeatures, mail_domain, nearest};
+use thermidor_model::spec::{
+    MailAccountSpec, MailFeatures, PROBE_ACCOUNT, is_account_name, mail_domain, nearest,
+};
 
 const QUOTA_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 50;
 const SEND_LIMITS: RangeInclusive<u32> = 1..=1_000_000;
@@ -85,6 +86,25 @@ fn send_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u32> {
             .help("it counts recipients in an hour: write `send_limit: 500`, or `send_limit: none`");
     }
     limit
+}
+
+/// Checks the part of an address before the `@`.
+fn local_part(given: &str, place: Place, findings: &mut Findings) -> bool {
+    let sound = is_account_name(given);
+    if !sound {
+        let help = match given.split_once('@') {
+            Some((local, _)) => format!("write only the part before the @: `{local}`"),
+            None => "use a-z, 0-9, `.`, `-` and `_`".to_string(),
+        };
+        findings.error(place, format!("`{given}` is not a valid account name")).help(help);
+    }
+    if given == PROBE_ACCOUNT {
+        findings
+            .error(place, format!("`{given}` is reserved for the home's own probe"))
+            .help("choose another name");
+        return false;
+    }
+    sound
 }
 
 impl AddressBook<'_> {

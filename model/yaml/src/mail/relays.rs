@@ -1,6 +1,6 @@
 //! `relay:`: one server that sends in the home's place, or a list of them.
 
-use super::names::host_name;
+use super::host_name;
 use crate::certificate_file::certificate_file;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items, non_empty_text};
