@@ -2,7 +2,7 @@
 
 use super::frame;
 use super::locale::Locale;
-use super::outcome::of_error;
+use super::outcome::{of_error, output};
 use super::translations::Word;
 use maud::{Markup, html};
 use thermidor_api::page::YamlDraft;
@@ -22,7 +22,6 @@ pub fn page(
     locale: &Locale,
 ) -> Markup {
     let english = locale.in_english();
-    let output = |report: &DeedReport| html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } };
     let content = match done {
         Some((report, true)) if report.error.is_none() => html! {
             section.card {
@@ -56,12 +55,5 @@ pub fn page(
             }
         },
     };
-    let main = frame::main(&english, html! { h1 { "home.yaml" } .wide { (content) } });
-    frame::document(
-        "home.yaml",
-        &view.status.home,
-        locale,
-        frame::header(view, Word::System, None, locale),
-        main,
-    )
+    frame::for_admin(view, "home.yaml", Word::System, locale, content)
 }

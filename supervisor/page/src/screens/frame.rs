@@ -61,6 +61,18 @@ pub(super) fn plain(title: &str, site: &SiteFacts, locale: &Locale, content: Mar
     document(title, &site.home, locale, header, main(locale, html! { .narrow { (content) } }))
 }
 
+/// A page that is not live, and in English below its header.
+pub(super) fn for_admin(
+    view: &HomeView,
+    title: &str,
+    section: Word,
+    locale: &Locale,
+    content: Markup,
+) -> Markup {
+    let main = main(&locale.in_english(), html! { h1 { (title) } .wide { (content) } });
+    document(title, &view.status.home, locale, header(view, section, None, locale), main)
+}
+
 fn brand(home: &str) -> Markup {
     html! { a.name href="/" { (icon("logo")) span { (home) } } }
 }

@@ -55,6 +55,10 @@ pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer, locale:
     }
 }
 
+pub(super) fn output(report: &DeedReport) -> Markup {
+    html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
+}
+
 pub fn of_invitation(person: &str, made: &PageInvitation, locale: &Locale) -> Markup {
     let locale = &locale.in_english();
     html! {

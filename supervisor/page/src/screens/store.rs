@@ -1,8 +1,8 @@
 //! The screens that add and remove an app. A store's texts are shown as text, and none of its pictures or links.
 
-use super::frame;
+use super::frame::for_admin;
 use super::locale::Locale;
-use super::outcome::of_error;
+use super::outcome::{of_error, output};
 use super::scene::title;
 use super::translations::Word;
 use super::widgets::icon;
@@ -17,11 +17,6 @@ pub const ANSWER_PREFIX: &str = "answer.";
 /// The button that adds the app has that of the order whose plan it stands under.
 pub fn fingerprint(order: &AppOrder) -> String {
     blake3::hash(serde_json::json!(order).to_string().as_bytes()).to_hex().to_string()
-}
-
-fn framed(view: &HomeView, title: &str, locale: &Locale, content: Markup) -> Markup {
-    let main = frame::main(&locale.in_english(), html! { h1 { (title) } .wide { (content) } });
-    frame::document(title, &view.status.home, locale, frame::header(view, Word::Apps, None, locale), main)
 }
 
 pub fn listing(view: &HomeView, words: &str, found: &StoreListing, locale: &Locale) -> Markup {
@@ -43,7 +38,7 @@ pub fn listing(view: &HomeView, words: &str, found: &StoreListing, locale: &Loca
             }
         }
     };
-    framed(view, "Add an app", locale, content)
+    for_admin(view, "Add an app", Word::Apps, locale, content)
 }
 
 fn field(question: &StoreQuestion, order: &AppOrder) -> Markup {
@@ -84,10 +79,6 @@ fn media_field(offer: &StoreOffer, order: &AppOrder) -> Markup {
     }
 }
 
-fn output(report: &DeedReport) -> Markup {
-    html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
-}
-
 pub fn form(
     view: &HomeView,
     offer: &StoreOffer,
@@ -122,7 +113,7 @@ pub fn form(
             }
         }
     };
-    framed(view, &offer.app.title, locale, content)
+    for_admin(view, &offer.app.title, Word::Apps, locale, content)
 }
 
 pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &Locale) -> Markup {
@@ -134,7 +125,7 @@ pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &
             .do { a.button.first href="/apps" { "Apps" } }
         }
     };
-    framed(view, &offer.app.title, locale, content)
+    for_admin(view, &offer.app.title, Word::Apps, locale, content)
 }
 
 /// The screen that removes an app: first the plan, then what was done.
@@ -163,5 +154,5 @@ pub fn removal(
             .do { @if is_offered { button.first { "Remove it" } } a.button href="/apps" { "Apps" } }
         }
     };
-    framed(view, &format!("Remove {}", title(view, name)), locale, content)
+    for_admin(view, &format!("Remove {}", title(view, name)), Word::Apps, locale, content)
 }
