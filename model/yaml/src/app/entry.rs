@@ -1,13 +1,12 @@
 //! What an entry of `apps:` in home.yaml says about its Compose project.
 
-use super::tree::get;
 use super::values::{child, is_udp, placed_words, port_range};
 use super::variables::{Variables, secret_marker};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, boolean, items, name, non_empty_text, text};
 use crate::secret_reference::secret_name;
 use crate::service::read_place;
-use crate::yaml_tree::{self, Key, Node, Value};
+use crate::yaml_tree::{self, Key, Node, Value, get};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;

@@ -2,12 +2,11 @@
 
 use super::merge::list_to_map;
 use super::project::ComposeProject;
-use super::tree::entries;
 use super::variables::{Variables, env_value, has_nul, read_env_text, without_secret};
 use crate::compose_syntax::WrittenEnvFile;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, text};
-use crate::yaml_tree::{Node, Value, text_weight};
+use crate::yaml_tree::{Node, Value, entries, text_weight};
 use std::collections::BTreeMap;
 use thermidor_model::spec::EnvValue;
 

@@ -3,13 +3,14 @@
 use super::entry::AppEntry;
 use super::merge::{SERVICE, merge, remove_reset, unify};
 use super::project::{ComposeProject, FileScope};
-use super::tree::{as_text, empty_map, entries, get, get_mut, remove, retain, services_mut};
 use super::values::{close, needed_word, placed_words, word};
 use super::variables::{Variables, for_other_file, interpolate, of_process, refuse_secrets, unset_in_source};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items};
 use crate::service::SpecInputs;
-use crate::yaml_tree::{self, Node, Value};
+use crate::yaml_tree::{
+    self, Key, Node, Value, as_text, empty_map, entries, entries_mut, get, get_mut, remove, retain,
+};
 use std::rc::Rc;
 use thermidor_model::spec::app_paths::{parent, resolve};
 
@@ -227,6 +228,11 @@ fn prepare(
     for (_, service) in services_mut(document) {
         unify(service, findings);
     }
+}
+
+/// The entries of `services:`.
+fn services_mut(root: &mut Node) -> &mut [(Key, Node)] {
+    get_mut(root, "services").map(entries_mut).unwrap_or_default()
 }
 
 /// What is written where a document mounts a path: in the `volumes:` of services, and as the `device:` of volumes.

@@ -2,11 +2,10 @@
 //!
 //! Lists are joined. Where their items must be unique, as mounts are by their target, the later one wins when they are read.
 
-use super::tree::{entries_mut, get_mut, retain};
 use crate::compose_syntax::named_values;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{join, text};
-use crate::yaml_tree::{Key, Node, Value, YamlMarks};
+use crate::yaml_tree::{Key, Node, Value, YamlMarks, entries_mut, get_mut, retain};
 
 pub(super) const SERVICE: &str = "services.*";
 

@@ -28,7 +28,6 @@ pub(crate) mod project;
 mod resources;
 mod shared_folders;
 mod shared_networks;
-mod tree;
 pub(crate) mod values;
 mod variables;
 
@@ -37,7 +36,7 @@ pub(super) use checks::{check, drop_taken_loopback_ports};
 use super::diagnostics::Findings;
 use super::fields::{Fields, boolean, name, unknown};
 use super::service::{Draft, SpecInputs, heat_class, read_place, refuse_reserved_name};
-use super::yaml_tree::{Key, Node, Value};
+use super::yaml_tree::{Key, Node, Value, get};
 use super::{backup, volumes};
 use entry::AppEntry;
 use networks::NetworkName;
@@ -106,9 +105,7 @@ pub(super) fn add_all<'n>(
         add(key, node, home, &mut sharing, services, volumes, findings);
     }
     // Other homes keep the names that their owners' scripts may use.
-    if entries
-        .iter()
-        .any(|(_, node)| tree::get(node, "docker_socket").and_then(|it| tree::get(it, "root_on")).is_some())
+    if entries.iter().any(|(_, node)| get(node, "docker_socket").and_then(|it| get(it, "root_on")).is_some())
     {
         docker_tools::name_as_compose(services);
     }
@@ -151,7 +148,7 @@ fn read(
     folders: &[SharedFolder],
     findings: &mut Findings,
 ) -> Option<(Draft, Option<VolumeSpec>, Vec<NetworkName>)> {
-    let is_folder = tree::get(node, "folder").is_some();
+    let is_folder = get(node, "folder").is_some();
     let path = format!("apps.{}", key.text);
     let (mut fields, files) = match node.value {
         Value::Text(_) | Value::List(_) => (Fields::empty(key.place, &path), Some(node)),

@@ -2,14 +2,13 @@
 
 use super::mount_lines::{self, MountKind, MountLine};
 use super::project::{ComposeProject, MachinePath};
-use super::tree::{as_text, get};
 use super::values::{
     OVERRIDE_FILE, child, close, external, flag, needed_word, pass_over, placed_word, refuse, word,
 };
 use super::variables::env_value;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, text};
-use crate::yaml_tree::Node;
+use crate::yaml_tree::{Node, as_text, get};
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::{is_compose_name, resolve};
 use thermidor_model::spec::{EnvValue, MountSource, NAS_TYPES, Origin};

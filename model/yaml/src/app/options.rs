@@ -2,12 +2,11 @@
 
 use super::environment::pairs;
 use super::project::ComposeProject;
-use super::tree::{as_text, entries, get};
 use super::values::{child, close, flag, integer, needed_word, no_effect, placed_words, word, words};
 use super::variables::Variables;
 use crate::diagnostics::Findings;
 use crate::fields::Fields;
-use crate::yaml_tree::{Node, whole_number};
+use crate::yaml_tree::{Node, as_text, entries, get, whole_number};
 use std::collections::BTreeMap;
 use thermidor_model::spec::app_paths::clean;
 use thermidor_model::spec::{DeviceMapping, DeviceRequestSpec, EngineOptions, LogDriver};

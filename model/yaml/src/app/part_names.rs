@@ -3,10 +3,9 @@
 use super::docker_tools::is_image_of;
 use super::entry::AppEntry;
 use super::project::ComposeProject;
-use super::tree::{as_text, entries, get, get_mut, retain};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::items;
-use crate::yaml_tree::{Key, Node, whole_number};
+use crate::yaml_tree::{Key, Node, as_text, entries, get, get_mut, retain, whole_number};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::app_paths::is_compose_name;
 use thermidor_model::spec::{PartName, nearest};

@@ -1,12 +1,11 @@
 //! A Compose project whose files are merged into one tree, and what each position in it refers to.
 
-use super::tree::{empty_map, entries, get};
 use super::variables::{PROJECT_FOLDER, Variables, read_env_text};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::files::FileError;
 use crate::service::SpecInputs;
-use crate::yaml_tree::{Node, YamlMarks, text_weight};
+use crate::yaml_tree::{Node, YamlMarks, empty_map, entries, get, text_weight};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

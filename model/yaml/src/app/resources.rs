@@ -1,11 +1,11 @@
 //! Memory, processors and GPUs of a part, from its own keys and from `deploy.resources:`, which wins.
 
-use super::tree::as_text;
 use super::values::{
     child, children, close, flag, integer, parsed, pass_over, size, size_or_unlimited, word, words,
 };
 use crate::diagnostics::Findings;
 use crate::fields::{Fields, items};
+use crate::yaml_tree::as_text;
 use thermidor_model::spec::{DeviceRequestSpec, EngineOptions};
 
 /// The kernel's default of `cpu_period`, µs.

@@ -2,11 +2,10 @@
 
 use super::mounts::{DraftSource, MountDraft};
 use super::project::whole_path;
-use super::tree::get;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::non_empty_text;
 use crate::service::{Draft, SpecInputs};
-use crate::yaml_tree::{Key, Node};
+use crate::yaml_tree::{Key, Node, get};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use thermidor_model::ServiceName;

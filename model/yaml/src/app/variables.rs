@@ -1,12 +1,11 @@
 //! The variables of a Compose project. One that home.yaml gives as `secret:NAME` has a marker as its value, which no file
 //! can contain; so it is seen wherever the variable is used.
 
-use super::tree::entries_mut;
 use crate::diagnostics::{Findings, Place};
 use crate::env_file::{EnvFileError, parse_env_file, parse_env_file_after};
 use crate::interpolate::{VariableError, escape_lone_dollars, expand, expand_counted, is_cut_hash, report};
 use crate::service::SpecInputs;
-use crate::yaml_tree::Node;
+use crate::yaml_tree::{Node, entries_mut};
 use std::collections::BTreeMap;
 use thermidor_model::spec::{EnvValue, SecretName};
 

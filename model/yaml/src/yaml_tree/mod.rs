@@ -83,6 +83,41 @@ pub(super) fn get<'n>(node: &'n Node, name: &str) -> Option<&'n Node> {
     entries(node).iter().find(|(key, _)| key.text == name).map(|(_, node)| node)
 }
 
+pub(super) fn empty_map(place: Place) -> Node {
+    Node { place, value: Value::Map(Vec::new()) }
+}
+
+pub(super) fn entries_mut(node: &mut Node) -> &mut [(Key, Node)] {
+    match &mut node.value {
+        Value::Map(entries) => entries,
+        _ => &mut [],
+    }
+}
+
+pub(super) fn retain(node: &mut Node, mut keeps: impl FnMut(&Key, &Node) -> bool) {
+    if let Value::Map(entries) = &mut node.value {
+        entries.retain(|(key, node)| keeps(key, node));
+    }
+}
+
+pub(super) fn get_mut<'n>(node: &'n mut Node, name: &str) -> Option<&'n mut Node> {
+    entries_mut(node).iter_mut().find(|(key, _)| key.text == name).map(|(_, node)| node)
+}
+
+/// Takes a key out; `None` if it is missing or empty.
+pub(super) fn remove(node: &mut Node, name: &str) -> Option<Node> {
+    let Value::Map(entries) = &mut node.value else { return None };
+    let index = entries.iter().position(|(key, _)| key.text == name)?;
+    Some(entries.remove(index).1).filter(|node| !matches!(node.value, Value::Null))
+}
+
+pub(super) fn as_text(node: &Node) -> Option<&str> {
+    match &node.value {
+        Value::Text(text) => Some(text),
+        _ => None,
+    }
+}
+
 /// Position of the value at a path, or of its nearest parent that exists.
 pub(super) fn place_of(text: &str, path: &[&str]) -> Place {
     let Some(root) = parse(text, &mut Findings::default()) else { return Place::START };
