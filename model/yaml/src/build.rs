@@ -59,13 +59,8 @@ pub(super) fn read(node: &Node, service: &str, findings: &mut Findings) -> Optio
     };
     let args =
         fields.take("args").map_or_else(BTreeMap::new, |n| build_args(n, &fields.at("args"), findings));
-    for refused in BUILD_REFUSED {
-        if let Some((key, _)) = fields.take_entry(refused) {
-            findings
-                .error(key.place, format!("`{path}.{refused}` is refused"))
-                .help("a build is a folder, its Dockerfile and `args:`; put the rest into the Dockerfile");
-        }
-    }
+    let instead = "a build is a folder, its Dockerfile and `args:`; put the rest into the Dockerfile";
+    fields.refuse(BUILD_REFUSED, instead, findings);
     fields.ignore(BUILD_IGNORED, "every radiator builds its own image", findings);
     fields.finish(&["context", "dockerfile", "args"], findings);
     Some(BuildSpec { context: context?, dockerfile: dockerfile?, args, hash: None })

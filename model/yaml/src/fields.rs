@@ -176,6 +176,15 @@ impl<'n> Fields<'n> {
         }
     }
 
+    /// Takes keys that are refused, and says what to do instead.
+    pub fn refuse(&mut self, keys: &[&str], instead: &str, findings: &mut Findings) {
+        for name in keys {
+            if let Some((key, _)) = self.take_entry(name) {
+                findings.error(key.place, format!("`{}` is refused", self.at(name))).help(instead);
+            }
+        }
+    }
+
     pub fn take_all(&mut self) -> Vec<(&'n Key, &'n Node)> {
         std::mem::take(&mut self.entries)
     }

@@ -1,6 +1,6 @@
 //! A service's mounts and the top-level `volumes:`.
 
-use super::compose;
+use super::compose::AS_APP;
 use super::compose_syntax::{WrittenMount, subpath};
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, boolean, items, name, one_of, size, text, unknown, whole};
@@ -368,12 +368,9 @@ fn shared(
 }
 
 fn compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
-    if let Some((key, _)) = fields.take_entry("driver_opts") {
-        findings.error(key.place, format!("`{}` is refused", fields.at("driver_opts"))).help(format!(
-            "for a NAS that all radiators mount write `driver: shared` and `path:`, or {}",
-            compose::AS_APP
-        ));
-    }
+    let instead =
+        format!("for a NAS that all radiators mount write `driver: shared` and `path:`, or {AS_APP}");
+    fields.refuse(&["driver_opts"], &instead, findings);
     if let Some(node) = fields.take("external")
         && boolean(node, &fields.at("external"), findings) == Some(true)
     {

@@ -3,7 +3,7 @@
 use super::entry::AppEntry;
 use super::environment::plain_pairs;
 use super::project::ComposeProject;
-use super::values::{child, close, no_effect, pass_over, placed_word, refuse, word};
+use super::values::{child, close, no_effect, pass_over, placed_word, word};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::yaml_tree::Key;
@@ -83,14 +83,17 @@ pub(super) fn read(
         hash: None,
     });
     spec.build_target = word(&mut fields, "target", findings);
-    refuse(
-        &mut fields,
-        "dockerfile_inline",
+    fields.refuse(
+        &["dockerfile_inline"],
         "save its text as `Dockerfile` in the folder of `context:`",
         findings,
     );
     let instead = "a build has only its folder, `args:` and `target:`: build the image yourself, and name it in `image:`";
-    refuse(&mut fields, "additional_contexts secrets ssh entitlements privileged", instead, findings);
+    fields.refuse(
+        &["additional_contexts", "secrets", "ssh", "entitlements", "privileged"],
+        instead,
+        findings,
+    );
     let others = "cache_from cache_to labels no_cache no_cache_filter pull tags provenance sbom platforms network \
                   extra_hosts isolation shm_size ulimits";
     for (key, _) in others.split(' ').filter_map(|key| fields.take_entry(key)) {

@@ -2,9 +2,7 @@
 
 use super::mount_lines::{self, MountKind, MountLine};
 use super::project::{ComposeProject, MachinePath};
-use super::values::{
-    OVERRIDE_FILE, child, close, external, flag, needed_word, pass_over, placed_word, refuse, word,
-};
+use super::values::{OVERRIDE_FILE, child, close, external, flag, needed_word, pass_over, placed_word, word};
 use super::variables::env_value;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, text};
@@ -246,7 +244,7 @@ fn file_source(
     let instead = format!(
         "write `{name}: !override {{ file: PATH }}` or `{{ environment: VARIABLE }}` under `{section}:` {OVERRIDE_FILE}"
     );
-    refuse(&mut fields, "driver driver_opts template_driver", &instead, findings);
+    fields.refuse(&["driver", "driver_opts", "template_driver"], &instead, findings);
     pass_over(&mut fields, "labels", "a config or secret is only a file", findings);
     close(fields, "file environment content", findings);
     let text = match (is_external, file, variable, content) {

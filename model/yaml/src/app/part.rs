@@ -8,7 +8,7 @@ use super::part_names::PartNames;
 use super::project::ComposeProject;
 use super::values::{
     child, children, close, duration, flag, integer, no_effect, parsed, pass_over, placed_word, placed_words,
-    refuse, word, yes_or_no,
+    word, yes_or_no,
 };
 use super::{build, instances, networks, options, port_lines, resources};
 use crate::diagnostics::{Findings, Place};
@@ -106,9 +106,9 @@ pub(super) fn read(
     for (keys, why) in WITHOUT_EFFECT {
         pass_over(&mut fields, keys, why, findings);
     }
-    refuse(&mut fields, "provider models", RUN_IT_ITSELF, findings);
+    fields.refuse(&["provider", "models"], RUN_IT_ITSELF, findings);
     let instead = "make it a service, and wait for it with `condition: service_completed_successfully`";
-    refuse(&mut fields, "pre_start", instead, findings);
+    fields.refuse(&["pre_start"], instead, findings);
     fields.take("profiles");
     close(fields, KEYS, findings);
     Some(draft)

@@ -6,7 +6,7 @@ use super::part::{self, PartDraft};
 use super::part_names::PartNames;
 use super::project::ComposeProject;
 use super::shared_folders::SharedFolder;
-use super::values::{child, close, refuse};
+use super::values::{child, close};
 use super::variables::{refuse_secrets, refuse_secrets_of_service};
 use super::{build, contents, instances, load, on_demand, ports, shared_networks};
 use crate::diagnostics::{Findings, Place};
@@ -42,7 +42,7 @@ pub(super) fn read(
     for section in ["networks", "volumes", "configs", "secrets"] {
         child(&mut top, section, findings);
     }
-    refuse(&mut top, "models", part::RUN_IT_ITSELF, findings);
+    top.refuse(&["models"], part::RUN_IT_ITSELF, findings);
     close(top, "name include services networks volumes configs secrets", findings);
 
     let mut networks = BTreeMap::new();

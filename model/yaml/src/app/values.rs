@@ -43,15 +43,6 @@ pub(super) fn pass_over(fields: &mut Fields<'_>, keys: &str, why: &str, findings
     }
 }
 
-/// Takes keys that are refused, with spaces between them.
-pub(super) fn refuse(fields: &mut Fields<'_>, keys: &str, instead: &str, findings: &mut Findings) {
-    for name in keys.split_whitespace() {
-        if let Some((key, _)) = fields.take_entry(name) {
-            findings.error(key.place, format!("`{}` is refused", fields.at(name))).help(instead);
-        }
-    }
-}
-
 pub(crate) fn placed_word(
     fields: &mut Fields<'_>,
     key: &str,
