@@ -12,28 +12,18 @@ use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::HomeName;
 use thermidor_model::restore::MAIL_DATA;
 use thermidor_model::spec::{
-    JOBS_DATA, JOBS_PORT, PortSpec, RecipeSpec, STOP_GRACE_DEFAULT_S, VAULT_PORT, VaultSpec, VaultTermsSpec,
-    WEB_DATA, WebSpec, mail_domain,
+    JOBS_DATA, JOBS_PORT, PortSpec, RecipeSpec, VAULT_PORT, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec,
+    mail_domain,
 };
 
 /// What a recipe fills in where home.yaml sets nothing.
+#[derive(Default)]
 pub struct Defaults {
     pub ports: Vec<PortSpec>,
     pub volume_path: Option<&'static str>,
     /// Whether it gets a volume if it names none.
     pub brings_volume: bool,
-    pub stop_grace_s: u64,
-}
-
-impl Default for Defaults {
-    fn default() -> Self {
-        Self {
-            ports: Vec::new(),
-            volume_path: None,
-            brings_volume: false,
-            stop_grace_s: STOP_GRACE_DEFAULT_S,
-        }
-    }
+    pub stop_grace_s: Option<u64>,
 }
 
 /// Longest address of a vault, bytes.
@@ -54,19 +44,19 @@ fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
             ports: mail::default_ports(spec),
             volume_path: Some(MAIL_DATA),
             brings_volume: false,
-            stop_grace_s: 10,
+            stop_grace_s: Some(10),
         },
         "vault" => Defaults {
             ports: vec![PortSpec { published: VAULT_PORT, target: VAULT_PORT, proxy_protocol: false }],
             volume_path: Some("/srv/vault"),
             brings_volume: false,
-            stop_grace_s: 10,
+            stop_grace_s: Some(10),
         },
         "yacy" => Defaults {
             ports: vec![PortSpec { published: YACY_PORT, target: YACY_PORT, proxy_protocol: false }],
             volume_path: Some("/opt/yacy_search_server/DATA"),
             brings_volume: false,
-            stop_grace_s: YACY_STOP_S,
+            stop_grace_s: Some(YACY_STOP_S),
         },
         "jobs" => Defaults {
             ports: vec![PortSpec { published: JOBS_PORT, target: JOBS_PORT, proxy_protocol: false }],

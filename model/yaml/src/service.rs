@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::RadiatorName;
 use thermidor_model::gateway::Passage;
 use thermidor_model::spec::suggest::split_shell;
-use thermidor_model::spec::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, RecipeSpec, ServiceSpec};
+use thermidor_model::spec::{
+    HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, RecipeSpec, STOP_GRACE_DEFAULT_S, ServiceSpec,
+};
 
 /// What reading a service needs besides the file.
 pub(super) struct SpecInputs<'a> {
@@ -86,6 +88,7 @@ pub(super) fn read(
     let cpus_max =
         fields.take("cpus").and_then(|n| number(n, &fields.at("cpus"), "", 0.01..=1024.0, findings));
     let stop_ms = fields.read_within("stop_grace_period", duration, 0..=STOP_MAX_MS, findings);
+    let stop_s = stop_ms.map(|ms| ms.div_ceil(SECOND_MS)).or(defaults.stop_grace_s);
     let restart = match fields.take_entry("restart") {
         Some((key, node)) => compose::restart(node, key, &fields.at("restart"), findings),
         None => None,
@@ -116,7 +119,7 @@ pub(super) fn read(
         init: init.unwrap_or(false),
         memory_max_bytes,
         cpus_max,
-        stop_grace_s: stop_ms.map_or(defaults.stop_grace_s, |ms| ms.div_ceil(SECOND_MS)),
+        stop_grace_s: stop_s.unwrap_or(STOP_GRACE_DEFAULT_S),
         restart: restart.unwrap_or(true),
         heat: heat.unwrap_or(HeatClass::Steady),
         place,
