@@ -2,7 +2,7 @@
 
 use super::diagnostics::Findings;
 use super::fields::{Fields, duration, items, name, one_of, text};
-use super::yaml_tree::{Key, Node, Value};
+use super::yaml_tree::{Key, Node, Value, as_text};
 use thermidor_model::backup::{
     BackupMode, BackupSpec, RETRY_DEFAULT_MS, RETRY_MAX_MS, TEST_RESTORE_DEFAULT_MS, UploadLimit, Window,
 };
@@ -35,7 +35,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     let windows = windows(&mut fields, "windows", findings);
     let drill_ms = match fields.take("drill") {
         None => Some(TEST_RESTORE_DEFAULT_MS),
-        Some(node) if text(node, &fields.at("drill"), findings) == Some("never") => Some(0),
+        Some(node) if as_text(node) == Some("never") => Some(0),
         Some(node) => duration(node, &fields.at("drill"), TEST_RESTORE_MS, findings),
     };
     let retry_ms = match fields.take("retry") {

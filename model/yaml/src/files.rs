@@ -11,7 +11,7 @@ pub enum FileError {
     /// No file is at that path.
     #[error("{0}")]
     Missing(String),
-    /// The file is there, but it is forbidden, too large, or no text.
+    /// A file may be there, but it is forbidden, too large, no text, or on a failing disk.
     #[error("{0}")]
     Unreadable(String),
 }
@@ -20,10 +20,8 @@ impl FileError {
     pub fn new(path: &Path, error: &io::Error) -> Self {
         let text = format!("{}: {error}", path.display());
         match error.kind() {
-            ErrorKind::PermissionDenied | ErrorKind::FileTooLarge | ErrorKind::InvalidData => {
-                Self::Unreadable(text)
-            }
-            _ => Self::Missing(text),
+            ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::IsADirectory => Self::Missing(text),
+            _ => Self::Unreadable(text),
         }
     }
 }
@@ -41,7 +39,9 @@ mod tests {
     fn the_kind_of_an_error_tells_whether_the_file_is_there_whatever_its_name() {
         let of = |kind| FileError::new(Path::new("UTF-8.env"), &io::Error::new(kind, "no"));
         assert_eq!(of(ErrorKind::NotFound), FileError::Missing("UTF-8.env: no".into()));
-        for kind in [ErrorKind::PermissionDenied, ErrorKind::FileTooLarge, ErrorKind::InvalidData] {
+        for kind in
+            [ErrorKind::PermissionDenied, ErrorKind::FileTooLarge, ErrorKind::InvalidData, ErrorKind::Other]
+        {
             assert_eq!(of(kind), FileError::Unreadable("UTF-8.env: no".into()));
         }
     }
