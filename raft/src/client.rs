@@ -173,10 +173,6 @@ impl HomeClient {
         led.is_some_and(|at| at.elapsed() < LEADER_FRESH)
     }
 
-    fn note_led(&self, at: Option<Instant>) {
-        *self.led.lock() = at;
-    }
-
     /// Proposes a command. The leader is found first, by a request without effect, unless it has just applied another
     /// proposal. The command is then sent once, and again only if it was certainly not applied.
     pub async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
@@ -201,7 +197,7 @@ impl HomeClient {
             self.leader.store(leader, Ordering::Relaxed);
             let answer = self.pool.call(leader, Lane::App, "home/propose", bytes.clone(), deadline).await;
             let attempt = attempt_from(answer);
-            self.note_led(matches!(attempt, Attempt::Over(Ok(_))).then(Instant::now));
+            *self.led.lock() = matches!(attempt, Attempt::Over(Ok(_))).then(Instant::now);
             match attempt {
                 Attempt::Over(result) => return result,
                 Attempt::Elsewhere(next, why) => {

@@ -2,7 +2,7 @@
 //! at that time. They are kept in a file, because the voter may start several times before a member returns.
 
 use crate::codec;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,14 +27,10 @@ impl AwaitedMembers {
         Ok(Self { file: file.into(), members: Arc::new(Mutex::new(members.unwrap_or_default())) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
-        self.members.lock()
-    }
-
     /// From now on exactly these members are unheard. One that was unheard before keeps its index, which is from before
     /// this voter led without it.
     pub(crate) fn begin(&self, others: impl IntoIterator<Item = NodeId>, index: u64) {
-        let mut members = self.lock();
+        let mut members = self.members.lock();
         let held = |id: NodeId| members.get(&id).map_or(index, |before| index.min(*before));
         let now = others.into_iter().map(|id| (id, held(id))).collect();
         *members = now;
@@ -42,19 +38,19 @@ impl AwaitedMembers {
 
     /// The member has to answer once more before it is sent the log. That is only kept in memory.
     pub(crate) fn add_silent(&self, id: NodeId) {
-        self.lock().entry(id).or_insert(HEARD_BEFORE);
+        self.members.lock().entry(id).or_insert(HEARD_BEFORE);
     }
 
     pub(crate) fn all(&self) -> BTreeMap<NodeId, u64> {
-        self.lock().clone()
+        self.members.lock().clone()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().is_empty()
+        self.members.lock().is_empty()
     }
 
     pub(crate) fn contains(&self, id: NodeId) -> bool {
-        self.lock().contains_key(&id)
+        self.members.lock().contains_key(&id)
     }
 
     /// Crosses a member off, on the disk first: what it is sent from now on must not look like a newer log after a
@@ -64,7 +60,7 @@ impl AwaitedMembers {
         if left.remove(&id) != Some(HEARD_BEFORE) {
             self.write(left).await?;
         }
-        self.lock().remove(&id);
+        self.members.lock().remove(&id);
         Ok(())
     }
 

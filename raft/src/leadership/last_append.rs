@@ -1,7 +1,7 @@
 //! When this member last accepted a message from each leader.
 
 use crate::type_config::C;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
@@ -36,13 +36,9 @@ impl LastAppend {
         Self(Mutex::new(Last { latest: LeaderTerm::default(), latest_ns: started_ns, before_ns: started_ns }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Last> {
-        self.0.lock()
-    }
-
     /// Records a leader's message. Must be called before the message is accepted.
     pub(crate) fn note(&self, leader_term: LeaderTerm, now_ns: u64) {
-        let mut last = self.lock();
+        let mut last = self.0.lock();
         if leader_term > last.latest {
             last.before_ns = last.before_ns.max(last.latest_ns);
             last.latest = leader_term;
@@ -56,13 +52,13 @@ impl LastAppend {
 
     /// How long this member has accepted no message from any leader.
     pub(crate) fn silence(&self) -> Duration {
-        let last = self.lock();
+        let last = self.0.lock();
         Duration::from_nanos(boottime_ns().saturating_sub(last.latest_ns.max(last.before_ns)))
     }
 
     /// When this member last accepted a message from any leader before this one.
     pub(crate) fn last_before(&self, leader_term: LeaderTerm) -> u64 {
-        let last = self.lock();
+        let last = self.0.lock();
         if last.latest < leader_term { last.before_ns.max(last.latest_ns) } else { last.before_ns }
     }
 }

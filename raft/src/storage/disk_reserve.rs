@@ -2,7 +2,7 @@
 //! the log releases a part of this space and is repeated. So a radiator with a full disk can still vote and report the
 //! problem.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
 use rustix::fs::{FallocateFlags, fallocate};
@@ -46,12 +46,12 @@ impl Reserve {
 
     /// How much of the reserve is missing, bytes.
     pub fn missing_bytes(&self) -> io::Result<u64> {
-        Ok(RESERVE_BYTES.saturating_sub(self.file().metadata()?.len()))
+        Ok(RESERVE_BYTES.saturating_sub(self.0.lock().metadata()?.len()))
     }
 
     /// Reserves the missing space again; an error of kind `StorageFull` if the disk does not have it.
     pub fn refill(&self) -> io::Result<()> {
-        let file = self.file();
+        let file = self.0.lock();
         let found = file.metadata()?;
         if found.len() == RESERVE_BYTES && found.blocks() * 512 >= RESERVE_BYTES {
             return Ok(());
@@ -81,7 +81,7 @@ impl Reserve {
 
     /// Releases a part of the reserve; false if nothing is left of it.
     fn give_up(&self) -> io::Result<bool> {
-        let file = self.file();
+        let file = self.0.lock();
         let left = file.metadata()?.len();
         if left > 0 {
             tracing::warn!(
@@ -91,10 +91,6 @@ impl Reserve {
             file.set_len(left.saturating_sub(PIECE_BYTES))?;
         }
         Ok(left > 0)
-    }
-
-    fn file(&self) -> MutexGuard<'_, File> {
-        self.0.lock()
     }
 }
 

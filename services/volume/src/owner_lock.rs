@@ -1,7 +1,7 @@
 //! A lock around the owner of a protocol's state machine. The thread that has something for the owner takes the lock
 //! and handles it completely, because a change of thread costs more than most of these steps.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// The owner, while its role lasts.
@@ -19,17 +19,13 @@ impl<O> OwnerLock<O> {
     pub fn new(make: impl FnOnce(Self) -> O) -> Self {
         let this = Self(Arc::default());
         let owner = make(this.clone());
-        *this.lock() = Some(owner);
+        *this.0.lock() = Some(owner);
         this
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<O>> {
-        self.0.lock()
     }
 
     /// Passes something to the owner and returns the result; returns `what` if the role has ended.
     pub fn deliver<T, R>(&self, what: T, take: impl FnOnce(&mut O, T) -> R) -> Result<R, T> {
-        match &mut *self.lock() {
+        match &mut *self.0.lock() {
             Some(owner) => Ok(take(owner, what)),
             None => Err(what),
         }
@@ -37,7 +33,7 @@ impl<O> OwnerLock<O> {
 
     /// Ends the role if its owner agrees.
     pub fn end_if(&self, may: impl FnOnce(&mut O) -> bool) -> Option<O> {
-        let mut owner = self.lock();
+        let mut owner = self.0.lock();
         if owner.as_mut().is_some_and(may) { owner.take() } else { None }
     }
 }

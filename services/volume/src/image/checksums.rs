@@ -6,7 +6,7 @@
 //! them to replica, extent and length. Any other content counts as missing.
 
 use super::direct_read::{drop_page_cache, sync_error};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -41,10 +41,6 @@ impl Checksums {
         Ok(Self { path, replica, file: Mutex::new(file) })
     }
 
-    fn file(&self) -> MutexGuard<'_, Option<File>> {
-        self.file.lock()
-    }
-
     fn encode(&self, extent: u64, len: u64, hash: &[u8; 32]) -> [u8; CHECKSUM_BYTES] {
         let mut checksum = NONE;
         checksum[..HASH_BYTES].copy_from_slice(&hash[..HASH_BYTES]);
@@ -67,7 +63,7 @@ impl Checksums {
 
     /// Compares an extent's present hash with its stored checksum.
     pub fn of(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<ChecksumState> {
-        let found = match &*self.file() {
+        let found = match &*self.file.lock() {
             Some(file) => Self::read(file, extent)?,
             None => NONE,
         };
@@ -85,7 +81,7 @@ impl Checksums {
     /// Stores the checksum of an extent, not necessarily durably.
     pub fn put(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<()> {
         let checksum = self.encode(extent, len, hash);
-        let mut file = self.file();
+        let mut file = self.file.lock();
         let file = match &mut *file {
             Some(file) => file,
             none => none.insert(
@@ -100,7 +96,7 @@ impl Checksums {
 
     /// Durably invalidates the checksums of these extents. Costs nothing if there are none.
     pub fn invalidate(&self, extents: &[u64]) -> io::Result<()> {
-        let file = self.file();
+        let file = self.file.lock();
         let Some(file) = &*file else { return Ok(()) };
         let mut torn = false;
         for extent in extents {
@@ -114,7 +110,7 @@ impl Checksums {
 
     /// Durably invalidates all checksums from this extent on.
     pub fn cut(&self, extents: u64) -> io::Result<()> {
-        let file = self.file();
+        let file = self.file.lock();
         let Some(file) = &*file else { return Ok(()) };
         let end = extents * CHECKSUM_BYTES as u64;
         if file.metadata()?.len() <= end {
