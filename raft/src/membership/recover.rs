@@ -80,7 +80,7 @@ pub async fn recover_at(options: RecoverOptions, now: UnixMs) -> Result<State, R
         keys: state.keys.number,
     };
 
-    let mut stored = Stored::empty();
+    let mut stored = Stored::default();
     stored.state = Arc::new(state.clone());
     make_only_member(&mut stored, node, 0);
     build_raft(&data, &stored).await?;

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// A snapshot, as it is sent and stored.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) applied: Option<LogIdOf<C>>,
     pub(crate) membership: StoredMembershipOf<C>,
@@ -55,15 +55,6 @@ pub(crate) fn refuse_newer_entry(entry: &EntryOf<C>, understands: u32) -> io::Re
 }
 
 impl Stored {
-    pub(crate) fn empty() -> Self {
-        Self {
-            applied: None,
-            membership: StoredMembershipOf::<C>::default(),
-            state: Arc::new(State::default()),
-            lineage: Lineage::default(),
-        }
-    }
-
     pub(crate) fn from_bytes(bytes: &[u8]) -> io::Result<Self> {
         let stored: Self = codec::decode(bytes)?;
         if stored.state.version > STATE_VERSION {
@@ -77,7 +68,8 @@ impl Stored {
     }
 
     pub(crate) fn read(path: &Path) -> io::Result<Self> {
-        durable_file::read_if_there(path)?.map_or_else(|| Ok(Self::empty()), |bytes| Self::from_bytes(&bytes))
+        durable_file::read_if_there(path)?
+            .map_or_else(|| Ok(Self::default()), |bytes| Self::from_bytes(&bytes))
     }
 
     /// Applies one entry. The state is copied only if another thread still reads it, and then once for many entries.

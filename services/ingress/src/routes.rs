@@ -234,17 +234,9 @@ impl Route {
 #[derive(Debug, thiserror::Error)]
 pub enum RoutesError {
     #[error("can't read the routing table {path}")]
-    Read {
-        path: PathBuf,
-        #[source]
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     #[error("{path} is not a routing table")]
-    Parse {
-        path: PathBuf,
-        #[source]
-        source: serde_json::Error,
-    },
+    Parse { path: PathBuf, source: serde_json::Error },
     #[error("{path} is not a usable routing table: {why}")]
     Foreign { path: PathBuf, why: String },
 }

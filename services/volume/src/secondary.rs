@@ -71,7 +71,7 @@ impl SecondaryView {
 }
 
 /// A replica's position in the stream of its primary.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StreamPosition {
     pub session: u64,
     pub epoch: u64,
@@ -341,10 +341,7 @@ impl SecondaryOwner {
     /// Tracks the position in the stream, for snapshots. A session begins with its `Hello`.
     fn note(&mut self, session: u64, frame: &Frame) {
         if let Frame::Hello { epoch, .. } = frame {
-            let (epoch, begins, whole) = (*epoch, 0, false);
-            let (received, durable, first_flush) = (0, 0, None);
-            self.stream =
-                Some(StreamPosition { session, epoch, begins, whole, received, durable, first_flush });
+            self.stream = Some(StreamPosition { session, epoch: *epoch, ..StreamPosition::default() });
         } else {
             self.stream = self.stream.map(|s| if s.session == session { s.after(frame) } else { s });
         }

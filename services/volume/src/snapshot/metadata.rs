@@ -15,22 +15,15 @@ pub fn folder(volume_dir: &Path) -> PathBuf {
 }
 
 /// How a snapshot stores its data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum SnapshotMethod {
     /// The file system shares the image's blocks (reflink). Survives a restart of the machine.
+    #[display("reflink")]
     Reflink,
     /// Overwritten data is stored separately. Survives the volume process, but not a restart of the machine.
+    #[display("copy-on-write")]
     CopyOnWrite,
-}
-
-impl std::fmt::Display for SnapshotMethod {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.pad(match self {
-            SnapshotMethod::Reflink => "reflink",
-            SnapshotMethod::CopyOnWrite => "copy-on-write",
-        })
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
