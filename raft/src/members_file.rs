@@ -123,11 +123,9 @@ pub(crate) fn follow(
                 addresses_shared.set(now.members.clone());
                 let (place, file) = (path(&data), now.clone());
                 let write = move || durable_file::write_atomic(&place, &codec::encode(&file)?);
-                match tokio::task::spawn_blocking(write).await {
-                    Ok(Ok(())) => written = Some(now),
-                    Ok(Err(e)) => {
-                        tracing::warn!(error = %e, "can't write members.json; trying again at the next change")
-                    }
+                let ended = tokio::task::spawn_blocking(write).await;
+                match ended.map_err(io::Error::other).and_then(|result| result) {
+                    Ok(()) => written = Some(now),
                     Err(e) => {
                         tracing::warn!(error = %e, "can't write members.json; trying again at the next change")
                     }

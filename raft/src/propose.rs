@@ -1,7 +1,7 @@
 //! Sends commands to the leader, and reports which of them were certainly applied or certainly not.
 
 use crate::codec;
-use crate::node::Node;
+use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::witness_limits::{self, is_witness, may_propose};
 use bytes::Bytes;
@@ -213,8 +213,7 @@ impl Node {
         bytes: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
-        let failed = |e: codec::CodecError| RequestError::Failed(e.to_string());
-        let proposal: Proposal = codec::decode(&bytes).map_err(failed)?;
+        let proposal: Proposal = decode(&bytes)?;
         let is_allowed = !is_witness(&self.state().borrow(), from) || may_propose(from, &proposal.command);
         let attempt = match is_allowed {
             true => {
@@ -228,7 +227,7 @@ impl Node {
             Attempt::Over(Err(e)) => Reply::Unknown(e.to_string()),
             Attempt::Elsewhere(leader, _) => return Err(RequestError::NotLeader(leader)),
         };
-        Ok(Bytes::from(codec::encode(&reply).map_err(failed)?))
+        encode(&reply)
     }
 }
 

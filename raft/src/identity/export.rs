@@ -59,7 +59,7 @@ impl Identity {
     /// does not have the current ones yet.
     pub fn export_keys(&self, state: &State) -> Result<ExportedKeys, IdentityError> {
         let authority = self.authority()?;
-        let key = |(number, key): (&u64, &HomeKey)| (*number, Zeroizing::new(*key.as_array()));
+        let key = |(number, key): (&u64, &HomeKey)| (*number, Zeroizing::new(*key.as_bytes()));
         let kept = ExportedKeys {
             authority_key_pem: Zeroizing::new(authority.key_pem().to_owned()),
             home_keys: self.home_keys.iter().map(key).collect(),

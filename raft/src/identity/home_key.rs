@@ -29,11 +29,7 @@ impl HomeKey {
         Ok(Self(bytes.try_into().map_err(damaged)?))
     }
 
-    pub(super) fn as_bytes(&self) -> &[u8] {
-        &self.0
-    }
-
-    pub(super) fn as_array(&self) -> &[u8; 32] {
+    pub(super) fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 

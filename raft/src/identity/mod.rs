@@ -70,7 +70,6 @@ pub struct Identity {
     /// BLAKE3 of this member's public key, hex.
     pub(crate) member_key: String,
     authority_key: Option<String>,
-    chain: Vec<CertificateDer<'static>>,
     certified: Arc<CertifiedKey>,
     credentials: Arc<Credentials>,
     addresses: Addresses,
@@ -177,8 +176,7 @@ impl Identity {
         let key_bytes = bytes("member.key")?;
         let key = PrivatePkcs8KeyDer::from_pem_slice(&key_bytes)
             .map_err(|e| IdentityError::Damaged("member.key", e.to_string()))?;
-        let chain = vec![member, authority];
-        let certified = thermidor_tls::certified_key(chain.clone(), PrivateKeyDer::Pkcs8(key))?;
+        let certified = thermidor_tls::certified_key(vec![member, authority], PrivateKeyDer::Pkcs8(key))?;
         let known = TrustedKeys { authority_pem: authority_pem.clone(), ..TrustedKeys::default() };
         Ok(Self {
             home_key: home_keys.get(&own.keys).cloned(),
@@ -190,7 +188,6 @@ impl Identity {
             authority_pem,
             home_keys,
             authority_key,
-            chain,
             certified,
         })
     }
@@ -264,7 +261,7 @@ impl Identity {
 
     /// Fingerprint of the authority's certificate, hex.
     pub fn fingerprint(&self) -> String {
-        self.chain.last().map(fingerprint_of).unwrap_or_default()
+        self.certified.cert.last().map(fingerprint_of).unwrap_or_default()
     }
 }
 

@@ -3,7 +3,7 @@
 //! is interrupted, the next start finishes it.
 
 use crate::codec;
-use crate::identity::{Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of};
+use crate::identity::{Identity, IdentityError, MemberKey, Parts, dir_of};
 use crate::storage::disk_reserve::Reserve;
 use crate::storage::log_store::LogStore;
 use crate::storage::state_machine::{Stored, refuse_newer_entry};
@@ -125,7 +125,7 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
     // The member keeps its key, by which the others can verify who raised the generation.
     let key = MemberKey::from_pem(&std::fs::read_to_string(dir_of(data).join("member.key"))?)?;
     let parts = Parts {
-        own: LocalMember { ..identity.own.clone() },
+        own: identity.own.clone(),
         certificate_pem: authority.issue(&key, &identity.own.home, me, generation)?,
         authority_pem: authority.pem().to_string(),
         authority_key_pem: Some(authority.key_pem().to_string()),

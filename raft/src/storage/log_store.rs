@@ -11,7 +11,6 @@ use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
-use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
@@ -245,7 +244,7 @@ impl Writer {
             match job {
                 Job::Append(added, _) => {
                     for entry in added {
-                        let (index, bytes) = (entry.index(), bytes_of(Arc::as_ref(entry))?);
+                        let (index, bytes) = (entry.index(), codec::encode(Arc::as_ref(entry))?);
                         if let Some(kept) = self.memory.lock().entries.get_mut(&index) {
                             kept.bytes = bytes.len();
                         }
@@ -264,17 +263,13 @@ impl Writer {
         self.needs_seal = !changes.is_empty();
         let mark = self.new_mark();
         if mark.is_some() {
-            changes.push(Change::Committed(bytes_of(&mark)?));
+            changes.push(Change::Committed(codec::encode(&mark)?));
         }
         self.folder.write(changes)?;
         self.committed = mark.or(self.committed);
         self.commits.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
-}
-
-fn bytes_of<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    Ok(codec::encode(value)?)
 }
 
 impl RaftLogReader<C> for LogStore {
@@ -316,7 +311,7 @@ impl RaftLogStorage<C> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
-        let bytes = bytes_of(&Some(*vote))?;
+        let bytes = codec::encode(&Some(*vote))?;
         self.write(|done| Job::Change(Change::Vote(bytes), done)).await?;
         self.memory.lock().vote = Some(*vote);
         Ok(())
@@ -360,7 +355,7 @@ impl RaftLogStorage<C> for LogStore {
             memory.entries = memory.entries.split_off(&(up_to + 1));
             memory.purged = Some(id);
         }
-        let mark = bytes_of(&Some(id))?;
+        let mark = codec::encode(&Some(id))?;
         self.write(|done| Job::Change(Change::Purge { up_to, mark }, done)).await
     }
 }
@@ -410,7 +405,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let log = filled(dir.path(), false).await;
             // Without a look at the entries, as earlier versions wrote it.
-            let planted = Change::Committed(bytes_of(&Some(mark)).unwrap());
+            let planted = Change::Committed(codec::encode(&Some(mark)).unwrap());
             log.write(|done| Job::Change(planted, done)).await.unwrap();
             log.close();
             assert_eq!(mark_after_restart(dir.path()).await, Some(mark).filter(|_| kept), "{mark}");
@@ -444,7 +439,7 @@ mod tests {
         filled(dir.path(), true).await.close();
         let path = dir.path().join("log");
         let (mut bytes, vote) =
-            (std::fs::read(&path).unwrap(), bytes_of(&Some(VoteOf::<C>::new(1, 1))).unwrap());
+            (std::fs::read(&path).unwrap(), codec::encode(&Some(VoteOf::<C>::new(1, 1))).unwrap());
         let at = bytes.windows(vote.len()).position(|found| found == vote.as_slice()).unwrap();
         bytes[at] ^= 1;
         std::fs::write(&path, bytes).unwrap();
