@@ -38,6 +38,6 @@ pub use node::start::{StartError, StartOptions};
 pub use node::state_watch::StateWatch;
 pub use node::{Handler, MemberStatus, Node, Refusal};
 pub use propose::ProposeError;
-pub use rpc::call_error::CallError;
 pub use rpc::listener::listening_ip;
+pub use rpc::member_calls::CallError;
 pub use storage::disk_reserve::Reserve;

@@ -2,7 +2,7 @@
 //! arrive while a round runs share the next one. A caller that can wait is served by the next regular heartbeat.
 
 use crate::leadership::check_quorum::Silenced;
-use crate::rpc::call_error::CallError;
+use crate::rpc::member_calls::CallError;
 use crate::type_config::{C, Raft};
 use openraft::alias::InstantOf;
 use openraft::async_runtime::watch::WatchReceiver;

@@ -3,7 +3,6 @@
 mod announcement;
 pub mod bootstrap;
 pub(crate) mod feature_level;
-mod heir;
 pub(crate) mod identity_status;
 pub(crate) mod invitation;
 pub(crate) mod join;

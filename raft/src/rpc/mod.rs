@@ -1,7 +1,6 @@
 //! How members talk: connections and their pool, frames, who may ask what, and Raft's messages on top.
 
 pub(crate) mod addresses;
-pub(crate) mod call_error;
 pub(crate) mod commit_notices;
 pub(crate) mod connection;
 pub(crate) mod connection_pool;
