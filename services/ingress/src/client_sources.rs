@@ -2,7 +2,7 @@
 //! plainly: from the radiator's address on its network.
 
 use super::outsiders::{connect_outsider, is_outsider};
-use super::part_route::PartAddress;
+use super::routes::PartAddress;
 use super::tcp;
 use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};

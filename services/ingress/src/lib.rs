@@ -19,7 +19,6 @@ mod lease_watch;
 mod listeners;
 mod open_clients;
 mod outsiders;
-mod part_route;
 mod proxy_protocol;
 mod rare_event;
 mod retry_gate;
@@ -36,8 +35,9 @@ mod udp;
 pub use address_drain::DrainStatus;
 pub use gateway::GatewayStatus;
 pub use heartbeat::{LastBeat, SILENT_INGRESS};
-pub use part_route::PartRoute;
-pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
+pub use routes::{
+    LeavingAddress, PartRoute, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError,
+};
 
 use address_drain::AddressDrain;
 use client_sharing::ClientSharing;
