@@ -111,9 +111,8 @@ impl Listeners {
         }
     }
 
-    /// Opens the wanted listeners and closes the others. Returns whether anything changed.
-    pub fn follow(&mut self, shared: &Shared, wanted: &BTreeSet<ListenPort>) -> bool {
-        let before = (self.open.len(), self.failed.clone());
+    /// Opens the wanted listeners and closes the others.
+    pub fn follow(&mut self, shared: &Shared, wanted: &BTreeSet<ListenPort>) {
         self.open.retain(|port, OpenPort { task, .. }| {
             let keep = wanted.contains(port) && !task.is_finished();
             if !keep {
@@ -153,7 +152,6 @@ impl Listeners {
         if again {
             self.retry_at = Instant::now() + RETRY;
         }
-        before != (self.open.len(), self.failed.clone())
     }
 
     fn inherit_or_open(&mut self, port: ListenPort) -> io::Result<PortSocket> {

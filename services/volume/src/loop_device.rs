@@ -171,22 +171,20 @@ impl VolumePaths {
 
     /// Creates a loop device on the exported file, a file system if `format` is set, and the mount. The device
     /// disappears with the mount: once its disk has vanished, no path identifies it any more.
-    pub fn attach(&self, size_bytes: u64, format: bool) -> Result<PathBuf, DeviceError> {
+    pub fn attach(&self, size_bytes: u64, format: bool) -> Result<(), DeviceError> {
         let device = self.make_loop()?;
         if format {
             make_file_system(&device, size_bytes)?;
         }
         self.mount_device(&device, MountFlags::empty())?;
-        detach_loop(&device)?;
-        Ok(device)
+        detach_loop(&device)
     }
 
     /// Does the same read-only. The journal is first replayed into the device.
-    pub fn attach_read_only(&self) -> Result<PathBuf, DeviceError> {
+    pub fn attach_read_only(&self) -> Result<(), DeviceError> {
         let device = self.make_snapshot_loop().map_or_else(|| self.make_loop(), Ok)?;
         self.mount_device(&device, MountFlags::RDONLY | MountFlags::NOEXEC)?;
-        detach_loop(&device)?;
-        Ok(device)
+        detach_loop(&device)
     }
 
     pub(super) fn make_loop(&self) -> Result<PathBuf, DeviceError> {

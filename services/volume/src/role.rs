@@ -185,7 +185,8 @@ impl Process {
         match started {
             Ok(disk) => {
                 self.state.lock().disk = Some((id, Arc::new(disk)));
-                self.become_secondary()
+                self.become_secondary();
+                Ok(())
             }
             Err(words) => {
                 self.state.lock().role = Role::Idle(words.clone());
@@ -194,12 +195,12 @@ impl Process {
         }
     }
 
-    pub(super) fn become_secondary(&self) -> Result<(), Refused> {
+    pub(super) fn become_secondary(&self) {
         let mut state = self.state.lock();
-        let Some((_, disk)) = &state.disk else { return Ok(()) };
+        let Some((_, disk)) = &state.disk else { return };
         if disk.is_full() {
             state.role = Role::Idle(FULL.into());
-            return Ok(());
+            return;
         }
         let header = disk.image().header();
         // A disk that refused a write may also have refused the header that records the failure. And a flush may
@@ -216,7 +217,6 @@ impl Process {
                 Err(e) => Role::Idle(format!("can't start the replica's main thread: {e}")),
             }
         };
-        Ok(())
     }
 
     pub(super) fn limits(&self) -> Limits {
@@ -357,7 +357,7 @@ impl Process {
         let attached = self.become_primary(disk, setting, epoch, service_epoch).await;
         if attached.is_err() {
             self.end_role(Some("can't attach the device")).await;
-            self.become_secondary()?;
+            self.become_secondary();
         }
         attached
     }
@@ -470,7 +470,7 @@ impl Process {
             }
         }
         self.end_role(Some("it was detached")).await;
-        self.become_secondary()?;
+        self.become_secondary();
         outcome
     }
 
@@ -492,9 +492,7 @@ impl Process {
             if still {
                 self.end_role(Some(&why)).await;
                 self.state.lock().fenced = Some(why);
-                if let Err(e) = self.become_secondary() {
-                    tracing::error!(error = %e, "this replica can't follow the active radiator");
-                }
+                self.become_secondary();
             }
         }
     }

@@ -38,7 +38,7 @@ impl MountedSnapshot {
             .map_err(AttachError::Export)?;
         let mut mounted = Self { snapshot, places, export: Some(export) };
         match mounted.places.attach_read_only() {
-            Ok(_) => Ok(mounted),
+            Ok(()) => Ok(mounted),
             Err(e) => {
                 if let Err(left) = mounted.force_remove() {
                     tracing::error!(error = %left, "can't clean up after a failed mount of a snapshot");
