@@ -5,6 +5,7 @@ use super::loop_device::{DeviceError, RELEASE_MAX, VolumePaths, is_formatted};
 use super::primary::Primary;
 use super::watchdog::{BEAT, Watch, Watchdog};
 use super::{fuse_export, loop_device};
+use crate::device::Device;
 use fuser::{BackgroundSession, Notifier};
 use std::ffi::OsString;
 use std::fs::File;

@@ -7,7 +7,7 @@ use super::io_threads::Disk;
 use super::loop_device::{DeviceError, loops_of, step, tool};
 use super::role::{Process, Role};
 use super::watched::next_change;
-use crate::device::Fault;
+use crate::device::{Device, Fault};
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};

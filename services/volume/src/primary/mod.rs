@@ -244,11 +244,6 @@ impl Primary {
         Ok(Ok(primary))
     }
 
-    /// Size of the device, bytes. It is the image's size, which grows only after the state machine knows about it.
-    pub fn size_bytes(&self) -> u64 {
-        self.disk.image().size_bytes()
-    }
-
     pub(super) fn owner_lock(&self) -> OwnerLock<PrimaryOwner> {
         self.owner_lock.clone()
     }
@@ -260,40 +255,6 @@ impl Primary {
     /// Whether it may answer requests now.
     pub fn serves(&self) -> bool {
         !self.fenced.is_set() && self.right.holds()
-    }
-
-    /// Reads from the local image, which contains every acknowledged write.
-    pub fn read(&self, into: &mut [u8], offset: u64) -> Result<(), Fault> {
-        if self.fenced.is_set() {
-            return Err(Fault::Failed);
-        }
-        // The owner decides at its next tick whether this error ends the service on this disk.
-        if self.disk.image().read_or_report(into, offset).is_err() {
-            self.enqueue(PrimaryEvent::Tick);
-            return Err(Fault::Failed);
-        }
-        // Checked after the read, because the lease must still be held when the answer goes out.
-        if self.right.holds() {
-            return Ok(());
-        }
-        self.fence("the lease has ended".into());
-        Err(Fault::Failed)
-    }
-
-    pub fn write(&self, data: &[u8], offset: u64, done: Done) {
-        self.change(Op { kind: OpKind::Write, offset, len: data.len() as u64 }, data, done);
-    }
-
-    /// Zeroes a range and frees its space. A range that is already a hole is not replicated, so that trimming a large
-    /// empty volume costs nothing.
-    pub fn punch(&self, offset: u64, length: u64, done: Done) {
-        let (offset, length) = match self.disk.image().data_in(offset, length) {
-            Ok(None) if self.serves() => return done(Ok(())),
-            Ok(Some(from)) => (from, offset + length - from),
-            // Refused or failed below, like any other request.
-            Ok(None) | Err(_) => (offset, length),
-        };
-        self.change(Op { kind: OpKind::Discard, offset, len: length }, &[], done);
     }
 
     fn change(&self, op: Op, data: &[u8], done: Done) {
@@ -308,11 +269,6 @@ impl Primary {
             done(outcome);
         });
         self.ask(DeviceOp::Change(op), Bytes::copy_from_slice(data), done);
-    }
-
-    /// Makes every acknowledged write durable on every member of the in-sync set.
-    pub fn flush(&self, done: Done) {
-        self.ask(DeviceOp::Flush, Bytes::new(), done);
     }
 
     fn ask(&self, op: DeviceOp, payload: Bytes, done: Done) {
@@ -351,24 +307,48 @@ impl Primary {
 }
 
 impl Device for Primary {
+    /// Size of the device, bytes. It is the image's size, which grows only after the state machine knows about it.
     fn size_bytes(&self) -> u64 {
-        self.size_bytes()
+        self.disk.image().size_bytes()
     }
 
+    /// Reads from the local image, which contains every acknowledged write.
     fn read(&self, into: &mut [u8], offset: u64) -> Result<(), Fault> {
-        self.read(into, offset)
+        if self.fenced.is_set() {
+            return Err(Fault::Failed);
+        }
+        // The owner decides at its next tick whether this error ends the service on this disk.
+        if self.disk.image().read_or_report(into, offset).is_err() {
+            self.enqueue(PrimaryEvent::Tick);
+            return Err(Fault::Failed);
+        }
+        // Checked after the read, because the lease must still be held when the answer goes out.
+        if self.right.holds() {
+            return Ok(());
+        }
+        self.fence("the lease has ended".into());
+        Err(Fault::Failed)
     }
 
     fn write(&self, data: &[u8], offset: u64, done: Done) {
-        self.write(data, offset, done);
+        self.change(Op { kind: OpKind::Write, offset, len: data.len() as u64 }, data, done);
     }
 
+    /// Zeroes a range and frees its space. A range that is already a hole is not replicated, so that trimming a large
+    /// empty volume costs nothing.
     fn punch(&self, offset: u64, length: u64, done: Done) {
-        self.punch(offset, length, done);
+        let (offset, length) = match self.disk.image().data_in(offset, length) {
+            Ok(None) if self.serves() => return done(Ok(())),
+            Ok(Some(from)) => (from, offset + length - from),
+            // Refused or failed below, like any other request.
+            Ok(None) | Err(_) => (offset, length),
+        };
+        self.change(Op { kind: OpKind::Discard, offset, len: length }, &[], done);
     }
 
+    /// Makes every acknowledged write durable on every member of the in-sync set.
     fn flush(&self, done: Done) {
-        self.flush(done);
+        self.ask(DeviceOp::Flush, Bytes::new(), done);
     }
 }
 

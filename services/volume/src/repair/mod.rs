@@ -6,6 +6,7 @@ mod ext4;
 
 use crate::attachment::{AttachError, Attachment};
 use crate::control::Refused;
+use crate::device::Device;
 use crate::health::{Checked, Damage, FullCheck, Obstacle};
 use crate::image::Image;
 use crate::primary::Primary;
