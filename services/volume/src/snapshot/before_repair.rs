@@ -1,14 +1,11 @@
 //! The snapshot before a repair is a whole copy of the image, so it outlives a restart of the machine. It has no age limit.
 
-use super::metadata::{METADATA_VERSION, SnapshotMetadata, boot_id};
-use super::{
-    Origin, Snapshot, SnapshotError, SnapshotMethod, Snapshots, folder, load_one, push, usable_space,
-};
+use super::metadata::SnapshotMetadata;
+use super::{Origin, Snapshot, SnapshotError, Snapshots, folder, load_one, push, usable_space};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file::{remove_dir_if_there, sync_dir};
 use thermidor_model::SnapshotName;
 
@@ -27,20 +24,9 @@ impl Snapshots {
         let name = names.find(|name| self.get(name).is_err()).ok_or(SnapshotError::TooMany)?;
         let dir = folder(of.dir).join(name.as_str());
         let io = |source| SnapshotError::Io { path: dir.clone(), source };
-        let about = SnapshotMetadata {
-            version: METADATA_VERSION,
-            name,
-            taken_ms: unix_ms(),
-            way: SnapshotMethod::Reflink,
-            before_repair: true,
-            boot: boot_id().map_err(io)?,
-            replica: of.replica,
-            size_bytes: of.size_bytes,
-            epoch: of.epoch,
-            kept_max_bytes: of.image.metadata().map_err(io)?.blocks() * 512,
-            held_us: 0,
-            lost: None,
-        };
+        let used_bytes = of.image.metadata().map_err(io)?.blocks() * 512;
+        let mut about = SnapshotMetadata::new(name, of, used_bytes).map_err(io)?;
+        about.before_repair = true;
         let make = || {
             self.forget(&about.name)?;
             std::fs::create_dir_all(&dir)?;

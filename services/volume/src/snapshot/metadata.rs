@@ -1,8 +1,10 @@
 //! The metadata file of a snapshot. It is written last: a snapshot folder without it is the leftover of a crash.
 
+use super::Origin;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file::{read_if_there, remove_if_there, write_atomic};
 use thermidor_model::{ReplicaId, SnapshotName};
 
@@ -53,6 +55,24 @@ pub struct SnapshotMetadata {
 }
 
 impl SnapshotMetadata {
+    /// For a reflink of this image that is taken now.
+    pub fn new(name: SnapshotName, of: &Origin, kept_max_bytes: u64) -> io::Result<Self> {
+        Ok(Self {
+            version: METADATA_VERSION,
+            name,
+            taken_ms: unix_ms(),
+            way: SnapshotMethod::Reflink,
+            before_repair: false,
+            boot: boot_id()?,
+            replica: of.replica,
+            size_bytes: of.size_bytes,
+            epoch: of.epoch,
+            kept_max_bytes,
+            held_us: 0,
+            lost: None,
+        })
+    }
+
     /// Reads the metadata; `None`: there is none.
     pub fn read(dir: &Path) -> io::Result<Option<Self>> {
         let Some(text) = read_if_there(&dir.join(FILE))? else { return Ok(None) };

@@ -17,7 +17,7 @@ pub use metadata::{SnapshotMethod, folder};
 
 use crate::image::header::DATA_OFFSET;
 use copy_on_write::CopiedBlocks;
-use metadata::{METADATA_VERSION, SnapshotMetadata, boot_id};
+use metadata::{SnapshotMetadata, boot_id};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -327,8 +327,7 @@ impl Snapshots {
 
     /// A snapshot that can be read.
     pub fn get(&self, name: &SnapshotName) -> Result<Arc<Snapshot>, SnapshotError> {
-        let found = self.known.lock().get(name).cloned();
-        let found = found.ok_or_else(|| SnapshotError::Unknown(name.clone()))?;
+        let found = self.find(name)?;
         match found.lost() {
             None => Ok(found),
             Some(why) => Err(SnapshotError::Lost { name: name.clone(), why: why.into() }),
@@ -382,20 +381,7 @@ impl Snapshots {
             tracing::warn!(error = %e, "can't write the image back before a snapshot");
         }
         let path = dir.join("bytes");
-        let mut about = SnapshotMetadata {
-            version: METADATA_VERSION,
-            name: name.clone(),
-            taken_ms: unix_ms(),
-            way: SnapshotMethod::Reflink,
-            before_repair: false,
-            boot: boot_id()?,
-            replica: of.replica,
-            size_bytes: of.size_bytes,
-            epoch: of.epoch,
-            kept_max_bytes,
-            held_us: 0,
-            lost: None,
-        };
+        let mut about = SnapshotMetadata::new(name.clone(), of, kept_max_bytes)?;
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         {
             let mut gate = self.gate.lock();
