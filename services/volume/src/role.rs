@@ -354,7 +354,7 @@ impl Process {
             runtime: tokio::runtime::Handle::current(),
             changes: self.changes.clone(),
         };
-        let attached = self.become_primary(disk, setting, epoch, service_epoch).await;
+        let attached = self.become_primary(disk, setting).await;
         if attached.is_err() {
             self.end_role(Some("can't attach the device")).await;
             self.become_secondary();
@@ -377,9 +377,8 @@ impl Process {
         self: &Arc<Self>,
         disk: Arc<Disk>,
         setting: PrimarySettings,
-        epoch: u64,
-        service_epoch: u64,
     ) -> Result<PathBuf, Refused> {
+        let (epoch, service_epoch) = (setting.record.epoch, setting.right.epoch);
         let service = setting.record.service.to_string();
         let primary = Primary::start(disk.clone(), setting)
             .map_err(|e| Refused::Failed(format!("can't start the volume's main thread: {e}")))?

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::LeasePage;
 
@@ -117,7 +117,6 @@ fn abort_connection(mut abort: &File) -> io::Result<()> {
 #[derive(Debug)]
 pub struct Watchdog {
     child: Child,
-    pipe: Option<ChildStdin>,
 }
 
 impl Watchdog {
@@ -126,19 +125,18 @@ impl Watchdog {
         let (program, first) = command
             .split_first()
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "no command for the watchdog"))?;
-        let mut child = Command::new(program)
+        let child = Command::new(program)
             .args(first)
             .args(watch.arguments())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .spawn()?;
-        let pipe = child.stdin.take();
-        Ok(Self { child, pipe })
+        Ok(Self { child })
     }
 
     /// Sends a heartbeat. An error means that the watchdog has ended.
     pub fn beat(&mut self) -> io::Result<()> {
-        match &mut self.pipe {
+        match &mut self.child.stdin {
             Some(pipe) => pipe.write_all(&[1]),
             None => Err(io::ErrorKind::BrokenPipe.into()),
         }
@@ -147,7 +145,7 @@ impl Watchdog {
 
 impl Drop for Watchdog {
     fn drop(&mut self) {
-        drop(self.pipe.take());
+        drop(self.child.stdin.take());
         if let Err(e) = self.child.wait() {
             tracing::warn!(error = %e, "can't wait for the end of the watchdog");
         }

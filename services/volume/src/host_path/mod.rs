@@ -17,7 +17,6 @@ use thermidor_host::{durable_file, mountinfo};
 use thermidor_model::VolumeName;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::VolumeDriver;
-use timed_command::Shell;
 use tokio::process::Command;
 
 const RECORD_VERSION: u32 = 1;
@@ -89,7 +88,6 @@ pub struct Folder {
     volume: VolumeName,
     /// The path on the shared file system; `None`: a folder of this radiator's own.
     shared: Option<PathBuf>,
-    shell: Shell,
 }
 
 impl Folder {
@@ -99,7 +97,7 @@ impl Folder {
             VolumeDriver::Shared { path } => Some(PathBuf::from(path)),
             VolumeDriver::Local | VolumeDriver::Replicated => None,
         };
-        Self { dir, home, volume, shared, shell: Shell::default() }
+        Self { dir, home, volume, shared }
     }
 
     /// The folder that contains the data.
@@ -176,7 +174,7 @@ impl Folder {
         let said = if self.shared.is_some() {
             // Reads both, because the marker may come from a cache when the server is gone.
             let script = r#"[ -e "$1" ] || exit 3; cat -- "$1" && [ -d "$2" ] && ls -- "$2" >/dev/null"#;
-            match self.shell.run("checking the folder", script, &[&marker, &path]).await {
+            match timed_command::run("checking the folder", script, &[&marker, &path]).await {
                 Err(timed_command::ScriptError::With(3, _)) => return Err(FolderError::Unmarked { marker }),
                 other => other?,
             }
@@ -209,7 +207,7 @@ impl Folder {
         // Several radiators may do this at once; all write the same.
         let script =
             r#"mkdir -p -- "$1" && printf %s "$3" >"$2.$$" && sync -- "$2.$$" && mv -- "$2.$$" "$2""#;
-        self.shell.run("creating the folder", script, &[&path, &marker, Path::new(&text)]).await?;
+        timed_command::run("creating the folder", script, &[&path, &marker, Path::new(&text)]).await?;
         tracing::info!(volume = %self.volume, path = %path.display(), "created the volume's folder");
         self.check_marker().await
     }
@@ -227,7 +225,7 @@ impl Folder {
         let text = serde_json::to_vec(&record).map_err(|e| failed(e.into()))?;
         durable_file::write_atomic(&path, &text).map_err(failed)?;
         let script = r#"mkdir -p -- "$2" && mount --bind -- "$1" "$2""#;
-        self.shell.run("mounting the folder", script, &[&self.path(), &at]).await?;
+        timed_command::run("mounting the folder", script, &[&self.path(), &at]).await?;
         Ok(())
     }
 
@@ -243,7 +241,7 @@ impl Folder {
             } else {
                 r#"sync -f -- "$1" && { umount -- "$1" || umount -l -- "$1"; }"#
             };
-            self.shell.run("unmounting the folder", script, &[&at]).await?;
+            timed_command::run("unmounting the folder", script, &[&at]).await?;
         }
         Ok(())
     }
@@ -254,7 +252,7 @@ impl Folder {
         self.detach(false).await?;
         let script =
             if self.shared.is_some() { r#"rm -f -- "$1""# } else { r#"rm -f -- "$1" && rm -rf -- "$2""# };
-        self.shell.run("removing the folder", script, &[&self.marker(), &self.path()]).await?;
+        timed_command::run("removing the folder", script, &[&self.marker(), &self.path()]).await?;
         for path in [self.mount_record(), self.attached()] {
             durable_file::remove_if_there(&path).map_err(|source| FolderError::Record { path, source })?;
         }

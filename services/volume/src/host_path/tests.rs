@@ -73,9 +73,8 @@ async fn an_unmounted_shared_folder_is_refused_and_not_created() {
 
 #[tokio::test]
 async fn a_hanging_file_system_causes_a_timeout() {
-    let shell = Shell { limit: Duration::from_millis(200) };
     let began = Instant::now();
-    let hangs = shell.run("looking", "exec sleep 60", &[]).await;
+    let hangs = timed_command::run_within(Duration::from_millis(200), "looking", "exec sleep 60", &[]).await;
     assert!(matches!(hangs, Err(timed_command::ScriptError::Other(FolderError::Hangs { .. }))), "{hangs:?}");
     assert!(began.elapsed() < Duration::from_secs(30));
 }

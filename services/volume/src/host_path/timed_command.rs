@@ -27,44 +27,39 @@ impl From<ScriptError> for FolderError {
     }
 }
 
-/// Runs short shell scripts, each for a limited time.
-#[derive(Debug, Clone)]
-pub(super) struct Shell {
-    pub(super) limit: Duration,
+/// Runs a short shell script for a limited time, and returns its output.
+pub(super) async fn run(what: &str, script: &str, args: &[&Path]) -> Result<Vec<u8>, ScriptError> {
+    run_within(LIMIT, what, script, args).await
 }
 
-impl Default for Shell {
-    fn default() -> Self {
-        Self { limit: LIMIT }
-    }
-}
-
-impl Shell {
-    /// Runs a script and returns its output. A child that hangs in the kernel survives its SIGKILL; nothing waits for
-    /// it.
-    pub(super) async fn run(&self, what: &str, script: &str, args: &[&Path]) -> Result<Vec<u8>, ScriptError> {
-        let failed = |said: std::io::Error| {
-            ScriptError::Other(FolderError::Failed { what: what.into(), said: said.to_string() })
-        };
-        let mut command = Command::new("sh");
-        command.args(["-c", script, "folder"]).args(args).stdin(Stdio::null()).kill_on_drop(true);
-        let output = match tokio::time::timeout(self.limit, command.output()).await {
-            Err(_) => {
-                return Err(ScriptError::Other(FolderError::Hangs {
-                    what: what.into(),
-                    limit_s: self.limit.as_secs(),
-                }));
-            }
-            Ok(output) => output.map_err(failed)?,
-        };
-        if output.status.success() {
-            return Ok(output.stdout);
+/// A child that hangs in the kernel survives its SIGKILL; nothing waits for it.
+pub(super) async fn run_within(
+    limit: Duration,
+    what: &str,
+    script: &str,
+    args: &[&Path],
+) -> Result<Vec<u8>, ScriptError> {
+    let failed = |said: std::io::Error| {
+        ScriptError::Other(FolderError::Failed { what: what.into(), said: said.to_string() })
+    };
+    let mut command = Command::new("sh");
+    command.args(["-c", script, "folder"]).args(args).stdin(Stdio::null()).kill_on_drop(true);
+    let output = match tokio::time::timeout(limit, command.output()).await {
+        Err(_) => {
+            return Err(ScriptError::Other(FolderError::Hangs {
+                what: what.into(),
+                limit_s: limit.as_secs(),
+            }));
         }
-        let said: String = String::from_utf8_lossy(&output.stderr).trim().chars().take(SAID_MAX).collect();
-        let said = if said.is_empty() { output.status.to_string() } else { said };
-        Err(ScriptError::With(
-            output.status.code().unwrap_or(-1),
-            FolderError::Failed { what: what.into(), said },
-        ))
+        Ok(output) => output.map_err(failed)?,
+    };
+    if output.status.success() {
+        return Ok(output.stdout);
     }
+    let said: String = String::from_utf8_lossy(&output.stderr).trim().chars().take(SAID_MAX).collect();
+    let said = if said.is_empty() { output.status.to_string() } else { said };
+    Err(ScriptError::With(
+        output.status.code().unwrap_or(-1),
+        FolderError::Failed { what: what.into(), said },
+    ))
 }
