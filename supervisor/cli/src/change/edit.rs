@@ -2,7 +2,7 @@
 
 use crate::arguments::refused;
 use crate::change::add::draft::Draft;
-use crate::change::apply::{self, Consent};
+use crate::change::apply::{self, Consent, STALE};
 use crate::change::home_yaml::local_files::LocalFiles;
 use crate::change::home_yaml::{self, HomeCopy};
 use crate::console::outcome::Wait;
@@ -17,8 +17,6 @@ use thermidor_model::spec::ComfortSpec;
 use thermidor_model::state::Declared;
 use thermidor_model::{Problem, ProblemCode, RadiatorName, ServiceName, State};
 use thermidor_yaml::{Change, EditRefusal, Kind, edited_on_page, with_comfort, without_app};
-
-const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
 
 #[derive(Debug, Args)]
 pub struct EditArgs {
@@ -176,9 +174,7 @@ pub fn change_for_page(
     let own = if is_final { of_home.own_file()? } else { None };
     let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
     let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
-    if proposal.revision() != declared.revision {
-        return Err(CommandError::new(STALE).with_hint("try again"));
-    }
+    proposal.ensure_revision(declared.revision)?;
     if let Some(change) = proposal.difference.changes.iter().find(|change| is_refused(change)) {
         return Err(elsewhere(&format!("the page may not make this change: {change}")));
     }

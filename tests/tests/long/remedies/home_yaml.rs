@@ -126,6 +126,14 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
         typed(bureau, "echo 'hom: a' >bad.yaml; ! TERM=xterm NO_COLOR=1 thermidor apply bad.yaml", "")?;
     ensure!(said.contains("unknown key") && !said.contains('\x1b'));
 
+    // The home changes while `add` waits for its answers.
+    let add = "! thermidor add greeter --name late --answers slow --yes";
+    let edit = "VISUAL=\"sed -i '1i # meanwhile'\" thermidor edit --yes";
+    let line =
+        format!("mkdir racing; cd racing; mkfifo slow; (exec 3>slow; {edit}; echo TITLE=h >&3) & {add}");
+    ensure!(typed(bureau, &line, "")?.contains("changed from elsewhere meanwhile"));
+    has(&["# meanwhile"])?;
+
     // `add` waits for its answers, with the projects borrowed, until it is interrupted. Only an empty folder can be removed.
     let interrupt =
         "(exec 3>../answers; test -d greeter && kill -INT $$; while kill -0 $$; do sleep 1; done)";

@@ -30,6 +30,8 @@ pub struct HomeFile<'a> {
     guesses_power: bool,
     /// What the file had when it was read.
     saved: String,
+    /// That of the home's declaration at that time.
+    revision: u64,
     borrowed: BorrowedFiles,
 }
 
@@ -47,6 +49,7 @@ impl<'a> HomeFile<'a> {
             text,
             is_new,
             guesses_power,
+            revision: state.declared.as_ref().map_or(0, |declared| declared.revision),
             borrowed: BorrowedFiles::default(),
         })
     }
@@ -93,9 +96,10 @@ impl<'a> HomeFile<'a> {
         Ok(file)
     }
 
-    /// The plan for a new text of this file.
+    /// The plan for a new text of this file. Fails if the home has changed since the file was read.
     pub fn proposal(&self, paths: &Paths, text: &str, consent: &Consent) -> Result<Proposal, CommandError> {
         let mut proposal = Proposal::of(paths, self.path, text.to_owned(), consent.keep_overrides)?;
+        proposal.ensure_revision(self.revision)?;
         proposal.note_borrowed(&self.borrowed);
         // Only a dry run has left the files as they were.
         if consent.dry_run {

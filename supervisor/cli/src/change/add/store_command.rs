@@ -113,9 +113,7 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
     }
     shown.confirm(consent)?;
     let (folder, proposal) = quietly(propose)?;
-    if proposal.revision() != shown.revision()
-        || proposal.difference.to_string() != shown.difference.to_string()
-    {
+    if proposal.difference.to_string() != shown.difference.to_string() {
         return Err(CommandError::new("the plan has changed meanwhile; nothing was changed")
             .with_hint("run this again"));
     }

@@ -45,6 +45,8 @@ use thermidor_network::PortHolder;
 use thermidor_services::recipe;
 use thermidor_yaml::{Difference, FormerDeclaration, Notice};
 
+pub const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
+
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
     /// Path of the file; on a terminal, home.yaml in this folder if omitted.
@@ -412,6 +414,14 @@ impl Proposal {
     /// That of the declaration with which it was compared.
     pub fn revision(&self) -> u64 {
         self.state.declared.as_ref().map_or(0, |declared| declared.revision)
+    }
+
+    /// A text that was made from an earlier revision would undo what was applied since.
+    pub fn ensure_revision(&self, made_from: u64) -> Result<(), CommandError> {
+        match self.revision() == made_from {
+            true => Ok(()),
+            false => Err(CommandError::new(STALE).with_hint("try again")),
+        }
     }
 
     pub fn ensure_not_refused(&self) -> Result<(), CommandError> {
