@@ -2,6 +2,7 @@
 
 use crate::arguments::refused;
 use crate::change::add::draft::Draft;
+use crate::change::add::home_file::HomeFile;
 use crate::change::apply::{self, Consent, STALE};
 use crate::change::home_yaml::local_files::LocalFiles;
 use crate::change::home_yaml::{self, HomeCopy};
@@ -43,6 +44,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
             of_home.write_scratch(scratch.path())?
         }
     };
+    let own_file = own.as_deref().map(|path| HomeFile::of(path, &state)).transpose()?;
     let complete = |file: &Path| {
         let files = LocalFiles::of(&of_home, file)?;
         files.replace_clashing(args.yes)?;
@@ -67,7 +69,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
             Ok(text) => text,
             Err(error) => break error,
         };
-        let copy = match own.as_deref().map(|file| Draft::of(file, &text)).transpose() {
+        let copy = match own_file.as_ref().map(|file| file.draft(&text)).transpose() {
             Ok(copy) => copy,
             Err(error) => break error,
         };
@@ -83,7 +85,9 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
                     is_applied = true;
                     copy.map_or(Ok(()), Draft::save)
                 };
-                match apply::carry_out(paths, proposal, &consent, &Default::default(), args.wait, save) {
+                let check = || own_file.iter().try_for_each(HomeFile::ensure_unchanged);
+                match apply::carry_out(paths, proposal, &consent, &Default::default(), args.wait, check, save)
+                {
                     Err(error) if !is_applied => error.text,
                     Ok(()) if !is_applied => break CommandError::new("the home does not have your text"),
                     done => return done,
@@ -180,14 +184,22 @@ pub fn change_for_page(
     }
     proposal.keep_folder();
     let consent = Consent { dry_run: !is_final, yes: true, keep_overrides: true };
-    apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || {
-        copy.map_or(Ok(()), Draft::save)?;
-        if let Some(file) = &own {
-            LocalFiles::of(&of_home, file)?.catch_up()?;
-            home_yaml::note_applied(paths, file, &text);
-        }
-        Ok(())
-    })
+    apply::carry_out(
+        paths,
+        proposal,
+        &consent,
+        &Default::default(),
+        Wait::default(),
+        || Ok(()),
+        || {
+            copy.map_or(Ok(()), Draft::save)?;
+            if let Some(file) = &own {
+                LocalFiles::of(&of_home, file)?.catch_up()?;
+                home_yaml::note_applied(paths, file, &text);
+            }
+            Ok(())
+        },
+    )
 }
 
 /// Whether it loses data, or removes a radiator, a volume or a service's backups.

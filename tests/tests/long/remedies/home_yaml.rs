@@ -126,6 +126,16 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
         typed(bureau, "echo 'hom: a' >bad.yaml; ! TERM=xterm NO_COLOR=1 thermidor apply bad.yaml", "")?;
     ensure!(said.contains("unknown key") && !said.contains('\x1b'));
 
+    // The own file is saved while the editor is open. Both texts stay.
+    let editor = "VISUAL=\"echo '# saved' >>home.yaml; echo '# typed' >>\"";
+    let line = format!(
+        "mkdir twice; cd twice; thermidor home-yaml --update; ! {editor} thermidor edit --yes; grep '# saved' home.yaml"
+    );
+    let said = typed(bureau, &line, "")?;
+    let kept =
+        said.split_once("your text is in ").and_then(|it| it.1.split(' ').next()).context("no hint")?;
+    typed(bureau, &format!("grep '# typed' {kept}"), "")?;
+
     // The home changes while `add` waits for its answers.
     let add = "! thermidor add greeter --name late --answers slow --yes";
     let edit = "VISUAL=\"sed -i '1i # meanwhile'\" thermidor edit --yes";

@@ -109,7 +109,7 @@ impl<'a> HomeFile<'a> {
     }
 
     /// Fails if the file has changed since it was read.
-    pub fn draft(&self, text: &str) -> Result<Draft, CommandError> {
+    pub fn ensure_unchanged(&self) -> Result<(), CommandError> {
         let (file, name) = (self.path, self.path.display());
         let is_as_before = match self.is_new {
             true => !file.exists(),
@@ -119,7 +119,12 @@ impl<'a> HomeFile<'a> {
             let text = format!("{name} was changed meanwhile; nothing was changed by this command");
             return Err(CommandError::new(text).with_hint("run it again"));
         }
-        Draft::of(file, text)
+        Ok(())
+    }
+
+    pub fn draft(&self, text: &str) -> Result<Draft, CommandError> {
+        self.ensure_unchanged()?;
+        Draft::of(self.path, text)
     }
 
     /// Sets the secrets, applies the proposal, and writes its text to the file.

@@ -96,18 +96,20 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
             false => Proposal::new(paths, file, text, |_, _| args.consent.keep_overrides)?,
         };
         proposal.find_edits(paths, args)?;
-        carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()))?;
+        carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()), || Ok(()))?;
     }
     if args.pull { renew_images(paths) } else { Ok(()) }
 }
 
-/// Shows the plan, asks, and applies it. `applied` runs as soon as the home has the text.
+/// Shows the plan, asks, and applies it. `confirmed` may still refuse after the question, and `applied` runs as soon
+/// as the home has the text.
 pub fn carry_out(
     paths: &Paths,
     mut proposal: Proposal,
     consent: &Consent,
     images: &ChangedImageArgs,
     wait: Wait,
+    confirmed: impl FnOnce() -> Result<(), CommandError>,
     applied: impl FnOnce() -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     proposal.show(&[]);
@@ -128,6 +130,7 @@ pub fn carry_out(
         eprintln!("This machine lacks a build context, which applying the file brings back.");
     }
     proposal.confirm(consent)?;
+    confirmed()?;
     let copies = std::mem::take(&mut proposal.copies);
     let before = proposal.state.spec();
     let changed = proposal
