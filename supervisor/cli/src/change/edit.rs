@@ -74,8 +74,11 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
             Err(error) => break error,
         };
         let borrowed = own.as_deref().map(complete).transpose();
-        let proposal =
-            borrowed.and_then(|_borrowed| apply::Proposal::of(paths, &file, text, args.keep_overrides));
+        let proposal = borrowed.and_then(|borrowed| {
+            let mut proposal = apply::Proposal::of(paths, &file, text, args.keep_overrides)?;
+            borrowed.iter().for_each(|borrowed| proposal.note_borrowed(borrowed));
+            Ok(proposal)
+        });
         let why = match proposal {
             Ok(proposal) if proposal.revision() != declared.revision => break CommandError::new(STALE),
             Ok(mut proposal) => {

@@ -80,7 +80,8 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
         greets(home, salon.address(), 8080, greeting)?;
     }
 
-    edit_with(salon, "thermidor edit", "power: 22", "power: 23")?;
+    let said = edit_with(salon, "cd /run/mine; rm -r third; thermidor edit", "power: 22", "power: 23")?;
+    ensure!(said.contains("The project of third is not on this machine"));
     typed(
         bureau,
         "sed -i 's/power: 22/power: 99/' home.yaml; thermidor add greeter --name sixth --set TITLE=e --yes",
