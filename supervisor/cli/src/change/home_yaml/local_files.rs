@@ -307,13 +307,20 @@ impl<'a> LocalFiles<'a> {
         for path in
             self.those(&[Standing::Edited]).into_iter().chain((text != of_home).then_some(file.as_path()))
         {
-            eprintln!(
-                "{} still differs from the home's, because you have changed it. To drop that change, delete the file and run this again.",
-                path.display()
-            );
+            eprintln!("{} {}", path.display(), self.why_it_differs(path));
         }
         self.note(of_home)?;
         Ok(is_clean)
+    }
+
+    /// A file outside the folders may belong to the machine, so nobody is told to delete it.
+    fn why_it_differs(&self, path: &Path) -> &'static str {
+        match self.is_outside(path) {
+            true => "differs from the home's. It stays as it is, because it is outside your folders.",
+            false => {
+                "still differs from the home's, because you have changed it. To drop that change, delete the file and run this again."
+            }
+        }
     }
 
     fn set_aside(&self, files: &[&Path], why: &str) -> Result<(), CommandError> {
@@ -362,5 +369,15 @@ mod tests {
         assert_eq!(clashes(), 0);
         fs::File::open(&env).unwrap().set_modified(UNIX_EPOCH).unwrap();
         assert_eq!(clashes(), 1, "the home's version was applied later, from elsewhere");
+    }
+
+    #[test]
+    fn nobody_is_told_to_delete_a_file_of_the_machine() {
+        let dir = tempfile::tempdir().unwrap();
+        let (paths, state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        let copy = HomeCopy { paths: &paths, state: &state, tree: None };
+        let files = LocalFiles::of(&copy, &dir.path().join("home/home.yaml")).unwrap();
+        let advises_deletion = |name: &str| files.why_it_differs(&dir.path().join(name)).contains("delete");
+        assert_eq!(["home/.env", "etc/cert.pem"].map(advises_deletion), [true, false]);
     }
 }
