@@ -7,7 +7,7 @@ use crate::change::apply;
 use crate::change::apply::{Consent, Proposal};
 use crate::change::home_yaml::HomeCopy;
 use crate::change::home_yaml::borrowed_files::BorrowedFiles;
-use crate::change::home_yaml::local_files::{LocalFiles, predates_last_apply};
+use crate::change::home_yaml::local_files::LocalFiles;
 use crate::every_day::checks::print_step;
 use std::fmt::Write as _;
 use std::io::IsTerminal;
@@ -62,18 +62,16 @@ impl<'a> HomeFile<'a> {
         consent: &Consent,
     ) -> Result<Self, CommandError> {
         let copy = HomeCopy::of(paths, state)?;
-        let (file, files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
+        let (file, mut files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
         if !consent.dry_run {
-            if files.clashes_with(&file.text) || !files.clashing().is_empty() {
-                // A script may have generated these files just now, and then means what they say.
-                let is_script = consent.yes || !std::io::stdin().is_terminal();
-                if !is_script || files.is_tracked() || predates_last_apply(state, path) != Some(false) {
-                    files.update(consent.yes)?;
-                    return Self::of(path, state);
-                }
+            if (consent.yes || !std::io::stdin().is_terminal()) && files.trust_new_files(&file.text) {
                 eprintln!(
                     "warning: these files are new to the home and differ from its own, so this may undo a change. In a new clone, first run `thermidor home-yaml --update`"
                 );
+            }
+            if files.clashes_with(&file.text) || !files.clashing().is_empty() {
+                files.update(consent.yes)?;
+                return Self::of(path, state);
             }
             files.catch_up()?;
         }

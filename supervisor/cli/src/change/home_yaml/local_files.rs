@@ -9,7 +9,7 @@ use crate::change::add::draft::Draft;
 use crate::change::apply;
 use crate::console::output::ensure_confirmed;
 use crate::every_day::checks::is_witness;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::IsTerminal;
 use std::os::unix::fs::{MetadataExt, lchown};
@@ -18,8 +18,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use thermidor_api::CommandError;
 use thermidor_app_data::archive::EntryBody;
 use thermidor_app_data::origins::resolve;
+use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
+use thermidor_model::memory::TOLD_FOR_MS;
 use thermidor_model::spec::SHELL_FILE;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub struct LocalFiles<'a> {
     /// The folder that gets the copies of files that are replaced.
     pub(super) aside_in: PathBuf,
     known: CommonVersions,
+    /// Files whose past is unknown, and which count as edits of the home's all the same.
+    trusted: BTreeSet<PathBuf>,
 }
 
 pub fn whole(path: &Path) -> Result<PathBuf, CommandError> {
@@ -67,10 +71,14 @@ pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
     projects(state, file).into_iter().filter(|folder| is_missing(folder)).collect()
 }
 
-/// `None`: one of the two times is unknown.
+/// `None`: that is unknown. An apply that the home has forgotten was before all that it still remembers.
 pub fn predates_last_apply(state: &State, file: &Path) -> Option<bool> {
-    let applied = UNIX_EPOCH + Duration::from_millis(state.last_told("apply")?.at_ms);
-    Some(file.metadata().ok()?.modified().ok()? < applied)
+    let modified = file.metadata().ok()?.modified().ok()?;
+    let predates = |at_ms| modified < UNIX_EPOCH + Duration::from_millis(at_ms);
+    match state.last_told("apply") {
+        Some(applied) => Some(predates(applied.at_ms)),
+        None => (!predates(unix_ms().saturating_sub(TOLD_FOR_MS))).then_some(false),
+    }
 }
 
 /// Whether nothing was applied since these files were last found up to date. It reads none of them.
@@ -89,7 +97,8 @@ impl<'a> LocalFiles<'a> {
             entries.remove(&file);
         }
         let aside_in = file.with_file_name("");
-        Ok(Self { paths, state, file, entries, aside_in, known: CommonVersions::load(paths, state) })
+        let known = CommonVersions::load(paths, state);
+        Ok(Self { paths, state, file, entries, aside_in, known, trusted: BTreeSet::new() })
     }
 
     /// Whether this home.yaml was ever applied or updated.
@@ -100,7 +109,25 @@ impl<'a> LocalFiles<'a> {
     /// The text of home.yaml with the home's changes, if they can be merged.
     pub fn merged(&self, text: &str) -> Option<String> {
         let declared = self.state.declared.as_ref().filter(|_| !is_witness(self.paths))?;
-        self.known.merged(&self.file, text, &declared.text)
+        match self.trusted.contains(&self.file) {
+            true => Some(text.to_owned()),
+            false => self.known.merged(&self.file, text, &declared.text),
+        }
+    }
+
+    /// A script means what it has written since the last apply, also where no record shows from which version it has
+    /// begun. If that is a new home.yaml, it means the files around it too. Returns whether there are any such files.
+    pub fn trust_new_files(&mut self, text: &str) -> bool {
+        let is_new = |path: &Path| predates_last_apply(self.state, path) == Some(false);
+        let is_generated = !self.is_tracked() && is_new(&self.file);
+        let mut new = self.those(&[Standing::Unknown]);
+        if self.known.texts.get(&self.file).is_none_or(String::is_empty) && self.clashes_with(text) {
+            new.push(&self.file);
+        }
+        let trusted =
+            new.into_iter().filter(|path| is_generated || is_new(path)).map(PathBuf::from).collect();
+        self.trusted = trusted;
+        !self.trusted.is_empty()
     }
 
     fn is_outside(&self, path: &Path) -> bool {
@@ -130,7 +157,7 @@ impl<'a> LocalFiles<'a> {
             _ if !path.is_file() || path.is_symlink() => Standing::Edited,
             // It may belong to the machine, as a certificate in /etc does.
             (None, _) if self.is_outside(path) => Standing::Edited,
-            (None, _) if self.is_edit_after_upgrade(path) => Standing::Edited,
+            (None, _) if self.trusted.contains(path) || self.is_edit_after_upgrade(path) => Standing::Edited,
             (None, _) => Standing::Unknown,
             (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
             (_, EntryBody::File(bytes)) if self.known.former.get(path) == Some(&hash(&bytes[..])) => {
@@ -369,6 +396,33 @@ mod tests {
         assert_eq!(clashes(), 0);
         fs::File::open(&env).unwrap().set_modified(UNIX_EPOCH).unwrap();
         assert_eq!(clashes(), 1, "the home's version was applied later, from elsewhere");
+    }
+
+    #[test]
+    fn what_a_script_has_just_written_is_no_clash_even_if_the_last_apply_is_forgotten() {
+        let dir = tempfile::tempdir().unwrap();
+        let (paths, mut state) = (Paths::of(dir.path()), thermidor_model::testing::home_of(1));
+        state.declared.as_mut().unwrap().text = "a: 1\n".into();
+        state.memory = Default::default();
+        assert!(state.last_told("apply").is_none());
+        let (file, env) = (dir.path().join("home.yaml"), dir.path().join(".env"));
+        let files = BTreeMap::from([(".env".to_owned(), "A=1".to_owned())]);
+        let sources = SourceFiles { name: "home.yaml".into(), files, ..SourceFiles::default() };
+        let tree = Some(crate::change::home_yaml::tree(&paths, &state, &sources).unwrap());
+        let copy = HomeCopy { paths: &paths, state: &state, tree };
+        let clashes = || {
+            let mut files = LocalFiles::of(&copy, &file).unwrap();
+            files.trust_new_files("a: 2\n");
+            (files.clashes_with("a: 2\n"), files.clashing().len())
+        };
+        fs::write(&file, "a: 2\n").unwrap();
+        fs::write(&env, "A=2").unwrap();
+        assert_eq!(clashes(), (false, 0), "they were generated in a new folder");
+        let record = BTreeMap::from([(&file, hash("a: 0\n"))]);
+        fs::write(paths.data.join("applied-files.json"), serde_json::to_vec(&record).unwrap()).unwrap();
+        assert_eq!(clashes(), (false, 0), "the home was changed elsewhere before the upgrade");
+        fs::File::open(&file).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        assert_eq!(clashes(), (true, 0), "home.yaml is merely old");
     }
 
     #[test]
