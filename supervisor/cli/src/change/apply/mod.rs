@@ -324,7 +324,7 @@ impl Proposal {
     pub fn warn_if_old(&self, paths: &Paths, text: &str) -> Result<(), CommandError> {
         old_copy::of_all(paths, &self.state, &self.file, text)?
             .iter()
-            .for_each(|words| eprintln!("warning: {words}"));
+            .for_each(|warning| eprintln!("warning: {}", warning.words));
         Ok(())
     }
 

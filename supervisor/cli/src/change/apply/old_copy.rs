@@ -1,14 +1,26 @@
 //! Notices a home.yaml that lacks what was applied from elsewhere since. Applying it would undo that.
 
-use crate::change::home_yaml::local_files::{LocalFiles, is_current, predates_last_apply};
+use crate::change::home_yaml::local_files::{LocalFiles, is_current, lacking_lines, predates_last_apply};
 use crate::change::home_yaml::{HomeCopy, ensure_no_witness};
 use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
 
-/// The warning, if home.yaml or a file of its projects is older than the home's.
-pub fn of_all(paths: &Paths, state: &State, file: &Path, text: &str) -> Result<Option<String>, CommandError> {
+#[derive(Debug, PartialEq)]
+pub struct Warning {
+    pub words: String,
+    /// Otherwise the difference may be the very edit that the person wants to apply.
+    is_certain: bool,
+}
+
+/// The warning, if home.yaml or a file of its projects is older than the home's, or may be.
+pub fn of_all(
+    paths: &Paths,
+    state: &State,
+    file: &Path,
+    text: &str,
+) -> Result<Option<Warning>, CommandError> {
     if is_current(paths, state, file) {
         return Ok(None);
     }
@@ -16,7 +28,19 @@ pub fn of_all(paths: &Paths, state: &State, file: &Path, text: &str) -> Result<O
     let (files, name) = (LocalFiles::of(&copy, file)?, file.display());
     let what = of_text(&files, state, file, text)
         .or_else(|| Some(format!("the home has a newer version of {}", files.outdated().first()?.display())));
-    Ok(what.map(|what| format!("{what}, so this may undo a change. `thermidor home-yaml --update {name}` brings your files up to date")))
+    let remedy = format!("`thermidor home-yaml --update {name}` brings your files up to date");
+    if let Some(what) = what {
+        return Ok(Some(Warning {
+            words: format!("{what}, so this may undo a change. {remedy}"),
+            is_certain: true,
+        }));
+    }
+    let doubtful = Vec::from_iter(files.doubtful(text).iter().map(|path| path.display().to_string()));
+    let words = format!(
+        "the home can't tell whether {} began as its latest version. If the plan shows only your own changes, all is well. Otherwise {remedy}",
+        doubtful.join(" or ")
+    );
+    Ok((!doubtful.is_empty()).then_some(Warning { words, is_certain: false }))
 }
 
 /// Returns the text to apply. A script applies its files as they are, with a warning.
@@ -28,9 +52,10 @@ pub fn offer_update(
 ) -> Result<String, CommandError> {
     // Errors in the file are reported without a daemon too, and the missing daemon after them.
     let Ok(state) = client::ask(paths, request::State) else { return Ok(text) };
-    let Some(words) = of_all(paths, &state, file, &text)? else { return Ok(text) };
+    let Some(Warning { words, is_certain }) = of_all(paths, &state, file, &text)? else { return Ok(text) };
     eprintln!("warning: {words}");
-    if consent.yes || consent.dry_run || !crate::console::output::confirmed("Do that first?")? {
+    if !is_certain || consent.yes || consent.dry_run || !crate::console::output::confirmed("Do that first?")?
+    {
         return Ok(text);
     }
     ensure_no_witness(paths)?;
@@ -46,8 +71,7 @@ pub fn offer_update(
 
 /// Says so if home.yaml lacks a change of the home. A file that was never seen before is judged by its date.
 fn of_text(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Option<String> {
-    let present = &state.declared.as_ref()?.text;
-    let lacking = present.lines().filter(|line| !text.lines().any(|own| own.trim() == line.trim())).count();
+    let lacking = lacking_lines(text, &state.declared.as_ref()?.text);
     let is_older = if files.is_tracked() {
         files.clashes_with(text) || files.merged(text)? != text
     } else {
@@ -71,12 +95,16 @@ mod tests {
         // At this level the home keeps no other files, so no daemon is asked.
         state.feature_level = 0;
         let warning = |state: &State, text: &str| of_all(&paths, state, &file, text).unwrap();
-        assert_eq!(warning(&state, "a: 2\n"), None, "it was written after the last apply");
+        assert!(
+            !warning(&state, "a: 2\n").unwrap().is_certain,
+            "it is an edit, or a new clone of an old file"
+        );
+        assert_eq!(warning(&state, "a: 1\nb: 1\n"), None, "it only adds to the home's");
         LocalFiles::of(&HomeCopy::of(&paths, &state).unwrap(), &file).unwrap().note("a: 1\n").unwrap();
         state.declared.as_mut().unwrap().revision += 1;
         assert_eq!(warning(&state, "a: 2\n"), None, "it is an edit of the present text");
         state.declared.as_mut().unwrap().text = "a: 1\nb: 1\n".into();
-        assert!(warning(&state, "a: 1\nc: 1\n").unwrap().contains("lacks 1 of its lines"));
+        assert!(warning(&state, "a: 1\nc: 1\n").unwrap().words.contains("lacks 1 of its lines"));
         assert_eq!(warning(&state, "c: 1\na: 1\nb: 1\n"), None, "it has caught up");
     }
 }

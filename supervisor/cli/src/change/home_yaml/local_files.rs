@@ -81,6 +81,11 @@ pub fn predates_last_apply(state: &State, file: &Path) -> Option<bool> {
     }
 }
 
+pub fn lacking_lines(own: &str, of_home: &str) -> usize {
+    let own = BTreeSet::from_iter(own.lines().map(str::trim));
+    of_home.lines().filter(|line| !own.contains(line.trim())).count()
+}
+
 /// Whether nothing was applied since these files were last found up to date. It reads none of them.
 pub fn is_current(paths: &Paths, state: &State, file: &Path) -> bool {
     let known = whole(file).ok().and_then(|file| CommonVersions::load(paths, state).revisions.remove(&file));
@@ -183,7 +188,21 @@ impl<'a> LocalFiles<'a> {
         self.those(&[Standing::BothChanged, Standing::Unknown])
     }
 
-    /// Sets those aside, and takes the home's.
+    /// The files whose past is unknown, and which lack something that the home's have.
+    pub fn doubtful(&self, text: &str) -> Vec<&Path> {
+        let mut all = self.those(&[Standing::Unknown]);
+        all.retain(|path| match (&self.entries[*path].body, apply::read(path)) {
+            (EntryBody::File(bytes), Ok(own)) => {
+                lacking_lines(&own, &String::from_utf8_lossy(&bytes[..])) > 0
+            }
+            _ => true,
+        });
+        let lacks_lines = self.state.declared.as_ref().is_some_and(|it| lacking_lines(text, &it.text) > 0);
+        all.extend((lacks_lines && self.clashes_with(text)).then_some(self.file.as_path()));
+        all
+    }
+
+    /// Sets the clashing files aside, and takes the home's.
     pub fn replace_clashing(&self, yes: bool) -> Result<(), CommandError> {
         let clashing = self.clashing();
         self.displace(&clashing, yes)?;
@@ -391,6 +410,8 @@ mod tests {
         let clashes = || LocalFiles::of(&copy, &file).unwrap().clashing().len();
         fs::write(&env, "A=2").unwrap();
         assert_eq!(clashes(), 1, "it may be a fresh clone of old files");
+        let text = &state.declared.as_ref().unwrap().text;
+        assert_eq!(LocalFiles::of(&copy, &file).unwrap().doubtful(text), [env.as_path()]);
         let record = BTreeMap::from([(&file, hash(&state.declared.as_ref().unwrap().text))]);
         fs::write(paths.data.join("applied-files.json"), serde_json::to_vec(&record).unwrap()).unwrap();
         assert_eq!(clashes(), 0);
