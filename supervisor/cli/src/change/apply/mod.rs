@@ -39,8 +39,8 @@ use thermidor_host::paths::Paths;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::{HomeSpec, VolumeSpec};
-use thermidor_model::state::{Overrides, Role, State};
-use thermidor_model::{ServiceName, VolumeName};
+use thermidor_model::state::{Role, State};
+use thermidor_model::{RadiatorName, ServiceName, VolumeName};
 use thermidor_network::PortHolder;
 use thermidor_services::recipe;
 use thermidor_yaml::{Difference, FormerDeclaration, Notice};
@@ -91,10 +91,8 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
             false => e,
         })?;
         let text = old_copy::offer_update(paths, file, text, &args.consent)?;
-        let mut proposal = match std::io::stdin().is_terminal() && !args.consent.yes {
-            true => Proposal::of(paths, file, text, args.consent.keep_overrides)?,
-            false => Proposal::new(paths, file, text, |_, _| args.consent.keep_overrides)?,
-        };
+        let ends = EndedTargets::by_apply(&args.consent, std::io::stdin().is_terminal());
+        let mut proposal = Proposal::new(paths, file, text, ends)?;
         proposal.find_edits(paths, args)?;
         carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()), || Ok(()))?;
     }
@@ -213,7 +211,7 @@ pub struct Proposal {
     sources: SourceFiles,
     kept_sources: Option<SourceFiles>,
     state: State,
-    keep_overrides: bool,
+    ends: EndedTargets,
     pub difference: Difference,
     /// To be run after [`Self::execute`].
     pub copies: PendingCopies,
@@ -225,17 +223,13 @@ pub struct Proposal {
 
 impl Proposal {
     /// Checks a text as the content of a file, which may not have it yet, and compares it with the home. Targets that
-    /// people have set stay, unless the text changes the `comfort:` of such a room.
+    /// people have set stay, except in a room whose `comfort:` the text changes.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
-        Self::new(paths, file, text, |state, spec| keep_overrides || !changes_overridden_comfort(state, spec))
+        let ends = if keep_overrides { EndedTargets::None } else { EndedTargets::OfEditedRooms };
+        Self::new(paths, file, text, ends)
     }
 
-    fn new(
-        paths: &Paths,
-        file: &Path,
-        text: String,
-        keeps_overrides: impl Fn(&State, &HomeSpec) -> bool,
-    ) -> Result<Self, CommandError> {
+    fn new(paths: &Paths, file: &Path, text: String, ends: EndedTargets) -> Result<Self, CommandError> {
         let state: Result<State, CommandError> = client::ask(paths, request::State);
         let borrowed = state
             .as_ref()
@@ -268,8 +262,7 @@ impl Proposal {
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
         let home: HomeStatus = client::ask(paths, request::Status)?;
-        let keep_overrides = keeps_overrides(&state, &spec);
-        let mut difference = compared(old, &spec, &state, &home, keep_overrides);
+        let mut difference = compared(old, &spec, &state, &home, ends);
         folders.add_to(&mut difference);
         if let Some(old) = old {
             let former =
@@ -299,7 +292,7 @@ impl Proposal {
             sources,
             kept_sources,
             state,
-            keep_overrides,
+            ends,
             difference,
             copies,
             followed: folders.followed,
@@ -462,16 +455,26 @@ impl Proposal {
 
     pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
         certificates::seal(paths, &self.keys)?;
+        // A declaration clears either all targets or none.
+        let ended = match self.ends {
+            EndedTargets::OfEditedRooms => self.ends.rooms(&self.state, &self.spec),
+            EndedTargets::None | EndedTargets::All => Vec::new(),
+        };
         let apply = request::Apply {
             revision_was: self.revision(),
             text: self.text.clone(),
             spec: Box::new(self.spec),
-            keep_overrides: self.keep_overrides,
+            keep_overrides: self.ends != EndedTargets::All,
             contexts: self.contexts,
             sources: Some(Box::new(self.sources)),
         };
         // Passing build contexts to the other radiators may take minutes.
         client::wait_for(paths, apply)?;
+        for room in ended {
+            if let Err(e) = client::ask(paths, request::Target { radiator: room.clone(), celsius: None }) {
+                eprintln!("warning: {room} keeps the target that was set by command: {}", e.text);
+            }
+        }
         note_applied(paths, &self.file, &self.text);
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
@@ -563,11 +566,33 @@ pub fn pack_contexts(
     Ok(packed)
 }
 
-fn changes_overridden_comfort(state: &State, new: &HomeSpec) -> bool {
-    state.overrides.targets_c.keys().any(|room| {
-        let [old, new] = [state.spec(), Some(new)].map(|spec| spec?.radiators.get(room)?.comfort.as_ref());
-        old != new
-    })
+/// Which of the targets that people have set end with a declaration.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EndedTargets {
+    None,
+    OfEditedRooms,
+    All,
+}
+
+impl EndedTargets {
+    /// A script relies on getting the temperatures of its file.
+    fn by_apply(consent: &Consent, is_terminal: bool) -> Self {
+        match () {
+            () if consent.keep_overrides => Self::None,
+            () if is_terminal && !consent.yes => Self::OfEditedRooms,
+            () => Self::All,
+        }
+    }
+
+    /// A room without a `comfort:` has no other target, and keeps its own.
+    fn rooms(self, state: &State, new: &HomeSpec) -> Vec<RadiatorName> {
+        let ends = |room: &&RadiatorName| {
+            let [old, new] =
+                [state.spec(), Some(new)].map(|spec| spec?.radiators.get(*room)?.comfort.as_ref());
+            new.is_some() && (self == Self::All || (self == Self::OfEditedRooms && old != new))
+        };
+        state.overrides.targets_c.keys().filter(ends).cloned().collect()
+    }
 }
 
 /// The changes that the new declaration makes. Overrides that are kept are none of them.
@@ -576,12 +601,11 @@ fn compared(
     new: &HomeSpec,
     state: &State,
     home: &HomeStatus,
-    keep_overrides: bool,
+    ends: EndedTargets,
 ) -> Difference {
     let mut now = state.clone();
-    if keep_overrides {
-        now.overrides = Overrides::default();
-    }
+    let ended = ends.rooms(state, new);
+    now.overrides.targets_c.retain(|room, _| ended.contains(room));
     for line in &home.volumes {
         if let (Some(volume), Some(has_bytes)) =
             (now.volumes.get_mut(line.name.as_str()), line.not_grown_bytes)

@@ -2,6 +2,7 @@
 
 use super::*;
 use std::collections::BTreeMap;
+use thermidor_model::state::Overrides;
 use thermidor_model::testing::{box_volume, declare, done, serving_home};
 
 fn home(services: &str) -> HomeSpec {
@@ -38,10 +39,10 @@ fn keeping_overrides_is_no_consent_to_a_removal() {
         Overrides { targets_c: [("salon".parse().unwrap(), 25.5)].into(), ..Overrides::default() };
     let state = State { overrides, ..State::default() };
     let status = HomeStatus::of(&state, None);
-    let compared = |new, keep| compared(Some(&old), new, &state, &status, keep);
-    assert!(compared(&old, false).needs_consent(), "it would clear an override");
-    assert!(compared(&old, true).is_empty());
-    assert!(compared(&new, true).needs_consent(), "it removes a service");
+    let compared = |new, ends| compared(Some(&old), new, &state, &status, ends);
+    assert!(compared(&old, EndedTargets::All).needs_consent(), "it would clear an override");
+    assert!(compared(&old, EndedTargets::None).is_empty());
+    assert!(compared(&new, EndedTargets::None).needs_consent(), "it removes a service");
 }
 
 /// A home of three that serves, and the refusals to give its volume another size. Every disk has 4 GiB; the active
@@ -54,7 +55,7 @@ fn refusals(state: &State, has_bytes: u64, wanted_bytes: u64) -> Vec<String> {
     let old = state.spec().unwrap();
     let mut new = old.clone();
     new.volumes.get_mut(&box_volume()).unwrap().size_bytes = wanted_bytes;
-    compared(Some(old), &new, state, &home, false).refusals
+    compared(Some(old), &new, state, &home, EndedTargets::All).refusals
 }
 
 #[test]
@@ -80,14 +81,23 @@ fn a_size_that_no_disk_can_hold_is_refused_and_one_that_was_never_reached_is_tak
 }
 
 #[test]
-fn only_an_edit_of_its_comfort_ends_the_target_of_a_room() {
-    let mut state = serving_home(3, 1);
-    state.declared.as_mut().unwrap().spec = home("");
-    state.overrides.targets_c.insert("salon".parse().unwrap(), 25.5);
-    let mut new = home("services: { notes: { image: notes } }");
-    assert!(!changes_overridden_comfort(&state, &new));
-    new.radiators.get_mut("salon").unwrap().comfort.as_mut().unwrap().target_c = 19.0;
-    assert!(changes_overridden_comfort(&state, &new));
+fn a_person_ends_only_the_target_of_an_edited_room_and_a_script_ends_all() {
+    let [bureau, salon] = ["bureau", "salon"].map(|name| name.parse::<RadiatorName>().unwrap());
+    let (mut state, mut old) = (serving_home(3, 1), home(""));
+    old.radiators.insert(bureau.clone(), old.radiators[&salon].clone());
+    let mut new = old.clone();
+    new.radiators.get_mut(&salon).unwrap().comfort.as_mut().unwrap().target_c = 19.0;
+    state.declared.as_mut().unwrap().spec = old;
+    state.overrides.targets_c = [(bureau.clone(), 23.0), (salon.clone(), 25.5)].into();
+    let ended = |is_terminal, yes, keep_overrides| {
+        EndedTargets::by_apply(&Consent { dry_run: false, yes, keep_overrides }, is_terminal)
+            .rooms(&state, &new)
+    };
+    let both = [bureau, salon];
+    assert_eq!(ended(true, false, false), both[1..]);
+    assert_eq!(ended(true, true, false), both);
+    assert_eq!(ended(false, false, false), both);
+    assert!(ended(false, true, true).is_empty());
 }
 
 #[test]
