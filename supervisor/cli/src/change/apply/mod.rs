@@ -90,9 +90,12 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
             true => e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator"),
             false => e,
         })?;
-        let text = old_copy::offer_update(paths, file, text, &args.consent)?;
+        let (text, doubt) = old_copy::offer_update(paths, file, text, &args.consent)?;
         let ends = EndedTargets::by_apply(&args.consent, std::io::stdin().is_terminal());
         let mut proposal = Proposal::new(paths, file, text, ends)?;
+        if let Some(words) = doubt.filter(|_| !proposal.difference.is_empty()) {
+            eprintln!("warning: {words}");
+        }
         proposal.find_edits(paths, args)?;
         carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()), || Ok(()))?;
     }

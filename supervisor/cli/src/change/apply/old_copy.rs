@@ -43,25 +43,27 @@ pub fn of_all(
     Ok((!doubtful.is_empty()).then_some(Warning { words, is_certain: false }))
 }
 
-/// Returns the text to apply. A script applies its files as they are, with a warning.
+/// Returns the text to apply, and a warning that is of use only beside a plan. A script applies its files as they
+/// are, with a warning.
 pub fn offer_update(
     paths: &Paths,
     file: &Path,
     text: String,
     consent: &super::Consent,
-) -> Result<String, CommandError> {
+) -> Result<(String, Option<String>), CommandError> {
     // Errors in the file are reported without a daemon too, and the missing daemon after them.
-    let Ok(state) = client::ask(paths, request::State) else { return Ok(text) };
-    let Some(Warning { words, is_certain }) = of_all(paths, &state, file, &text)? else { return Ok(text) };
-    eprintln!("warning: {words}");
-    if !is_certain || consent.yes || consent.dry_run || !crate::console::output::confirmed("Do that first?")?
-    {
-        return Ok(text);
+    let Ok(state) = client::ask(paths, request::State) else { return Ok((text, None)) };
+    match of_all(paths, &state, file, &text)? {
+        Some(Warning { words, is_certain: true }) => eprintln!("warning: {words}"),
+        doubt => return Ok((text, doubt.map(|it| it.words))),
+    }
+    if consent.yes || consent.dry_run || !crate::console::output::confirmed("Do that first?")? {
+        return Ok((text, None));
     }
     ensure_no_witness(paths)?;
     let copy = HomeCopy::of(paths, &state)?;
     match LocalFiles::of(&copy, file)?.update(true)? {
-        true => super::read(file),
+        true => Ok((super::read(file)?, None)),
         false => Err(CommandError::new(
             "the files are up to date, but without some of your edits; nothing was applied",
         )
