@@ -133,8 +133,10 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
         "mkdir twice; cd twice; thermidor home-yaml --update; ! {editor} thermidor edit --yes; grep '# saved' home.yaml"
     );
     let said = typed(bureau, &line, "")?;
-    let kept =
-        said.split_once("your text is in ").and_then(|it| it.1.split(' ').next()).context("no hint")?;
+    let kept = said
+        .split_once("your text is in")
+        .and_then(|it| it.1.split_whitespace().next())
+        .context("no hint")?;
     typed(bureau, &format!("grep '# typed' {kept}"), "")?;
 
     // The home changes while `add` waits for its answers.
