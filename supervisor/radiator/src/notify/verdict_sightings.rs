@@ -37,8 +37,8 @@ fn has_own_events(code: &ProblemCode) -> bool {
     )
 }
 
-/// Whether the radiator that would report a problem is away, the volume is not mounted, or the service or its web server
-/// has still not come back. Then it has not ended.
+/// Whether the radiator that would report a problem is away, the volume is not mounted or still lacks copies, or the
+/// service or its web server has still not come back. Then it has not ended.
 fn is_unknown(state: &State, id: &str, home: &HomeStatus) -> bool {
     let needed = services_of(state, id);
     let lines = home.services.iter().filter(|line| needed.contains(&line.name.as_str()));
@@ -49,6 +49,12 @@ fn is_unknown(state: &State, id: &str, home: &HomeStatus) -> bool {
             if ProblemCode::from(code.to_owned()) != ProblemCode::RadiatorUnreachable =>
         {
             home.radiators.iter().any(|line| line.name == name && line.power_w.is_none())
+        }
+        [code, "volume", name]
+            if ProblemCode::from(code.to_owned()) == ProblemCode::VolumeDegraded
+                && lacks_copies(state, name) =>
+        {
+            true
         }
         [_, "service", name] => {
             conditions.any(|(service, it)| is_absent(it) || service == name && it == Condition::Unhealthy)
@@ -435,6 +441,21 @@ mod tests {
         watched.tell(Weight::Mail, "volume/box", "box is in sync on cave");
         watched.pass(90, false);
         assert_eq!(watched.sent, [WITH_RESULT, "solved after 90 min: cave: the disk is nearly full"]);
+    }
+
+    #[test]
+    fn missing_copies_are_not_solved_when_their_first_event_is_forgotten() {
+        let mut watched = Watched::new();
+        watched.home.services.clear();
+        watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1].into();
+        watched.tell(Weight::Mail, "volume/box", "1 in sync, below its durability of 2");
+        watched.now += thermidor_model::memory::TOLD_FOR_MS / 2;
+        watched.tell(Weight::Mail, "problem/volume-degraded/volume/box", "it has one copy");
+        watched.now += thermidor_model::memory::TOLD_FOR_MS / 2 + HOUR_MS;
+        watched.tell(Weight::Note, "job", "a job has ended");
+        assert_eq!(watched.pass(5, false), [""; 0]);
+        watched.state.volumes.get_mut(&box_volume()).unwrap().in_sync = [1, 2].into();
+        assert!(watched.pass(5, false)[0].starts_with("solved"));
     }
 
     #[test]
