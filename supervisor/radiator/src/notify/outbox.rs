@@ -179,8 +179,8 @@ pub(crate) fn late_notes(state: &State, sent: &mut SentFailures) -> Vec<Event> {
 fn says_the_same(event: &Event, other: &Event) -> bool {
     event.key == other.key
         && match topic(event) {
-            // That a volume has too few copies, and that it has enough again, share a key.
-            "volume" => event.text == other.text,
+            // Missing copies and failed test restores end under the same key, and with the same weight.
+            "volume" | "drill" => event.text == other.text,
             _ => is_all_clear(event) == is_all_clear(other),
         }
 }
@@ -231,18 +231,21 @@ pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
     Some(Digest { up_to: fresh.last().map_or(first.number, |e| e.number), subject, body, headline, failures })
 }
 
-/// Topics whose events say how something is now.
-const STATES: [&str; 4] = ["sick", "well", "volume", "backup"];
+/// The key with which the trouble begins that an event is about.
+fn subject(event: &Event) -> String {
+    match Vec::from_iter(event.key.split('/'))[..] {
+        ["well", service] => format!("sick/{service}"),
+        ["relay", service, "works"] => format!("relay/{service}/fails"),
+        _ => event.key.clone(),
+    }
+}
 
 /// An event that was not sent because it repeated its key, and that is still the last word on its subject an hour later.
 /// It is told again, or a person would go on believing the message before it.
 pub fn last_word(state: &State, now_ms: UnixMs) -> Option<Command> {
-    let subject = |event: &Event| event.key.replacen("well/", "sick/", 1);
     let is_due = |event: &&Event| {
-        let has_state = STATES.contains(&topic(event)) || ENDED_BY_NOTE.contains(&topic(event));
         let age_ms = now_ms.saturating_sub(event.at_ms);
-        has_state
-            && is_sent(event)
+        is_sent(event)
             && event.number <= state.notified
             && (SAME_KEY_MS..2 * SAME_KEY_MS).contains(&age_ms)
             && !is_folded(state, event)
@@ -255,11 +258,9 @@ pub fn last_word(state: &State, now_ms: UnixMs) -> Option<Command> {
                 .rfind(|it| subject(it) == subject(event))
                 .is_some_and(|heard| heard.number != event.number && !says_the_same(event, heard))
     })?;
-    Some(Command::Tell {
-        weight: last.weight,
-        key: last.key.clone(),
-        text: format!("an hour ago: {}", last.text),
-    })
+    // A closing note is sent only because of its first words.
+    let when = if is_closing(&last.text) { "" } else { "an hour ago: " };
+    Some(Command::Tell { weight: last.weight, key: last.key.clone(), text: format!("{when}{}", last.text) })
 }
 
 #[cfg(test)]
@@ -315,31 +316,52 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_service_that_fails_again_within_the_hour_is_told_when_the_hour_is_over() {
-        let (mut state, minute) = (thermidor_model::testing::serving_home(3, 1), 60_000);
-        state.notified = state.events.back().unwrap().number;
-        let mut sent = Vec::new();
+    const MINUTE: u64 = 60_000;
+
+    /// What is sent in five hours. Each event has its minute.
+    fn sent(state: &mut State, events: &[(u64, Weight, &str, &str)]) -> String {
+        let mut sent = String::new();
         for at in 0..300 {
-            match at {
-                0 | 20 => tell(&mut state, at * minute, Weight::Mail, "sick/mail", "fails"),
-                5 => tell(&mut state, at * minute, Weight::Mail, "well/mail", "works"),
-                _ => {}
+            for (_, weight, key, text) in events.iter().filter(|event| event.0 == at) {
+                tell(state, at * MINUTE, *weight, key, text);
             }
-            if let Some(command) = last_word(&state, at * minute) {
-                state.apply(&Proposal { at_ms: at * minute, command });
+            if let Some(command) = last_word(state, at * MINUTE) {
+                state.apply(&Proposal { at_ms: at * MINUTE, command });
             }
-            if let Some(digest) = due_mail(&state, at * minute) {
+            if let Some(digest) = due_mail(state, at * MINUTE) {
                 state.notified = digest.up_to;
-                sent.push(digest.body);
+                sent.push_str(&digest.body);
             }
         }
-        assert_eq!(sent.concat(), "fails\nworks\nan hour ago: fails\n");
+        sent
+    }
 
-        // What was held back holds nothing back.
+    #[test]
+    fn the_last_word_on_a_trouble_that_returns_within_the_hour_is_true() {
+        let closed = "this no longer applies: fails";
+        for (key, weight, end_key, end) in [
+            ("sick/mail", Weight::Mail, "well/mail", "works"),
+            ("relay/mail/fails", Weight::Note, "relay/mail/works", "works"),
+            ("drill/mail/alpes", Weight::Mail, "drill/mail/alpes", "works"),
+            ("dkim/mail/failure", Weight::Note, "dkim/mail/failure", closed),
+            ("certificate/mail", Weight::Note, "certificate/mail", closed),
+        ] {
+            let fails = |at| (at, Weight::Mail, key, "fails");
+            let ends = |at| (at, weight, end_key, end);
+            let relapse = sent(&mut State::default(), &[fails(0), ends(5), fails(20)]);
+            assert_eq!(relapse, format!("fails\n{end}\nan hour ago: fails\n"), "{key}");
+            let second_end = sent(&mut State::default(), &[fails(0), ends(50), fails(70), ends(80)]);
+            let when = if end == closed { "" } else { "an hour ago: " };
+            assert_eq!(second_end, format!("fails\n{end}\nfails\n{when}{end}\n"), "{key}");
+        }
+    }
+
+    #[test]
+    fn what_was_held_back_holds_nothing_back() {
+        let mut state = State::default();
         let bodies = [400, 450, 500].map(|at| {
-            tell(&mut state, at * minute, Weight::Mail, "sick/mail", "fails");
-            let digest = due_mail(&state, (at + 1) * minute).unwrap();
+            tell(&mut state, at * MINUTE, Weight::Mail, "sick/mail", "fails");
+            let digest = due_mail(&state, (at + 1) * MINUTE).unwrap();
             state.notified = digest.up_to;
             digest.body
         });
