@@ -90,7 +90,7 @@ pub enum Feature {
     LeaseExtension,
     /// `backup_places:`, which task has failed, and merges that are counted and can be cancelled.
     BackupPlaces,
-    /// An event of the state machine says whether a problem begins or ends with it.
+    /// An event of the state machine says whether a problem begins or ends with it, and each beginning gets its end.
     EventTurns,
     /// Events about a DKIM key ask only for its RSA record.
     OneSignature,

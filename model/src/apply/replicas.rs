@@ -36,13 +36,13 @@ impl State {
         volume.set_version += 1;
         let version = volume.set_version;
         let (weight, text) = words(self, &self.volumes[name]);
-        self.record_turn(
-            at,
-            weight,
-            &format!("volume/{name}"),
-            text,
-            turn.filter(|_| weight == Weight::Mail),
-        );
+        let turn = turn.filter(|_| weight == Weight::Mail);
+        self.record_turn(at, weight, &format!("volume/{name}"), text, turn);
+        if turn == Some(Turn::Recovery) {
+            self.memory.degraded.remove(name);
+        } else if turn == Some(Turn::Failure) && self.has(Feature::EventTurns) {
+            self.memory.degraded.insert(name.clone());
+        }
         Ok(Outcome::Set(version))
     }
 
@@ -144,7 +144,8 @@ impl State {
             );
             // Enough replicas again is worth a mail, but not while a new volume gets its first ones.
             let last = state.last_told(&format!("volume/{name}")).filter(|_| state.has(Feature::Verdict));
-            let was_told = last.is_some_and(|event| event.weight == Weight::Mail);
+            let was_told = state.memory.degraded.contains(name)
+                || last.is_some_and(|event| event.weight == Weight::Mail);
             let fixed = there == volume.durability && (volume.set_version > 8 || was_told);
             (if fixed { Weight::Mail } else { Weight::Note }, text)
         })

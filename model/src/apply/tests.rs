@@ -193,6 +193,24 @@ fn a_failover_removes_the_old_active_from_the_in_sync_set_unless_it_is_the_last(
 }
 
 #[test]
+fn missing_copies_get_their_all_clear_although_a_note_has_replaced_their_event() {
+    let level = crate::Feature::EventTurns.level();
+    for (level, weight) in [(level, Weight::Mail), (level - 1, Weight::Note)] {
+        let mut home = TestHome::with_mail();
+        home.0.feature_level = level;
+        home.activate(0, 1, ActivationReason::Start);
+        home.join_set(2);
+        assert_eq!(home.0.events.back().unwrap().weight, Weight::Note, "the volume is new");
+        home.activate(1, 2, ActivationReason::Failover);
+        let set_was = home.set();
+        home.apply(Command::RemoveReplica { volume: box_volume(), set_was, node: 1 });
+        assert_eq!(home.join_set(3), Outcome::Set(7));
+        assert_eq!(home.0.events.back().unwrap().weight, weight);
+        assert!(home.0.memory.degraded.is_empty());
+    }
+}
+
+#[test]
 fn a_reachable_but_unfit_active_stays_in_the_in_sync_set() {
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);

@@ -43,6 +43,7 @@ impl State {
         let nodes: BTreeSet<NodeId> = images.iter().map(|image| image.node).collect();
         let holders: Vec<String> = nodes.into_iter().map(|node| self.name_of(node)).collect();
         self.removed_images.extend(images);
+        self.memory.degraded.remove(name);
         let images = match holders.is_empty() {
             true => "it had no data".into(),
             false => {
