@@ -95,6 +95,12 @@ impl Solitude {
         let since = Instant::now();
         Self { since, off_since_ms, missing: BTreeSet::new(), is_told: false, tell_at: since + ALONE_MAX }
     }
+
+    /// A past one goes on if its all-clear or its power cut is still to be reported.
+    fn begin_or_resume(past: &mut Option<(Self, Instant)>) -> Self {
+        let unreported = past.take_if(|(alone, _)| alone.is_told || alone.off_since_ms.is_some());
+        unreported.map_or_else(|| Self::begin(None), |(alone, _)| alone)
+    }
 }
 
 /// Runs for as long as the daemon lives.
@@ -123,7 +129,7 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
             continue;
         }
         let Some(view) = leader.ask_view().await else {
-            let alone = solitude.get_or_insert_with(|| Solitude::begin(None));
+            let alone = solitude.get_or_insert_with(|| Solitude::begin_or_resume(&mut past));
             *parts.leaderless.lock() = Some(alone.since);
             be_alone(&parts, &state, alone).await;
             events = Episodes::default();
@@ -133,10 +139,14 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
         if let Some(alone) = solitude.take() {
             past = Some((alone, Instant::now()));
         }
-        let settled = past.take_if(|(_, ended)| ended.elapsed() >= SETTLED);
-        let mut due = Vec::from_iter(
-            settled.and_then(|(alone, ended)| after_solitude(&state, node.id(), &alone, ended)),
-        );
+        if let Some((alone, ended)) = past.take_if(|(_, ended)| ended.elapsed() >= SETTLED)
+            && let Some(event) = after_solitude(&state, node.id(), &alone, ended)
+            && let Err(e) = record(node, event).await
+        {
+            warn!("can't record the end of an outage yet: {e}");
+            past = Some((alone, ended));
+        }
+        let mut due = Vec::new();
         if speaks {
             let home = status(&parts, &state, Some(&view));
             let verdict = Verdict::in_status(&home, unix_ms());
@@ -230,4 +240,18 @@ fn power_cut(state: &State, me: NodeId, (led_ms, restarted_ms): (UnixMs, UnixMs)
     let missed = state.open_problem(&Problem::id_of(&ProblemCode::RadiatorUnreachable, &here));
     let off = Duration::from_millis(restarted_ms.saturating_sub(led_ms));
     (off >= POWER_CUT_MIN && missed.is_none_or(|told| told.at_ms > restarted_ms)).then_some(off)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standstill_that_was_told_keeps_its_all_clear_if_the_leader_is_lost_again() {
+        let mut past = Some((Solitude { is_told: true, ..Solitude::begin(None) }, Instant::now()));
+        let again = Solitude::begin_or_resume(&mut past);
+        assert!(past.is_none());
+        let event = after_solitude(&State::default(), 1, &again, Instant::now());
+        assert!(matches!(event, Some(Command::Tell { weight: Weight::Mail, .. })), "{event:?}");
+    }
 }
