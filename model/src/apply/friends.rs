@@ -325,7 +325,7 @@ impl State {
                 let text = format!("the backup of {subject} to {friend} fails: {}", failure.why);
                 self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Failure));
             }
-            (Some(_), None) if record.failure.is_none() => {
+            (Some(_), None) if record.failure.is_none() && !self.fails_for_others(friend, subject) => {
                 let text = format!("the backup of {subject} to {friend} works again");
                 self.record_turn(at, Weight::Mail, &key, text, Some(Turn::Recovery));
             }
@@ -368,6 +368,20 @@ impl State {
             self.note_forgotten_spread(at, subject, was, record);
         }
         Ok(Outcome::Done)
+    }
+
+    /// Whether that is a place, and another subject that is still backed up there needs a person.
+    fn fails_for_others(&self, place: &HomeName, subject: &Subject) -> bool {
+        let goes_there = |other: &Subject| {
+            let Subject::Service(name) = other else { return true };
+            let backup = self.spec().and_then(|spec| spec.services.get(name)?.backup.as_ref());
+            backup.is_some_and(|backup| backup.to.contains(place))
+        };
+        let others = self.backups.iter().filter(|(other, _)| *other != subject && goes_there(other));
+        let mut failures = others.filter_map(|(_, records)| records.get(place)?.failure.as_ref());
+        self.has(Feature::BackupPlaces)
+            && self.is_place(place)
+            && failures.any(|failure| failure.passes == crate::backup::FailureEnds::ByAPerson)
     }
 }
 

@@ -220,6 +220,26 @@ fn a_backup_record_replaces_only_the_record_it_was_computed_from() {
 }
 
 #[test]
+fn a_place_gets_its_all_clear_when_the_last_subject_works_again() {
+    let mut state = crate::testing::home_of(3);
+    let address = "/mnt/usb".parse().unwrap();
+    let place = crate::spec::BackupPlaceSpec { address, password: None, host_keys: Vec::new() };
+    state.declared.as_mut().unwrap().spec.backup_places.insert(home("usb"), place);
+    let well = BackupRecord { made: Some(5), ..BackupRecord::default() };
+    let failed = well.after_failure(9, FailureEnds::ByAPerson, "it is full".into());
+    let mut last_after = |subject: Subject, was: &BackupRecord, record: &BackupRecord| {
+        state.note_backup(1000, &subject, &home("usb"), was, record).unwrap();
+        state.events.back().unwrap().text.clone()
+    };
+    let removed = Subject::Service("removed".parse().unwrap());
+    for subject in [removed, Subject::HomeItself, Subject::Service(mail())] {
+        last_after(subject, &BackupRecord::default(), &failed);
+    }
+    assert!(last_after(Subject::Service(mail()), &failed, &well).ends_with("fails: it is full"));
+    assert!(last_after(Subject::HomeItself, &failed, &well).ends_with("works again"));
+}
+
+#[test]
 fn a_clock_that_keeps_old_backups_from_being_deleted_is_mailed_once() {
     let mut state = with_alice();
     let behind =
