@@ -206,6 +206,17 @@ impl BackupFailure {
             last_passes: false,
         }
     }
+
+    /// An earlier failure that needs a person outlasts one that passes by itself: a disk that is away says nothing about
+    /// the damage that was found on it.
+    pub fn keeping_graver(self, earlier: Option<&Self>) -> Self {
+        const EARLIER: &str = ". Before that: ";
+        let graver =
+            earlier.filter(|it| (it.passes, self.passes) == (FailureEnds::ByAPerson, FailureEnds::ByItself));
+        let Some(graver) = graver else { return self };
+        let why = format!("{}{EARLIER}{}", self.why, graver.why.rsplit(EARLIER).next().unwrap_or_default());
+        Self { why, at: self.at, count: self.count, last_passes: true, ..graver.clone() }
+    }
 }
 
 /// The result of a test restore.
@@ -354,11 +365,10 @@ impl BackupRecord {
             self.order = None;
         }
         if level < Feature::BackupPlaces.level() {
-            self.failure = self.failure.map(|failure| BackupFailure {
-                ended_by: Evidence::Backup,
-                last_passes: false,
-                ..failure
-            });
+            let of_test = self.drill.as_mut().and_then(|drill| drill.failure.as_mut());
+            for failure in self.failure.iter_mut().chain(of_test) {
+                (failure.ended_by, failure.last_passes) = (Evidence::Backup, false);
+            }
         }
         if level < Feature::Problems.level() {
             self.failure = self.failure.map(|failure| BackupFailure { quota_used: false, ..failure });
@@ -394,7 +404,8 @@ impl BackupRecord {
     ) -> Self {
         test_restore.at = now;
         let before = self.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
-        test_restore.failure = failed.map(|(passes, why)| BackupFailure::next(before, now, passes, why));
+        test_restore.failure =
+            failed.map(|(passes, why)| BackupFailure::next(before, now, passes, why).keeping_graver(before));
         let drilled = if test_restore.failure.is_none() { Some(now) } else { self.drilled };
         Self { drilled, drill: Some(test_restore), ..self.clone() }
     }

@@ -4,8 +4,6 @@ use super::{BackupFailure, BackupRecord, FailureEnds, Task};
 use crate::job::Forget;
 use thermidor_model::backup::Evidence;
 
-const EARLIER: &str = ". Before that: ";
-
 /// How the cause of the last attempt passes. An earlier one may still need a person.
 pub(super) fn last_cause_passes(failure: &BackupFailure) -> FailureEnds {
     if failure.last_passes { FailureEnds::ByItself } else { failure.passes }
@@ -32,27 +30,7 @@ pub fn settle(task: Task, was: &BackupRecord, mut record: BackupRecord) -> (Back
         Some(_) if matches!(task, Task::Forget(_)) && shown.is_none() => earlier,
         Some(own) => {
             let ended_by = shown.max(earlier.as_ref().map(|it| it.ended_by)).unwrap_or(Evidence::SpotCheck);
-            // A disk that is away says nothing about the damage that was found on it.
-            match earlier
-                .filter(|it| (it.passes, own.passes) == (FailureEnds::ByAPerson, FailureEnds::ByItself))
-            {
-                Some(graver) => {
-                    let why = format!(
-                        "{}{EARLIER}{}",
-                        own.why,
-                        graver.why.rsplit(EARLIER).next().unwrap_or_default()
-                    );
-                    Some(BackupFailure {
-                        ended_by,
-                        why,
-                        at: own.at,
-                        count: own.count,
-                        last_passes: true,
-                        ..graver
-                    })
-                }
-                None => Some(BackupFailure { ended_by, ..own }),
-            }
+            Some(BackupFailure { ended_by, ..own.keeping_graver(earlier.as_ref()) })
         }
     };
     (record, why)

@@ -324,6 +324,10 @@ mod tests {
         let text = "test restore of mail from alpes failed: marie: IMAP shows 3 messages of 57";
         assert_eq!(tell(&away, &short), (Weight::Mail, text.to_owned()));
         assert_eq!(tell(&short, &failed(&short, FailureEnds::ByAPerson, "again")).0, Weight::Note);
-        assert_eq!(tell(&short, &short.after_test_restore(TestRestore::default(), None, 3)).0, Weight::Mail);
+        let away = failed(&short, FailureEnds::ByItself, "alpes is away");
+        assert_eq!(tell(&short, &away).0, Weight::Note, "that has disproved nothing");
+        for was in [short, away] {
+            assert_eq!(tell(&was, &was.after_test_restore(TestRestore::default(), None, 3)).0, Weight::Mail);
+        }
     }
 }
