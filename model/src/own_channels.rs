@@ -1,14 +1,32 @@
 //! Notification channels that lead through the home itself, and so can't report that it is down.
 
-use crate::spec::{EnvValue, HomeSpec, NotifyUrl, RecipeSpec};
+use crate::spec::{EnvValue, HomeSpec, NotifyUrl, RecipeSpec, SecretName};
 use crate::state::{Role, State};
 use crate::url::host_of;
 use std::net::IpAddr;
 
 impl HomeSpec {
-    /// Whether a message can arrive while the home's services are down.
-    pub fn notifies_from_outside(&self, state: &State) -> bool {
-        self.channel_hosts().iter().any(|(_, host)| !host.is_some_and(|host| self.is_own_host(state, host)))
+    /// Whether a message can arrive while the home's services are down. `own_secrets` are the
+    /// [`Self::own_secret_channels`].
+    pub fn notifies_from_outside(&self, state: &State, own_secrets: &[&str]) -> bool {
+        self.channel_hosts().iter().any(|(key, host)| {
+            !own_secrets.contains(key) && !host.is_some_and(|host| self.is_own_host(state, host))
+        })
+    }
+
+    /// The keys of the channels whose secret URL leads to the home itself.
+    pub fn own_secret_channels(
+        &self,
+        state: &State,
+        open: impl Fn(&SecretName) -> Option<String>,
+    ) -> Vec<&'static str> {
+        let is_own = |channel: &NotifyUrl| {
+            let EnvValue::Secret(name) = &channel.url else { return false };
+            open(name)
+                .is_some_and(|url| host_of(url.trim()).is_some_and(|host| self.is_own_host(state, host)))
+        };
+        let urls = self.notify.iter().flat_map(|notify| notify.urls());
+        urls.filter(|(key, url)| *key != "heartbeat" && is_own(url)).map(|(key, _)| key).collect()
     }
 
     pub fn own_channel_warnings(&self, state: &State) -> Vec<String> {

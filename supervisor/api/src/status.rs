@@ -80,6 +80,9 @@ pub struct HomeStatus {
     /// Without a quorum: the only voter, if this member can't reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_voter: Option<String>,
+    /// The keys of `notify:` whose secret URL leads to the home itself. Only the daemon knows them.
+    #[serde(skip)]
+    pub own_secret_channels: Vec<&'static str>,
 }
 
 /// A newer generation of this home, elsewhere.
@@ -288,6 +291,7 @@ impl HomeStatus {
             leaderless_ms: None,
             others_may_lead: false,
             missing_voter: None,
+            own_secret_channels: Vec::new(),
         };
         home.add_problems(problems::of_home(state, leader, &home));
         let reported: Vec<_> = home.radiators.iter().map(|radiator| home.problems_on(radiator)).collect();

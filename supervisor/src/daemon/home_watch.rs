@@ -20,6 +20,7 @@ use thermidor_model::state::{Event, Weight};
 use thermidor_model::telemetry::Report;
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
 use thermidor_radiator::command_support::record;
+use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::notify::problem_tracker::{Episodes, ProblemTracker};
 use thermidor_radiator::notify::{notifier, outbox, verdict_sightings};
@@ -75,6 +76,9 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
     let own = |code, text: Option<String>| text.map(|text| Problem::new(code, text).about(here()));
     home.add_problems(own(ProblemCode::AddressMissing, node.address_missing()));
     home.add_problems(own(ProblemCode::DiskRolledBack, node.rolled_back_disk_warning()));
+    if let Some(spec) = state.spec() {
+        home.own_secret_channels = spec.own_secret_channels(state, |name| open_named(node, state, name).ok());
+    }
     home.verdict = Some(Verdict::of(&home, Some(state), unix_ms()));
     home
 }

@@ -172,13 +172,13 @@ impl HomeView {
             viewer,
             now_ms,
             here,
+            notifies: spec.is_some_and(|spec| spec.notifies_from_outside(state, &status.own_secret_channels)),
             status,
             settings: spec.and_then(|spec| spec.page.clone()).unwrap_or_default(),
             has_broker: spec.is_some_and(|spec| spec.heating.mqtt.is_some()),
             rooms: rooms.collect(),
             apps: AppFacts::of_home(state),
             certificates_end_ms: certificates.collect(),
-            notifies: spec.is_some_and(|spec| spec.notifies_from_outside(state)),
         }
     }
 

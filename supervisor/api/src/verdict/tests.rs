@@ -230,7 +230,7 @@ fn the_last_copy_is_named_before_its_radiator_is_unplugged() {
 
 #[test]
 fn a_channel_through_the_home_itself_does_not_count() {
-    use thermidor_model::spec::{AddressSpec, EnvValue, NotifySpec, NotifyUrl};
+    use thermidor_model::spec::{AddressSpec, EnvValue, NotifySpec, NotifyUrl, SecretName};
     let (mut state, view) = healthy();
     let radiator = state.members[&1].address.to_string();
     for (host, is_own) in [
@@ -249,6 +249,15 @@ fn a_channel_through_the_home_itself_does_not_count() {
             is_own,
             "{host}"
         );
+
+        let ntfy = Some(NotifyUrl { url: EnvValue::Secret(SecretName("topic".into())), token: None });
+        state.declared.as_mut().unwrap().spec.notify = Some(NotifySpec { ntfy, ..NotifySpec::default() });
+        let mut home = HomeStatus::of(&state, Some(&view));
+        home.own_secret_channels =
+            state.spec().unwrap().own_secret_channels(&state, |_| Some(format!("https://{host}/sesame\n")));
+        let to_do = Verdict::of(&home, Some(&state), NOW).to_do;
+        assert_eq!(codes(&to_do).contains(&"nobody-to-notify".into()), is_own, "{host} as a secret");
+        assert!(to_do.iter().all(|it| !it.text.contains(host) && !it.text.contains("sesame")), "{to_do:?}");
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) fn of(home: &HomeStatus, state: Option<&State>) -> Vec<Problem> {
     let item = |reminder| match reminder {
         Reminder::Backup => no_backup(state, spec),
         Reminder::Kit => no_kit(home),
-        Reminder::Notify => nobody_to_notify(state, spec),
+        Reminder::Notify => nobody_to_notify(home, state, spec),
         Reminder::Address => no_address(home, spec),
         Reminder::Undeclared => undeclared(home),
         Reminder::Target => unfollowed_target(home, state, spec),
@@ -56,8 +56,14 @@ fn no_kit(home: &HomeStatus) -> Option<Problem> {
         .then(|| with_usual_remedy(Problem::new(ProblemCode::NoKit, text)))
 }
 
-fn nobody_to_notify(state: &State, spec: &HomeSpec) -> Option<Problem> {
-    (!spec.notifies_from_outside(state)).then(|| match spec.own_channel_warnings(state).pop() {
+fn nobody_to_notify(home: &HomeStatus, state: &State, spec: &HomeSpec) -> Option<Problem> {
+    let of_secret = home.own_secret_channels.last().map(|key| {
+        format!(
+            "`notify.{key}` can't report that this home is down, because its URL leads to the home itself"
+        )
+    });
+    let why = spec.own_channel_warnings(state).pop().or(of_secret);
+    (!spec.notifies_from_outside(state, &home.own_secret_channels)).then(|| match why {
         Some(text) => Problem::new(ProblemCode::NobodyToNotify, text)
             .with_hint("name a server outside the home under `notify:` with `thermidor edit`"),
         None => {
