@@ -204,3 +204,22 @@ fn version_prints_the_released_line_and_names_the_commit_beside_it() {
     assert_eq!(line, format!("thermidor {}\n", env!("CARGO_PKG_VERSION")));
     assert_eq!(commit, format!("commit {}\n", env!("THERMIDOR_COMMIT")));
 }
+
+#[test]
+fn the_problems_of_a_released_status_keep_their_codes_and_their_json() {
+    use thermidor_model::{Problem, ProblemCode};
+    let mut count = 0;
+    for version in versions() {
+        let answers: Value =
+            serde_json::from_slice(&fs::read(version.join("answers.json")).unwrap()).unwrap();
+        let status = &answers["status"];
+        let lists = [&status["problems"], &status["verdict"]["problems"], &status["verdict"]["to_do"]];
+        for was in lists.into_iter().filter_map(Value::as_array).flatten() {
+            let problem: Problem = serde_json::from_value(was.clone()).unwrap();
+            assert!(!matches!(problem.code, ProblemCode::Other(_)), "{was}");
+            assert_eq!(serde_json::to_value(&problem).unwrap(), *was);
+            count += 1;
+        }
+    }
+    assert!(count > 0);
+}
