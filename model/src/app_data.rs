@@ -68,7 +68,7 @@ impl Volume {
 
 impl State {
     pub fn declared_app(&self, name: &ServiceName) -> Option<&AppSpec> {
-        self.spec()?.services.get(name)?.app.as_deref()
+        self.declared_service(name)?.app.as_deref()
     }
 
     /// [`Volume::settled`] of an app's volume, also if the app has left home.yaml.

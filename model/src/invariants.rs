@@ -1,7 +1,7 @@
 //! Invariants of the home's state. Tests check them after every command.
 
 use crate::name::ServiceName;
-use crate::state::{EVENTS_MAX, Phase, Role, STATE_VERSION, State, TOKENS_MAX};
+use crate::state::{EVENTS_MAX, Phase, STATE_VERSION, State, TOKENS_MAX};
 use std::collections::BTreeSet;
 
 impl State {
@@ -49,7 +49,7 @@ impl State {
         );
         for (name, service) in &self.services {
             if let Some(active) = service.active {
-                let radiator = self.members.get(&active).is_some_and(|m| m.role == Role::Radiator);
+                let radiator = self.is_radiator(active);
                 claim(radiator, format!("{name}: active {active} is not a radiator of this home"));
             } else {
                 claim(service.phase == Phase::Run, format!("{name}: stopping without an active"));
@@ -79,7 +79,7 @@ impl State {
             );
             if let Some(active) = volume.active {
                 claim(volume.in_sync.contains(&active), format!("{name}: active {active} is not in sync"));
-                let of_service = self.services.get(&volume.service).and_then(|s| s.active);
+                let of_service = self.active_radiator(&volume.service);
                 claim(
                     of_service == Some(active),
                     format!("{name}: active {active}, but {}'s is {of_service:?}", volume.service),

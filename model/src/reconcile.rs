@@ -207,7 +207,7 @@ fn must_be_killed(actual: &Actual, name: &ServiceName, epoch: u64, found: &Devic
 fn stays_ended(state: &State, actual: &Actual, name: &ServiceName, epoch: u64) -> bool {
     actual.ended_by_itself.contains(name)
         && actual.containers.get(name).is_some_and(|c| c.epoch == epoch)
-        && state.spec().and_then(|spec| spec.services.get(name)).is_some_and(|spec| !spec.restart)
+        && state.declared_service(name).is_some_and(|spec| !spec.restart)
 }
 
 fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service: &Service) -> Step {
@@ -266,7 +266,7 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     let changes = state.is_to_change_volumes(name);
     let lacks = state.volumes_of(name).any(|(_, v)| v.service != *name || v.active.is_none());
     let due = actual.apps.get(name).copied();
-    let is_app = state.spec().and_then(|spec| spec.services.get(name)).is_some_and(|spec| spec.app.is_some());
+    let is_app = state.declared_service(name).is_some_and(|spec| spec.app.is_some());
     let for_parts = match due.filter(|_| actual.engine_answers && held.is_none()) {
         Some(PartsDue::Start | PartsDue::Retry) => Some(Step::Start { epoch }),
         Some(PartsDue::StopSome) => Some(Step::StopParts { epoch }),
@@ -324,7 +324,7 @@ fn stand_by(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) ->
     if !volumes.is_empty() {
         return Step::Detach { volumes, force: true };
     }
-    let declared = state.spec().and_then(|s| s.services.get(name));
+    let declared = state.declared_service(name);
     let Some(spec) = declared.filter(|_| state.services.contains_key(name)) else {
         return Step::Rest("is not declared");
     };

@@ -292,7 +292,7 @@ impl State {
 
     /// The same as the volume and the path in it.
     pub fn place_of_mailboxes(&self, service: &ServiceName) -> Option<(&VolumeName, String)> {
-        let spec = self.spec()?.services.get(service)?;
+        let spec = self.declared_service(service)?;
         let is_data = |path: &str| path.trim_end_matches('/') == MAIL_DATA;
         let mount = spec.volumes.iter().find(|mount| is_data(&mount.path))?;
         let above =

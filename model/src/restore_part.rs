@@ -32,7 +32,7 @@ impl State {
     /// The `VOLUME/PATH` of what a person has typed: an absolute path in the container; for mail `ACCOUNT` or
     /// `ACCOUNT/FOLDER`; for other services also `VOLUME/PATH` itself.
     pub fn path_of_part(&self, service: &ServiceName, part: &str) -> Result<String, NoSuchPart> {
-        let Some(spec) = self.spec().and_then(|spec| spec.services.get(service)) else {
+        let Some(spec) = self.declared_service(service) else {
             return Err(NoSuchPart::UnknownService(self.unknown_service(service).to_string()));
         };
         let names = names(part);
@@ -79,8 +79,7 @@ impl State {
             }
             _ => {}
         }
-        let mut mounts =
-            self.spec().and_then(|spec| spec.services.get(service)).into_iter().flat_map(|s| &s.volumes);
+        let mut mounts = self.declared_service(service).into_iter().flat_map(|s| &s.volumes);
         let in_container = mounts.find_map(|mount| {
             let below = all.strip_prefix(mounted(mount).as_slice())?;
             Some(format!("/{}", [&names(&mount.path), below].concat().join("/")))

@@ -14,7 +14,7 @@ impl State {
     /// The friends that home.yaml spreads a subject over.
     pub fn declared_spread(&self, subject: &Subject) -> &[HomeName] {
         let Subject::Service(service) = subject else { return &[] };
-        let backup = self.spec().and_then(|spec| spec.services.get(service)?.backup.as_ref());
+        let backup = self.declared_service(service).and_then(|spec| spec.backup.as_ref());
         backup.map_or(&[], |backup| &backup.spread)
     }
 

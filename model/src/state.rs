@@ -516,6 +516,29 @@ impl State {
         self.declared.as_ref().map(|d| &d.spec)
     }
 
+    /// What home.yaml says of a service.
+    pub fn declared_service(&self, service: &ServiceName) -> Option<&ServiceSpec> {
+        self.spec()?.services.get(service)
+    }
+
+    /// The radiator on which a service is active.
+    pub fn active_radiator(&self, service: &ServiceName) -> Option<NodeId> {
+        self.services.get(service)?.active
+    }
+
+    pub fn is_active_on(&self, service: &ServiceName, node: NodeId) -> bool {
+        self.active_radiator(service) == Some(node)
+    }
+
+    /// The members without the witnesses.
+    pub fn radiators(&self) -> impl Iterator<Item = (&NodeId, &Member)> {
+        self.members.iter().filter(|(_, member)| member.role == Role::Radiator)
+    }
+
+    pub fn is_radiator(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|member| member.role == Role::Radiator)
+    }
+
     /// A member's number by name.
     pub fn node(&self, name: &RadiatorName) -> Option<NodeId> {
         self.members.iter().find(|(_, m)| m.name == *name).map(|(id, _)| *id)
@@ -562,8 +585,7 @@ impl State {
         &'a self,
         service: &'a ServiceName,
     ) -> impl Iterator<Item = (&'a VolumeName, &'a Volume)> + 'a {
-        let volumes: BTreeMap<&VolumeName, &Volume> = match self.spec().and_then(|s| s.services.get(service))
-        {
+        let volumes: BTreeMap<&VolumeName, &Volume> = match self.declared_service(service) {
             Some(declared) => {
                 declared.volumes.iter().filter_map(|m| self.volumes.get_key_value(&m.volume)).collect()
             }
@@ -583,15 +605,15 @@ impl State {
 
     /// Whether a service runs with other volumes than home.yaml gives it now.
     pub fn is_to_change_volumes(&self, service: &ServiceName) -> bool {
-        let is_declared = self.spec().is_some_and(|spec| spec.services.contains_key(service));
-        let is_active = self.services.get(service).is_some_and(|s| s.active.is_some());
+        let is_declared = self.declared_service(service).is_some();
+        let is_active = self.active_radiator(service).is_some();
         let has = self.attached_volumes(service).map(|(name, _)| name);
         is_declared && is_active && !has.eq(self.volumes_of(service).map(|(name, _)| name))
     }
 
     /// Members that are in sync for every volume of a service; all radiators if it has none.
     pub fn members_with_data(&self, service: &ServiceName) -> BTreeSet<NodeId> {
-        let radiators = self.members.iter().filter(|(_, m)| m.role == Role::Radiator).map(|(id, _)| *id);
+        let radiators = self.radiators().map(|(id, _)| *id);
         self.volumes_of(service).fold(radiators.collect(), |set: BTreeSet<NodeId>, (_, v)| {
             set.intersection(&v.in_sync).copied().collect()
         })

@@ -405,7 +405,7 @@ impl State {
 
     /// Why a service can't be updated now.
     pub fn update_refusal(&self, service: &ServiceName) -> Option<String> {
-        let is_declared = self.spec().is_some_and(|spec| spec.services.contains_key(service));
+        let is_declared = self.declared_service(service).is_some();
         let Some(placed) = self.services.get(service).filter(|_| is_declared) else {
             return Some(self.unknown_service(service).to_string());
         };

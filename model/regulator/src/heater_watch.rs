@@ -121,7 +121,7 @@ impl HeaterWatch {
     pub fn to_ask(state: &State, me: NodeId) -> Vec<NodeId> {
         let has_limit = state.spec().is_some_and(|home| home.heating.energy.limit.is_some());
         let is_needed = has_limit || watched(state, me).next().is_some();
-        let others = state.members.iter().filter(|(id, member)| **id != me && member.role == Role::Radiator);
+        let others = state.radiators().filter(|(id, _)| **id != me);
         others.filter(|_| is_needed).map(|(id, _)| *id).collect()
     }
 

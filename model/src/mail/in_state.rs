@@ -23,7 +23,7 @@ pub struct MailEvent {
 
 impl State {
     pub fn mail_settings(&self, service: &ServiceName) -> Option<&MailSpec> {
-        match &self.spec()?.services.get(service)?.recipe {
+        match &self.declared_service(service)?.recipe {
             Some(RecipeSpec::Mail(settings)) => Some(settings),
             _ => None,
         }

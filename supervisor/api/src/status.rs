@@ -362,7 +362,7 @@ fn service_line(
 ) -> ServiceLine {
     let instance = service.active.and_then(|n| leader?.reports.get(&n)?.instances.get(name));
     let degraded = state.volumes_of(name).any(|(_, volume)| volume.stops_its_service());
-    let declared = state.spec().and_then(|spec| spec.services.get(name));
+    let declared = state.declared_service(name);
     let stays_ended = instance.zip(declared).is_some_and(|(i, spec)| i.stays_ended(spec, service.epoch));
     let blocked = leader.and_then(|leader| blocked_at_address(state, leader, name));
     let condition = match (service.active, service.phase, instance) {

@@ -20,7 +20,7 @@ use thermidor_model::NodeId;
 use thermidor_model::name::HomeName;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::BackupPlaceSpec;
-use thermidor_model::state::{Role, State};
+use thermidor_model::state::State;
 use thermidor_radiator::home_keys;
 use thermidor_radiator::member_call::{Body, BodyError, MemberCall, MemberError, call};
 use thermidor_raft::Node;
@@ -121,7 +121,7 @@ pub(crate) async fn open(
         Err(error) => vec![error],
     };
     if let PlaceKind::Folder(path) = place.address.kind() {
-        let others = state.members.iter().filter(|(id, it)| it.role == Role::Radiator && **id != node.id());
+        let others = state.radiators().filter(|(id, _)| **id != node.id());
         let mut attempts =
             FuturesUnordered::from_iter(others.map(|(id, _)| opened(folder_at(node, *id, name, path))));
         while let Some(attempt) = attempts.next().await {

@@ -3,7 +3,7 @@
 use super::daemon_parts::MailParts;
 use super::dns::lookup;
 use super::in_container::{Tool, run_in};
-use super::turns::{is_active, propose};
+use super::turns::propose;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
@@ -85,7 +85,7 @@ pub(super) async fn run(parts: &MailParts) {
 fn steps_here<'a>(parts: &MailParts, state: &'a State) -> Vec<(&'a ServiceName, &'a MailSpec, DkimStep)> {
     let mut steps = Vec::new();
     for (service, settings) in state.mail_services() {
-        if settings.features.dkim && is_active(state, service, parts.node.id()) {
+        if settings.features.dkim && state.is_active_on(service, parts.node.id()) {
             let view = MailView { at: unix_ms(), service, settings, state };
             let step = state.mail.get(service).map_or(DkimStep::Make, |records| records.dkim.step(view));
             steps.push((service, settings, step));

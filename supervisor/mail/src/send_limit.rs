@@ -37,7 +37,7 @@ async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyh
     if !parts.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running) {
         return Ok(());
     }
-    let spec = state.spec().and_then(|home| home.services.get(service)).context("it is not declared")?;
+    let spec = state.declared_service(service).context("it is not declared")?;
     let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == DATA);
     let mount = mount.context("it has no volume")?;
     let volume = parts.paths.volume(mount.volume.as_str()).join("mnt");

@@ -9,13 +9,9 @@ use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
-use thermidor_model::{Command, Feature, NodeId, ServiceName};
+use thermidor_model::{Command, Feature, ServiceName};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::home_keys;
-
-pub(super) fn is_active(state: &State, service: &ServiceName, me: NodeId) -> bool {
-    state.services.get(service).is_some_and(|service| service.active == Some(me))
-}
 
 /// Waits for the next tick, and then until a service that `has_work` is active here. Returns those services.
 pub(super) async fn next_turn(
@@ -29,7 +25,7 @@ pub(super) async fn next_turn(
         let state = applied.borrow_and_update();
         let mut due = Vec::new();
         for (name, settings) in state.mail_services() {
-            if is_active(&state, name, parts.node.id())
+            if state.is_active_on(name, parts.node.id())
                 && state.has(Feature::MailFeatures)
                 && has_work(&state, name, settings)
             {

@@ -126,7 +126,7 @@ impl ContainerSpecs {
         let (config, run) = (self.paths.service(name.as_str()).join("config"), run_folder(&self.paths, name));
         let mut places = self.places(spec)?;
         let folders = spec.app.iter().flat_map(|app| app.shared_folders());
-        for folder in folders.filter_map(|folder| state.spec()?.services.get(folder)) {
+        for folder in folders.filter_map(|folder| state.declared_service(folder)) {
             places.extend(self.places(folder)?);
         }
         let mut plan = self.app_plan_on(state, name, spec, &places, [&config, &run])?;

@@ -203,7 +203,7 @@ async fn ended_by_itself(containers: &Containers, service: &ServiceName, epoch: 
 
 async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let state = containers.node.state().borrow();
-    let spec = state.spec().and_then(|s| s.services.get(service));
+    let spec = state.declared_service(service);
     let grace = Duration::from_secs(spec.map_or(10, |s| s.stop_grace_s));
     containers.shared.lock().services.edit(service).is_stopping = true;
     tracing::info!(%service, epoch, "stopping, within {} s", grace.as_secs());

@@ -166,7 +166,7 @@ fn problems(containers: &Containers, firewall: &Firewall) -> Vec<String> {
     let state = containers.node.state().borrow();
     let told = |name: ServiceName| {
         // Who has written `lan: false` wants it refused.
-        let service = state.spec()?.services.get(&name).filter(|service| service.lan.is_none())?;
+        let service = state.declared_service(&name).filter(|service| service.lan.is_none())?;
         let bridges = bridges_of(&name, service, &|network: &str| containers.engine.bridge(&network));
         refusals(&name, &bridges, firewall.refused())
     };

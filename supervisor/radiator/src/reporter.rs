@@ -135,7 +135,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
 
 /// The id of the image of a service's container, if home.yaml names it by a tag that may mean another one elsewhere.
 fn unagreed_image(found: &Observed, state: &State, service: &ServiceName) -> Option<String> {
-    let declared = state.spec()?.services.get(service)?;
+    let declared = state.declared_service(service)?;
     let name = declared.image.as_deref().filter(|name| declared.build.is_none() && !name.contains('@'))?;
     let id = &found.containers.get(service).filter(|container| container.current)?.found.image;
     (state.image_version(service, name).is_none() && !id.is_empty()).then(|| id.clone())

@@ -148,7 +148,7 @@ impl SealedDeclaration {
 
     /// The same for an app, if it is declared and can be opened.
     pub fn app(&self, state: &State, name: &ServiceName) -> Option<AppSpec> {
-        let opened = self.service(state, state.spec()?.services.get(name)?);
+        let opened = self.service(state, state.declared_service(name)?);
         opened.inspect_err(|e| warn!(service = %name, "{e}")).ok()?.app.map(|app| *app)
     }
 

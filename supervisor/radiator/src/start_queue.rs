@@ -41,7 +41,7 @@ impl StartQueue {
         let mut due: Vec<ServiceName> =
             starts.map(|(service, _)| service).filter(|it| !has_step_in_progress(it)).cloned().collect();
         due.sort_by_key(|service| {
-            let spec = state.spec().and_then(|spec| spec.services.get(service));
+            let spec = state.declared_service(service);
             (self.failed.get(service).copied(), spec.is_none_or(|spec| spec.volumes.is_empty()))
         });
         for service in due {

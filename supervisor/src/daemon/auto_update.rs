@@ -149,7 +149,7 @@ async fn attend(
 
 /// How many turns a radiator waits before it builds, from 1. The active one comes last. `None`: it is no standby.
 fn turn_of(state: &State, service: &ServiceName, me: NodeId) -> Option<u32> {
-    let active = state.services.get(service)?.active?;
+    let active = state.active_radiator(service)?;
     let standbys = state.members_with_data(service).into_iter().filter(|member| *member != active);
     standbys.chain([active]).zip(1..).find_map(|(member, turn)| (member == me).then_some(turn))
 }
@@ -170,7 +170,7 @@ async fn running_packages(
     state: &State,
     service: &ServiceName,
 ) -> anyhow::Result<Packages> {
-    let active = state.services.get(service).and_then(|placed| placed.active).context("it runs nowhere")?;
+    let active = state.active_radiator(service).context("it runs nowhere")?;
     let status = call(&containers.node, active, &ListPackages(service.clone()), CALL_MAX).await;
     let status = status.map_err(|e| anyhow!("{} does not list its packages: {e}", state.name_of(active)))?;
     Ok(installed_packages(&String::from_utf8_lossy(&status.0)))

@@ -21,7 +21,7 @@ fn survey<'a>(view: &View<'a>, app: &ServiceName, spec: &ServiceSpec, path: &str
     let looks = allowed.iter().filter_map(|node| reported(*node)?.as_ref());
     let best = looks.max_by_key(|look| look.evidence());
     // A radiator that is away may have the disk. But an app that is in service and gets a new folder is not kept down.
-    let active = view.state.services.get(app).and_then(|service| service.active);
+    let active = view.state.active_radiator(app);
     let needs_all =
         best.is_none_or(FolderLook::is_bare) && !active.is_some_and(|node| view.is_reachable(node));
     let is_awaited = |node: &NodeId| reported(*node).is_none() && (needs_all || view.is_reachable(*node));

@@ -114,7 +114,7 @@ pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, n
 /// Every radiator with its rank for a service, the best first. The present active has a rank even where nothing could
 /// be *started*: what runs there may stay, unless its guard is missing.
 pub(super) fn ranks(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec) -> Vec<RankedRadiator> {
-    let active = view.state.services.get(service).and_then(|s| s.active);
+    let active = view.state.active_radiator(service);
     let mut ranks: Vec<RankedRadiator> = view
         .radiators()
         .map(|(node, member)| {

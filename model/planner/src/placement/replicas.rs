@@ -269,7 +269,7 @@ impl DeclaredVolume<'_> {
             let unready = |n: NodeId| self.never_ready(n);
             // A running service gets the volume where it runs. If its volumes were on different radiators, none could
             // run it.
-            let active = view.state.services.get(self.service()).and_then(|s| s.active);
+            let active = view.state.active_radiator(self.service());
             let elsewhere = |n: NodeId| active.is_some_and(|a| a != n);
             able.retain(|n| !alone(*n) && self.meets_needs(*n));
             able.sort_by_cached_key(|n| {

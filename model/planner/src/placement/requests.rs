@@ -81,7 +81,7 @@ pub fn confined_services(state: &State, now: Now, node: NodeId, power_off: bool)
     let observed = Observed::default();
     let view = View::new(state, &observed, now, spec);
     let here = view.name(node);
-    let is_here = |name: &ServiceName| state.services.get(name).is_some_and(|s| s.active == Some(node));
+    let is_here = |name: &ServiceName| state.is_active_on(name, node);
     let confined =
         spec.services.iter().filter(|(name, service)| is_here(name) && is_confined(&view, service, node));
     let words = |(name, _): (&ServiceName, _)| match power_off {

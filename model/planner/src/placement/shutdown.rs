@@ -6,7 +6,7 @@ use super::only_voter::can_use_vote;
 use super::service::{ServiceCase, ServiceDecision};
 use super::view::{has_shutdown_lasted, is_handing_over};
 use crate::voters::is_reachable;
-use thermidor_model::state::{Phase, Role};
+use thermidor_model::state::Phase;
 use thermidor_model::telemetry::Observed;
 use thermidor_model::{NodeId, State};
 
@@ -15,7 +15,7 @@ const STANDBY_WAIT_MS: u64 = 20_000;
 
 /// The radiators that answer, and keep their power as far as the leader knows.
 fn staying<'a>(state: &'a State, observed: &'a Observed) -> impl Iterator<Item = NodeId> + 'a {
-    let radiators = state.members.iter().filter(|(_, member)| member.role == Role::Radiator);
+    let radiators = state.radiators();
     let powered = radiators.filter(|(_, member)| !member.off.is_some_and(|off| off.power_off));
     let stays = |node: &NodeId| observed.shutdown_ms(*node).is_none() && is_reachable(observed, *node);
     powered.map(|(node, _)| *node).filter(stays)

@@ -6,7 +6,7 @@ use thermidor_model::heat::HeatReport;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
-use thermidor_model::state::{Member, Role, Service, Volume};
+use thermidor_model::state::{Member, Service, Volume};
 use thermidor_model::telemetry::{BlockedPort, Observed, Readiness, ReplicaState, Report};
 use thermidor_model::{NodeId, ProblemCode, ServiceName, State, VolumeName};
 
@@ -151,7 +151,7 @@ impl<'a> View<'a> {
 
     /// The heat that a service gives on a radiator, W; 0 unless it is active there.
     pub fn heat_w(&self, service: &ServiceName, node: NodeId) -> f64 {
-        let is_active = self.state.services.get(service).is_some_and(|s| s.active == Some(node));
+        let is_active = self.state.is_active_on(service, node);
         let reported = self.report(node).and_then(|report| report.service_w.get(service));
         reported.copied().filter(|w| is_active && w.is_finite()).unwrap_or(0.0)
     }
@@ -191,7 +191,7 @@ impl<'a> View<'a> {
 
     /// All radiators that have joined the home.
     pub fn radiators(&self) -> impl Iterator<Item = (NodeId, &'a Member)> + use<'a> {
-        self.state.members.iter().filter(|(_, m)| m.role == Role::Radiator).map(|(id, m)| (*id, m))
+        self.state.radiators().map(|(id, m)| (*id, m))
     }
 
     pub fn name(&self, node: NodeId) -> String {

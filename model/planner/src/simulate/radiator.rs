@@ -79,7 +79,7 @@ impl SimulatedRadiator {
     /// Runs what the state places on this member.
     pub fn follow(&mut self, state: &State, node: NodeId, service_w: f64) {
         let Some((home, member)) = state.spec().zip(state.members.get(&node)) else { return };
-        let runs = |name: &ServiceName| state.services.get(name).is_some_and(|s| s.active == Some(node));
+        let runs = |name: &ServiceName| state.is_active_on(name, node);
         let of_class = |class| home.services.iter().filter(move |(name, s)| s.heat == class && runs(name));
         let listed = &home.heating.filler;
         let elastic = of_class(HeatClass::Elastic).map(|(name, _)| FillerSpec::Service(name.clone()));

@@ -20,7 +20,7 @@ pub const REACHABLE_MS: u64 = 2_000;
 pub fn voters(state: &State, observed: &Observed, timing: &Timing) -> BTreeSet<NodeId> {
     let present = &observed.voters;
     let reachable = |n: &NodeId| is_reachable(observed, *n);
-    let radiator = |n: &NodeId| state.members.get(n).is_some_and(|m| m.role == Role::Radiator);
+    let radiator = |n: &NodeId| state.is_radiator(*n);
     let stays = |n: &NodeId| reachable(n) && observed.shutdown_ms(*n).is_none();
     // Only its report tells a new leader that a radiator is not shutting down.
     let may_get_vote = |n: &NodeId| stays(n) && (!radiator(n) || observed.reports.contains_key(n));

@@ -30,7 +30,7 @@ pub fn separate_networks(
     let renamed = state.renamed(spec);
     for (name, service) in &mut spec.services {
         let former = renamed.iter().find(|(_, heir)| *heir == name).map_or(name, |(former, _)| former);
-        let was = state.spec().and_then(|old| old.services.get(former));
+        let was = state.declared_service(former);
         let is_shared = was.is_some_and(|was| !was.own_network);
         service.own_network = changes || !is_shared;
         if is_shared && changes {

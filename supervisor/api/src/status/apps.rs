@@ -29,7 +29,7 @@ pub struct PartLine {
 /// `None`: the service is no app.
 pub(super) fn line(state: &State, name: &ServiceName, instance: Option<&Instance>) -> Option<AppLine> {
     let app = state.declared_app(name)?;
-    let active = state.services.get(name)?.active.and_then(|node| state.members.get(&node));
+    let active = state.active_radiator(name).and_then(|node| state.members.get(&node));
     let parts = instance.into_iter().flat_map(|instance| &instance.parts);
     let awaits_data = state.awaits_data(name) || state.awaited_folder_text(name).is_some();
     Some(AppLine {
@@ -51,7 +51,7 @@ pub fn app_obstacles(state: &State, leader: &LeaderView, name: &ServiceName) -> 
     if let Some(words) = state.awaited_data_text(name).or_else(|| state.awaited_folder_text(name)) {
         return vec![format!("{name} {words}")];
     }
-    let active = state.services.get(name).and_then(|service| service.active);
+    let active = state.active_radiator(name);
     let instance = active.and_then(|node| leader.reports.get(&node)?.instances.get(name));
     instance.map(|found| part_obstacles(name.as_str(), &found.parts, &found.detail)).unwrap_or_default()
 }
@@ -106,7 +106,7 @@ pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<Problem> {
 
 /// The warning about an app whose active no longer has one of its devices or paths.
 pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
-    let active = state.services.get(name)?.active?;
+    let active = state.active_radiator(name)?;
     let Readiness::Failed(why) = leader.reports.get(&active)?.images.get(name)? else { return None };
     let here = state.name_of(active);
     let text = format!(

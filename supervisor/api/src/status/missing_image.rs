@@ -22,7 +22,7 @@ pub(super) fn is_retrying(report: &Report, service: &ServiceName) -> bool {
 
 /// Radiators that are silent, lack its data or lack one of its devices have warnings of their own.
 fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
-    let (active, spec) = (state.services.get(service)?.active?, state.spec()?.services.get(service)?);
+    let (active, spec) = (state.active_radiator(service)?, state.declared_service(service)?);
     let (mut reasons, mut severity) = (Vec::new(), Severity::Notice);
     for node in state.members_with_data(service).into_iter().filter(|node| *node != active) {
         let name = &state.members.get(&node)?.name;
@@ -51,7 +51,7 @@ fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Opti
 
 /// After an upgrade nothing else shows that a recipe is not yet that of the new version.
 fn previous_image(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<String> {
-    state.spec()?.services.get(service)?.recipe.as_ref()?;
+    state.declared_service(service)?.recipe.as_ref()?;
     let awaiting = leader.reports.iter().filter(|(_, report)| report.awaited_images.contains(service));
     let names: Vec<String> = awaiting.map(|(node, _)| state.name_of(*node)).collect();
     (!names.is_empty()).then(|| {

@@ -175,7 +175,7 @@ fn ended(state: &State, leader: &LeaderView, name: &ServiceName, service: &Servi
     if instance.running || instance.ended_count == 0 || !instance.parts.is_empty() {
         return None;
     }
-    let stays_ended = instance.stays_ended(state.spec()?.services.get(name)?, service.epoch);
+    let stays_ended = instance.stays_ended(state.declared_service(name)?, service.epoch);
     let then = match stays_ended {
         true => {
             format!("it stays ended (`restart: no`) until `thermidor service stop {name}` and then `start`")
@@ -217,7 +217,7 @@ fn different_images(state: &State, leader: &LeaderView, service: &ServiceName) -
 
 /// The warning about a recipe whose image was built long ago, and so lacks security updates.
 fn old_image(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
-    let active = state.services.get(service)?.active?;
+    let active = state.active_radiator(service)?;
     let days = *leader.reports.get(&active)?.image_age_days.get(service)?;
     (days > IMAGE_AGE_MAX_DAYS).then(|| {
         let here = state.name_of(active);

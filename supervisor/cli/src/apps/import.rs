@@ -108,7 +108,7 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     for words in lost_connections(app, &project) {
         say(&format!("warning: {words}\n"));
     }
-    let declared = state.spec().and_then(|spec| spec.services.get(name));
+    let declared = state.declared_service(name);
     crate::every_day::checks::firewall::warn_of_closed(paths, &NeededPorts::of_services(declared));
     let question = match (undeclared.is_empty(), first.unlike.is_empty()) {
         (true, true) => "Import?",

@@ -19,7 +19,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::HomeName;
-use thermidor_model::state::{Role, State};
+use thermidor_model::state::State;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_raft::Node;
@@ -128,7 +128,7 @@ async fn ask_all(
     state: &State,
     left_out: &BTreeSet<NodeId>,
 ) -> Vec<(NodeId, Result<BackupProgress, MemberError>)> {
-    let radiators = state.members.iter().filter(|(id, m)| m.role == Role::Radiator && !left_out.contains(id));
+    let radiators = state.radiators().filter(|(id, _)| !left_out.contains(id));
     let asked = radiators
         .map(|(id, _)| async move { (*id, call(node, *id, &BackupRequest::Running, ASK_MAX).await) });
     futures::future::join_all(asked).await
@@ -289,7 +289,7 @@ fn wanted(
         ensure_lends(state, friend)?;
     }
     if let Some(Subject::Service(service)) = subject {
-        let spec = state.spec().and_then(|spec| spec.services.get(service));
+        let spec = state.declared_service(service);
         let spec = spec.ok_or_else(|| CommandError::from(state.unknown_service(service)))?;
         if spec.backup.is_none() {
             return Err(CommandError::advised(

@@ -64,7 +64,7 @@ impl HoldClaim {
         mode: BackupMode,
         limit: Duration,
     ) -> anyhow::Result<Option<Self>> {
-        let active = state.services.get(service).and_then(|service| service.active);
+        let active = state.active_radiator(service);
         let Some(active) = active.filter(|_| mode != BackupMode::Running) else { return Ok(None) };
         let hold = Self { active, service: service.clone(), mode, claim: rand::random() };
         let limit_ms = limit.as_millis() as u64;
@@ -86,7 +86,7 @@ impl HoldClaim {
 }
 
 fn stop_max(state: &State, service: &ServiceName) -> Duration {
-    let spec = state.spec().and_then(|spec| spec.services.get(service));
+    let spec = state.declared_service(service);
     Duration::from_secs(spec.map_or(0, |spec| spec.stop_grace_s)) + ANSWER_MAX
 }
 

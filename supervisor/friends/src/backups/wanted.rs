@@ -5,7 +5,7 @@ use thermidor_backup::schedule::{BackupSchedule, JobKey};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, RETRY_DEFAULT_MS, Subject};
 use thermidor_model::name::HomeName;
-use thermidor_model::state::{Role, State, Volume};
+use thermidor_model::state::{State, Volume};
 use thermidor_model::telemetry::Serving;
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_radiator::leader::Leader;
@@ -108,7 +108,7 @@ pub async fn not_yet_run(state: &State, leader: &Leader, is_asked: bool) -> BTre
             instances.any(|it| {
                 it.running && !is_starting(&it.serving) || it.ended_count > 0 || it.serving.has_succeeded
             }) || state.overrides.stopped.contains(name)
-                || state.declared_app(name).is_some_and(|app| app.is_folder)
+                || state.is_shared_folder(name)
         };
         new.retain(|name| state.awaits_first_data(name) || !has_run(name));
     }
@@ -170,13 +170,13 @@ pub fn backup_candidates(
 /// nothing there waits for the disk; then the active one; then those that are off. A host folder exists only where it
 /// is used.
 pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
-    let active = state.services.get(service).and_then(|s| s.active);
+    let active = state.active_radiator(service);
     let is_folder = |volume: &Volume| volume.driver.is_folder();
     if state.volumes_of(service).any(|(_, volume)| is_folder(volume)) {
         return active.into_iter().collect();
     }
     // A test restore runs the service, so those that may not run it come last too.
-    let place = state.spec().and_then(|spec| spec.services.get(service)).map(|spec| &spec.place);
+    let place = state.declared_service(service).map(|spec| &spec.place);
     let is_on = |node: &NodeId| {
         state
             .members
@@ -191,7 +191,7 @@ pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
 /// The leader backs the home itself up. A witness holds no keys: while one leads, the active radiator of the first
 /// service does it. That one is up, because it holds a lease.
 pub fn home_backup_radiator(state: &State, leader: Option<NodeId>) -> Option<NodeId> {
-    let is_radiator = |node: &NodeId| state.members.get(node).is_some_and(|m| m.role == Role::Radiator);
+    let is_radiator = |node: &NodeId| state.is_radiator(*node);
     leader.filter(is_radiator).or_else(|| state.services.values().find_map(|service| service.active))
 }
 
@@ -202,7 +202,7 @@ pub(super) mod tests {
     use thermidor_api::leader_view::LeaderView;
     use thermidor_model::backup::FailureEnds;
     use thermidor_model::friends::{Friend, FriendIdentity, PublicKey};
-    use thermidor_model::state::Off;
+    use thermidor_model::state::{Off, Role};
     use thermidor_model::testing::{box_volume, mail, serving_home};
 
     pub fn home(name: &str) -> HomeName {

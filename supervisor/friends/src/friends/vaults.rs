@@ -158,7 +158,7 @@ pub async fn vault_status_of(paths: &Paths, name: &ServiceName) -> Result<Status
 /// The status of the home's vault, wherever it runs; `None`: the home has none.
 pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<Result<Status, VaultUnknown>> {
     let (name, _, _) = vault_of(state)?;
-    let Some(active) = state.services.get(name).and_then(|service| service.active) else {
+    let Some(active) = state.active_radiator(name) else {
         return Some(Err(VaultUnknown::NotRunning(name.clone())));
     };
     if active == node.id() {
@@ -204,7 +204,7 @@ async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &
 async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserved, state: &State) {
     let (mut quiet_friends, mut is_known) = (Vec::new(), true);
     for name in vaults(state) {
-        if state.services.get(name).and_then(|service| service.active) != Some(node.id()) {
+        if !state.is_active_on(name, node.id()) {
             continue;
         }
         let status = match vault_status_of(paths, name).await {

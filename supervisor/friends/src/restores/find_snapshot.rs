@@ -256,7 +256,7 @@ fn end_of_generations_before(state: &State, snapshots: &[Snapshot]) -> UnixMs {
 
 /// Whether home.yaml declares a backup of the service to that friend.
 fn is_backed_up_to(state: &State, service: &ServiceName, friend: &HomeName) -> bool {
-    let declared = state.spec().and_then(|spec| spec.services.get(service));
+    let declared = state.declared_service(service);
     declared
         .and_then(|spec| spec.backup.as_ref())
         .is_some_and(|backup| backup.places().any(|place| place == *friend))

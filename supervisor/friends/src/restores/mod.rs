@@ -63,7 +63,7 @@ pub async fn run(restores: Restores) {
     loop {
         let home = state.borrow_and_update();
         let me = restores.node.id();
-        let mine = |service: &ServiceName| home.services.get(service).is_some_and(|s| s.active == Some(me));
+        let mine = |service: &ServiceName| home.is_active_on(service, me);
         // Fetching keeps files open, and a service that leaves must be able to detach its volumes.
         let leaves =
             |service: &ServiceName| home.services.get(service).is_some_and(|s| s.phase != Phase::Run);

@@ -88,7 +88,7 @@ impl Restores {
         let own = self.progress.lock().clone();
         for line in lines.iter_mut().filter(|line| line.brings) {
             let Ok(service) = ServiceName::new(&line.service) else { continue };
-            let Some(active) = state.services.get(&service).and_then(|service| service.active) else {
+            let Some(active) = state.active_radiator(&service) else {
                 continue;
             };
             let counted = if active == self.node.id() {

@@ -21,7 +21,6 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
 use thermidor_model::name::UnixMs;
-use thermidor_model::state::Role;
 use thermidor_model::{Feature, NodeId, RadiatorName, State};
 use thermidor_radiator::member_call::{MemberCall, MemberError, RawBytes, call};
 use thermidor_raft::Node;
@@ -125,11 +124,7 @@ async fn ask(node: &Node, member: NodeId, asked: &ReadHistory) -> Result<Vec<His
 }
 
 fn radiators(state: &State) -> impl Iterator<Item = (NodeId, &RadiatorName)> {
-    state
-        .members
-        .iter()
-        .filter(|(_, member)| member.role == Role::Radiator)
-        .map(|(id, member)| (*id, &member.name))
+    state.radiators().map(|(id, member)| (*id, &member.name))
 }
 
 /// What all radiators that answer have of one, which may have left the home. It needs no leader.

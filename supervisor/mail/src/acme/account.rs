@@ -3,7 +3,7 @@
 
 use super::{AWAITED_EVERY, RENEWED_EVERY, storage, stored};
 use crate::daemon_parts::MailParts;
-use crate::turns::{LastTroubles, is_active, propose};
+use crate::turns::{LastTroubles, propose};
 use std::time::Duration;
 use thermidor_dns::{DnsError, Kind, Resolver};
 use thermidor_host::ticks::tick;
@@ -25,11 +25,11 @@ fn keeps_account(state: &State, me: NodeId) -> bool {
     else {
         return false;
     };
-    spec.web_server().is_some_and(|(server, ..)| is_active(state, server, me))
+    spec.web_server().is_some_and(|(server, ..)| state.is_active_on(server, me))
 }
 
 fn other_hosts(state: &State, me: NodeId) -> Vec<String> {
-    let here = state.hosts_without_acme().into_iter().filter(|(service, _)| is_active(state, service, me));
+    let here = state.hosts_without_acme().into_iter().filter(|(service, _)| state.is_active_on(service, me));
     here.map(|(_, host)| host.clone()).collect()
 }
 

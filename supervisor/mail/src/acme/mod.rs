@@ -5,7 +5,7 @@ pub(super) mod account;
 mod stored;
 
 use super::daemon_parts::MailParts;
-use super::turns::{LastTroubles, is_active, keep_secret, propose, record};
+use super::turns::{LastTroubles, keep_secret, propose, record};
 use anyhow::Context as _;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub(super) async fn run(parts: &MailParts) {
 /// The mail services whose certificates this radiator looks after, with their present and former host names.
 fn wanted(state: &State, me: NodeId) -> Vec<(&ServiceName, &str)> {
     let server = state.spec().and_then(|home| home.web_server());
-    let is_here = server.is_some_and(|(server, ..)| is_active(state, server, me));
+    let is_here = server.is_some_and(|(server, ..)| state.is_active_on(server, me));
     if is_here { hosts(state) } else { Vec::new() }
 }
 
@@ -70,7 +70,7 @@ fn unused_secret(state: &State, me: NodeId) -> Option<&String> {
     let is_used = |host: &str| hosts(state).iter().any(|(_, used)| *used == host);
     let unused =
         state.secrets.keys().find(|name| name.strip_prefix(ACME_SECRETS).is_some_and(|host| !is_used(host)));
-    unused.filter(|_| state.mail_services().any(|(service, _)| is_active(state, service, me)))
+    unused.filter(|_| state.mail_services().any(|(service, _)| state.is_active_on(service, me)))
 }
 
 /// The web server's settings, its volume, and its folder in that. `None` unless it runs here: the volume is then not

@@ -151,7 +151,7 @@ impl<'a> ServiceDns<'a> {
         let waited = tokio::time::timeout(COMMAND_TIMEOUT, is_applied).await;
         let state = waited.ok().and_then(Result::ok);
         let state = state.ok_or_else(|| not_written("this radiator is behind the home".into()))?;
-        let active = state.services.get(self.service).and_then(|service| service.active);
+        let active = state.active_radiator(self.service);
         let has_moved = scope == WriteScope::Automatic && active != Some(parts.node.id());
         let is_as_read = state.mail_settings(self.service) == Some(&self.settings)
             && state.mail_gateway() == self.inputs.gateway;

@@ -2,7 +2,6 @@
 
 use super::service_dns::{ServiceDns, WriteScope, inputs_of};
 use crate::daemon_parts::MailParts;
-use crate::turns::is_active;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,7 +41,7 @@ struct WriteMemory {
 fn duties(state: &State, me: NodeId) -> DnsDuties {
     let mut all = DnsDuties::new();
     for (service, settings) in state.mail_services() {
-        if settings.features.dns.is_some() && is_active(state, service, me) {
+        if settings.features.dns.is_some() && state.is_active_on(service, me) {
             all.insert(service.clone(), (settings.clone(), inputs_of(state, service)));
         }
     }

@@ -50,7 +50,7 @@ pub(super) async fn run(parts: &MailParts) {
 fn server_here(state: &State, me: NodeId) -> Option<&ServiceName> {
     let (server, ..) = state.spec()?.web_server()?;
     let has_pages = state.mail_services().any(|(_, settings)| settings.features.pages);
-    (has_pages && state.services.get(server)?.active == Some(me)).then_some(server)
+    (has_pages && state.is_active_on(server, me)).then_some(server)
 }
 
 fn listen(folder: &Path) -> io::Result<UnixListener> {

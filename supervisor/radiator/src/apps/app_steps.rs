@@ -190,8 +190,7 @@ pub async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) ->
         return Ok(());
     };
     warn!(%service, epoch, "stopping it without the engine: {why}");
-    let grace_s =
-        state.spec().and_then(|spec| spec.services.get(service)).map_or(GRACE_S, |spec| spec.stop_grace_s);
+    let grace_s = state.declared_service(service).map_or(GRACE_S, |spec| spec.stop_grace_s);
     let stopped = stop_without_engine(containers, service, Duration::from_secs(grace_s)).await;
     let stopped = stopped.context("stopping the app without the engine");
     if !why.is_temporary() {

@@ -40,7 +40,7 @@ pub async fn on_active(
     state: &State,
     app: &ServiceName,
 ) -> BTreeMap<PartName, String> {
-    let active = state.services.get(app).and_then(|placed| placed.active);
+    let active = state.active_radiator(app);
     let Some((active, declared)) = active.zip(state.declared_app(app)) else { return BTreeMap::new() };
     // Older members don't know the call, and no container is renamed while the home has one.
     if !state.has(Feature::LivingApps) {

@@ -51,7 +51,7 @@ impl ContainerSpecs {
     }
 
     async fn export_plan(&self, state: &State, name: &ServiceName) -> anyhow::Result<ExportPlan> {
-        let declared = state.spec().and_then(|home| home.services.get(name));
+        let declared = state.declared_service(name);
         let project = match declared {
             Some(spec) => self.project(state, name, spec)?,
             None => self.sealed.removed_projects(state)?.remove(name),
@@ -200,8 +200,8 @@ impl ContainerSpecs {
 /// The radiator on which a stopped or removed service may still write. It stays the active until it has detached the
 /// volumes, and from then on each replica in sync has all writes.
 fn still_ending_on(state: &State, name: &ServiceName) -> Option<String> {
-    let active = state.services.get(name)?.active?;
-    let is_declared = state.spec().is_some_and(|home| home.services.contains_key(name));
+    let active = state.active_radiator(name)?;
+    let is_declared = state.declared_service(name).is_some();
     (!is_declared || state.overrides.stopped.contains(name)).then(|| state.name_of(active))
 }
 

@@ -52,7 +52,7 @@ async fn follow(
     mounts: &mut MountWatch,
 ) -> Looks {
     let (node, folders) = (containers.node.id(), state.host_folders_of(app));
-    let is_active = state.services.get(app).is_some_and(|service| service.active == Some(node));
+    let is_active = state.is_active_on(app, node);
     let has_unknown = folders.values().any(Option::is_none);
     let is_due = has_unknown || (is_active && with_known && !folders.is_empty());
     if !is_due {

@@ -38,7 +38,7 @@ pub(super) async fn run(containers: Containers) {
         for (service, plan) in plans.iter() {
             let Ok(plan) = plan else { continue };
             let Some(trial) = containers.trial_of(plan) else { continue };
-            if state.services.get(service).is_some_and(|placed| placed.active == Some(containers.node.id())) {
+            if state.is_active_on(service, containers.node.id()) {
                 every = LOOK_EVERY;
                 if let Err(e) = containers.judge_image(&state, plan, trial, &mut watched).await {
                     warn!(%service, "can't return to its previous image yet: {e}");
@@ -64,7 +64,7 @@ impl Containers {
     /// Notes the image of a container that an upgrade is about to replace.
     pub(super) async fn remember_previous_image(&self, plan: &ContainerSpec) -> Result<(), EngineError> {
         let (service, state) = (&plan.service, self.node.state().borrow());
-        let recipe = state.spec().and_then(|spec| spec.services.get(service)?.recipe.as_ref());
+        let recipe = state.declared_service(service).and_then(|spec| spec.recipe.as_ref());
         if !matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Web(_))) {
             return Ok(());
         }

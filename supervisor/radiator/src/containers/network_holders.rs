@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
-use thermidor_model::state::Role;
 use thermidor_model::{Feature, ServiceName, State};
 use thermidor_services::docker::EngineError;
 use tracing::{debug, warn};
@@ -29,7 +28,7 @@ pub(super) fn chosen(state: &State, plans: &(Arc<ContainerPlans>, Arc<AppPlans>)
 /// Recipes such as mail come first, and then services with volumes.
 fn first_among(state: &State, wants_holder: impl Fn(&ServiceName) -> bool) -> Vec<ServiceName> {
     // A single radiator has no failovers. After a rollback, an older version would not find the container's address.
-    let radiators = state.members.values().filter(|member| member.role == Role::Radiator).count();
+    let radiators = state.radiators().count();
     let spec = state.spec().filter(|_| radiators > 1 && state.has(Feature::Safeguards));
     let mut services = Vec::from_iter(spec.iter().flat_map(|spec| &spec.services));
     services.retain(|(name, _)| wants_holder(name));
@@ -68,7 +67,7 @@ async fn tend(containers: &Containers) -> Result<(), EngineError> {
     }
     let is_standby = |service: &ServiceName| {
         let state = containers.node.state().borrow();
-        state.services.get(service).and_then(|it| it.active).is_some_and(|node| node != containers.node.id())
+        state.active_radiator(service).is_some_and(|node| node != containers.node.id())
     };
     let plans = containers.specs.plans();
     for (service, plan) in plans.iter() {

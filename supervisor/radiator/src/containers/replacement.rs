@@ -65,7 +65,7 @@ impl Containers {
         plan: Planned<'_>,
         found: &ContainerStatus,
     ) -> bool {
-        let recipe = state.spec().and_then(|spec| spec.services.get(&found.service)?.recipe.as_ref());
+        let recipe = state.declared_service(&found.service).and_then(|spec| spec.recipe.as_ref());
         // Such an image is only Debian with our own files, and each version of it reads the data of the others.
         let is_own = matches!(
             recipe,

@@ -151,7 +151,7 @@ fn tell(shared: &SharedObserved, trouble: Option<Problem>) {
 fn set_aside_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem> {
     let mut all = Vec::new();
     for (service, update) in &state.updates {
-        let is_here = state.services.get(service).is_some_and(|placed| placed.active == Some(node));
+        let is_here = state.is_active_on(service, node);
         // During a restore the folder is the restore's.
         if !is_here || !update.stage.is_over() || state.restores.contains_key(service) {
             continue;

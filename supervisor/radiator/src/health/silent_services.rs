@@ -58,7 +58,7 @@ pub async fn run(node: Node, shared: SharedObserved) {
 fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
     let mut all = Vec::new();
     for (service, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
-        let is_here = state.services.get(service).is_some_and(|placed| placed.active == Some(me));
+        let is_here = state.is_active_on(service, me);
         let record = found.services.of(service);
         // A vault listens only once the home has a friend, and its probe is frequent.
         if !is_here || record.is_held() || matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
@@ -101,8 +101,7 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
 /// A part that has published ports, and has ended as if it were a job.
 fn add_ended_parts(findings: &mut PortFindings, served: &[Served], found: &Observed, state: &State) {
     for (app, decided) in found.apps.decisions().iter().filter(|(_, decided)| !decided.has_ended()) {
-        let ports =
-            state.spec().and_then(|home| home.services.get(app)).map(publications).unwrap_or_default();
+        let ports = state.declared_service(app).map(publications).unwrap_or_default();
         let has_ended =
             |part: &&PartName| decided.parts.get(*part).is_some_and(|it| it.state == PartState::Completed);
         let Some((part, port)) = ports.iter().find_map(|it| Some((it.part.filter(has_ended)?, it.target)))

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use thermidor_host::ticks::tick;
 use thermidor_model::spec::{WEB_HTTPS, WebSite};
-use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State};
+use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::probe::web;
 
@@ -60,13 +60,8 @@ pub async fn run(node: Node, shared: SharedObserved) {
 }
 
 fn server_here(state: &State, node: &Node) -> Option<SocketAddr> {
-    let (_, spec, _) =
-        state.spec()?.web_server().filter(|(name, ..)| active(state, name) == Some(node.id()))?;
+    let (_, spec, _) = state.spec()?.web_server().filter(|(name, ..)| state.is_active_on(name, node.id()))?;
     crate::ingress::routes::client_address(state, node.address().ip(), spec, &[WEB_HTTPS])
-}
-
-fn active(state: &State, service: &ServiceName) -> Option<NodeId> {
-    state.services.get(service)?.active
 }
 
 /// Recipes have probes of their own.
@@ -76,7 +71,7 @@ fn sites(state: &State) -> impl Iterator<Item = (&ServiceName, &WebSite)> {
         .into_iter()
         .flat_map(|home| home.sites().filter(|(app, _)| home.services[*app].recipe.is_none()));
     all.filter(|(app, site)| {
-        active(state, app).is_some()
+        state.active_radiator(app).is_some()
             && !site.part.as_ref().is_some_and(|part| state.needs_stopped_part(app, part))
     })
 }

@@ -47,7 +47,7 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
     let found = containers.shared.lock();
     let mut images = Vec::new();
     for (service, container) in &found.containers {
-        let declared = state.spec().and_then(|spec| spec.services.get(service));
+        let declared = state.declared_service(service);
         let is_recipe = declared.is_some_and(|declared| declared.recipe.is_some());
         let Some(Ok(plan)) = plans.get(service) else { continue };
         let is_built = matches!(plan.image, ImageSource::Build { .. });

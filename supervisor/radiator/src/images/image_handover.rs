@@ -13,7 +13,6 @@ use std::env::consts::ARCH;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_model::state::Role;
 use thermidor_model::{Feature, NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{
@@ -200,8 +199,7 @@ impl ImageHandover {
         if !state.has(Feature::Apps) {
             return false;
         }
-        let radiators =
-            state.members.iter().filter(|(id, member)| **id != me && member.role == Role::Radiator);
+        let radiators = state.radiators().filter(|(id, _)| **id != me);
         let mut others: BTreeSet<NodeId> = radiators.map(|(id, _)| *id).collect();
         let began = Instant::now();
         while began.elapsed() < WAIT_MAX {

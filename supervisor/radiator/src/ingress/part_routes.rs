@@ -67,7 +67,7 @@ impl PartRoutes {
         self.needs.clear();
         self.web_need = None;
         for route in &mut table.services {
-            let Some(spec) = state.spec().and_then(|home| home.services.get(&route.name)) else { continue };
+            let Some(spec) = state.declared_service(&route.name) else { continue };
             for (name, (mut part, ports)) in declared_parts(spec) {
                 if let Some(found) = running(&route.name, name).filter(|_| route.active == Some(node)) {
                     part.backend = answering_address(found.pid, &found.addresses);

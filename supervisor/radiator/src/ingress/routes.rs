@@ -16,7 +16,7 @@ use thermidor_machine::replaced_program::{
     NO_INGRESS, may_run_first_ingress, outdated_process, running_process,
 };
 use thermidor_model::spec::ServiceSpec;
-use thermidor_model::state::{Phase, Role, State};
+use thermidor_model::state::{Phase, State};
 use thermidor_model::{Feature, NodeId, ServiceName};
 use thermidor_planner::placement::moves_with_address;
 use thermidor_raft::Node;
@@ -168,12 +168,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
     Routes {
         version: thermidor_ingress::ROUTES_VERSION,
         park_max_ms: state.timing.park_max_ms,
-        members: state
-            .members
-            .iter()
-            .filter(|(_, m)| m.role == Role::Radiator)
-            .map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT)))
-            .collect(),
+        members: state.radiators().map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT))).collect(),
         services: services.collect(),
         floating_address: shared_address.map(|address| address.ip),
         stopping: stopping.map(|(name, _)| name.clone()).collect(),

@@ -124,7 +124,7 @@ pub async fn keep_authority(node: Node) {
 async fn renew(node: &Node, state: &State) -> anyhow::Result<()> {
     let Some(home) = state.spec() else { return Ok(()) };
     let Some((server, _, settings)) = home.web_server() else { return Ok(()) };
-    if state.services.get(server).and_then(|service| service.active) != Some(node.id()) {
+    if !state.is_active_on(server, node.id()) {
         return Ok(());
     }
     ensure_authority(node, state, &settings.home_names).await

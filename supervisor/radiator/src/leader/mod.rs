@@ -365,8 +365,7 @@ impl Leader {
         action: &Action,
     ) -> Result<Option<LeaseScope>, LeaderError> {
         let state = self.node.state().borrow();
-        let is_active =
-            |service: &ServiceName| state.services.get(service).is_some_and(|s| s.active.is_some());
+        let is_active = |service: &ServiceName| state.active_radiator(service).is_some();
         let (right, epoch) = match action {
             Action::Propose(Command::Activate { service, epoch_was, .. }) if is_active(service) => {
                 (LeaseScope::Service(service.clone()), *epoch_was)

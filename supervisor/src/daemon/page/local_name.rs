@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
-use thermidor_model::state::Role;
 use thermidor_model::{NodeId, State};
 use thermidor_raft::Node;
 use tokio::net::UdpSocket;
@@ -42,7 +41,7 @@ pub(super) async fn run(node: &Node, has_page: bool) {
 
 /// A machine's name is left to that machine, and a witness leads to no site.
 fn names(state: &State, me: NodeId, has_page: bool) -> Vec<String> {
-    let is_radiator = state.members.get(&me).is_some_and(|member| member.role == Role::Radiator);
+    let is_radiator = state.is_radiator(me);
     let sites = state.spec().filter(|_| is_radiator).into_iter().flat_map(|home| home.web_names());
     let is_ours = |name: &String| name.ends_with(".local") && state.machine_names().all(|it| it != *name);
     sites.map(|(_, name)| name).filter(is_ours).chain(has_page.then(|| state.local_name())).collect()

@@ -177,7 +177,7 @@ impl Probes {
             .filter_map(|(name, seen)| {
                 let service = state.services.get(name)?;
                 let mine = service.active == Some(me) && service.epoch == seen.found.epoch;
-                let rhythm = rhythm(state.spec()?.services.get(name)?)?;
+                let rhythm = rhythm(state.declared_service(name)?)?;
                 (mine && seen.found.running).then(|| (name.clone(), seen.found.clone(), rhythm))
             })
             .collect();
@@ -229,7 +229,7 @@ impl Probes {
     }
 
     async fn probe(&self, state: &State, service: &ServiceName) -> Probed {
-        let Some(spec) = state.spec().and_then(|s| s.services.get(service)) else {
+        let Some(spec) = state.declared_service(service) else {
             return Probed::unknown("it is not declared");
         };
         let own = self.node.address().ip();
@@ -312,11 +312,8 @@ impl Probes {
         };
         let here = state.name_of(self.node.id());
         let sighting = |(service, healthy, trouble): (ServiceName, bool, String)| {
-            let spec = state
-                .spec()?
-                .services
-                .get(&service)
-                .filter(|_| !state.overrides.stopped.contains(&service))?;
+            let spec =
+                state.declared_service(&service).filter(|_| !state.overrides.stopped.contains(&service))?;
             let how = if spec.app.is_some() {
                 "each part runs or has completed"
             } else {

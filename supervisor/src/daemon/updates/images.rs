@@ -54,7 +54,7 @@ impl Updates {
     /// Why the active radiator could not start an app in these versions yet.
     pub(super) async fn ask_active(&self, state: &State, question: PreparedQuestion) -> Option<String> {
         let service = &question.service;
-        let Some(active) = state.services.get(service).and_then(|placed| placed.active) else {
+        let Some(active) = state.active_radiator(service) else {
             return Some(format!("{service} has no radiator yet; `thermidor explain {service}` says why"));
         };
         let answer = call(&self.containers.node, active, &question, ASK_MAX).await;
@@ -68,8 +68,7 @@ impl Updates {
         let Some((service, update)) = state.updates.iter().find(|(_, update)| update.number == number) else {
             return ImageProgress::Busy;
         };
-        let is_active =
-            state.services.get(service).is_some_and(|s| s.active == Some(self.containers.node.id()));
+        let is_active = state.is_active_on(service, self.containers.node.id());
         let stands_by =
             self.containers.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
         if !is_active && !stands_by {

@@ -82,8 +82,7 @@ impl Updates {
     /// Does a stage, and records its result.
     async fn work_on(&self, state: &State, service: &ServiceName, update: &Update, epoch: u64) {
         let (number, stage) = (update.number, update.stage);
-        let grace_s =
-            state.spec().and_then(|spec| spec.services.get(service)).map_or(0, |spec| spec.stop_grace_s);
+        let grace_s = state.declared_service(service).map_or(0, |spec| spec.stop_grace_s);
         let mut attempts = 0;
         let result = loop {
             let work = self.do_stage(state, service, update, epoch);

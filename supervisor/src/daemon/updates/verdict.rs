@@ -152,8 +152,7 @@ impl Updates {
             return Err(Wellness::Unwell(why.map_or("it has not started", String::as_str).to_owned()));
         };
         let is_well = if seen.found.parts.is_empty() {
-            let is_job =
-                state.spec().and_then(|spec| spec.services.get(service)).is_some_and(|spec| !spec.restart);
+            let is_job = state.declared_service(service).is_some_and(|spec| !spec.restart);
             let has_completed = is_job && instance.ended_by_itself && seen.found.exit_code == Some(0);
             let passes = observed.services.of(service).probe.is_none() || instance.healthy == Some(true);
             has_completed || (instance.running && passes && seen.found.healthy != Some(false))

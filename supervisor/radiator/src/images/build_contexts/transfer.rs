@@ -62,8 +62,7 @@ impl MemberCall for HoldContext {
 /// The other radiators: `first`, then those that are on.
 fn other_radiators(node: &Node, first: Option<NodeId>) -> Vec<NodeId> {
     let state = node.state().borrow();
-    let mut others: Vec<_> =
-        state.members.iter().filter(|(id, m)| **id != node.id() && m.role == Role::Radiator).collect();
+    let mut others: Vec<_> = state.radiators().filter(|(id, _)| **id != node.id()).collect();
     others.sort_by_key(|(id, member)| (Some(**id) != first, member.off.is_some()));
     others.into_iter().map(|(id, _)| *id).collect()
 }
