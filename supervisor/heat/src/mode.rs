@@ -3,14 +3,12 @@
 use thermidor_api::{CommandError, Done};
 use thermidor_model::heat::ModeOverride;
 use thermidor_model::{Command, Feature, RadiatorName};
-use thermidor_radiator::command_support::{ensure_clock_agrees, member, older_member, propose_command};
+use thermidor_radiator::command_support::{ensure_clock_agrees, ensure_feature, member, propose_command};
 use thermidor_raft::Node;
 
 pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Done, CommandError> {
     // An older member could not even read the command.
-    if !node.state().borrow().has(Feature::Heating) {
-        return Err(older_member());
-    }
+    ensure_feature(&node.state().borrow(), Feature::Heating)?;
     if mode.until_ms.is_some() {
         ensure_clock_agrees(node, "--until").await?;
     }
@@ -20,9 +18,7 @@ pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Done, CommandEr
 /// `thermidor heat`
 pub async fn set_heat(node: &Node, radiator: RadiatorName, on: bool) -> Result<Done, CommandError> {
     let state = node.state().borrow();
-    if !state.has(Feature::Safeguards) {
-        return Err(older_member());
-    }
+    ensure_feature(&state, Feature::Safeguards)?;
     member(&state, &radiator)?;
     propose_command(node, Command::SetHeat { radiator, on }).await
 }

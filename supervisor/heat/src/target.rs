@@ -7,7 +7,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::Mode;
 use thermidor_model::spec::{ComfortSpec, DAY_MINUTES, Heats, RadiatorSpec};
 use thermidor_model::{Command, Feature, RadiatorName, State};
-use thermidor_radiator::command_support::{ensure_clock_agrees, older_member, propose_command};
+use thermidor_radiator::command_support::{ensure_clock_agrees, ensure_feature, propose_command};
 use thermidor_radiator::leader::now;
 use thermidor_raft::Node;
 use thermidor_regulator::{FROST_C, boosted_c, target_in_mode};
@@ -34,9 +34,7 @@ pub async fn set_target_until(
     until_ms: u64,
 ) -> Result<Warned<Done>, CommandError> {
     let state = node.state().borrow();
-    if !state.has(Feature::Verdict) {
-        return Err(older_member());
-    }
+    ensure_feature(&state, Feature::Verdict)?;
     if until_ms <= unix_ms() {
         return Err(
             CommandError::new("that time has passed").with_hint("give a later one, such as `--until 2h`")

@@ -5,7 +5,7 @@ use thermidor_api::{CommandError, Done};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::MailChange;
 use thermidor_model::{Command, Feature, ServiceName};
-use thermidor_radiator::command_support::{older_member, propose_command};
+use thermidor_radiator::command_support::{ensure_feature, propose_command};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
@@ -27,9 +27,7 @@ impl MailParts {
         service: &ServiceName,
         change: MailChange,
     ) -> Result<Done, CommandError> {
-        if !self.node.state().borrow().has(Feature::MailFeatures) {
-            return Err(older_member());
-        }
+        ensure_feature(&self.node.state().borrow(), Feature::MailFeatures)?;
         propose_command(&self.node, Command::Mail { service: service.clone(), change: Box::new(change) })
             .await
     }

@@ -6,7 +6,7 @@ use thermidor_backup::restic::SnapshotId;
 use thermidor_model::backup::Subject;
 use thermidor_model::restore::{RestoreOptions, RestoreOrder};
 use thermidor_model::{Feature, ServiceName, State};
-use thermidor_radiator::command_support::older_member;
+use thermidor_radiator::command_support::{ensure_feature, older_member};
 
 /// What a request stands for.
 pub fn resolve_request(
@@ -40,9 +40,7 @@ pub(super) fn resolve_options(
         }
         return Ok(wish);
     }
-    if !state.has(Feature::RestoreSources) {
-        return Err(older_member());
-    }
+    ensure_feature(state, Feature::RestoreSources)?;
     // A database's temporary files would come back too, so only for mail it is clear what is meant.
     wish.path = wish.path.or_else(|| state.mailboxes(service));
     if wish.path.is_none() {

@@ -10,7 +10,7 @@ use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, import_secret};
 use thermidor_model::{Feature, ServiceName, State};
-use thermidor_radiator::command_support::older_member;
+use thermidor_radiator::command_support::ensure_feature;
 use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::routes::client_address;
 use thermidor_raft::Node;
@@ -31,9 +31,7 @@ pub async fn answer(
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name the mail service with `--service`"));
     };
-    if !state.has(Feature::MailFeatures) {
-        return Err(older_member());
-    }
+    ensure_feature(&state, Feature::MailFeatures)?;
     match ask {
         ImportsRequest::List { account, reply } => {
             let views: Vec<ImportView> =
@@ -137,7 +135,7 @@ fn published_access(
     let active = active.ok_or_else(|| {
         CommandError::new(format!("{service} does not run")).with_hint("`thermidor status` says why")
     })?;
-    let spec = state.spec().and_then(|spec| spec.services.get(service));
+    let spec = state.declared_service(service);
     let ports = [IMAP_PORT, IMAP_PORT + PROXY_OFFSET];
     let address = spec.and_then(|spec| client_address(state, active.address.ip(), spec, &ports));
     let address = address.ok_or_else(|| {
