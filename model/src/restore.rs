@@ -344,12 +344,8 @@ impl State {
         swap(self).is_some_and(|now| Some(now) != swap(earlier)) || self.has_gone_back_since(earlier, service)
     }
 
-    /// Whether a restore still changes the service's data: none of its backups is deleted meanwhile.
-    pub fn is_being_restored(&self, service: &ServiceName) -> bool {
-        self.restores.get(service).is_some_and(|restore| restore.stage != RestoreStage::Swapped)
-    }
-
-    /// Whether a restore of the service has not put its files in place yet.
+    /// Whether a restore of the service has not put its files in place yet: none of its backups is deleted
+    /// meanwhile.
     pub fn is_restoring(&self, service: &ServiceName) -> bool {
         self.restores.get(service).is_some_and(|restore| restore.stage != RestoreStage::Swapped)
     }

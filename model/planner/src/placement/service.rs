@@ -360,7 +360,7 @@ fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceD
     let Some(to) = case.others(active).find(|r| case.is_suitable(r.node)) else {
         return Some(case.stay(active, format!("{why}; no other radiator is better")));
     };
-    if view.state.is_being_restored(name) {
+    if view.state.is_restoring(name) {
         return Some(case.stay(active, format!("{why}; it leaves once its data is restored")));
     }
     // It may just have failed over from the radiator that looks better.
@@ -469,7 +469,7 @@ pub(super) fn move_for_heat(
     moving: bool,
 ) -> (Option<NodeId>, String) {
     let (view, name, policy) = (case.view, case.name, &case.view.spec.placement);
-    if view.state.is_being_restored(name) {
+    if view.state.is_restoring(name) {
         // After a move the restore would read again all that it has fetched.
         return (None, "its data is being restored".into());
     }

@@ -82,7 +82,7 @@ fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String>
         "is to move"
     } else if service.active? != here {
         "is on another radiator"
-    } else if state.is_being_restored(app) || state.awaits_data(app) || state.is_held(app) {
+    } else if state.is_restoring(app) || state.awaits_data(app) || state.is_held(app) {
         "has a command at work in its volume"
     } else if state.open_update(app).is_some() {
         "is being updated"

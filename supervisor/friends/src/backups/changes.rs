@@ -73,7 +73,7 @@ fn not_begun(subject: &Subject, why: Option<String>) -> CommandError {
 /// The pairs that a request means, or why it is refused.
 fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, CommandError> {
     let subject = &asked.subject;
-    if matches!(subject, Subject::Service(service) if state.is_being_restored(service)) {
+    if matches!(subject, Subject::Service(service) if state.is_restoring(service)) {
         return Err(CommandError::new(format!("{subject} is being restored from its backups"))
             .with_hint("`thermidor status` shows the restore; run the command again afterwards"));
     }

@@ -109,7 +109,7 @@ impl ScheduleInputs<'_> {
     fn may_begin(&self, decision: &Decision) -> bool {
         let deletes = matches!(decision.task, Task::Forget(_) | Task::Repair);
         if let Subject::Service(service) = &decision.subject
-            && (self.state.pauses_backups(service) || (deletes && self.state.is_being_restored(service)))
+            && (self.state.pauses_backups(service) || (deletes && self.state.is_restoring(service)))
         {
             return false;
         }

@@ -347,7 +347,7 @@ impl JobContext<'_> {
             let (record, repaired) = round.repair(&files, was, unix_ms).await;
             changes::tell_repaired(node, &pair.key(), &repaired, record.failure.is_none()).await;
             record
-        } else if matches!(&pair.subject, Subject::Service(service) if state.is_being_restored(service))
+        } else if matches!(&pair.subject, Subject::Service(service) if state.is_restoring(service))
             || connection.spread().is_some_and(|server| !server.may_prune())
         {
             // The backup that is being restored may have expired, and what is deleted could return with an absent friend.
