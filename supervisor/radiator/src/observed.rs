@@ -32,8 +32,6 @@ pub struct ObservedContainer {
     pub current: bool,
     /// It runs as declared before, because the new image is not here yet.
     pub awaits_image: bool,
-    /// Its address on the engine's network while it runs.
-    pub ip: Option<std::net::IpAddr>,
 }
 
 /// Everything that is known of this radiator.
@@ -201,7 +199,7 @@ impl Observed {
 
     /// The address at which the ingress reaches a service that runs here.
     pub fn backend(&self, service: &ServiceName) -> Option<std::net::IpAddr> {
-        self.containers.get(service).filter(|s| s.found.running).and_then(|s| s.ip)
+        self.containers.get(service).filter(|s| s.found.running).and_then(|s| s.found.address)
     }
 
     /// The folders of each app that runs, or may since the engine last listed it.

@@ -107,7 +107,8 @@ impl RunningImport {
     /// Waits for the container. It is asked directly, so that a radiator that has lost the service stores nothing.
     async fn container(&self) -> SocketAddr {
         loop {
-            let ip = self.parts.shared.lock().containers.get(&self.service).and_then(|seen| seen.ip);
+            let ip =
+                self.parts.shared.lock().containers.get(&self.service).and_then(|seen| seen.found.address);
             if let Some(ip) = ip {
                 return SocketAddr::new(ip, IMAP_PORT);
             }

@@ -77,8 +77,8 @@ impl Containers {
                     Some(Err(_)) => found.running,
                     None => false,
                 };
-                let (ip, awaits_image) = (found.address, awaiting.contains(&found.service));
-                (found.service.clone(), ObservedContainer { found, current, awaits_image, ip })
+                let awaits_image = awaiting.contains(&found.service);
+                (found.service.clone(), ObservedContainer { found, current, awaits_image })
             })
             .collect();
         let mut found = self.shared.lock();
@@ -102,7 +102,7 @@ impl Containers {
         let summary = |s: &BTreeMap<ServiceName, ObservedContainer>| {
             let summary = |(n, s): (&ServiceName, &ObservedContainer)| {
                 let is = (s.current, s.awaits_image);
-                (n.clone(), s.found.running, s.found.epoch, is, s.ip, s.found.parts.clone())
+                (n.clone(), s.found.running, s.found.epoch, is, s.found.address, s.found.parts.clone())
             };
             s.iter().map(summary).collect::<Vec<_>>()
         };

@@ -116,7 +116,7 @@ impl Containers {
                     .collect(),
                 ..ContainerStatus::new(service.clone(), id.unwrap_or_default().to_owned())
             };
-            ObservedContainer { found, current: true, awaits_image: false, ip: None }
+            ObservedContainer { found, current: true, awaits_image: false }
         };
         active.map(|(service, _)| (service.clone(), container(service))).collect()
     }

@@ -112,9 +112,7 @@ mod tests {
             ..ContainerStatus::new(mail(), "0123456789abcdef".into())
         };
         let mut observed = Observed::default();
-        observed
-            .containers
-            .insert(mail(), ObservedContainer { found, current: true, awaits_image: false, ip: None });
+        observed.containers.insert(mail(), ObservedContainer { found, current: true, awaits_image: false });
         observed
     }
 

@@ -84,7 +84,7 @@ mod tests {
                 running: true,
                 ..ContainerStatus::new(mail(), "container".into())
             };
-            let container = ObservedContainer { found, current: true, awaits_image: false, ip: None };
+            let container = ObservedContainer { found, current: true, awaits_image: false };
             let mut observed = Observed::default();
             observed.containers.insert(mail(), container);
             observed.packages_installed_ms.insert("sha256:old".into(), 100 * DAY_MS);

@@ -295,7 +295,7 @@ mod tests {
             running: true,
             ..ContainerStatus::new(mail(), "container".into())
         };
-        [(mail(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
+        [(mail(), ObservedContainer { found, current: true, awaits_image: false })].into()
     }
 
     #[test]

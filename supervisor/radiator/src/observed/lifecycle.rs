@@ -89,7 +89,7 @@ impl Observed {
         if !started.running || has_ended_since || known.found.id != started.id {
             return false;
         }
-        (known.found, known.ip) = (started.clone(), started.address);
+        known.found = started.clone();
         let record = self.services.edit(service);
         (record.ended_by_itself, record.seen_started) = (false, Some(now));
         record.start.stop_waiting();

@@ -17,7 +17,7 @@ pub(super) fn seen(running: bool, started_at: Option<&str>) -> BTreeMap<ServiceN
         started_at: started_at.map(str::to_owned),
         ..docker::ContainerStatus::new(service(), "1".into())
     };
-    [(service(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
+    [(service(), ObservedContainer { found, current: true, awaits_image: false })].into()
 }
 
 pub(super) fn ended_count(found: &Observed, now: Instant) -> u32 {
