@@ -109,7 +109,7 @@ async fn take(
     if failure_before.as_ref().is_none_or(|before| before.why != why) {
         warn!(%service, "its DKIM keys must wait: {why}");
     }
-    let runs = parts.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running);
+    let runs = parts.shared.lock().is_running(service);
     let now = Instant::now();
     let mut failure = DkimFailure::after(failure_before, why, runs, now);
     if failure.lasts(now) && !failure.is_told {

@@ -34,7 +34,7 @@ pub(super) async fn run(parts: &MailParts) {
 
 async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyhow::Result<()> {
     // Or its volume is not mounted, or about to be taken away.
-    if !parts.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running) {
+    if !parts.shared.lock().is_running(service) {
         return Ok(());
     }
     let spec = state.declared_service(service).context("it is not declared")?;

@@ -191,7 +191,7 @@ async fn ended_by_itself(containers: &Containers, service: &ServiceName, epoch: 
     let until = Instant::now() + ENGINE_TELLS_MAX;
     loop {
         containers.refresh().await;
-        if !containers.shared.lock().containers.get(service).is_some_and(|c| c.found.running) {
+        if !containers.shared.lock().is_running(service) {
             return true;
         }
         if !containers.has_lease(service, epoch) || Instant::now() >= until {

@@ -136,9 +136,13 @@ impl Observed {
         }
     }
 
-    pub fn has_run_for(&self, service: &ServiceName, time: Duration) -> bool {
+    /// Whether the service's container ran when it was last seen.
+    pub fn is_running(&self, service: &ServiceName) -> bool {
         self.containers.get(service).is_some_and(|seen| seen.found.running)
-            && self.services.of(service).changed_at.is_some_and(|at| at.elapsed() > time)
+    }
+
+    pub fn has_run_for(&self, service: &ServiceName, time: Duration) -> bool {
+        self.is_running(service) && self.services.of(service).changed_at.is_some_and(|at| at.elapsed() > time)
     }
 
     /// The guard does not answer. Returns whether that is new.
@@ -213,8 +217,7 @@ impl Observed {
 
     /// Whether a container may be using the volume of a service, an app or a shared folder.
     pub fn is_in_use(&self, name: &ServiceName) -> bool {
-        self.containers.get(name).is_some_and(|seen| seen.found.running)
-            || self.used_folders().any(|(_, folders)| folders.contains(name))
+        self.is_running(name) || self.used_folders().any(|(_, folders)| folders.contains(name))
     }
 
     /// Whether apps may use a shared folder here.

@@ -81,7 +81,7 @@ fn storage<'s>(
 ) -> anyhow::Result<Option<(&'s WebSpec, PathBuf, PathBuf)>> {
     let (server, spec, web) =
         state.spec().and_then(|home| home.web_server()).context("no web server is declared")?;
-    if !parts.shared.lock().containers.get(server).is_some_and(|seen| seen.found.running) {
+    if !parts.shared.lock().is_running(server) {
         return Ok(None);
     }
     let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == WEB_DATA);

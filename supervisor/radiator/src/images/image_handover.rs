@@ -253,9 +253,7 @@ impl ImageHandover {
         };
         match placed.active {
             None => true,
-            Some(active) if active == self.node.id() => {
-                !self.containers.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running)
-            }
+            Some(active) if active == self.node.id() => !self.containers.shared.lock().is_running(service),
             Some(active) => {
                 let image = WantedImage { name: image.to_owned(), platform: None };
                 let request = HasImage::Has { image, architecture: ARCH.into() };
