@@ -286,6 +286,13 @@ pub struct Member {
     pub off: Option<Off>,
 }
 
+impl Member {
+    /// Whether a person has turned it off in order to cut its power.
+    pub fn is_powered_off(&self) -> bool {
+        self.off.is_some_and(|off| off.power_off)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     /// Heats, runs services and votes.
@@ -551,7 +558,7 @@ impl State {
 
     /// Whether a person has turned the member off in order to cut its power.
     pub fn is_powered_off(&self, node: NodeId) -> bool {
-        self.members.get(&node).and_then(|member| member.off).is_some_and(|off| off.power_off)
+        self.members.get(&node).is_some_and(Member::is_powered_off)
     }
 
     /// The version of an image that a service runs on every radiator; `None`: none is agreed. A service that never ran

@@ -91,7 +91,7 @@ pub(super) fn feasible(
     if let Some(words) = view.forbidden(spec, member) {
         return lasting_obstacle(words, Remedy::Allow);
     }
-    if member.off.is_some_and(|off| off.power_off) {
+    if member.is_powered_off() {
         return lasting_obstacle("it is being powered off", Remedy::SwitchOn(member.name.clone()));
     }
     if view.is_shutting_down(node) {

@@ -109,7 +109,7 @@ fn blocked_services(view: &View<'_>, node: NodeId) -> (bool, usize) {
 /// The least of [`blocked_services`] among the radiators that could hold the address and keep it.
 fn fewest_blocked(view: &View<'_>) -> Option<(bool, usize)> {
     view.radiators()
-        .filter(|(_, member)| !member.off.is_some_and(|off| off.power_off))
+        .filter(|(_, member)| !member.is_powered_off())
         .filter(|(id, _)| view.is_reachable(*id) && !view.lacks_guard(*id) && !view.is_shutting_down(*id))
         .map(|(id, _)| blocked_services(view, id))
         .min()

@@ -15,8 +15,7 @@ const STANDBY_WAIT_MS: u64 = 20_000;
 
 /// The radiators that answer, and keep their power as far as the leader knows.
 fn staying<'a>(state: &'a State, observed: &'a Observed) -> impl Iterator<Item = NodeId> + 'a {
-    let radiators = state.radiators();
-    let powered = radiators.filter(|(_, member)| !member.off.is_some_and(|off| off.power_off));
+    let powered = state.radiators().filter(|(_, member)| !member.is_powered_off());
     let stays = |node: &NodeId| observed.shutdown_ms(*node).is_none() && is_reachable(observed, *node);
     powered.map(|(node, _)| *node).filter(stays)
 }

@@ -338,7 +338,7 @@ pub(super) fn main_service(state: &State) -> Option<&ServiceName> {
 
 /// The main service, if the home stays with one voter. It does not while a third member may only be rebooting.
 fn followed<'a>(state: &'a State, observed: &Observed) -> Option<&'a ServiceName> {
-    let powered = state.members.iter().filter(|(_, member)| !member.off.is_some_and(|off| off.power_off));
+    let powered = state.members.iter().filter(|(_, member)| !member.is_powered_off());
     let expected = powered.filter(|(node, _)| silence_ms(observed, **node) <= state.timing.forget_after_ms);
     (observed.voters.len() == 1 && expected.count() <= 2).then(|| main_service(state))?
 }

@@ -334,7 +334,7 @@ fn house_allows_element(
     let others = state.members.values().filter(|member| member.role == Role::Radiator && member.name != *me);
     let others = others.filter_map(|member| {
         let draw = facts.draws.others.get(&member.name).copied().flatten();
-        let is_unplugged = draw.is_none() && member.off.is_some_and(|off| off.power_off);
+        let is_unplugged = draw.is_none() && member.is_powered_off();
         (!is_unplugged).then(|| (member.name.clone(), draw))
     });
     let round = DrawRound { asked_s: facts.draws.asked_s, others: others.collect() };
