@@ -266,7 +266,7 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     let changes = state.is_to_change_volumes(name);
     let lacks = state.volumes_of(name).any(|(_, v)| v.service != *name || v.active.is_none());
     let due = actual.apps.get(name).copied();
-    let is_app = state.declared_service(name).is_some_and(|spec| spec.app.is_some());
+    let is_app = state.declared_app(name).is_some();
     let for_parts = match due.filter(|_| actual.engine_answers && held.is_none()) {
         Some(PartsDue::Start | PartsDue::Retry) => Some(Step::Start { epoch }),
         Some(PartsDue::StopSome) => Some(Step::StopParts { epoch }),

@@ -289,8 +289,9 @@ fn wanted(
         ensure_lends(state, friend)?;
     }
     if let Some(Subject::Service(service)) = subject {
-        let spec = state.declared_service(service);
-        let spec = spec.ok_or_else(|| CommandError::from(state.unknown_service(service)))?;
+        let spec = state
+            .declared_service(service)
+            .ok_or_else(|| CommandError::from(state.unknown_service(service)))?;
         if spec.backup.is_none() {
             return Err(CommandError::advised(
                 format!("home.yaml declares no backup of {service}"),
