@@ -166,9 +166,9 @@ impl FriendSpace {
         Ok(self.disk.create(folder)?)
     }
 
-    /// Deletes a file if the terms allow it. A missing one is no error.
+    /// Deletes a lock; anything else takes a signed list. A missing one is no error.
     pub fn delete(&self, item: &Item) -> Result<(), Refusal> {
-        if self.terms().append_only && !item.is_lock() {
+        if !item.is_lock() {
             return Err(Refusal::Forbidden("this vault is append-only: send a signed deletion list"));
         }
         let _turn = self.turn.lock();

@@ -31,8 +31,6 @@ pub struct Terms {
     pub vault_name: Option<HomeName>,
     /// The confirmed generation of the friend's home; statements of any other are refused.
     pub generation: u64,
-    /// Whether the credentials alone can delete nothing but locks.
-    pub append_only: bool,
     /// Bytes that may be kept, without those that wait for deletion.
     pub quota: u64,
     /// Bytes that may wait for deletion, beside the quota.
@@ -47,14 +45,13 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Append-only, deletion after two weeks and of at most half at once, at any hour, without a speed limit.
+    /// Deletion after two weeks and of at most half at once, at any hour, without a speed limit.
     pub fn new(quota: u64) -> Self {
         Self {
             password: None,
             key: None,
             vault_name: None,
             generation: 0,
-            append_only: true,
             quota,
             reserve: quota,
             keep: Duration::from_secs(14 * 24 * 3600),

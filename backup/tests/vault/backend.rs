@@ -1,13 +1,11 @@
-//! The cases of restic's own backend tests, under their names, as far as they concern a server.
+//! The cases of restic's own backend tests, under their names, as far as they concern an append-only server.
 
-use crate::fixture::{AUTHORIZATION, V2, VaultFixture, home, random_bytes, terms};
+use crate::fixture::{AUTHORIZATION, V2, VaultFixture, home, random_bytes};
 use std::collections::BTreeMap;
 use thermidor_backup::vault::BlobName;
 
 async fn open() -> VaultFixture {
-    let mut terms = terms();
-    terms.append_only = false;
-    let stage = VaultFixture::with(terms, |_| {}).await;
+    let stage = VaultFixture::new().await;
     stage.create().await;
     stage
 }
@@ -29,21 +27,18 @@ async fn create_with_config() {
     // restic looks for a config before it creates one, and can't overwrite an existing one.
     assert_eq!(stage.ask("HEAD", "/bob/config", b"").await.status, 200);
     assert_eq!(stage.ask("POST", "/bob/config", b"another").await.status, 403);
-    assert_eq!(stage.ask("DELETE", "/bob/config", b"").await.status, 200);
-    assert_eq!(stage.ask("POST", "/bob/config", b"another").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn config() {
     let stage = open().await;
     assert_eq!(stage.get("/bob/config").await.status, 404);
-    assert_eq!(stage.ask("POST", "/bob/config", b"Config").await.status, 200);
-    assert_eq!(stage.get("/bob/config").await.text(), "Config");
     let long = random_bytes(1, (1 << 20) + 1);
-    assert_eq!(stage.ask("POST", "/bob/-/as-of/1/config", &long).await.status, 403);
-    assert_eq!(stage.ask("DELETE", "/bob/config", b"").await.status, 200);
     assert_eq!(stage.ask("POST", "/bob/config", &long).await.status, 413, "no config is that long");
     assert_eq!(stage.get("/bob/config").await.status, 404);
+    assert_eq!(stage.ask("POST", "/bob/config", b"Config").await.status, 200);
+    assert_eq!(stage.get("/bob/config").await.text(), "Config");
+    assert_eq!(stage.ask("POST", "/bob/-/as-of/1/config", &long).await.status, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,7 +60,6 @@ async fn load() {
         assert_eq!((reply.status, reply.body.len()), (206, end - offset), "{range}");
         assert!(reply.body == content[offset..end], "{range}");
     }
-    assert_eq!(stage.ask("DELETE", &path, b"").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,10 +73,6 @@ async fn list_all() {
         saved.insert(path.rsplit('/').next().unwrap().to_owned(), content.len() as u64);
     }
     assert_eq!(list(&stage, "data").await, saved);
-    for name in saved.keys() {
-        assert_eq!(stage.ask("DELETE", &format!("/bob/data/{name}"), b"").await.status, 200);
-    }
-    assert_eq!(list(&stage, "data").await, BTreeMap::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,7 +99,6 @@ async fn save() {
         assert!(stage.get(&path).await.body == content);
         let head = stage.ask("HEAD", &path, b"").await;
         assert_eq!(head.header("content-length"), Some(content.len().to_string().as_str()));
-        assert_eq!(stage.ask("DELETE", &path, b"").await.status, 200);
     }
     let empty = stage.save("keys", b"").await;
     assert_eq!(stage.get(&empty).await.body, b"");
@@ -170,8 +159,10 @@ async fn backend() {
             let path = stage.save(kind, text.as_bytes()).await;
             assert_eq!(stage.get(&path).await.text(), text);
             assert_eq!(stage.ask("POST", &path, b"other").await.status, 403);
-            assert_eq!(stage.ask("DELETE", &path, b"").await.status, 200);
-            assert_eq!(stage.ask("HEAD", &path, b"").await.status, 404);
+            if kind == "locks" {
+                assert_eq!(stage.ask("DELETE", &path, b"").await.status, 200);
+                assert_eq!(stage.ask("HEAD", &path, b"").await.status, 404);
+            }
             stage.save(kind, text.as_bytes()).await;
         }
         assert_eq!(list(&stage, kind).await.len(), 3);
@@ -180,7 +171,7 @@ async fn backend() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delete() {
-    // A whole repository can't be deleted, whatever the terms are.
+    // A whole repository can't be deleted.
     let stage = open().await;
     stage.save("data", b"x").await;
     for path in ["/bob", "/bob/", "/bob/mail/"] {

@@ -51,22 +51,6 @@ async fn restic_append_only_handler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restic_handler() {
-    let mut terms = terms();
-    terms.append_only = false;
-    let stage = VaultFixture::with(terms, |_| {}).await;
-    stage.create().await;
-    let data = b"some data";
-    for path in ["/bob/config".to_owned(), format!("/bob/data/{}", BlobName::of(data))] {
-        assert_eq!(stage.ask("POST", &path, data).await.status, 200);
-        assert_eq!(stage.ask("DELETE", &path, b"").await.status, 200);
-        assert_eq!(stage.get(&path).await.status, 404);
-        assert_eq!(stage.ask("DELETE", &path, b"").await.status, 200);
-    }
-    assert_eq!(stage.vault.usage(&home("bob")).unwrap().used, 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn restic_error_handler() {
     let stage = VaultFixture::new().await;
     stage.create().await;
