@@ -41,9 +41,8 @@ pub(super) type Deleted = BTreeSet<(BlobKind, BlobName)>;
 struct ProxyState {
     vault: SocketAddr,
     home: HomeName,
-    /// Authorization for the vault, and for this proxy.
-    theirs: Option<String>,
-    ours: String,
+    /// The header that this proxy expects of restic.
+    authorization: String,
     /// The recorded deletions; `None` if deletions are passed on.
     deleted: Option<Mutex<Deleted>>,
     /// The drawn challenges; `None` if none are drawn.
@@ -84,14 +83,12 @@ impl ResticProxy {
     ) -> Result<Self, ResticError> {
         let failed = |e| ResticError::Io("the loopback interface".into(), e);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(failed)?;
-        let basic =
-            |password: &str| format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{password}", over.home)));
         let password = Secret::new(BlobName::of(&rand::random::<[u8; 32]>()).to_string());
+        let credentials = BASE64_STANDARD.encode(format!("{}:{}", over.home, password.expose()));
         let state = Arc::new(ProxyState {
             vault: over.at,
             home: over.home.clone(),
-            theirs: over.password.as_ref().map(|p| basic(p.expose())),
-            ours: basic(password.expose()),
+            authorization: format!("Basic {credentials}"),
             deleted,
             drawn,
         });
@@ -158,7 +155,7 @@ async fn answer(
 ) -> Result<ProxyResponse, Failure> {
     // The password is random, long, and used for one run, so timing reveals nothing.
     if request.headers().get(header::AUTHORIZATION).map(|given| given.as_bytes())
-        != Some(state.ours.as_bytes())
+        != Some(state.authorization.as_bytes())
     {
         return Ok(plain(StatusCode::UNAUTHORIZED, Bytes::new()));
     }
@@ -260,9 +257,6 @@ async fn pass(
     headers.remove(header::AUTHORIZATION);
     headers.remove(header::CONNECTION);
     headers.insert(header::HOST, state.home.as_str().parse()?);
-    if let Some(theirs) = &state.theirs {
-        headers.insert(header::AUTHORIZATION, theirs.parse()?);
-    }
     let mut before: Option<SendRequest<SampledBody>> = upstream.take();
     let is_open = match &mut before {
         Some(send) => send.ready().await.is_ok(),

@@ -34,7 +34,7 @@ pub struct Repository {
     pub at: SocketAddr,
     pub home: HomeName,
     pub folder: Folder,
-    /// Password for the vault; `None` if the transport authenticates this home.
+    /// Password of the local proxy, if `at` is one. A vault takes none: the transport authenticates this home.
     pub password: Option<Secret>,
     /// Encrypts the repository's content. The friend never has it.
     pub key: Secret,

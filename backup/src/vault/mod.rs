@@ -44,7 +44,7 @@ pub use signed_statement::{
     DeletionScope, HomeKey, SignatureError, SignedStatement, Signer, Statement, StatementBody, VERSION,
 };
 pub use statement_error::StatementError;
-pub use terms::{Password, Terms};
+pub use terms::Terms;
 
 use crate::recovery_kit::rotation::NewKeys;
 use friend_space::FriendSpace;
@@ -69,7 +69,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use write_timeout::WriteTimeout;
 
-/// Connections of unauthenticated callers that are served at the same time; more wait.
+/// Connections of callers without a space that are served at the same time; more wait.
 const CONNECTIONS_MAX: usize = 256;
 /// Bytes of a request that a connection may buffer.
 const BUFFER_MAX: usize = 64 << 10;
@@ -260,11 +260,8 @@ impl Vault {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        // Proved friends have connections of their own, so that many of one leave those of others free.
-        let known = match &caller {
-            Caller::Proved(friend) | Caller::ProvedToRead(friend) => self.space(friend.as_str()),
-            Caller::ByPassword => None,
-        };
+        // Friends have connections of their own, so that many of one leave those of others free.
+        let known = self.space(caller.friend().as_str());
         let places = known.as_ref().map_or(&self.0.connections, |space| &space.connections);
         let Ok(_place) = places.acquire().await else { return };
         let service = service_fn(|request| {

@@ -1,4 +1,4 @@
-//! HTTP requests and answers. Credentials are checked before anything else.
+//! HTTP requests and answers. The caller is checked before anything else.
 
 use super::blob::Item;
 use super::download::{Body, ServerResponse};
@@ -39,7 +39,7 @@ const BLOB_METHODS: &str = "HEAD, GET, POST, DELETE";
 pub(super) async fn answer(vault: Vault, caller: Caller, request: Request<Sent>) -> ServerResponse {
     let (parts, mut body) = request.into_parts();
     let path = parts.uri.path().to_owned();
-    let done = match authentication::authenticate(&vault, &caller, &path, &parts.headers) {
+    let done = match authentication::authenticate(&vault, &caller, &path) {
         Ok(space) => answer_request(&vault, space, &caller, &parts, &mut body).await,
         Err(refusal) => Err(refusal),
     };

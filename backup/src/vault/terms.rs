@@ -1,4 +1,4 @@
-//! What was agreed with a friend: its credentials, how much it may keep here, how fast and when it may send.
+//! What was agreed with a friend: its key, how much it may keep here, how fast and when it may send.
 
 use super::blob::BlobKind;
 use super::rate_limits::TransferLimits;
@@ -23,8 +23,6 @@ pub(super) struct Allowance {
 
 #[derive(Debug, Clone)]
 pub struct Terms {
-    /// The password that a stock restic sends. Without one only a transport that proves the caller is accepted.
-    pub password: Option<Password>,
     /// Verifies the deletion lists and heads of the friend's home; without it the home can send neither.
     pub key: Option<HomeKey>,
     /// The name that the friend has for this vault, and gives in its statements; `None`: the vault's own.
@@ -48,7 +46,6 @@ impl Terms {
     /// Deletion after two weeks and of at most half at once, at any hour, without a speed limit.
     pub fn new(quota: u64) -> Self {
         Self {
-            password: None,
             key: None,
             vault_name: None,
             generation: 0,
@@ -79,28 +76,5 @@ impl Terms {
     pub fn deletable(&self, used: u64, waiting: u64) -> u64 {
         let share = u128::from(used.saturating_add(waiting)) * u128::from(self.share_percent) / 100;
         u64::try_from(share).unwrap_or(u64::MAX).min(self.reserve).saturating_sub(waiting)
-    }
-}
-
-/// The hash of a password. One round is enough, since these passwords are long and made by machines.
-#[derive(Clone, Copy)]
-pub struct Password(blake3::Hash);
-
-impl Password {
-    const CONTEXT: &str = "thermidor 2026 password of a friend's vault";
-
-    pub fn new(clear: &str) -> Self {
-        Self(blake3::Hash::from_bytes(blake3::derive_key(Self::CONTEXT, clear.as_bytes())))
-    }
-
-    /// Hashes are compared in constant time.
-    pub fn is(&self, clear: &str) -> bool {
-        self.0 == Self::new(clear).0
-    }
-}
-
-impl std::fmt::Debug for Password {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Password(..)")
     }
 }

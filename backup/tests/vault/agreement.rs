@@ -1,7 +1,7 @@
 //! What a friend may take beside bytes: files, memory for statements, and deletions that were computed from an earlier
 //! content.
 
-use crate::fixture::{AUTHORIZATION, VaultFixture, home, random_bytes, read_reply, statement, terms};
+use crate::fixture::{VaultFixture, home, random_bytes, read_reply, statement, terms};
 use std::time::Duration;
 use thermidor_backup::vault::{
     BlobKind, BlobName, Capacity, DeletionScope, Head, Listing, ReachedLimit, Signer, Statement,
@@ -79,7 +79,7 @@ async fn a_friend_sends_one_statement_at_a_time() {
     let body = |number| signed(&statement("", number, StatementBody::Head(Head::default())));
     let begin = async |number| {
         let head = format!(
-            "POST /bob/-/head HTTP/1.1\r\nHost: vault\r\nAuthorization: {AUTHORIZATION}\r\nConnection: close\r\n\
+            "POST /bob/-/head HTTP/1.1\r\nHost: vault\r\nConnection: close\r\n\
              Expect: 100-continue\r\nContent-Length: {}\r\n\r\n",
             body(number).len()
         );

@@ -2,7 +2,7 @@
 //! hostile friend who try to get around them.
 
 use crate::fixture;
-use crate::fixture::{AUTHORIZATION, HttpReply, START_MS, V2, VaultFixture, home, random_bytes, terms};
+use crate::fixture::{HttpReply, START_MS, V2, VaultFixture, home, random_bytes, terms};
 use crate::restic::{assert_same_files, mail, restic, restored, run, run_successfully};
 use std::time::Duration;
 use thermidor_backup::vault::{
@@ -57,7 +57,7 @@ async fn waiting(stage: &VaultFixture) -> Vec<DeletionList> {
 async fn listed(stage: &VaultFixture) -> Head {
     let mut all = Vec::new();
     for kind in BlobKind::ALL {
-        let headers = [("Authorization", AUTHORIZATION), ("Accept", V2)];
+        let headers = [("Accept", V2)];
         let reply = stage.ask_with("GET", &format!("/bob/{}/", kind.as_str()), &headers, b"").await;
         let entries: Vec<serde_json::Value> = serde_json::from_slice(&reply.body).unwrap();
         all.extend(entries.iter().map(|e| (kind, BlobName::read(e["name"].as_str().unwrap()).unwrap())));

@@ -1,6 +1,6 @@
 //! The cases of restic's own backend tests, under their names, as far as they concern an append-only server.
 
-use crate::fixture::{AUTHORIZATION, V2, VaultFixture, home, random_bytes};
+use crate::fixture::{V2, VaultFixture, home, random_bytes};
 use std::collections::BTreeMap;
 use thermidor_backup::vault::BlobName;
 
@@ -11,7 +11,7 @@ async fn open() -> VaultFixture {
 }
 
 async fn list(stage: &VaultFixture, kind: &str) -> BTreeMap<String, u64> {
-    let headers = [("Authorization", AUTHORIZATION), ("Accept", V2)];
+    let headers = [("Accept", V2)];
     let reply = stage.ask_with("GET", &format!("/bob/{kind}/"), &headers, b"").await;
     let listed: Vec<serde_json::Value> = serde_json::from_slice(&reply.body).unwrap();
     let pair = |entry: &serde_json::Value| {
@@ -54,7 +54,7 @@ async fn load() {
         let number = |at: usize| u64::from_le_bytes(random[at..at + 8].try_into().unwrap()) as usize;
         let (offset, length) = (number(0) % content.len(), 1 + number(8) % (content.len() + 2000));
         let range = format!("bytes={offset}-{}", offset + length - 1);
-        let headers = [("Authorization", AUTHORIZATION), ("Range", range.as_str())];
+        let headers = [("Range", range.as_str())];
         let reply = stage.ask_with("GET", &path, &headers, b"").await;
         let end = (offset + length).min(content.len());
         assert_eq!((reply.status, reply.body.len()), (206, end - offset), "{range}");
@@ -84,8 +84,7 @@ async fn list_cancel() {
         std::fs::write(stage.folder("repo/data").join(&name[..2]).join(&name), content).unwrap();
     }
     for _ in 0..20 {
-        let head = format!("GET /bob/data/ HTTP/1.1\r\nHost: v\r\nAuthorization: {AUTHORIZATION}\r\n\r\n");
-        drop(stage.raw(head.as_bytes()).await);
+        drop(stage.raw(b"GET /bob/data/ HTTP/1.1\r\nHost: v\r\n\r\n").await);
     }
     assert_eq!(list(&stage, "data").await.len(), 3000);
 }
@@ -121,9 +120,7 @@ async fn save_error() {
     let content = random_bytes(5, 300_000);
     let path = format!("/bob/data/{}", BlobName::of(&content));
     let length = (content.len() + 42).to_string();
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: v\r\nAuthorization: {AUTHORIZATION}\r\nContent-Length: {length}\r\n\r\n"
-    );
+    let head = format!("POST {path} HTTP/1.1\r\nHost: v\r\nContent-Length: {length}\r\n\r\n");
     let mut stream = stage.raw(&[head.as_bytes(), &content].concat()).await;
     tokio::io::AsyncWriteExt::shutdown(&mut stream).await.unwrap();
     let reply = crate::fixture::read_reply(stream).await;

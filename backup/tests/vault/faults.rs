@@ -1,6 +1,6 @@
 //! Broken and slow clients, many at the same time, a used-up quota, a full disk, and what a crash leaves.
 
-use crate::fixture::{AUTHORIZATION, PATIENCE, VaultFixture, home, random_bytes, read_reply, terms};
+use crate::fixture::{PATIENCE, VaultFixture, home, random_bytes, read_reply, terms};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -8,9 +8,7 @@ use thermidor_backup::vault::{BlobName, LOCKS_MAX, OpenError, Vault, VaultSettin
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 fn post(path: &str, more: &str) -> String {
-    format!(
-        "POST {path} HTTP/1.1\r\nHost: v\r\nConnection: close\r\nAuthorization: {AUTHORIZATION}\r\n{more}\r\n\r\n"
-    )
+    format!("POST {path} HTTP/1.1\r\nHost: v\r\nConnection: close\r\n{more}\r\n\r\n")
 }
 
 fn used(stage: &VaultFixture) -> u64 {
@@ -62,7 +60,7 @@ async fn a_client_that_stops_reading_is_disconnected() {
     stage.create().await;
     let content = random_bytes(1, 16 << 20);
     let path = stage.save("data", &content).await;
-    let head = format!("GET {path} HTTP/1.1\r\nHost: v\r\nAuthorization: {AUTHORIZATION}\r\n\r\n");
+    let head = format!("GET {path} HTTP/1.1\r\nHost: v\r\n\r\n");
     let mut stream = stage.raw(head.as_bytes()).await;
     tokio::time::sleep(Duration::from_secs(4)).await;
     let mut all = Vec::new();
@@ -166,7 +164,7 @@ async fn the_quota_applies_during_uploads() {
     let mut chunked = format!("{:x}\r\n", content.len()).into_bytes();
     chunked.extend_from_slice(&content);
     chunked.extend_from_slice(b"\r\n0\r\n\r\n");
-    let headers = [("Authorization", AUTHORIZATION), ("Transfer-Encoding", "chunked")];
+    let headers = [("Transfer-Encoding", "chunked")];
     assert_eq!(stage.ask_with("POST", &path, &headers, &chunked).await.status, 507);
     stage.assert_no_temporary_files().await;
     assert_eq!(stage.get(&path).await.status, 404);

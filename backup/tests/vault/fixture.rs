@@ -1,4 +1,4 @@
-//! Alice's vault with space for bob, on its own port, and a client that sends exactly what a test wants.
+//! Alice's vault with space for bob, on a port where every caller counts as bob, and a client that sends exactly what a test wants.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -7,15 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use thermidor_backup::vault::{
-    BlobName, Caller, OpenError, Password, Statement, StatementBody, Terms, VERSION, Vault, VaultSettings,
+    BlobName, Caller, OpenError, Statement, StatementBody, Terms, VERSION, Vault, VaultSettings,
 };
 use thermidor_model::name::HomeName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-pub const PASSWORD: &str = "bob-and-a-long-secret";
-pub const AUTHORIZATION: &str = "Basic Ym9iOmJvYi1hbmQtYS1sb25nLXNlY3JldA==";
 /// Start of the fixture's clock, in ms since the Unix epoch.
 pub const START_MS: u64 = 1_764_000_000_000;
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -41,11 +39,9 @@ pub fn statement(folder: &str, number: u64, says: StatementBody) -> Statement {
     }
 }
 
-/// Terms with bob's password and 1 GiB.
+/// Terms with 1 GiB.
 pub fn terms() -> Terms {
-    let mut terms = Terms::new(1 << 30);
-    terms.password = Some(Password::new(PASSWORD));
-    terms
+    Terms::new(1 << 30)
 }
 
 pub struct VaultFixture {
@@ -105,7 +101,7 @@ impl VaultFixture {
         change(&mut settings);
         let vault = Vault::open(root, settings).unwrap();
         vault.lend(&home("bob"), terms).unwrap();
-        let (at, accepting) = listen(vault.clone(), Caller::ByPassword).await;
+        let (at, accepting) = listen(vault.clone(), Caller::Proved(home("bob"))).await;
         Self { vault, at, clock, uptime, root: root.to_owned(), accepting, _dir: None }
     }
 
@@ -125,7 +121,7 @@ impl VaultFixture {
             }
         };
         vault.lend(&home("bob"), terms).unwrap();
-        let (at, accepting) = listen(vault.clone(), Caller::ByPassword).await;
+        let (at, accepting) = listen(vault.clone(), Caller::Proved(home("bob"))).await;
         Self { vault, at, clock, uptime, root, accepting, _dir }
     }
 
@@ -135,7 +131,7 @@ impl VaultFixture {
     }
 
     pub async fn ask(&self, method: &str, path: &str, body: &[u8]) -> HttpReply {
-        self.ask_with(method, path, &[("Authorization", AUTHORIZATION)], body).await
+        self.ask_with(method, path, &[], body).await
     }
 
     pub async fn ask_with(

@@ -1,6 +1,6 @@
 //! Memory that a vault uses while many clients send.
 
-use crate::fixture::{AUTHORIZATION, ask, random_bytes};
+use crate::fixture::{ask, random_bytes};
 use crate::restic::{ServerSettings, start};
 use std::time::Duration;
 use thermidor_backup::vault::BlobName;
@@ -10,15 +10,14 @@ async fn sixty_four_uploads_at_once_take_64_mib_at_most() {
     let dir = tempfile::tempdir().unwrap();
     let at = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let vault = start(&ServerSettings { root: dir.path().to_owned(), at, up: 1 << 30 }).await;
-    let headers = [("Authorization", AUTHORIZATION)];
-    assert_eq!(ask(at, "POST", "/bob/?create=true", &headers, b"").await.status, 200);
+    assert_eq!(ask(at, "POST", "/bob/?create=true", &[], b"").await.status, 200);
     let mut all = tokio::task::JoinSet::new();
     for n in 0..64 {
         all.spawn(async move {
             let content = random_bytes(n, 4 << 20);
             let path = format!("/bob/data/{}", BlobName::of(&content));
             let length = content.len().to_string();
-            let headers = [("Authorization", AUTHORIZATION), ("Content-Length", length.as_str())];
+            let headers = [("Content-Length", length.as_str())];
             ask(at, "POST", &path, &headers, &content).await.status
         });
     }

@@ -1,8 +1,7 @@
 //! The rules of the protocol one by one, and the cases of rest-server's own tests under their names.
 
-use crate::fixture::{AUTHORIZATION, PASSWORD, V1, V2, VaultFixture, ask, home, listen, terms};
-use base64::Engine;
-use thermidor_backup::vault::{BlobName, Caller, Password};
+use crate::fixture::{V1, V2, VaultFixture, ask, home, listen, terms};
+use thermidor_backup::vault::{BlobName, Caller};
 
 const KINDS: [&str; 5] = ["data", "keys", "locks", "snapshots", "index"];
 
@@ -78,7 +77,7 @@ async fn empty_list() {
         let path = format!("/bob/{kind}/");
         let said = stage.get(&path).await;
         assert_eq!((said.status, said.text(), said.header("content-type")), (200, "[]", Some(V1)));
-        let headers = [("Authorization", AUTHORIZATION), ("Accept", V2)];
+        let headers = [("Accept", V2)];
         let said = stage.ask_with("GET", &path, &headers, b"").await;
         assert_eq!((said.status, said.text(), said.header("content-type")), (200, "[]", Some(V2)));
     }
@@ -112,7 +111,7 @@ async fn lists_have_names_or_names_with_sizes() {
     for (accept, wanted, form) in
         [(V2, &v2, V2), (V1, &v1, V1), ("*/*", &v1, V1), ("application/json", &v1, V1)]
     {
-        let headers = [("Authorization", AUTHORIZATION), ("Accept", accept)];
+        let headers = [("Accept", accept)];
         let said = stage.ask_with("GET", "/bob/data/", &headers, b"").await;
         assert_eq!((said.text(), said.header("content-type")), (wanted.as_str(), Some(form)), "{accept}");
     }
@@ -122,7 +121,7 @@ async fn lists_have_names_or_names_with_sizes() {
         let name = BlobName::of(&content).to_string();
         std::fs::write(stage.folder("repo/data").join(&name[..2]).join(&name), content).unwrap();
     }
-    let headers = [("Authorization", AUTHORIZATION), ("Accept", V2)];
+    let headers = [("Accept", V2)];
     let said = stage.ask_with("GET", "/bob/data/", &headers, b"").await;
     let all: Vec<serde_json::Value> = serde_json::from_slice(&said.body).unwrap();
     assert_eq!(all.len(), 1501);
@@ -134,56 +133,26 @@ async fn check_auth() {
     let stage = VaultFixture::new().await;
     stage.vault.lend(&home("carol"), terms()).unwrap();
     stage.create().await;
-    let basic = |user: &str, password: &str| {
-        format!("Basic {}", base64::prelude::BASE64_STANDARD.encode(format!("{user}:{password}")))
-    };
-    let right = basic("bob", PASSWORD);
-    assert_eq!(right, AUTHORIZATION);
-    let wrong = [
-        basic("bob", "wrong"),
-        basic("bob", ""),
-        basic("alice", PASSWORD),
-        basic("", PASSWORD),
-        basic("nobody", ""),
-        right.replace("Basic", "Bearer"),
-        "Basic".to_owned(),
-        "Basic !!!".to_owned(),
-    ];
-    // Before anything else: path, method and body are not even read.
-    for path in ["/bob/config", "/bob/", "/bob/../x", "/", "/bob/-/deletions", "/bob/data/short"] {
-        for method in ["GET", "POST", "DELETE", "BREW"] {
-            for authorization in &wrong {
-                let headers = [("Authorization", authorization.as_str())];
-                let said = stage.ask_with(method, path, &headers, b"").await;
-                assert_eq!(said.status, 401, "{method} {path} {authorization}");
+    // A stranger and another friend are refused before anything else: path, method and body are not even read.
+    for caller in ["nobody", "carol"] {
+        let (at, accepting) = listen(stage.vault.clone(), Caller::Proved(home(caller))).await;
+        for path in ["/bob/config", "/bob/", "/bob/../x", "/", "/bob/-/deletions", "/bob/data/short"] {
+            for method in ["GET", "POST", "DELETE", "BREW"] {
+                let said = ask(at, method, path, &[], b"").await;
+                assert_eq!(said.status, 401, "{method} {path} {caller}");
                 assert_eq!(said.header("www-authenticate"), Some("Basic realm=\"vault\""));
             }
-            assert_eq!(stage.ask_with(method, path, &[], b"").await.status, 401);
         }
+        accepting.abort();
     }
     // Another friend's repository gets the same answer as a missing one.
     for path in ["/carol/config", "/nobody/config", "/", "//bob/config", "/bob%2f/config", "/BOB/config"] {
         assert_eq!(stage.get(path).await.status, 401, "{path}");
     }
     assert_eq!(stage.get("/bob/config").await.status, 404);
-    // Without an agreed password none is accepted.
-    let mut without = terms();
-    without.password = None;
-    stage.vault.lend(&home("bob"), without).unwrap();
-    for authorization in [basic("bob", ""), right.clone()] {
-        let headers = [("Authorization", authorization.as_str())];
-        assert_eq!(stage.ask_with("GET", "/bob/config", &headers, b"").await.status, 401);
-    }
-    // A new password is valid at once, and a removed friend is unknown.
-    let mut changed = terms();
-    changed.password = Some(Password::new("another"));
-    stage.vault.lend(&home("bob"), changed).unwrap();
-    assert_eq!(stage.get("/bob/config").await.status, 401);
-    let headers = [("Authorization", basic("bob", "another"))];
-    let headers = [(headers[0].0, headers[0].1.as_str())];
-    assert_eq!(stage.ask_with("GET", "/bob/config", &headers, b"").await.status, 404);
+    // A removed friend is unknown.
     stage.vault.close(&home("bob"));
-    assert_eq!(stage.ask_with("GET", "/bob/config", &headers, b"").await.status, 401);
+    assert_eq!(stage.get("/bob/config").await.status, 401);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -194,7 +163,7 @@ async fn a_client_authenticated_by_tls_needs_no_password() {
     assert_eq!(ask(at, "POST", "/bob/?create=true", &[], b"").await.status, 200);
     assert_eq!(ask(at, "POST", "/carol/?create=true", &[], b"").await.status, 401);
     // A password does not open another friend's repository.
-    let headers = [("Authorization", AUTHORIZATION)];
+    let headers = [("Authorization", "Basic Y2Fyb2w6c2VzYW1l")];
     assert_eq!(ask(at, "POST", "/carol/?create=true", &headers, b"").await.status, 401);
     accepting.abort();
 }
@@ -266,9 +235,7 @@ async fn get_handler() {
     stage.create().await;
     let content: Vec<u8> = (0..200_000_u32).map(|n| n as u8).collect();
     let path = stage.save("data", &content).await;
-    let part = async |range: &str| {
-        stage.ask_with("GET", &path, &[("Authorization", AUTHORIZATION), ("Range", range)], b"").await
-    };
+    let part = async |range: &str| stage.ask_with("GET", &path, &[("Range", range)], b"").await;
     let whole = part("bytes=0-").await;
     assert_eq!((whole.status, whole.header("content-range")), (206, Some("bytes 0-199999/200000")));
     assert_eq!(whole.body, content);
@@ -302,12 +269,11 @@ async fn chunked_bodies_are_accepted_and_bodies_without_length_refused() {
     let stage = VaultFixture::new().await;
     stage.create().await;
     let path = format!("/bob/data/{}", BlobName::of(b"hello world"));
-    let headers = [("Authorization", AUTHORIZATION), ("Transfer-Encoding", "chunked"), ("Accept", "*/*")];
+    let headers = [("Transfer-Encoding", "chunked"), ("Accept", "*/*")];
     let said = stage.ask_with("POST", &path, &headers, b"6\r\nhello \r\n5\r\nworld\r\n0\r\n\r\n").await;
     assert_eq!(said.status, 200, "{}", said.text());
     assert_eq!(stage.get(&path).await.body, b"hello world");
-    let head =
-        format!("POST {path} HTTP/1.1\r\nHost: v\r\nConnection: close\r\nAuthorization: {AUTHORIZATION}\r\n");
+    let head = format!("POST {path} HTTP/1.1\r\nHost: v\r\nConnection: close\r\n");
     let none = crate::fixture::read_reply(stage.raw(format!("{head}\r\n").as_bytes()).await).await;
     assert_eq!(none.status, 411);
     for bad in ["-1", "x", "1, 2"] {

@@ -1,7 +1,7 @@
 //! Deleting old snapshots: what restic no longer needs becomes a signed list, which the vault hides and later deletes.
 //! Kept snapshots can be restored at any moment, and deleted ones until the end.
 
-use crate::fixture::{PASSWORD, VaultFixture, home, random_bytes, statement, terms};
+use crate::fixture::{VaultFixture, home, random_bytes, statement, terms};
 use crate::restic::{mail, restic as stock, run_successfully};
 use crate::restic_process::{backup, repository, restic};
 use jiff::{SignedDuration, Timestamp};
@@ -33,7 +33,7 @@ async fn earlier(stage: &VaultFixture, dir: &Path, mail: &Path, days: i64) {
 async fn client(stage: &VaultFixture) -> VaultClient {
     let stream = tokio::net::TcpStream::connect(stage.at).await.unwrap();
     let patience = Duration::from_secs(20);
-    VaultClient::handshake(stream, home("bob"), home("alice"), Some(PASSWORD), patience).await.unwrap()
+    VaultClient::handshake(stream, home("bob"), home("alice"), None, patience).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 //! The real restic against a vault: backup and restore, a refused deletion, a server killed in the middle, a quota.
 
-use crate::fixture::{PASSWORD, PATIENCE, VaultFixture, accept, home, random_bytes, terms};
+use crate::fixture::{PATIENCE, VaultFixture, accept, home, random_bytes, terms};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ fn a_vault_as_a_process_of_its_own() {
         terms.hours.up = Some(orders.up);
         vault.lend(&home("bob"), terms).unwrap();
         let listener = tokio::net::TcpListener::bind(orders.at).await.unwrap();
-        accept(listener, vault, Caller::ByPassword).await;
+        accept(listener, vault, Caller::Proved(home("bob"))).await;
     });
 }
 
@@ -58,9 +58,8 @@ pub async fn start(orders: &ServerSettings) -> Child {
 
 /// restic on one of bob's repositories, with a cache of its own below `dir`.
 pub fn restic(dir: &Path, at: SocketAddr, below: &str, args: &[&str]) -> Command {
-    // restic 0.14 accepts credentials only in the repository's address. It is in a file, not on the command line.
     let repository = dir.join(format!("repository-{}", below.replace('/', "_")));
-    std::fs::write(&repository, format!("rest:http://bob:{PASSWORD}@{at}/bob/{below}")).unwrap();
+    std::fs::write(&repository, format!("rest:http://{at}/bob/{below}")).unwrap();
     let mut command = Command::new("restic");
     command
         .args(args)

@@ -1,17 +1,20 @@
 //! restic as a supervised process: the real one with a connection that fails, and programs that behave worse than
 //! restic would.
 
-use crate::fixture::{PASSWORD, PATIENCE, VaultFixture, home, random_bytes, terms};
+use crate::fixture::{PATIENCE, VaultFixture, home, random_bytes, terms};
 use crate::lossy_link::LossyLink;
 use crate::restic::mail;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use thermidor_backup::job::challenge_store::ChallengeStore;
 use thermidor_backup::restic::{
-    Backup, Progress, Repository, Restic, ResticError, ResticSettings, ResticTimeouts, Restore, Secret,
-    SnapshotId, Source,
+    Backup, Progress, Repository, Restic, ResticError, ResticSettings, ResticTimeouts, Restore,
+    SamplingProxy, Secret, SnapshotId, Source,
 };
 use thermidor_backup::vault::Folder;
 use tokio::sync::watch;
@@ -30,7 +33,7 @@ pub fn repository(at: SocketAddr) -> Repository {
         at,
         home: home("bob"),
         folder: Folder::new("mail").unwrap(),
-        password: Some(Secret::new(PASSWORD)),
+        password: None,
         key: Secret::new(KEY),
         as_of: None,
     }
@@ -171,14 +174,14 @@ async fn restic_errors_are_explained() {
     let dir = tempfile::tempdir().unwrap();
     let (restic, bobs) = (restic(dir.path()).await, repository(stage.at));
     let mail = mail(dir.path(), 1);
-    let other = Repository { password: Some(Secret::new("no")), ..bobs.clone() };
+    let other = Repository { home: home("carol"), ..bobs.clone() };
     assert!(matches!(restic.init(&other).await, Err(ResticError::Credentials)));
     restic.init(&bobs).await.unwrap();
     backup(&restic, &bobs, &mail).await.unwrap();
     let other = Repository { key: Secret::new("another kit"), ..bobs.clone() };
     let why = blame(restic.snapshots(&other).await);
     assert!(why.contains("another password"), "{why}");
-    let other = Repository { password: Some(Secret::new("no")), ..bobs.clone() };
+    let other = Repository { home: home("carol"), ..bobs.clone() };
     let why = blame(restic.snapshots(&other).await);
     assert!(why.contains("credentials"), "{why}");
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -394,6 +397,10 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
     let (restic, bobs) = (Arc::new(Restic::find(hasty).await.unwrap()), repository(cable.at));
     let mail = mail(dir.path(), 20);
     restic.init(&bobs).await.unwrap();
+    // As in a backup job, restic goes through the local proxy, which has a password.
+    let proxy = SamplingProxy::begin(&bobs, ChallengeStore::default()).await.unwrap();
+    let bobs = proxy.repository().clone();
+    let password = bobs.password.as_ref().unwrap().expose();
     cable.fail_after(1 << 20, false);
     let task = tokio::spawn({
         let (restic, bobs, mail) = (restic.clone(), bobs.clone(), mail.clone());
@@ -405,7 +412,7 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
     for pid in all {
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap();
         let line = String::from_utf8_lossy(&line).replace('\0', " ");
-        assert!(line.contains("restic backup") && !line.contains(PASSWORD) && !line.contains(KEY), "{line}");
+        assert!(line.contains("restic backup") && !line.contains(password) && !line.contains(KEY), "{line}");
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
         let nice =
             stat.rsplit_once(')').unwrap().1.split_whitespace().nth(16).unwrap().parse::<i32>().unwrap();
@@ -414,15 +421,16 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
     }
     cable.fail_after(0, true);
     let mut said = vec![blame(task.await.unwrap())];
-    let wrong = Repository { key: Secret::new("wrong-words"), ..repository(stage.at) };
+    let wrong = Repository { key: Secret::new("wrong-words"), at: stage.at, ..bobs.clone() };
     said.push(blame(restic.snapshots(&wrong).await));
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    said.push(blame(restic.snapshots(&repository(nobody)).await));
+    said.push(blame(restic.snapshots(&Repository { at: nobody, ..bobs.clone() }).await));
     said.push(format!("{bobs:?} {restic:?}"));
     said.push(String::from_utf8(log.0.lock().unwrap().clone()).unwrap());
     let said = said.join("\n");
     assert!(said.contains("restic tries again"), "no log: {said}");
-    for secret in [PASSWORD, KEY, "wrong-words", crate::fixture::AUTHORIZATION] {
+    let credentials = BASE64_STANDARD.encode(format!("bob:{password}"));
+    for secret in [password, KEY, "wrong-words", credentials.as_str()] {
         assert!(!said.contains(secret), "{secret} in {said}");
     }
 }

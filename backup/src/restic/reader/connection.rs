@@ -5,8 +5,6 @@ use crate::restic::error::ResticError;
 use crate::restic::repository::Repository;
 use crate::restic::stall_detector::ResticTimeouts;
 use crate::vault::BlobName;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
@@ -115,10 +113,6 @@ impl Connection {
             .header(header::ACCEPT, "application/vnd.x.restic.rest.v2");
         if let Some(Range { start, end }) = range {
             request = request.header(header::RANGE, format!("bytes={start}-{}", end - 1));
-        }
-        if let Some(password) = &repository.password {
-            let credentials = BASE64_STANDARD.encode(format!("{}:{}", repository.home, password.expose()));
-            request = request.header(header::AUTHORIZATION, format!("Basic {credentials}"));
         }
         let request = request.body(Empty::new()).map_err(|e| ResticError::Failed(e.to_string()))?;
         let mut send = match self.0.take().filter(|send| !send.is_closed()) {

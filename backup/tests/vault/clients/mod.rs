@@ -4,7 +4,7 @@
 mod recorder;
 mod session;
 
-use crate::fixture::{PASSWORD, PATIENCE, START_MS, V2, home, terms};
+use crate::fixture::{PATIENCE, START_MS, V2, home, terms};
 use crate::restic::{run, run_successfully};
 use crate::restic_process::until;
 use recorder::UploadFault;
@@ -65,7 +65,7 @@ fn assert_all(statuses: &[u16], wanted: u16) {
 async fn credentials_come_first(client: &str) {
     let it = Session::new(client).await;
     it.vault.vault.lend(&home("carol"), terms()).unwrap();
-    for url in [it.url(MAIL).replace(PASSWORD, "wrong"), it.url("carol/mail")] {
+    for url in [it.url("nobody/mail"), it.url("carol/mail")] {
         it.fails(&url, &["backup", "."]).await;
         assert_all(&it.recorder.statuses("HEAD", "/config"), 401);
     }

@@ -1,7 +1,7 @@
 //! One real client with bob's mail, a vault, and a recorder between them.
 
 use super::recorder::Recorder;
-use crate::fixture::{AUTHORIZATION, PASSWORD, VaultFixture, ask, terms};
+use crate::fixture::{VaultFixture, ask, terms};
 use crate::restic::{assert_same_files, mail, run, run_successfully};
 use crate::restic_process::{KEY, until};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ pub async fn create(at: SocketAddr) {
     let key = format!("keys/{}", BlobName::of(KEY_FILE));
     for (name, content) in [("?create=true", &b""[..]), (key.as_str(), KEY_FILE), ("config", CONFIG)] {
         let path = format!("/{MAIL}/{name}");
-        assert_eq!(ask(at, "POST", &path, &[("Authorization", AUTHORIZATION)], content).await.status, 200);
+        assert_eq!(ask(at, "POST", &path, &[], content).await.status, 200);
     }
 }
 
@@ -58,7 +58,7 @@ impl Session {
 
     /// The address of a repository, through the recorder.
     pub fn url(&self, path: &str) -> String {
-        format!("rest:http://bob:{PASSWORD}@{}/{path}/", self.recorder.at)
+        format!("rest:http://{}/{path}/", self.recorder.at)
     }
 
     /// A command without a cache, so that all it needs comes from the vault. The recorder starts anew.

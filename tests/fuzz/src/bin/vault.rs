@@ -4,8 +4,8 @@
 
 use serde_json::json;
 use thermidor_backup::vault::{
-    BlobKind, BlobName, Caller, Challenge, Head, Password, Signer, Statement, StatementBody, Terms, VERSION,
-    Vault, VaultSettings,
+    BlobKind, BlobName, Caller, Challenge, Head, Signer, Statement, StatementBody, Terms, VERSION, Vault,
+    VaultSettings,
 };
 use thermidor_fuzz::{RUNTIME, parts, seed};
 use thermidor_model::mail::holding::{HoldOffer, HoldOrder, HoldRequest};
@@ -21,7 +21,6 @@ fn serve(input: &[u8]) {
     let (folder, signer) = (tempfile::tempdir().unwrap(), Signer::from_seed(&[1; 32]).unwrap());
     let vault = Vault::open(folder.path(), VaultSettings::new(home("alice"))).unwrap();
     let terms = Terms {
-        password: Some(Password::new("sesame")),
         key: Some(signer.public()),
         hold_offer: Some(HoldOffer::default()),
         keep: std::time::Duration::ZERO,
@@ -31,7 +30,7 @@ fn serve(input: &[u8]) {
     vault.lend(&home("bob"), terms).unwrap();
     for part in parts(input) {
         let (caller, request) = match part {
-            [b'?', rest @ ..] => (Caller::ByPassword, rest),
+            [b'?', rest @ ..] => (Caller::Proved(home("carol")), rest),
             [b'<', rest @ ..] => (Caller::ProvedToRead(home("bob")), rest),
             _ => (Caller::Proved(home("bob")), part),
         };
@@ -82,7 +81,7 @@ fn seeds() {
     for requests in [
         vec!["/bob/config c".into(), ask("GET /bob/config", "Range: bytes=-1")],
         vec![upload.clone(), ask(&format!("<GET /bob/data/{name}"), "Range: bytes=1-2"), get("data/")],
-        vec![ask("?HEAD /bob/config", "Authorization: Basic Ym9iOnNlc2FtZQ=="), get("-/room")],
+        vec![ask("?HEAD /bob/config", "Host: a"), get("-/room")],
         vec![ask("POST /bob/config", "Transfer-Encoding: chunked") + "1\r\nc\r\n0\r\n\r\n"],
         vec![format!("/bob/locks/{name} pack"), ask(&format!("DELETE /bob/locks/{name}"), "Host: a")],
         vec!["/bob/a.spread/?create=true ".into(), format!("/bob/a.spread/data/{name} {name}")],
