@@ -404,7 +404,7 @@ impl VaultJob<'_> {
     pub(crate) async fn vault_client(&self) -> Result<VaultClient, JobError> {
         let stream = TcpStream::connect(self.at).await.map_err(JobError::Shut)?;
         let patience = if self.is_place { PLACE_PATIENCE } else { PATIENCE };
-        Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), None, patience).await?)
+        Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), patience).await?)
     }
 
     async fn read_back(&self, record: &mut BackupRecord, proof: Proof) -> Result<(), JobError> {

@@ -200,7 +200,7 @@ impl Holder {
             let stream =
                 TcpStream::connect(self.access.at).await.map_err(|e| CallError::Silent(e.to_string()))?;
             let (home, vault) = (self.access.home.clone(), self.name.clone());
-            Ok(work(VaultClient::handshake(stream, home, vault, None, SILENCE_MAX).await?).await?)
+            Ok(work(VaultClient::handshake(stream, home, vault, SILENCE_MAX).await?).await?)
         };
         self.heard(done.await)
     }

@@ -14,8 +14,6 @@ use super::statement_error::StatementError;
 use super::terms::Terms;
 use super::verification::{VerifyReply, VerifyRequest};
 use crate::recovery_kit::rotation::Announcement;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -104,7 +102,6 @@ pub struct VaultClient {
     send: SendRequest<Full<Bytes>>,
     home: HomeName,
     vault: HomeName,
-    authorization: Option<String>,
     patience: Duration,
     clock: Option<UnixMs>,
 }
@@ -117,13 +114,11 @@ struct Listed {
 }
 
 impl VaultClient {
-    /// Starts HTTP on a connection to `vault` as `home`, with a password if the transport does not authenticate. Each
-    /// answer may take as long as `patience`.
+    /// Starts HTTP on a connection to `vault` as `home`. Each answer may take as long as `patience`.
     pub async fn handshake<IO>(
         io: IO,
         home: HomeName,
         vault: HomeName,
-        password: Option<&str>,
         patience: Duration,
     ) -> Result<Self, VaultClientError>
     where
@@ -135,15 +130,13 @@ impl VaultClient {
                 tracing::debug!(%error, "the connection to a vault broke");
             }
         }]);
-        let basic = |password| format!("Basic {}", BASE64_STANDARD.encode(format!("{home}:{password}")));
-        let authorization = password.map(basic);
-        Ok(Self { _connection, send, home, vault, authorization, patience, clock: None })
+        Ok(Self { _connection, send, home, vault, patience, clock: None })
     }
 
     /// The clock of a vault that is reachable at a local address.
     pub async fn clock_at(at: SocketAddr, home: &HomeName, vault: &HomeName) -> Option<UnixMs> {
         let stream = timeout(CLOCK_MAX, TcpStream::connect(at)).await.ok()?.ok()?;
-        let mut client = Self::handshake(stream, home.clone(), vault.clone(), None, CLOCK_MAX).await.ok()?;
+        let mut client = Self::handshake(stream, home.clone(), vault.clone(), CLOCK_MAX).await.ok()?;
         // Any answer has the time in its header.
         let _ = client.generation_claim().await;
         client.clock
@@ -375,16 +368,13 @@ impl VaultClient {
         path: &str,
         body: Vec<u8>,
     ) -> Result<Response<Incoming>, VaultClientError> {
-        let mut request = Request::builder()
+        let request = Request::builder()
             .method(method)
             .uri(format!("/{}/{path}", self.home))
             .header(header::HOST, self.vault.as_str())
-            .header(header::ACCEPT, V2);
-        if let Some(authorization) = &self.authorization {
-            request = request.header(header::AUTHORIZATION, authorization);
-        }
-        let request =
-            request.body(Full::new(body.into())).map_err(|e| VaultClientError::Nonsense(e.to_string()))?;
+            .header(header::ACCEPT, V2)
+            .body(Full::new(body.into()))
+            .map_err(|e| VaultClientError::Nonsense(e.to_string()))?;
         self.send.ready().await.map_err(VaultClientError::Broken)?;
         let answer = self.send.send_request(request).await.map_err(VaultClientError::Broken)?;
         self.clock = answer.headers().get(header::DATE).and_then(time).or(self.clock);

@@ -34,7 +34,7 @@ async fn client(vault: &Vault) -> VaultClient {
     let (here, there) = tokio::io::duplex(64 << 10);
     let vault = vault.clone();
     tokio::spawn(async move { vault.serve(there, Caller::Proved(home("bob"))).await });
-    VaultClient::handshake(here, home("bob"), home("alice"), None, PATIENCE).await.unwrap()
+    VaultClient::handshake(here, home("bob"), home("alice"), PATIENCE).await.unwrap()
 }
 
 #[tokio::test]
@@ -135,7 +135,7 @@ async fn hostile(answer: Vec<u8>, patience: Duration) -> VaultClient {
             let _ = there.write_all(&answer).await;
         }
     });
-    VaultClient::handshake(here, home("bob"), home("alice"), None, patience).await.unwrap()
+    VaultClient::handshake(here, home("bob"), home("alice"), patience).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

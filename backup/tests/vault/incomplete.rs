@@ -45,7 +45,7 @@ async fn shown(bob: &Bob) -> (BTreeSet<BlobName>, BTreeSet<BlobName>) {
     let (home, vault) = (crate::fixture::home("bob"), crate::fixture::home("alice"));
     let patience = Duration::from_secs(20);
     let mut client =
-        thermidor_backup::vault::VaultClient::handshake(stream, home, vault, None, patience).await.unwrap();
+        thermidor_backup::vault::VaultClient::handshake(stream, home, vault, patience).await.unwrap();
     let unsigned = client.unsigned_snapshots(&folder, &bob.kit.signer().unwrap().public()).await.unwrap();
     assert!(client.clock().is_some_and(|there| there.abs_diff(clock()) < 60_000), "{:?}", client.clock());
     (client.list(&folder, 0).await.unwrap().snapshots().clone(), unsigned)

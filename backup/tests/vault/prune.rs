@@ -33,7 +33,7 @@ async fn earlier(stage: &VaultFixture, dir: &Path, mail: &Path, days: i64) {
 async fn client(stage: &VaultFixture) -> VaultClient {
     let stream = tokio::net::TcpStream::connect(stage.at).await.unwrap();
     let patience = Duration::from_secs(20);
-    VaultClient::handshake(stream, home("bob"), home("alice"), None, patience).await.unwrap()
+    VaultClient::handshake(stream, home("bob"), home("alice"), patience).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

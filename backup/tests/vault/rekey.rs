@@ -166,7 +166,7 @@ async fn old_keys_are_deleted_later_if_refused_and_never_the_last_one() {
     };
     let client = async || {
         let stream = TcpStream::connect(bob.at).await.unwrap();
-        VaultClient::handshake(stream, home("bob"), home("alice"), None, PATIENCE).await.unwrap()
+        VaultClient::handshake(stream, home("bob"), home("alice"), PATIENCE).await.unwrap()
     };
     let every = client().await.announce(&list(NOW + 5000, keys(&bob))).await;
     let Err(VaultClientError::Refused { status, reason }) = every else { panic!("{every:?}") };

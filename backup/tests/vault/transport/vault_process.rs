@@ -437,8 +437,7 @@ async fn come_until(vault: &Vault, kit: &Kit) -> VaultStream {
 
 async fn announce(vault: &Vault, known: &Kit, said: &Announcement) -> Result<(), VaultClientError> {
     let to = come_until(vault, known).await;
-    let mut client =
-        VaultClient::handshake(to.stream, home("bob"), home("alice"), None, PATIENCE).await.unwrap();
+    let mut client = VaultClient::handshake(to.stream, home("bob"), home("alice"), PATIENCE).await.unwrap();
     client.announce_kit(said).await
 }
 

@@ -189,7 +189,7 @@ async fn leave_word(
     let word = sign(&signer, between, LaterGeneration { generation, since: state.generation_ms })?;
     let (home, vault) = (between.home.clone(), between.vault.clone());
     let left_there = async {
-        let mut client = VaultClient::handshake(to.stream, home, vault, None, PATIENCE).await?;
+        let mut client = VaultClient::handshake(to.stream, home, vault, PATIENCE).await?;
         if client.generation_claim().await?.as_ref() != Some(&word) {
             client.send_generation_claim(&word).await?;
             info!(friend = %between.vault, generation, "sent this home's generation claim to the friend");

@@ -169,7 +169,7 @@ impl Change<'_> {
         let between = HomeAndVault { home: self.home.clone(), vault: friend.clone() };
         let said = Announcement::sign(self.before, self.new, &between, self.state.generation)?;
         let mut client =
-            VaultClient::handshake(to.stream, self.home.clone(), friend.clone(), None, PATIENCE).await?;
+            VaultClient::handshake(to.stream, self.home.clone(), friend.clone(), PATIENCE).await?;
         match client.announce_kit(&said).await {
             Ok(()) => {}
             Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 404 => {

@@ -144,7 +144,7 @@ impl BackupPlace<'_> {
             .await
             .context("connecting to the forwarder on this machine")?;
         let mut client =
-            VaultClient::handshake(stream, connection.home.clone(), connection.vault.clone(), None, PATIENCE)
+            VaultClient::handshake(stream, connection.home.clone(), connection.vault.clone(), PATIENCE)
                 .await?;
         let mut partial = match client.unsigned_snapshots(folder, &connection.kit.signer()?.public()).await {
             // What restic reads is authenticated anyway, so an invalid list is no reason to give up.

@@ -74,8 +74,7 @@ impl MailHome {
         let connection = connect_to_vault(&self.node, &friend.name).await.unwrap();
         let (home, vault) = (connection.home.clone(), connection.vault.clone());
         let stream = tokio::net::TcpStream::connect(connection.local_address()).await.unwrap();
-        let client =
-            VaultClient::handshake(stream, home.clone(), vault.clone(), None, Duration::from_secs(60));
+        let client = VaultClient::handshake(stream, home.clone(), vault.clone(), Duration::from_secs(60));
         let says = StatementBody::Delete(vec![(BlobKind::Snapshots, BlobName::read(id).unwrap())]);
         let list = Statement {
             scope: None,

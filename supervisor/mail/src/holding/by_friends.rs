@@ -121,7 +121,7 @@ async fn ask(
     let connection = connect_to_vault(&parts.node, friend).await?;
     let stream = TcpStream::connect(connection.local_address()).await?;
     let (home, vault) = (connection.home.clone(), connection.vault.clone());
-    let mut client = VaultClient::handshake(stream, home, vault, None, PATIENCE).await?;
+    let mut client = VaultClient::handshake(stream, home, vault, PATIENCE).await?;
     match client.ask_to_hold(request).await {
         Ok(offer) => Ok(holder_of(&request.order, &offer)),
         Err(e) if e.is_not_found() => Ok(Some(troubled(

@@ -123,8 +123,7 @@ pub(crate) async fn restore(job: &VaultJob<'_>, target: &Path, cache: &Path) -> 
     let repository = job.repository(None)?;
     let snapshots = job.restic.snapshots(&repository).await?;
     let stream = TcpStream::connect(job.at).await?;
-    let mut client =
-        VaultClient::handshake(stream, job.home.clone(), job.vault.clone(), None, PATIENCE).await?;
+    let mut client = VaultClient::handshake(stream, job.home.clone(), job.vault.clone(), PATIENCE).await?;
     if !client.unsigned_snapshots(&repository.folder, &job.kit.signer()?.public()).await?.is_empty() {
         bail!("a snapshot is incomplete");
     }
