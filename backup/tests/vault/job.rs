@@ -2,13 +2,13 @@
 //! foreign vault.
 
 use crate::faults::SmallDisk;
-use crate::fixture::{VaultFixture, home, listen, random_bytes, terms};
+use crate::fixture::{PATIENCE, VaultFixture, home, listen, random_bytes, statement, terms};
 use crate::restic_process::{processes, restic};
 use std::path::{Path, PathBuf};
 use thermidor_backup::job::{FrozenFiles, VaultJob};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::restic::{Progress, Restic, Restore, RetentionPolicy};
-use thermidor_backup::vault::{Caller, Terms};
+use thermidor_backup::vault::{Caller, Folder, StatementBody, Terms, VaultClient};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_model::ServiceName;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject};
@@ -239,6 +239,38 @@ async fn a_rolled_back_vault_is_detected_before_a_backup_is_sent() {
     let checked = bob.round().prove(&unproven, || NOW + 6000).await;
     assert!(why(&checked).0.contains("rolled back"), "{checked:?}");
     assert_eq!(checked.proven, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_head_with_the_recorded_number_is_detected_before_a_backup_is_sent() {
+    let bob = Bob::new().await;
+    let first = bob.back_up(&BackupRecord::default(), NOW).await;
+    let (records, earlier) = (bob.stage.folder("records"), bob.dir.path().join("earlier"));
+    copy(&records, &earlier);
+    bob.message(7);
+    let second = bob.back_up(&first, NOW + 1000).await;
+    assert_eq!(second.failure, None);
+
+    // Alice forgets the second head, and somebody else with bob's kit sends one with its number. No blob is missing.
+    bob.stage.vault.close(&home("bob"));
+    std::fs::remove_dir_all(&records).unwrap();
+    copy(&earlier, &records);
+    bob.agree(|_| ());
+    let number = second.head.as_ref().unwrap().number;
+    let stream = tokio::net::TcpStream::connect(bob.at).await.unwrap();
+    let mut client = VaultClient::handshake(stream, home("bob"), home("alice"), PATIENCE).await.unwrap();
+    let folder = Folder::new("mail").unwrap();
+    let other = client.list(&folder, NOW + 1500).await.unwrap();
+    let signed =
+        bob.kit.signer().unwrap().sign(&statement("mail", number, StatementBody::Head(other))).unwrap();
+    client.send_head(&folder, &signed).await.unwrap();
+
+    bob.message(8);
+    let third = bob.back_up(&second, NOW + 2000).await;
+    let (text, passes) = why(&third);
+    assert!(text.contains(&format!("another head {number} ")) && passes == FailureEnds::ByAPerson, "{text}");
+    assert_eq!((third.made, &third.head), (second.made, &second.head));
+    assert_eq!(std::fs::read_dir(bob.kept().join("snapshots")).unwrap().count(), 2, "no snapshot was made");
 }
 
 #[tokio::test(flavor = "multi_thread")]
