@@ -1,4 +1,5 @@
-//! Alice's vault with space for bob, on a port where every caller counts as bob, and a client that sends exactly what a test wants.
+//! Alice's vault with space for bob, on a port where every caller counts as bob, and a client that sends exactly what a
+//! test wants.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
