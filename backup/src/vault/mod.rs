@@ -53,7 +53,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::tz::TimeZone;
 use parking_lot::RwLock;
-use rate_limits::Pacer;
 use rustix::fs::FlockOperation;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -85,8 +84,6 @@ pub struct VaultSettings {
     pub name: HomeName,
     /// How long a client may send nothing of a body, or accept nothing of an answer.
     pub silence: Duration,
-    /// Bytes per second that all friends together may send; `None` is unlimited.
-    pub up: Option<u64>,
     pub clock: Clock,
     /// A clock that nobody can set, in ms from any starting point.
     pub uptime: Clock,
@@ -95,13 +92,12 @@ pub struct VaultSettings {
 }
 
 impl VaultSettings {
-    /// The system's clock and time zone, a minute of silence, no speed limit.
+    /// The system's clock and time zone, and a minute of silence.
     pub fn new(name: HomeName) -> Self {
         let begun = Instant::now();
         Self {
             name,
             silence: Duration::from_secs(60),
-            up: None,
             clock: Arc::new(unix_ms),
             uptime: Arc::new(move || begun.elapsed().as_millis() as u64),
             zone: TimeZone::system(),
@@ -132,7 +128,6 @@ struct Inner {
     settings: VaultSettings,
     spaces: RwLock<BTreeMap<HomeName, Arc<FriendSpace>>>,
     connections: Semaphore,
-    up: Pacer,
     /// Released when the vault is dropped.
     _lock: File,
 }
@@ -157,7 +152,6 @@ impl Vault {
             settings,
             spaces: RwLock::default(),
             connections: Semaphore::new(CONNECTIONS_MAX),
-            up: Pacer::default(),
             _lock: lock,
         })))
     }
@@ -305,9 +299,5 @@ impl Vault {
     /// Minute of the day in the vault's time zone.
     fn minute(&self) -> u16 {
         crate::schedule::minute(self.now(), &self.0.settings.zone)
-    }
-
-    fn upload_delay(&self, bytes: usize) -> Duration {
-        self.0.up.delay(bytes, self.0.settings.up)
     }
 }

@@ -246,7 +246,7 @@ async fn pass_on(
         let frame = timeout(vault.settings().silence, body.frame()).await.map_err(|_| Refusal::Silent)?;
         let Some(frame) = frame else { break };
         let Ok(piece) = frame.map_err(|_| Refusal::Short)?.into_data() else { continue };
-        pause(space.upload_delay(piece.len(), vault.minute()).max(vault.upload_delay(piece.len()))).await;
+        pause(space.upload_delay(piece.len(), vault.minute())).await;
         if to.send(Some(piece)).await.is_err() {
             return Ok(());
         }

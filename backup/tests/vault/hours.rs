@@ -39,15 +39,6 @@ async fn uploads_and_downloads_keep_their_rate_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_friends_share_the_vaults_limit() {
-    let stage = VaultFixture::with(terms(), |settings| settings.up = Some(1_000_000)).await;
-    stage.create().await;
-    let content = random_bytes(2, 2_000_000);
-    let took = timed(stage.save("data", &content)).await;
-    assert!(took > Duration::from_millis(1500), "{took:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn outside_of_the_allowed_hours_a_vault_is_read_only() {
     // The fixture's clock starts at 16:00.
     assert_eq!(START_MS / 60_000 % (24 * 60), 16 * 60);
