@@ -45,11 +45,17 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
         }
     };
     let own_file = own.as_deref().map(|path| HomeFile::of(path, &state)).transpose()?;
-    let complete = |file: &Path| {
-        let files = LocalFiles::of(&of_home, file)?;
+    let propose = |text: String| {
+        if own.is_none() {
+            return apply::Proposal::of(paths, &file, text, args.keep_overrides);
+        }
+        let files = LocalFiles::of(&of_home, &file)?;
         files.replace_clashing(args.yes)?;
         files.catch_up()?;
-        files.borrow(|_| true)
+        let borrowed = files.borrow(|_| true)?;
+        let mut proposal = apply::Proposal::of(paths, &file, text, args.keep_overrides)?;
+        proposal.note_borrowed(&borrowed);
+        Ok(proposal)
     };
     let mut draft =
         tempfile::Builder::new().prefix("home-").suffix(".yaml").tempfile_in(&paths.run).map_err(refused)?;
@@ -73,13 +79,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
             Ok(copy) => copy,
             Err(error) => break error,
         };
-        let borrowed = own.as_deref().map(complete).transpose();
-        let proposal = borrowed.and_then(|borrowed| {
-            let mut proposal = apply::Proposal::of(paths, &file, text, args.keep_overrides)?;
-            borrowed.iter().for_each(|borrowed| proposal.note_borrowed(borrowed));
-            Ok(proposal)
-        });
-        let why = match proposal {
+        let why = match propose(text) {
             Ok(proposal) if proposal.revision() != declared.revision => break CommandError::new(STALE),
             Ok(mut proposal) => {
                 proposal.keep_folder();
@@ -187,22 +187,15 @@ pub fn change_for_page(
     }
     proposal.keep_folder();
     let consent = Consent { dry_run: !is_final, yes: true, keep_overrides: true };
-    apply::carry_out(
-        paths,
-        proposal,
-        &consent,
-        &Default::default(),
-        Wait::default(),
-        || Ok(()),
-        || {
-            copy.map_or(Ok(()), Draft::save)?;
-            if let Some(file) = &own {
-                LocalFiles::of(&of_home, file)?.catch_up()?;
-                home_yaml::note_applied(paths, file, &text);
-            }
-            Ok(())
-        },
-    )
+    let save = || {
+        copy.map_or(Ok(()), Draft::save)?;
+        if let Some(file) = &own {
+            LocalFiles::of(&of_home, file)?.catch_up()?;
+            home_yaml::note_applied(paths, file, &text);
+        }
+        Ok(())
+    };
+    apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || Ok(()), save)
 }
 
 /// Whether it loses data, or removes a radiator, a volume or a service's backups.
