@@ -491,27 +491,23 @@ impl Proposal {
         let Self { file, text, sources, kept_sources, state, .. } = self;
         let is_possible = state.seals_declarations() && !is_witness(paths);
         let Some(declared) = state.declared.filter(|_| is_possible) else { return false };
-        if declared.text == text && kept_sources.as_ref() == Some(&sources) {
-            note_applied(paths, &file, &text);
-            return true;
-        }
-        let again = request::Apply {
-            revision_was: declared.revision,
-            text: text.clone(),
-            spec: Box::new(declared.spec),
-            keep_overrides: true,
-            contexts: BTreeMap::new(),
-            sources: Some(Box::new(sources)),
-        };
-        let sent = client::wait_for(paths, again);
-        match &sent {
-            Ok(_) => {
-                eprintln!("The home keeps a sealed copy of these files now.");
-                note_applied(paths, &file, &text);
+        if declared.text != text || kept_sources.as_ref() != Some(&sources) {
+            let again = request::Apply {
+                revision_was: declared.revision,
+                text: text.clone(),
+                spec: Box::new(declared.spec),
+                keep_overrides: true,
+                contexts: BTreeMap::new(),
+                sources: Some(Box::new(sources)),
+            };
+            if let Err(e) = client::wait_for(paths, again) {
+                eprintln!("warning: the home has no copy of these files yet: {}", e.text);
+                return false;
             }
-            Err(e) => eprintln!("warning: the home has no copy of these files yet: {}", e.text),
+            eprintln!("The home keeps a sealed copy of these files now.");
         }
-        sent.is_ok()
+        note_applied(paths, &file, &text);
+        true
     }
 }
 
