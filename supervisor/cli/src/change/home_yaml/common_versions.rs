@@ -71,14 +71,13 @@ impl CommonVersions {
     /// The text of a home.yaml with the home's changes. `None`: both have changed the same lines, or that is unknown.
     pub fn merged(&self, file: &Path, own: &str, of_home: &str) -> Option<String> {
         let (ours, theirs) = (line_hashes(own), line_hashes(of_home));
-        if ours != theirs && self.former.get(file) == Some(&theirs) {
+        if ours == theirs {
+            return Some(own.to_owned());
+        }
+        if self.former.get(file) == Some(&theirs) {
             return None;
         }
-        let merged = if ours == theirs {
-            ours.clone()
-        } else {
-            diffy::merge(self.texts.get(file)?, &ours, &theirs).ok()?
-        };
+        let merged = diffy::merge(self.texts.get(file)?, &ours, &theirs).ok()?;
         if merged == ours || merged == theirs {
             return Some(if merged == ours { own } else { of_home }.to_owned());
         }
