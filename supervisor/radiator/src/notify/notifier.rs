@@ -44,7 +44,7 @@ struct Backlog {
 struct Backlogs(BTreeMap<Channel, Backlog>);
 
 impl Backlogs {
-    fn note_failure(&mut self, channel: Channel, why: &anyhow::Error) -> &mut Backlog {
+    fn note_failure(&mut self, channel: Channel, why: &anyhow::Error) {
         warn!("can't send a notification by {channel}, trying again later: {why:#}");
         let first = || Backlog {
             owed: Vec::new(),
@@ -55,7 +55,6 @@ impl Backlogs {
         let backlog = self.0.entry(channel).or_insert_with(first);
         backlog.pause = BACKOFF.after(backlog.pause);
         (backlog.why, backlog.retry_at) = (format!("{why:#}"), within(backlog.pause));
-        backlog
     }
 
     async fn retry(&mut self, node: &Node, state: &State) {
@@ -68,7 +67,7 @@ impl Backlogs {
             match send(node, state, channel, oldest).await {
                 Ok(()) if backlog.owed.len() == 1 => drop(self.0.remove(&channel)),
                 Ok(()) => drop(backlog.owed.remove(0)),
-                Err(why) => drop(self.note_failure(channel, &why)),
+                Err(why) => self.note_failure(channel, &why),
             }
         }
     }
@@ -87,7 +86,7 @@ impl Backlogs {
         for (channel, sent) in join_all(tried.collect::<Vec<_>>()).await {
             match sent {
                 Ok(()) => has_arrived.push(channel),
-                Err(why) => drop(self.note_failure(channel, &why)),
+                Err(why) => self.note_failure(channel, &why),
             }
         }
         if !has_arrived.is_empty() {

@@ -194,11 +194,15 @@ fn repeats(event: &Event, earlier: &Event) -> bool {
         && within(earlier.at_ms, event.at_ms, SAME_KEY_MS)
 }
 
+fn is_held_back(state: &State, event: &Event, arrived: &[&Event]) -> bool {
+    is_folded(state, event) || arrived.iter().any(|earlier| repeats(event, earlier))
+}
+
 /// The events that were sent, without those that were held back.
 fn arrived(state: &State) -> Vec<&Event> {
     let mut arrived: Vec<&Event> = Vec::new();
     for event in state.events.iter().filter(|event| event.number <= state.notified && is_sent(event)) {
-        if !is_folded(state, event) && !arrived.iter().any(|earlier| repeats(event, earlier)) {
+        if !is_held_back(state, event, &arrived) {
             arrived.push(event);
         }
     }
@@ -209,16 +213,15 @@ fn arrived(state: &State) -> Vec<&Event> {
 pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
     let unsent = state.events.iter().filter(|e| e.number > state.notified && is_sent(e));
     let fresh: Vec<_> = unsent.take_while(|e| !awaits_cause(e, now_ms)).collect();
-    let first = fresh.first()?;
+    let (first, last) = (fresh.first()?, fresh.last()?);
     if within(first.at_ms, now_ms, GATHER_MS) {
         return None;
     }
     let arrived = arrived(state);
-    let told =
-        |event: &Event| is_folded(state, event) || arrived.iter().any(|earlier| repeats(event, earlier));
+    let news = fresh.iter().filter(|event| !is_held_back(state, event, &arrived));
     let mut keys = BTreeSet::new();
     // Only the last event of each key is mailed: of "below durability" and then "in sync again", the latter.
-    let lines: Vec<_> = fresh.iter().rev().filter(|e| !told(e) && keys.insert(e.key.clone())).collect();
+    let lines: Vec<_> = news.rev().filter(|e| keys.insert(e.key.clone())).collect();
     let home = state.home.as_ref().map(|h| h.to_string()).unwrap_or_default();
     let subject = match lines.as_slice() {
         [one] => format!("[{home}] {}", one.text),
@@ -228,7 +231,7 @@ pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
     let headline = lines.iter().map(|event| Headline::of(event)).max().unwrap_or_default();
     let failures = lines.iter().filter(|event| !is_all_clear(event));
     let failures = failures.filter_map(|event| stand_in_of(event).zip(Some(event.number))).collect();
-    Some(Digest { up_to: fresh.last().map_or(first.number, |e| e.number), subject, body, headline, failures })
+    Some(Digest { up_to: last.number, subject, body, headline, failures })
 }
 
 /// The key with which the trouble begins that an event is about.
