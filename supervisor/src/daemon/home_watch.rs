@@ -150,31 +150,23 @@ pub async fn run(parts: HomeWatch, paths: Paths, tracker: ProblemTracker) {
             warn!("can't record the end of an outage yet: {e}");
             past = Some((alone, ended));
         }
-        let mut due = Vec::new();
-        if speaks {
-            let home = status(&parts, &state, Some(&view));
-            let verdict = Verdict::in_status(&home, unix_ms());
-            tracker.publish(&mut events, &state, verdict_sightings::of(&state, &home, &verdict, unix_ms()));
-            due.extend(outbox::last_word(&state, unix_ms()));
-            due.extend(
-                state
-                    .overrides
-                    .target_ends_ms
-                    .values()
-                    .any(|end| *end <= unix_ms())
-                    .then_some(Command::EndTargets),
-            );
-            if verdict.level != Level::Down && beat_at <= Instant::now() {
-                // A little early, so that it is not a tick late.
-                beat_at = Instant::now() + BEAT_EVERY - LOOK_EVERY / 2;
-                if let Err(why) = notifier::beat(node, &state).await {
-                    warn!("can't send the heartbeat: {why:#}");
-                }
-            }
-        } else {
+        if !speaks {
             events = Episodes::default();
+            continue;
         }
-        for command in due {
+        let home = status(&parts, &state, Some(&view));
+        let verdict = Verdict::in_status(&home, unix_ms());
+        tracker.publish(&mut events, &state, verdict_sightings::of(&state, &home, &verdict, unix_ms()));
+        let last_word = outbox::last_word(&state, unix_ms());
+        let has_target_ended = state.overrides.target_ends_ms.values().any(|end| *end <= unix_ms());
+        if verdict.level != Level::Down && beat_at <= Instant::now() {
+            // A little early, so that it is not a tick late.
+            beat_at = Instant::now() + BEAT_EVERY - LOOK_EVERY / 2;
+            if let Err(why) = notifier::beat(node, &state).await {
+                warn!("can't send the heartbeat: {why:#}");
+            }
+        }
+        for command in last_word.into_iter().chain(has_target_ended.then_some(Command::EndTargets)) {
             if let Err(e) = record(node, command).await {
                 warn!("can't record an event: {e}");
             }
