@@ -1,16 +1,14 @@
 //! This radiator's part of one job: as many sandboxes as the wanted heat has cores, and the account of what they use.
 
-use crate::WorkParts;
-use crate::access::{JobOwner, Refused};
+use crate::access::Refused;
 use crate::lane::{self, Room};
 use crate::lending;
-use crate::sandbox::{SandboxEnd, SandboxOrder};
+use crate::sandbox::{SandboxEnd, TakenJob};
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_api::jobs::{JobNews, JobOffer, JobsRequest};
-use thermidor_heat::shared::{Lane, LaneShare};
-use thermidor_model::RadiatorName;
+use thermidor_api::jobs::{JobNews, JobsRequest};
+use thermidor_heat::shared::LaneShare;
 use thermidor_model::energy::Computing;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
@@ -30,12 +28,8 @@ const PAUSE_MAX_IF_WANTED: Duration = Duration::from_secs(600);
 const IDLE_SHARE: f64 = 0.1;
 const IDLE_MAX: Duration = Duration::from_secs(1800);
 
-pub struct JobRun<'a> {
-    parts: &'a WorkParts,
-    lane: Lane,
-    folder: &'a Path,
-    owner: JobOwner,
-    offer: JobOffer,
+pub struct JobRun {
+    job: Arc<TakenJob>,
     room: Room,
     news: JobNews,
     sandboxes: JoinSet<(u64, anyhow::Result<SandboxEnd>)>,
@@ -53,57 +47,39 @@ fn wanted_sandboxes(share: &LaneShare, cpus: f64) -> u64 {
     if share.is_paused() { 0 } else { (share.room_cores / cpus.max(0.1) + 0.75).max(1.0) as u64 }
 }
 
-impl<'a> JobRun<'a> {
-    pub fn new(
-        parts: &'a WorkParts,
-        lane: Lane,
-        folder: &'a Path,
-        owner: JobOwner,
-        offer: JobOffer,
-        room: Room,
-    ) -> Self {
+impl JobRun {
+    pub fn new(job: TakenJob, room: Room) -> Self {
         Self {
-            news: JobNews { waiting: offer.waiting, is_wanted_elsewhere: false },
+            news: JobNews { waiting: job.offer.waiting, is_wanted_elsewhere: false },
             sandboxes: JoinSet::new(),
             running: BTreeSet::new(),
             crashes: Vec::new(),
             has_worked: false,
             cpu_ns: None,
             unreported: Computing::default(),
-            parts,
-            lane,
-            folder,
-            owner,
-            offer,
+            job: Arc::new(job),
             room,
         }
     }
 
     /// Returns once no sandbox is left, with whether one has begun a task.
     pub async fn run(mut self) -> anyhow::Result<bool> {
-        let worker: RadiatorName = self.parts.node.state().borrow().name_of(self.parts.node.id()).parse()?;
-        self.parts.heat.lock().lanes[self.lane as usize].is_busy = true;
-        let mut ran = self.keep_busy(&worker).await;
+        self.job.parts.heat.lock().lanes[self.job.lane as usize].is_busy = true;
+        let mut ran = self.keep_busy().await;
         self.sandboxes.shutdown().await;
         for number in std::mem::take(&mut self.running) {
-            ran = ran.and(
-                self.parts
-                    .engine
-                    .end_sandbox(lane::name(self.lane), number)
-                    .await
-                    .map(drop)
-                    .map_err(Into::into),
-            );
+            let ended = self.job.parts.engine.end_sandbox(lane::name(self.job.lane), number).await;
+            ran = ran.and(ended.map(drop).map_err(Into::into));
         }
-        self.parts.heat.lock().lanes[self.lane as usize].is_busy = false;
+        self.job.parts.heat.lock().lanes[self.job.lane as usize].is_busy = false;
         self.count();
-        if let Err(why) = self.report(&worker).await {
-            debug!("can't report the last of job {}: {why:#}", self.offer.job);
+        if let Err(why) = self.report().await {
+            debug!("can't report the last of job {}: {why:#}", self.job.offer.job);
         }
         ran.map(|()| self.has_worked)
     }
 
-    async fn keep_busy(&mut self, worker: &RadiatorName) -> anyhow::Result<()> {
+    async fn keep_busy(&mut self) -> anyhow::Result<()> {
         let began = Instant::now();
         let (mut heard, mut asked, mut checked, mut heated) = (began, began, began, began);
         let (mut computed, mut checked_ns) = (began, 0);
@@ -113,14 +89,15 @@ impl<'a> JobRun<'a> {
                 heated = Instant::now();
             }
             let pause_max = if self.news.is_wanted_elsewhere { PAUSE_MAX_IF_WANTED } else { PAUSE_MAX };
-            let is_on = lane::is_on(self.parts, &self.parts.node.state().borrow());
+            let is_on = lane::is_on(&self.job.parts, &self.job.parts.node.state().borrow());
             if share.is_forbidden || !is_on || heated.elapsed() > pause_max || heard.elapsed() > UNHEARD_MAX {
                 break;
             }
-            let wanted = wanted_sandboxes(&share, self.offer.cpus).min(self.room.tasks_of(&self.offer));
+            let wanted =
+                wanted_sandboxes(&share, self.job.offer.cpus).min(self.room.tasks_of(&self.job.offer));
             if (self.running.len() as u64) < wanted && self.news.waiting > 0 {
                 self.news.waiting -= 1;
-                self.start(number, worker);
+                self.start(number);
             } else if self.running.is_empty() {
                 break;
             }
@@ -135,20 +112,21 @@ impl<'a> JobRun<'a> {
                     Err(why) if why.downcast_ref::<Refused>().is_some() => self.news.waiting = 0,
                     Err(why) if self.running.is_empty() => return Err(why),
                     Err(why) => {
-                        warn!("can't run another task of job {}: {why:#}", self.offer.job);
+                        warn!("can't run another task of job {}: {why:#}", self.job.offer.job);
                         self.news.waiting = 0;
                     }
                 }
             }
             if asked.elapsed() > REPORT_EVERY || (!self.crashes.is_empty() && heard >= asked) {
                 asked = Instant::now();
-                match self.report(worker).await {
+                match self.report().await {
                     Ok(()) => heard = Instant::now(),
                     Err(why) if why.downcast_ref::<Refused>().is_some() => return Err(why),
-                    Err(why) => debug!("can't report on job {}: {why:#}", self.offer.job),
+                    Err(why) => debug!("can't report on job {}: {why:#}", self.job.offer.job),
                 }
             }
-            if let Some(friend) = self.owner.0.as_ref().filter(|_| checked.elapsed() > CHECK_TERMS_EVERY) {
+            if let Some(friend) = self.job.owner.0.as_ref().filter(|_| checked.elapsed() > CHECK_TERMS_EVERY)
+            {
                 let cpu_ns = self.cpu_ns.unwrap_or(0);
                 let used = cpu_ns.abs_diff(checked_ns) as f64 / checked.elapsed().as_nanos() as f64;
                 if share.is_paused() || used > IDLE_SHARE * share.cores.min(1.0) {
@@ -159,8 +137,9 @@ impl<'a> JobRun<'a> {
                     "its tasks have not computed for half an hour"
                 );
                 (checked, checked_ns) = (Instant::now(), cpu_ns);
-                let state = self.parts.node.state().borrow();
-                if lending::friends_in_turn(self.parts, &state).await.iter().all(|(name, _)| name != friend) {
+                let state = self.job.parts.node.state().borrow();
+                let friends = lending::friends_in_turn(&self.job.parts, &state).await;
+                if friends.iter().all(|(name, _)| name != friend) {
                     break;
                 }
             }
@@ -168,40 +147,32 @@ impl<'a> JobRun<'a> {
         Ok(())
     }
 
-    fn start(&mut self, number: u64, worker: &RadiatorName) {
-        let order = SandboxOrder {
-            parts: self.parts.clone(),
-            lane: self.lane,
-            number,
-            folder: self.folder.to_owned(),
-            owner: self.owner.clone(),
-            offer: self.offer.clone(),
-            worker: worker.clone(),
-        };
+    fn start(&mut self, number: u64) {
+        let job = self.job.clone();
         self.running.insert(number);
-        self.sandboxes.spawn(async move { (number, order.run().await) });
+        self.sandboxes.spawn(async move { (number, job.run_sandbox(number).await) });
     }
 
     /// Counts what was used since the last time, and returns the lane's share.
     fn count(&mut self) -> LaneShare {
-        let share = self.parts.heat.lock().lanes[self.lane as usize].clone();
+        let share = self.job.parts.heat.lock().lanes[self.job.lane as usize].clone();
         let Some(cpu_ns) = share.group.as_ref().and_then(|group| group.cpu_ns().ok()) else { return share };
         let core_s = cpu_ns.saturating_sub(self.cpu_ns.replace(cpu_ns).unwrap_or(cpu_ns)) as f64 / 1e9;
         let used = Computing { wh: core_s * share.core_w / 3600.0, core_s };
         self.unreported += used;
-        if let Some(friend) = &self.owner.0
-            && let Some(account) = self.parts.heat.lock().energy.with_friend(friend)
+        if let Some(friend) = &self.job.owner.0
+            && let Some(account) = self.job.parts.heat.lock().energy.with_friend(friend)
         {
             account.given += used;
         }
         share
     }
 
-    async fn report(&mut self, worker: &RadiatorName) -> anyhow::Result<()> {
-        let is_paused = self.parts.heat.lock().lanes[self.lane as usize].is_paused();
-        let (job, worker, crashes) = (self.offer.job, worker.clone(), self.crashes.clone());
+    async fn report(&mut self) -> anyhow::Result<()> {
+        let is_paused = self.job.parts.heat.lock().lanes[self.job.lane as usize].is_paused();
+        let (job, worker, crashes) = (self.job.offer.job, self.job.worker.clone(), self.crashes.clone());
         let spent = JobsRequest::Spent { job, worker, energy: self.unreported, is_paused, crashes };
-        self.news = self.owner.ask(&self.parts.node, &spent).await?;
+        self.news = self.job.owner.ask(&self.job.parts.node, &spent).await?;
         (self.unreported, self.crashes) = Default::default();
         Ok(())
     }

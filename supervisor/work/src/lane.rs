@@ -3,6 +3,7 @@
 use crate::WorkParts;
 use crate::access::{JobOwner, Refused, Unreached};
 use crate::job_run::JobRun;
+use crate::sandbox::TakenJob;
 use crate::{image, lending, work_disk};
 use anyhow::Context;
 use std::collections::BTreeMap;
@@ -177,7 +178,10 @@ impl LaneState<'_> {
         };
         offer.image_bytes = offer.image_bytes.max(bytes / 2);
         info!(owner = ?owner.0, "working on job {}", offer.job);
-        let has_worked = JobRun::new(self.parts, self.lane, &self.folder, owner, offer, room).run().await?;
+        let (parts, folder) = (self.parts.clone(), self.folder.clone());
+        let worker = parts.node.state().borrow().name_of(parts.node.id()).parse()?;
+        let taken = TakenJob { parts, lane: self.lane, folder, owner, offer, worker };
+        let has_worked = JobRun::new(taken, room).run().await?;
         self.image = Some(PresentImage { job, bytes, used: Instant::now() });
         Ok(has_worked)
     }

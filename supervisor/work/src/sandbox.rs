@@ -21,10 +21,10 @@ const LINE_MAX: usize = 300;
 /// The engine learns a moment later why a container has ended.
 const VERDICT_AFTER: Duration = Duration::from_millis(500);
 
-pub struct SandboxOrder {
+/// A job that a lane has taken. Its run and all its sandboxes share this.
+pub struct TakenJob {
     pub parts: WorkParts,
     pub lane: Lane,
-    pub number: u64,
     pub folder: PathBuf,
     pub owner: JobOwner,
     pub offer: JobOffer,
@@ -64,12 +64,12 @@ pub struct SandboxEnd {
     pub crash: Option<(u32, bool)>,
 }
 
-impl SandboxOrder {
+impl TakenJob {
     /// The caller removes the container if this is dropped.
-    pub async fn run(self) -> anyhow::Result<SandboxEnd> {
+    pub async fn run_sandbox(&self, number: u64) -> anyhow::Result<SandboxEnd> {
         let mut log = SandboxLog::default();
-        let joined = self.join(&mut log).await;
-        let was_killed = self.parts.engine.end_sandbox(lane::name(self.lane), self.number).await?;
+        let joined = self.join(number, &mut log).await;
+        let was_killed = self.parts.engine.end_sandbox(lane::name(self.lane), number).await?;
         let crash = log.task.filter(|_| matches!(joined, Ok(Some(_)))).map(|task| (task, was_killed));
         if joined? == Some(false) {
             return Err(
@@ -80,14 +80,14 @@ impl SandboxOrder {
     }
 
     /// Whether the sandbox had spoken when it ended; `None` if its line has ended first.
-    async fn join(&self, log: &mut SandboxLog) -> anyhow::Result<Option<bool>> {
-        let Self { parts, lane, number, offer, .. } = self;
+    async fn join(&self, number: u64, log: &mut SandboxLog) -> anyhow::Result<Option<bool>> {
+        let Self { parts, lane, offer, .. } = self;
         let work = JobsRequest::Work { job: offer.job, worker: self.worker.clone() };
         let ((), line): ((), JobsLine) = self.owner.open(&parts.node, &work).await?;
         let disk = WorkDisk::mount(self.folder.join(number.to_string()), offer.disk_bytes).await?;
         let spec = SandboxSpec {
             lane: lane::name(*lane),
-            number: *number,
+            number,
             work: disk.path(),
             memory_bytes: offer.memory_bytes,
             is_strangers: self.owner.0.is_some(),
