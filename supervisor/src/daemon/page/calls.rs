@@ -22,6 +22,7 @@ use thermidor_heat::history::curve;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::confinement::NOBODY;
 use thermidor_host::durable_file;
+use thermidor_host::paths::Paths;
 use thermidor_model::page::PageRole;
 use thermidor_model::state::Role;
 use thermidor_model::{Problem, ProblemCode, State};
@@ -48,11 +49,6 @@ const FACTS_EVERY: Duration = Duration::from_secs(60);
 /// Home's curves show a day, and the hour that it begins in.
 const CURVE_MS: u64 = 25 * 3_600_000;
 
-pub(super) struct Door {
-    listener: UnixListener,
-    answers: Arc<Answers>,
-}
-
 struct Answers {
     parts: PageParts,
     status: Mutex<Option<(Instant, Arc<State>, HomeStatus)>>,
@@ -62,39 +58,34 @@ struct Answers {
     one_curve: Mutex<()>,
 }
 
-impl Door {
-    pub fn open(parts: &PageParts) -> std::io::Result<Self> {
-        // The run folder above it is closed to all but root.
-        let (folder, socket) = (parts.paths.page(), parts.paths.page().join(SOCKET));
-        fs::create_dir_all(&folder)?;
-        fs::set_permissions(&folder, Permissions::from_mode(0o711))?;
-        durable_file::remove_if_there(&socket)?;
-        let listener = UnixListener::bind(&socket)?;
-        fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
-        chown(&socket, Some(NOBODY), None)?;
-        let commands = [(); 2].map(|()| Arc::new(Semaphore::new(deeds::RUNNING_MAX)));
-        Ok(Self {
-            listener,
-            answers: Arc::new(Answers {
-                parts: parts.clone(),
-                status: Mutex::default(),
-                commands,
-                one_curve: Mutex::default(),
-            }),
-        })
-    }
+pub(super) fn listen(paths: &Paths) -> std::io::Result<UnixListener> {
+    // The run folder above it is closed to all but root.
+    let (folder, socket) = (paths.page(), paths.page().join(SOCKET));
+    fs::create_dir_all(&folder)?;
+    fs::set_permissions(&folder, Permissions::from_mode(0o711))?;
+    durable_file::remove_if_there(&socket)?;
+    let listener = UnixListener::bind(&socket)?;
+    fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
+    chown(&socket, Some(NOBODY), None)?;
+    Ok(listener)
+}
 
-    pub async fn answer_calls(self) -> anyhow::Result<Infallible> {
-        let mut calls = JoinSet::new();
-        loop {
-            tokio::select! {
-                accepted = self.listener.accept(), if calls.len() < CALLS_MAX => {
-                    calls.spawn(self.answers.clone().converse(accepted.context("the socket for its process")?.0));
-                }
-                Some(ended) = calls.join_next() => if let Ok(Err(why)) = ended {
-                    debug!("a call of the page has ended early: {why:#}");
-                },
+pub(super) async fn answer_all(parts: &PageParts, listener: UnixListener) -> anyhow::Result<Infallible> {
+    let answers = Arc::new(Answers {
+        parts: parts.clone(),
+        status: Mutex::default(),
+        commands: [(); 2].map(|()| Arc::new(Semaphore::new(deeds::RUNNING_MAX))),
+        one_curve: Mutex::default(),
+    });
+    let mut calls = JoinSet::new();
+    loop {
+        tokio::select! {
+            accepted = listener.accept(), if calls.len() < CALLS_MAX => {
+                calls.spawn(answers.clone().converse(accepted.context("the socket for its process")?.0));
             }
+            Some(ended) = calls.join_next() => if let Ok(Err(why)) = ended {
+                debug!("a call of the page has ended early: {why:#}");
+            },
         }
     }
 }

@@ -104,11 +104,11 @@ async fn serve(parts: &PageParts, port: u16) -> anyhow::Result<Infallible> {
     let address = SocketAddr::new(listening_ip(parts.watch.node.identity().own.advertise_ip), port);
     let listener = tokio::net::TcpListener::bind(address).await.and_then(|bound| bound.into_std());
     let listener = listener.map_err(|why| anyhow::anyhow!("can't open port {port}: {why}; {OTHER_PORT}"))?;
-    let door = calls::Door::open(parts).context("the socket for its process")?;
+    let socket = calls::listen(&parts.paths).context("the socket for its process")?;
     report(parts, None);
     tokio::select! {
         failed = start_on_demand(parts, &listener) => failed,
-        failed = door.answer_calls() => failed,
+        failed = calls::answer_all(parts, socket) => failed,
     }
 }
 
