@@ -41,7 +41,7 @@ pub(super) fn joined(folder: &Path, below: &Path) -> PathBuf {
 }
 
 /// What one part sees of one volume.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct PartView {
     /// Whose volume it is, if not the app's own.
     pub shared_folder: Option<ServiceName>,
@@ -64,12 +64,7 @@ impl PartView {
     ) -> Result<Self, ContainerPathError> {
         if app.is_folder {
             let mounts = BTreeMap::from([(PathBuf::from("/"), Some(PathBuf::from(FOLDER_CONTENT)))]);
-            return Ok(Self {
-                shared_folder: None,
-                mounts,
-                files: BTreeSet::new(),
-                reachable: BTreeSet::new(),
-            });
+            return Ok(Self { mounts, ..Self::default() });
         }
         if let Some(part) = part.filter(|part| !app.parts.contains_key(*part)) {
             let parts = app.parts.keys().cloned().collect();
