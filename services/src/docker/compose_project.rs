@@ -3,8 +3,8 @@
 use super::lifecycle::ignore_statuses;
 use super::{Engine, EngineError, ImageSource, LABEL_HOME};
 use bollard::models::{
-    ContainerInspectResponse, ContainerSummary, ContainerSummaryStateEnum, ContainerUpdateBody, MountPoint,
-    RestartPolicy, RestartPolicyNameEnum, Volume,
+    ContainerInspectResponse, ContainerStateStatusEnum, ContainerSummary, ContainerSummaryStateEnum,
+    ContainerUpdateBody, MountPoint, RestartPolicy, RestartPolicyNameEnum, Volume,
 };
 use bollard::query_parameters::{
     InspectContainerOptions, ListContainersOptionsBuilder, StopContainerOptionsBuilder,
@@ -61,6 +61,8 @@ pub struct ProjectContainer {
     /// Its service in the Compose file; `None` for a container of `docker compose run`.
     pub part: Option<String>,
     pub is_running: bool,
+    /// Whether it has run, and has exited with code 0.
+    pub has_succeeded: bool,
     /// Whether it has a restart policy.
     pub restarts: bool,
     pub stop_grace_s: u64,
@@ -293,6 +295,7 @@ fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {
         project: labels.get(LABEL_PROJECT).cloned(),
         part: labels.get(LABEL_PART).filter(|_| !is_one_off).cloned(),
         is_running: [state.running, state.paused, state.restarting].contains(&Some(true)),
+        has_succeeded: (state.status, state.exit_code) == (Some(ContainerStateStatusEnum::EXITED), Some(0)),
         restarts: !matches!(policy, None | Some(RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)),
         stop_grace_s: config.stop_timeout.and_then(|s| u64::try_from(s).ok()).unwrap_or(STOP_GRACE_S),
         mounts: found.mounts.into_iter().flatten().filter_map(mounted).collect(),

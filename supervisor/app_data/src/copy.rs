@@ -27,6 +27,8 @@ pub struct DataCopy {
     pub surveys: Vec<SourceSurvey>,
     /// The awaited contents that have arrived with them.
     contents: BTreeSet<String>,
+    /// The jobs under `once:` whose work is in this data.
+    pub completed_jobs: BTreeSet<String>,
     /// The end was asked for, and it is not known whether the app has the data now.
     pub is_undecided: bool,
     /// Paths at which the volume had files already, and has kept these.
@@ -36,7 +38,14 @@ pub struct DataCopy {
 impl DataCopy {
     pub fn of(sources: Vec<DataSource>, contents: BTreeSet<String>) -> anyhow::Result<Self> {
         let surveys = surveys(&sources)?;
-        Ok(Self { sources, surveys, contents, is_undecided: false, kept: Vec::new() })
+        Ok(Self {
+            sources,
+            surveys,
+            contents,
+            completed_jobs: BTreeSet::new(),
+            is_undecided: false,
+            kept: Vec::new(),
+        })
     }
 
     pub fn bytes(&self) -> u64 {
@@ -104,8 +113,9 @@ impl DataCopy {
                 }
             }
             let paths = copy.sources.iter().map(|source| source.at.clone()).collect();
+            let (contents, completed_jobs) = (copy.contents.clone(), copy.completed_jobs.clone());
             copy.is_undecided = true;
-            if let CopyAnswer::Placed(kept) = to.ask(CopyOrder::Finish { paths, contents: copy.contents.clone() }, &[])? {
+            if let CopyAnswer::Placed(kept) = to.ask(CopyOrder::Finish { paths, contents, completed_jobs }, &[])? {
                 copy.kept = kept;
             }
             Ok(())

@@ -41,7 +41,13 @@ pub enum CopyOrder {
     /// Makes everything durable that was written, and only then gives these entries their attributes.
     Seal(Vec<SealedEntry>),
     /// Moves these paths to their places, and records that these contents have arrived.
-    Finish { paths: Vec<String>, contents: BTreeSet<String> },
+    Finish {
+        paths: Vec<String>,
+        contents: BTreeSet<String>,
+        /// The jobs under `once:` whose work is in this data.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        completed_jobs: BTreeSet<String>,
+    },
     /// For a volume that is in use, and outside any session: [`CopyAnswer::Live`].
     Live(LiveOrder),
 }

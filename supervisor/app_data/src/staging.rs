@@ -75,7 +75,7 @@ pub fn answer(
             }
             Ok(CopyAnswer::Done)
         }
-        CopyOrder::Finish { paths, contents } => {
+        CopyOrder::Finish { paths, contents, .. } => {
             ensure!(contents.is_subset(&app.awaited), "the app was changed meanwhile: run the command again");
             placing::finish(root, paths, contents, app.settled.keys().cloned().collect())
                 .map(CopyAnswer::Placed)

@@ -252,7 +252,11 @@ fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
         let text = fs::read_to_string(in_projects(home, &format!("guestbook/{file}"))?)?;
         write_project_file(home, &format!("diary/{file}"), &text.replace("8080:", &format!("{PORT}:")))?;
     }
-    let fixed = "services: { web: { networks: { default: { ipv4_address: 10.42.42.42 } } } }
+    let fixed = "services:
+  web: { networks: { default: { ipv4_address: 10.42.42.42 } } }
+  seed: { image: 'redis:7', user: '0', entrypoint: [ sh, -c, 'echo once >> /seeds/log' ], volumes: [ 'seeds:/seeds' ] }
+  cache: { volumes: [ 'seeds:/seeds' ], depends_on: { seed: { condition: service_completed_successfully } } }
+volumes: { seeds: }
 networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
 ";
     write_project_file(home, "diary/compose.override.yaml", fixed)?;
@@ -265,7 +269,7 @@ networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
     eventually("the diary", || salon.on_network(|| request_page(web, "/", None))?)?;
     salon.on_network(|| request_page(web, "/", Some("dear diary")))??;
 
-    declare_apps(home, &[APP, "diary: { compose: ./apps/diary, size: 512m }"])?;
+    declare_apps(home, &[APP, "diary: { compose: ./apps/diary, size: 512m, once: seed }"])?;
     let rules = format!(
         "add table inet own; add chain inet own input {{ type filter hook input priority 0; }}; \
          add rule inet own input tcp dport {PORT} drop"
@@ -307,6 +311,7 @@ networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
     wait_for_entries(home, PORT, &["dear diary"])?;
     let found = home.run_here(&["exec", "diary/db", "getent", "hosts", "diary-web-1"])?;
     assert!(found.contains("10.42.42.42"), "{found}");
+    assert_eq!(in_part(home, "diary", "cache", "cat /seeds/log")?.trim(), "once");
     assert_eq!(docker_compose(salon, &folder, &["ps", "--quiet"])?.trim(), "");
     sign(home, PORT, "at home")?;
     wait_for_entries(home, PORT, &["dear diary", "at home"])?;

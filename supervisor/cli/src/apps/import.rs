@@ -71,6 +71,16 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     let first = first_versions(&state, name, app, &engine.ran_images(app, &project).map_err(refused)?);
     show(&copy, &project.containers);
     first.shown.iter().for_each(|line| print_line(line));
+    for job in &app.once {
+        if project.containers.iter().any(|it| it.part.as_ref() == Some(job) && it.has_succeeded) {
+            print_line(&format!("= {job}: has completed under Compose, and does not run again"));
+            copy.completed_jobs.insert(job.clone());
+        } else {
+            say(&format!(
+                "warning: the job {job} has no completed container here, so it will run on the imported data\n"
+            ));
+        }
+    }
     warn_of_skipped(name, &copy);
     let volume = state.volumes.get(name.as_str()).filter(|volume| !volume.driver.is_folder());
     let advice = media_advice(app, Path::new("/"), &copy, volume.map(|it| it.size_bytes)).map_err(refused)?;

@@ -12,6 +12,7 @@ use thermidor_app_data::live::volume_end;
 use thermidor_app_data::live_orders::{LiveAnswer, LiveOrder};
 use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest};
 use thermidor_app_data::staging::AwaitedContents;
+use thermidor_app_data::volume_files::{completion_record, write_record};
 use thermidor_app_data::{placing, staging};
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
@@ -90,10 +91,15 @@ async fn carry_out(
         _ => return CopyAnswer::Again(format!("{app} has moved, or its daemon was restarted")),
     }
     let known = AwaitedContents { awaited: awaited.clone(), settled: state.settled_contents(&app).clone() };
+    let completed_jobs = match (&order, state.declared_app(&app)) {
+        (CopyOrder::Finish { completed_jobs, .. }, Some(declared)) => completed_jobs & &declared.once,
+        _ => BTreeSet::new(),
+    };
     let working = in_volume(paths, &app, move |root| {
         // The lock goes with the work, which goes on if the caller gives up.
         let _alone = session;
         let answer = staging::answer(root, &known, order, &bytes)?;
+        completed_jobs.iter().try_for_each(|job| write_record(root, &completion_record(job), &true))?;
         Ok((answer, if begins || finishes { placing::arrived(root)? } else { BTreeSet::new() }))
     });
     let (answer, arrived) = match working.await {
