@@ -63,8 +63,10 @@ impl<'a> HomeFile<'a> {
     ) -> Result<Self, CommandError> {
         let copy = HomeCopy::of(paths, state)?;
         let (file, mut files) = (Self::of(path, state)?, LocalFiles::of(&copy, path)?);
+        let has_new_files =
+            (consent.yes || !std::io::stdin().is_terminal()) && files.trust_new_files(&file.text);
         if !consent.dry_run {
-            if (consent.yes || !std::io::stdin().is_terminal()) && files.trust_new_files(&file.text) {
+            if has_new_files {
                 eprintln!(
                     "warning: these files are new to the home and differ from its own, so this may undo a change. In a new clone, first run `thermidor home-yaml --update`"
                 );
@@ -75,7 +77,16 @@ impl<'a> HomeFile<'a> {
             }
             files.catch_up()?;
         }
-        let text = files.merged(&file.text).unwrap_or(file.text);
+        let text = match state.declared.as_ref().filter(|_| files.clashes_with(&file.text)) {
+            Some(declared) => {
+                eprintln!(
+                    "{} can't be merged with the home's, so the plan begins with the home's.",
+                    path.display()
+                );
+                declared.text.clone()
+            }
+            None => files.merged(&file.text).unwrap_or(file.text),
+        };
         Ok(Self { text, borrowed: files.borrow(|_| true)?, ..file })
     }
 

@@ -214,7 +214,7 @@ impl<'a> LocalFiles<'a> {
         if !files.is_empty() && !yes && std::io::stdin().is_terminal() {
             eprintln!("These files differ from the home's, and may undo a change that was made elsewhere:");
             files.iter().for_each(|file| eprintln!("  {}", file.display()));
-            let hint = "if your files are right, first run `thermidor apply` in the folder of your home.yaml";
+            let hint = "if your files are old, run `thermidor home-yaml --update`; if they are right, run `thermidor apply` in their folder";
             ensure_confirmed("Set them aside, and continue with the home's?", Some(hint))?;
         }
         self.set_aside(files, "can't be merged with the home's")
