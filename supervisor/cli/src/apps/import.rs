@@ -98,7 +98,8 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
         let how =
             "list the file with these mounts under the app's `compose:`, and run `thermidor apply home.yaml`";
         if args.yes && !args.dry_run {
-            return Err(CommandError::new(text).with_hint(format!("{how}; to go without, leave out `--yes`")));
+            return Err(CommandError::new(text)
+                .with_hint(format!("{how}; to import it without them, leave out `--yes`")));
         }
         say(&format!("warning: {text}. To bring it along, {how}\n"));
     }
@@ -193,7 +194,7 @@ fn show(copy: &DataCopy, containers: &[ProjectContainer]) {
     }
     for container in containers.iter().filter(|container| container.is_running) {
         print_line(&format!(
-            "- container {}  (runs until the last difference, then stays stopped)",
+            "- container {}  (is stopped near the end of the copy, and stays stopped)",
             container.name
         ));
     }

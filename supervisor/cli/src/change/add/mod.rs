@@ -148,7 +148,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
         );
     }
     if args.no_wait {
-        eprintln!("`thermidor status` shows how the home follows.");
+        eprintln!("`thermidor status` shows the progress.");
         return Ok(());
     }
     StartupWait {

@@ -291,7 +291,7 @@ impl PendingCopies {
     pub fn run(self, paths: &Paths) -> Result<(), CommandError> {
         for name in &self.imports {
             say(&format!(
-                "{name} waits for its data: run `thermidor import {name}`, or add `--start-empty` to go without.\n"
+                "{name} waits for its data: run `thermidor import {name}`, or add `--start-empty` to start it without that data.\n"
             ));
         }
         let ends =

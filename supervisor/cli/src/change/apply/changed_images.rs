@@ -124,7 +124,7 @@ pub fn renew_images(paths: &Paths) -> Result<(), CommandError> {
         return Err(CommandError::new("the daemon closed the connection before the images were here")
             .with_hint("run `thermidor apply --pull` again"));
     }
-    eprintln!("Services with a newer image restart with it. `thermidor status` shows how the home follows.");
+    eprintln!("Services with a newer image restart with it. `thermidor status` shows the progress.");
     Ok(())
 }
 

@@ -117,9 +117,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
         home_file.declare(paths, proposal, &secrets)?;
     }
     if args.no_wait {
-        eprintln!(
-            "`thermidor status` shows how the home follows. Run this command again for the DNS records."
-        );
+        eprintln!("`thermidor status` shows the progress. Run this command again for the DNS records.");
         return Ok(());
     }
     let settings = settings_of(&spec, &service)?;
