@@ -281,7 +281,8 @@ async fn a_backup_survives_a_broken_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_server_causes_a_timeout_and_leaves_no_processes() {
-    let stage = VaultFixture::new().await;
+    // A vault that gave up on the upload first would answer, and restic would try again.
+    let stage = VaultFixture::with(terms(), |settings| settings.silence = 2 * HANG).await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
     let mut hasty = settings(dir.path());
