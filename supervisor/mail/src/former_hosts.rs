@@ -37,7 +37,7 @@ async fn look(
     known: &FormerHostsRecord,
 ) -> anyhow::Result<()> {
     let sought: BTreeSet<String> = known.names().cloned().collect();
-    let found = &sought & &mx_hosts(settings).await.map_err(anyhow::Error::msg)?;
+    let found = &sought & &mx_hosts(settings).await?;
     let change = FormerHostsChange { sought, found };
     if known.after(&change, unix_ms()) == *known {
         return Ok(());

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use thermidor_dns::{Kind, Resolver, public_address, router};
+use thermidor_dns::{DnsError, Kind, Resolver, public_address, router};
 use thermidor_model::gateway::MailGateway;
 use thermidor_model::mail::dns_plan::{is_first_mx, mx_parts};
 use thermidor_model::spec::MailSpec;
 
-pub(super) async fn resolver(settings: &MailSpec) -> Result<Resolver, String> {
+pub(super) async fn resolver(settings: &MailSpec) -> Result<Resolver, DnsError> {
     let chosen = settings.features.dns.as_ref().and_then(|dns| dns.resolver.as_deref());
-    Resolver::new(chosen).await.map_err(|e| e.to_string())
+    Resolver::new(chosen).await
 }
 
 pub(super) fn given_addresses(settings: &MailSpec) -> &[IpAddr] {
@@ -58,17 +58,17 @@ fn routers_if_public(outer: Option<IpAddr>, seen: Vec<IpAddr>) -> Vec<IpAddr> {
     }
 }
 
-pub(super) async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, String> {
-    resolver.at_source(name).await.values(name, kind).await.map_err(|e| e.to_string())
+pub(super) async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
+    resolver.at_source(name).await.values(name, kind).await
 }
 
 /// The values at a name. Texts are joined from their pieces.
-pub(crate) async fn values(settings: &MailSpec, name: &str, kind: Kind) -> Result<Vec<String>, String> {
+pub(crate) async fn values(settings: &MailSpec, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
     published(&resolver(settings).await?, name, kind).await
 }
 
 /// The hosts in the MX records of all domains.
-pub(crate) async fn mx_hosts(settings: &MailSpec) -> Result<BTreeSet<String>, String> {
+pub(crate) async fn mx_hosts(settings: &MailSpec) -> Result<BTreeSet<String>, DnsError> {
     let (resolver, mut hosts) = (resolver(settings).await?, BTreeSet::new());
     for domain in domains(settings) {
         let values = published(&resolver, &domain, Kind::MX).await?;
@@ -81,7 +81,7 @@ pub(crate) async fn mx_hosts(settings: &MailSpec) -> Result<BTreeSet<String>, St
 pub(crate) async fn mx_has_turned(
     settings: &MailSpec,
     gateway: Option<&MailGateway>,
-) -> Result<bool, String> {
+) -> anyhow::Result<bool> {
     let resolver = resolver(settings).await?;
     for domain in domains(settings) {
         if !is_first_mx(&published(&resolver, &domain, Kind::MX).await?, &settings.hostname) {
@@ -89,7 +89,7 @@ pub(crate) async fn mx_has_turned(
         }
     }
     // The old provider's server may have had the same name.
-    let own = addresses(settings, gateway, &resolver).await?;
+    let own = addresses(settings, gateway, &resolver).await.map_err(anyhow::Error::msg)?;
     let kind = if own.iter().any(IpAddr::is_ipv4) { Kind::A } else { Kind::AAAA };
     let there = published(&resolver, &settings.hostname, kind).await?;
     Ok(!there.is_empty() && there.iter().all(|value| own.iter().any(|address| address.to_string() == *value)))

@@ -23,7 +23,7 @@ pub(super) async fn answer(
 ) -> Result<EncodedAnswer, CommandError> {
     let (scope, reply) = match ask {
         DnsRequest::CheckBefore { settings, reply } => {
-            let resolver = lookup::resolver(&settings).await.map_err(CommandError::new)?;
+            let resolver = lookup::resolver(&settings).await.map_err(|e| CommandError::new(e.to_string()))?;
             let gateway = parts.node.state().borrow().mail_gateway();
             let addresses = lookup::addresses(&settings, gateway.as_ref(), &resolver).await;
             return reply.with(Box::pin(line::findings(parts, &settings, &resolver, &addresses, None)).await);

@@ -80,7 +80,7 @@ impl<'a> ServiceDns<'a> {
             CommandError::new(format!("{service} is not a service with the recipe `mail`"))
                 .with_hint("name it with `--service`, or make one with `thermidor mail setup DOMAIN`")
         })?;
-        let resolver = lookup::resolver(&settings).await.map_err(CommandError::new)?;
+        let resolver = lookup::resolver(&settings).await.map_err(|e| CommandError::new(e.to_string()))?;
         let mut inputs = inputs_of(&state, service);
         let addresses = lookup::addresses(&settings, inputs.gateway.as_ref(), &resolver).await;
         let known =
