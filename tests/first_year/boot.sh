@@ -10,8 +10,8 @@ if [ ! -e /etc/dropbear/key ]; then
   echo '/dev/vdc /var/lib/docker ext4 defaults 0 0' >>/etc/fstab
   mount --mkdir /var/lib/docker
   systemctl start docker
-  mkdir -p /root/.docker/cli-plugins /etc/dropbear
-  ln -s /media/docker-compose /root/.docker/cli-plugins/
+  mkdir -p /usr/local/lib/docker/cli-plugins /etc/dropbear
+  ln -s /media/docker-compose /usr/local/lib/docker/cli-plugins/
   ln -s /media/*.deb /root/
   echo 'quiet 1; Binary::apt::DPkg::Progress-Fancy false;' >/etc/apt/apt.conf.d/plain-output
   # Only the test is in this network.
