@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 use thermidor_model::testing::{declare, home_spec};
 use thermidor_model::timing::Timing;
-use thermidor_model::{Command, Outcome};
-use thermidor_raft::{CallError, HomeClient, MembershipError, Node, ProposeError};
+use thermidor_model::{Command, NodeId, Outcome};
+use thermidor_raft::{CallError, HomeClient, Identity, MembershipError, Node, ProposeError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -215,6 +215,15 @@ impl Relay {
     }
 }
 
+/// A client on this machine that knows only one member, at the given address. It does not follow members.json, which the
+/// member may write at any moment, and which would replace that address.
+fn client_asking(machine: &Machine, member: NodeId, address: SocketAddr) -> HomeClient {
+    let identity = Identity::load(&machine.data()).unwrap();
+    let client = HomeClient::of(Arc::new(identity), &machine.data()).unwrap();
+    client.set_members(BTreeMap::from([(member, address)]));
+    client
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stuck_connection_is_replaced_by_another() {
     let machines = three(None).await;
@@ -222,9 +231,8 @@ async fn a_stuck_connection_is_replaced_by_another() {
     let lead = leader(&nodes).await;
     let local = machines.iter().find(|m| m.node.id() != lead.id()).unwrap();
     same_states(&nodes).await;
-    let client = HomeClient::open(&local.data()).unwrap();
     let relay = Relay::to(lead.address()).await;
-    client.set_members(BTreeMap::from([(lead.id(), relay.address)]));
+    let client = client_asking(local, lead.id(), relay.address);
     // Less than the second after which a silent connection is closed, with some time for a busy machine.
     let ask = || {
         client.call_leader("echo", Bytes::from_static(b"bail"), Instant::now() + Duration::from_millis(800))
@@ -256,9 +264,8 @@ async fn a_stuck_connection_is_replaced_by_another() {
 async fn a_slow_member_on_the_same_machine_is_asked_once_over_one_connection() {
     let machine = new_home(None).await;
     leader(&[&machine.node]).await;
-    let client = HomeClient::open(&machine.data()).unwrap();
     let relay = Relay::to(machine.node.address()).await;
-    client.set_members(BTreeMap::from([(machine.node.id(), relay.address)]));
+    let client = client_asking(&machine, machine.node.id(), relay.address);
     for count in 1..=3 {
         let answer = client.call_leader("slow", Bytes::new(), deadline()).await.unwrap();
         assert_eq!(answer, count.to_string());
@@ -271,8 +278,7 @@ async fn a_slow_member_on_the_same_machine_is_asked_once_over_one_connection() {
 async fn a_client_reports_the_leaders_failure_although_its_last_request_times_out() {
     let machine = new_home(None).await;
     leader(&[&machine.node]).await;
-    let client = HomeClient::open(&machine.data()).unwrap();
-    client.set_members(BTreeMap::from([(machine.node.id(), machine.node.address())]));
+    let client = client_asking(&machine, machine.node.id(), machine.node.address());
     client.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
     let failed = client.call_leader("sulk", Bytes::new(), Instant::now() + Duration::from_secs(5)).await;
     let why = failed.unwrap_err().to_string();
