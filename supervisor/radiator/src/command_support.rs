@@ -118,7 +118,7 @@ pub fn no_quorum(node: &Node) -> CommandError {
     match missing_voters(node) {
         Some(missing) => missing.error(),
         None => CommandError::no_quorum("the home has no leader, although enough voters are reachable")
-            .with_hint("one is being elected: try again in a few seconds"),
+            .with_hint("try again in a few seconds. If that does not help, switch all radiators on"),
     }
 }
 

@@ -80,8 +80,15 @@ fn shutdowns_are_planned_moves_down_to_the_last_radiator() {
         }
         let connected: ConnectReport = connector.stop()?;
         ensure!(connected.tried > 0 && connected.refused_count() == 0, "{connected:?}");
-        shut_down(home, on[0])?;
-        Ok(home.home.lab.radiators().iter().try_for_each(|radiator| radiator.power_on())?)
+        let last = on[0];
+        shut_down(home, last)?;
+        let others = || RADIATORS.into_iter().filter(|name| *name != last);
+        others().try_for_each(|name| home.home.lab.radiator(name)?.power_on())?;
+        // The first one to shut down has not heard where the vote went, and must not only advise to wait.
+        for name in others() {
+            await_output(&home.home, name, &["status"], "switch all radiators on")?;
+        }
+        Ok(home.radiator(last)?.power_on()?)
     };
     home.audit_during(one_by_one).unwrap();
     let all_at_once = |home: &RecordHome| -> Result<()> {

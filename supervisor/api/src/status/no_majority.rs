@@ -82,7 +82,8 @@ fn ways_out(missing: Option<MissingVoters>) -> Vec<Problem> {
     let problem = |text: &str| Problem::new(ProblemCode::NoQuorum, text);
     let Some(missing) = missing else {
         return vec![problem(
-            "enough voters are reachable: a leader is being elected, so try again in a few seconds",
+            "enough voters are reachable: a leader is being elected, so try again in a few seconds. If that does not help, \
+             switch all radiators on",
         )];
     };
     let (needed, MissingVoters { names, voters }) = (missing.needed(), missing);

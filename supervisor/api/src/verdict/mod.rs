@@ -307,9 +307,14 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
         None if has_code(home, &ProblemCode::DiskRolledBack) => {
             ("this radiator has no leader".to_owned(), None)
         }
-        None if silent.is_empty() => {
-            ("the radiators are electing a leader".to_owned(), Some("try again in a few seconds"))
-        }
+        // A member that was off may reach every voter that it knows of, although none of them votes any more.
+        None if silent.is_empty() => (
+            "the radiators are electing a leader".to_owned(),
+            Some(
+                "try again in a few seconds. If that does not help, switch all radiators on: the vote may have moved while \
+                 this one was off",
+            ),
+        ),
         None => (
             format!("{} {} not answer", listed(&silent), if silent.len() == 1 { "does" } else { "do" }),
             Some(

@@ -54,7 +54,9 @@ words! {
     HomeIsReady: "The home is ready.", "La maison est prête.", "Das Haus ist bereit.";
     OneIsSilent: "One of {} computers does not answer.", "Un ordinateur sur {} ne répond pas.", "Einer von {} Computern antwortet nicht.";
     ManyAreSilent: "{} of {} computers don’t answer.", "{} ordinateurs sur {} ne répondent pas.", "{} von {} Computern antworten nicht.";
-    Electing: "The computers are getting in touch again.", "Les ordinateurs reprennent contact.", "Die Computer nehmen wieder Kontakt auf.";
+    Electing: "The computers are getting in touch again. If this lasts, switch all of them on.",
+        "Les ordinateurs reprennent contact. Si cela dure, allumez-les tous.",
+        "Die Computer nehmen wieder Kontakt auf. Falls das andauert, schalte alle ein.";
     NeedsALook: "{} needs a look.", "À vérifier : {}.", "Bitte nachsehen: {}.";
     SomethingNeedsALook: "Something needs a look.", "Quelque chose est à vérifier.", "Etwas muss geprüft werden.";
 
