@@ -56,7 +56,7 @@ fn describe(ModeOverride { mode, until_ms }: ModeOverride) -> String {
             "rooms and tanks are kept from freezing; before the end they are heated, and tanks disinfected if that is due"
         }
         Mode::Holiday => "rooms and tanks are only kept from freezing",
-        Mode::Summer => "rooms are only kept from freezing, tanks go on",
+        Mode::Summer => "rooms are only kept from freezing, and tanks are heated as usual",
     };
     let end = until_ms.map_or_else(String::new, |ms| format!(" until {}", local_time(ms)));
     format!("{}{end}: {effect}", mode.word())

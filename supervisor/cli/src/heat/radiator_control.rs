@@ -60,8 +60,8 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
     let (going, gone) = match power_off {
         true => (
-            "; cut its power once `thermidor status --wide` shows no service on it, and any floating address \
-             on another radiator",
+            "; cut its power once its services and any floating address have moved away. Its room on the web page \
+             shows that, and so does `thermidor status --wide`",
             "you can unplug it",
         ),
         false => (": its services move away, and its computer keeps running", "it heats only against frost"),

@@ -47,7 +47,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
         ),
         false => refused,
     })?;
-    eprintln!("{radiator} has left the home. `thermidor join` there lets it in again.");
+    eprintln!("{radiator} has left the home. To add it again, run `thermidor invite` on a member.");
     Ok(())
 }
 

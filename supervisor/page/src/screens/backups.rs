@@ -15,7 +15,7 @@ fn bars(days: [Option<bool>; DAYS_SHOWN]) -> Markup {
     let (known, made) = (days.iter().flatten().count(), days.iter().flatten().filter(|it| **it).count());
     html! {
         @if known > 0 {
-            span.days role="img" aria-label={ "Backed up on " (made) " of the last " (known) " days" } {
+            span.days role="img" aria-label={ "Days with a backup: " (made) " of " (known) } {
                 @for was_made in days.into_iter().flatten() { i.no[!was_made] {} }
             }
         }

@@ -36,7 +36,7 @@ pub fn backs_up_restores_and_undoes(home: &Home) -> Result<()> {
     let before = super::listed(home, "notes")?["snapshot"].clone();
     ensure!(press(json!({ "do": "back-up", "service": "notes" }))?.contains("thermidor backup run notes"));
     soon("the backup", || super::listed(home, "notes").is_ok_and(|line| line["snapshot"] != before))?;
-    ensure!(shows("Test restore of mail") && shows("Backed up on "), "{:?}", admin.get("/backups"));
+    ensure!(shows("Test restore of mail") && shows("Days with a backup: "), "{:?}", admin.get("/backups"));
 
     in_notes("echo new >/data/list; sync /data/list")?;
     press(json!({ "do": "restore", "service": "notes", "path": "/data/list" }))?;

@@ -43,7 +43,7 @@ pub fn free_name(
         } else if let Some(secret) = state.secrets.keys().find(|secret| secret.starts_with(&prefix)) {
             format!("this home still has the secret {secret}, which backups of an earlier app may need")
         } else if folder.symlink_metadata().is_ok() {
-            format!("{} exists already", folder.display())
+            format!("the folder {} exists already beside home.yaml", name.as_str())
         } else {
             return Ok(name);
         };
