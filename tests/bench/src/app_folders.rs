@@ -6,8 +6,9 @@ use crate::vault::peak_mib;
 use anyhow::{Context, Result, ensure};
 use std::time::Instant;
 use thermidor_lab::home::Home;
+use thermidor_lab::{Lab, Options};
 use thermidor_tests::homes::apps::{
-    eventually, form_with_examples, in_part, in_projects, wait_until_whole, write_project_file,
+    eventually, in_part, in_projects, options_with_stand_ins, wait_until_whole, write_project_file,
 };
 
 pub const GROUP: Group = Group {
@@ -31,6 +32,7 @@ pub const GROUP: Group = Group {
 
 /// Commands are given on the first.
 const RADIATORS: [&str; 2] = ["salon", "bureau"];
+const FILES_PER_APP: usize = 10;
 const COMPOSE: &str = "services:
   web: { image: 'python:3.11-slim', init: true, command: sleep infinity, volumes: [ './data:/data' ] }
 ";
@@ -44,7 +46,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         figure.with_baseline("a tenth", usual, vec![usual])
     };
     let (wanted, mut all) = (GROUP.wanted_figures()?, Vec::new());
-    for (half, usual, large) in [("files_", (1, 10_000), (1, 100_000)), ("apps_", (3, 10), (30, 10))] {
+    let halves = [("files_", (1, 10_000), (1, 100_000)), ("apps_", (3, FILES_PER_APP), (30, FILES_PER_APP))];
+    for (half, usual, large) in halves {
         if wanted.iter().any(|name| name.starts_with(half)) {
             let both = costs(ground, usual.0, usual.1)?.into_iter().zip(costs(ground, large.0, large.1)?);
             let names = GROUP.figures.iter().copied().filter(|name| name.starts_with(half));
@@ -54,10 +57,18 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     Ok(all)
 }
 
+/// The seconds of the first `apply` of that many small apps in a new home.
+pub(crate) fn time_first_apply(ground: &BenchEnvironment, apps: usize) -> Result<f64> {
+    Ok(costs(ground, apps, FILES_PER_APP)?[0])
+}
+
 /// The seconds of each step in a new home, then the peak memory of the commands and of the daemons. Only a single app is
 /// copied with `cp`.
 fn costs(ground: &BenchEnvironment, apps: usize, files: usize) -> Result<Vec<f64>> {
-    let home = form_with_examples(&format!("bench-folders-{}", apps * files), &RADIATORS)?;
+    let name = format!("bench-folders-{}-{}", apps * files, std::process::id());
+    let options = Options { binary: ground.thermidor.clone(), ..options_with_stand_ins()? };
+    let home = Home::new(Lab::new(&name, &RADIATORS, options)?, RADIATORS[0]);
+    home.form()?;
     let local = |path| anyhow::Ok(in_projects(&home, path)?.display().to_string());
     let (file, out, peak) = (local("home.yaml")?, local("out")?, local("peak")?);
     let (mut all, mut command_mib) = (Vec::new(), 0_f64);

@@ -53,6 +53,20 @@ pub struct BenchEnvironment {
 }
 
 impl BenchEnvironment {
+    /// Measures this program, and then the earlier release's if `THERMIDOR_RELEASED` names it.
+    ///
+    /// # Errors
+    /// If that program does not exist, or a measurement fails.
+    pub fn beside_release<T>(&self, measure: impl Fn(&Self) -> Result<T>) -> Result<(T, Option<T>)> {
+        let released = std::env::var_os("THERMIDOR_RELEASED").map(std::fs::canonicalize).transpose();
+        let released = released.context("find the program that THERMIDOR_RELEASED names")?;
+        let own = measure(self)?;
+        let Some(thermidor) = released else { return Ok((own, None)) };
+        self.log("the earlier release:");
+        let earlier = measure(&Self { thermidor, ..self.clone() }).context("the earlier release")?;
+        Ok((own, Some(earlier)))
+    }
+
     /// Prints a progress message.
     pub fn log(&self, text: impl AsRef<str>) {
         println!("  {}", text.as_ref());

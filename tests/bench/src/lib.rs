@@ -25,6 +25,7 @@ pub mod processes;
 pub mod scale;
 pub mod spread;
 pub mod spread_backup;
+pub mod starts;
 pub mod vault;
 pub mod volumes;
 
@@ -55,6 +56,7 @@ pub const GROUPS: &[Group] = &[
     friends::GROUP,
     footprint::GROUP,
     scale::GROUP,
+    starts::GROUP,
     ingress::GROUP,
     gateway::GROUP,
     page::GROUP,

@@ -33,11 +33,7 @@ struct IdleSamples {
 }
 
 pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let own = sample(ground, "own", &ground.thermidor)?;
-    let released = std::env::var_os("THERMIDOR_RELEASED")
-        .map(|program| sample(ground, "released", &std::fs::canonicalize(program)?))
-        .transpose()
-        .context("the program of THERMIDOR_RELEASED")?;
+    let (own, released) = ground.beside_release(sample)?;
     Ok(figures(&own, released.as_ref()))
 }
 
@@ -66,8 +62,8 @@ fn figures(own: &IdleSamples, released: Option<&IdleSamples>) -> Vec<Figure> {
     ]
 }
 
-fn sample(ground: &BenchEnvironment, label: &str, program: &Path) -> Result<IdleSamples> {
-    let mut home = form(label, program)?;
+fn sample(ground: &BenchEnvironment) -> Result<IdleSamples> {
+    let mut home = form(&ground.thermidor)?;
     let status = wait_until_healthy(&home)?;
     let leads = |name: &&str| status.leader.as_deref() == Some(*name);
     let stands_by = |name: &&str| !leads(name) && status.runs_on("app0") != Some(*name);
@@ -81,7 +77,7 @@ fn sample(ground: &BenchEnvironment, label: &str, program: &Path) -> Result<Idle
         let all =
             (0..windows).map(|_| usage::watch(radiators, &usage::ALL, WINDOW)).collect::<Result<Vec<_>>>()?;
         for (radiator, usage) in radiators.iter().zip(&all[windows - 1]) {
-            usage.log(ground, &format!("{label}, {case}, {}", radiator.name()));
+            usage.log(ground, &format!("{case}, {}", radiator.name()));
         }
         let after = home.wait(APP_PATIENCE_S, "the status", |status| status.quorum)?;
         let epochs =
@@ -113,10 +109,10 @@ fn sample(ground: &BenchEnvironment, label: &str, program: &Path) -> Result<Idle
 }
 
 /// All apps run on one radiator, so that none moves when a standby is unplugged.
-fn form(label: &str, program: &Path) -> Result<Home> {
+fn form(program: &Path) -> Result<Home> {
     drop_from_cache(program).context("drop the program from the page cache")?;
     let options = Options { binary: program.to_owned(), ..options_with_stand_ins()? };
-    let lab = Lab::new(&format!("ten-{label}-{}", std::process::id()), &RADIATORS, options)?;
+    let lab = Lab::new(&format!("ten-{}", std::process::id()), &RADIATORS, options)?;
     let home = Home::new(lab, RADIATORS[0]);
     home.form()?;
     let apps: Vec<String> = (0..APPS).map(|number| format!("app{number}")).collect();

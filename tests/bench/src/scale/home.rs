@@ -12,14 +12,14 @@ use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Replica, Status};
 use thermidor_lab::supervised_process::Unit;
-use thermidor_lab::{Lab, Radiator, home_images};
+use thermidor_lab::{Lab, Options, Radiator, home_images};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome};
 use thermidor_raft::HomeClient;
 use thermidor_tests::options;
 
 /// How long anything may take, s.
-const WAIT_S: u64 = 240;
+const WAIT_S: u64 = 900;
 /// Longer than standbys wait before they start their network holders, s.
 const QUIET_S: u64 = 10;
 const REPLICAS: usize = 3;
@@ -91,7 +91,8 @@ impl SizedHome {
         let name = format!("scale{}-{}", FORMED.fetch_add(1, Ordering::Relaxed), std::process::id());
         let names = size.radiator_names();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let home = Home::new(Lab::new(&name, &names, options(&home_images())?)?, names[0]);
+        let options = Options { binary: ground.thermidor.clone(), ..options(&home_images())? };
+        let home = Home::new(Lab::new(&name, &names, options)?, names[0]);
         home.form()?;
         let formed = Self { home, size, power_w: Cell::new(250) };
         formed.record_history()?;
@@ -160,7 +161,12 @@ impl SizedHome {
             let mut services = status.services.iter().zip(&before.services);
             self.size.is_healthy(status) && services.all(|(now, was)| now.epoch > was.epoch)
         })?;
-        let seconds = began.elapsed().as_secs_f64();
+        Ok(began.elapsed().as_secs_f64())
+    }
+
+    /// The same, and then waits until the home no longer slows another measurement.
+    pub fn time_start_and_settle(&self) -> Result<f64> {
+        let seconds = self.time_start()?;
         self.wait_until_quiet()?;
         Ok(seconds)
     }

@@ -1,6 +1,6 @@
 //! `scale`: a large home against a small one. More work may cost more in the same proportion, but no more.
 
-mod home;
+pub(crate) mod home;
 mod resources;
 
 use super::figures::{Bound, Figure, quantile};
@@ -89,7 +89,7 @@ const COSTS: [Cost; 5] = [
     Cost { name: "memory", unit: "MiB", measure: |homes| in_turn(homes, resources::memory_mib) },
     Cost { name: "status", unit: "s", measure: |homes| in_turn(homes, SizedHome::time_status) },
     Cost { name: "apply", unit: "s", measure: |homes| in_turn(homes, SizedHome::time_apply) },
-    Cost { name: "start", unit: "s", measure: |homes| in_turn(homes, SizedHome::time_start) },
+    Cost { name: "start", unit: "s", measure: |homes| in_turn(homes, SizedHome::time_start_and_settle) },
 ];
 
 fn in_turn([small, large]: &[SizedHome; 2], measure: fn(&SizedHome) -> Result<f64>) -> Result<[f64; 2]> {
