@@ -38,8 +38,12 @@ impl State {
         }
         let epoch = self.services.get(service).map_or(0, |s| s.epoch);
         self.service_at(service, epoch)?;
+        let name = self.name_of(to);
+        if let Some((volume, _)) = self.volumes_of(service).find(|(_, it)| !it.replicas.contains_key(&to)) {
+            let hint = "choose a radiator that `thermidor volume ls` lists for it";
+            return advise(format!("{name} has no replica of {volume}"), ": ", hint);
+        }
         if !self.members_with_data(service).contains(&to) {
-            let name = self.name_of(to);
             return advise(format!("{name} is not in sync for {service}"), ": ", "see `thermidor volume ls`");
         }
         if let Some(s) = self.services.get_mut(service) {

@@ -130,6 +130,18 @@ fn the_first_replica_is_in_sync_and_others_need_a_resync() {
 }
 
 #[test]
+fn a_move_says_whether_the_replica_is_missing_or_behind() {
+    let mut home = TestHome::of_three();
+    home.declare(true, 10 << 20);
+    for node in 1..=2 {
+        let set_was = home.set();
+        home.apply(Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(node) });
+    }
+    home.refuses(Command::Wish { service: mail(), to: 2 }, "bureau is not in sync for mail");
+    home.refuses(Command::Wish { service: mail(), to: 3 }, "cave has no replica of box");
+}
+
+#[test]
 fn a_stale_failover_or_set_change_is_refused() {
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);
