@@ -75,8 +75,8 @@ pub(super) fn is_confined(view: &View<'_>, spec: &ServiceSpec, node: NodeId) -> 
     view.radiators().all(|(id, member)| id == node || view.forbidden(spec, member).is_some())
 }
 
-/// Warnings about services that are active on a radiator and have no other one to go to when it is off.
-pub fn confined_services(state: &State, now: Now, node: NodeId, power_off: bool) -> Vec<String> {
+/// What `off` warns of: services that have no other radiator to go to, and a heater that nothing will switch.
+pub fn off_warnings(state: &State, now: Now, node: NodeId, power_off: bool) -> Vec<String> {
     let Some(spec) = state.spec() else { return Vec::new() };
     let observed = Observed::default();
     let view = View::new(state, &observed, now, spec);
@@ -91,5 +91,9 @@ pub fn confined_services(state: &State, now: Now, node: NodeId, power_off: bool)
              `thermidor service stop {name}`"
         ),
     };
-    confined.map(words).collect()
+    let declared = state.members.get(&node).and_then(|member| spec.radiators.get(&member.name));
+    let heater = (power_off && declared.is_some_and(|it| it.heating.element.is_some())).then(|| {
+        format!("nothing switches the heater of {here} on while it has no power, not even against frost")
+    });
+    confined.map(words).chain(heater).collect()
 }

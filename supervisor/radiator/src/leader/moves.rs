@@ -9,7 +9,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::Observed;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
-use thermidor_planner::placement::{MoveObstacle, confined_services, move_obstacle};
+use thermidor_planner::placement::{MoveObstacle, move_obstacle, off_warnings};
 use thermidor_raft::PeerCheck;
 
 /// How long a move waits for an obstacle to pass: a new leader, or a radiator that has just started, needs a moment.
@@ -56,7 +56,7 @@ impl Leader {
             ensure_clock_agrees(&self.node, "--until").await?;
         }
         let done = propose_command(&self.node, Command::Off { node, off }).await?;
-        Ok(Warned { answer: done, warnings: confined_services(&state, now(), node, off.power_off) })
+        Ok(Warned { answer: done, warnings: off_warnings(&state, now(), node, off.power_off) })
     }
 
     /// As much of what the planner sees as every member can ask for. `None`: no leader answers.

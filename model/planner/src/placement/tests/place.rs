@@ -1,8 +1,8 @@
 //! `place:` in home.yaml, and what comes of `move` and `off`.
 
 use super::fixture::*;
-use crate::placement::{MoveObstacle, confined_services, move_obstacle};
-use thermidor_model::spec::HomeSpec;
+use crate::placement::{MoveObstacle, move_obstacle, off_warnings};
+use thermidor_model::spec::{ElementSpec, HomeSpec, SwitchSpec};
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::{Readiness, ReplicaState};
 use thermidor_model::{Command, NodeId};
@@ -86,7 +86,7 @@ fn the_full_disk_of_the_only_allowed_radiator_stays_in_sync() {
 fn a_service_that_may_run_nowhere_else_stops_only_for_a_power_off() {
     let mut home = running(placed(&[], &[], 3));
     home.declare(placed(&["salon"], &[], 3));
-    let warnings = |home: &Home, node, power_off| confined_services(&home.state, home.now(), node, power_off);
+    let warnings = |home: &Home, node, power_off| off_warnings(&home.state, home.now(), node, power_off);
     assert!(warnings(&home, SALON, false)[0].starts_with("mail goes on running on salon"));
     assert!(warnings(&home, SALON, true)[0].starts_with("mail stops until salon is on again"));
     assert!(warnings(&home, BUREAU, false).is_empty());
@@ -102,6 +102,18 @@ fn a_service_that_may_run_nowhere_else_stops_only_for_a_power_off() {
     home.apply(Command::On { node: SALON });
     home.run(5_000);
     assert_eq!(home.active(), Some(SALON));
+}
+
+#[test]
+fn a_power_off_warns_of_the_heater_that_then_stays_cold() {
+    let mut spec = home_spec();
+    let switch = SwitchSpec::Mqtt { topic: "plug".into(), on: "ON".into(), off: "OFF".into() };
+    spec.radiators.get_mut(&radiator("bureau")).unwrap().heating.element =
+        Some(ElementSpec { power_w: 1000.0, switch, reports: None });
+    let home = running(spec);
+    let warnings = |node, power_off| off_warnings(&home.state, home.now(), node, power_off);
+    assert!(warnings(BUREAU, true)[0].starts_with("nothing switches the heater of bureau on"));
+    assert!(warnings(BUREAU, false).is_empty() && warnings(CAVE, true).is_empty());
 }
 
 #[test]
