@@ -8,6 +8,13 @@ use std::fmt;
 pub const DAY_MINUTES: u16 = 1440;
 pub const WEEK_MINUTES: u16 = 7 * DAY_MINUTES;
 
+/// Counts from Monday, 00:00.
+pub fn minute_of_week(local: jiff::civil::DateTime) -> u16 {
+    local.weekday().to_monday_zero_offset() as u16 * DAY_MINUTES
+        + local.hour() as u16 * 60
+        + local.minute() as u16
+}
+
 const DAY_NAMES: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// The target temperature, and its schedule.

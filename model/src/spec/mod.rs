@@ -32,7 +32,7 @@ pub use app_types::{
     Dependency, DeviceMapping, DeviceRequestSpec, EngineOptions, Hook, LogDriver, MountSource, Origin,
     PartMount, PartName, PartNetwork, PartSpec, Restart, WebSite,
 };
-pub use comfort::{ComfortSpan, ComfortSpec, DAY_MINUTES, WEEK_MINUTES, Weekdays};
+pub use comfort::{ComfortSpan, ComfortSpec, DAY_MINUTES, WEEK_MINUTES, Weekdays, minute_of_week};
 pub(crate) use declaration::is_default;
 pub use declaration::{
     AddressSpec, BackupPlaceSpec, BuildSpec, CertificateSpec, EnvValue, HealthSpec, HeatClass, Heats,

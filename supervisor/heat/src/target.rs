@@ -5,7 +5,7 @@ use thermidor_api::request::SetTarget;
 use thermidor_api::{CommandError, Done, Warned};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::Mode;
-use thermidor_model::spec::{ComfortSpec, DAY_MINUTES, Heats, RadiatorSpec};
+use thermidor_model::spec::{ComfortSpec, Heats, RadiatorSpec, minute_of_week};
 use thermidor_model::{Command, Feature, RadiatorName, State};
 use thermidor_radiator::command_support::{ensure_clock_agrees, ensure_feature, propose_command};
 use thermidor_radiator::leader::now;
@@ -64,9 +64,7 @@ pub async fn dial(
 
 /// By the local clock, which may be set meanwhile for summer time.
 fn next_step_ms(comfort: &ComfortSpec, now: &Zoned) -> Option<u64> {
-    let minute_of_day = now.hour() as u16 * 60 + now.minute() as u16;
-    let minutes =
-        comfort.next_step_in(now.weekday().to_monday_zero_offset() as u16 * DAY_MINUTES + minute_of_day)?;
+    let minutes = comfort.next_step_in(minute_of_week(now.datetime()))?;
     let this_minute = now.date().at(now.hour(), now.minute(), 0, 0);
     let step =
         now.time_zone().to_ambiguous_zoned(this_minute.checked_add(jiff::Span::new().minutes(minutes)).ok()?);

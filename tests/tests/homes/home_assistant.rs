@@ -95,6 +95,10 @@ fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
     prints(&home, &["mode"], "summer: ");
     home.run_here(&["mode", "holiday", "--until", "14d"]).unwrap();
     shows(&broker, &of_climate("preset_mode_state_topic"), "holiday");
+    // A change begins at the schedule's target. From frost protection it would leave the room cold after the holiday.
+    shows(&broker, &topic("salon/target"), "7.0");
+    home.run_here(&["target", "salon", "+1"]).unwrap();
+    prints(&home, &["events", "-n", "3"], "set to 21 °C");
 
     broker.publish(CLIMATE, "", true).unwrap();
     broker.publish("homeassistant/status", "online", false).unwrap();

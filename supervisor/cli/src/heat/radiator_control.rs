@@ -13,6 +13,7 @@ use thermidor_api::verdict::{failover_warning, is_unreachable, not_off_yet, unpl
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
+use thermidor_model::spec::minute_of_week;
 use thermidor_model::{RadiatorName, State};
 
 /// A number with a plus that is larger than this is a temperature, as it has always been, K.
@@ -138,6 +139,14 @@ fn target_wish(text: &str) -> Result<TargetWish, CommandError> {
     }
 }
 
+/// What a command or the schedule asks for now, °C. The radiator's report may be older, or lowered by a mode.
+fn set_target_c(state: &State, radiator: &RadiatorName) -> Option<f64> {
+    state.overrides.target_at(radiator, unix_ms()).or_else(|| {
+        let comfort = state.spec()?.radiators.get(radiator)?.comfort.as_ref()?;
+        Some(comfort.target_at(minute_of_week(jiff::Zoned::now().datetime())))
+    })
+}
+
 pub fn target(
     paths: &Paths,
     TargetArgs { radiator, celsius, until }: TargetArgs,
@@ -148,8 +157,7 @@ pub fn target(
     let state: State = client::ask(paths, request::State)?;
     let home = show::home(paths)?;
     let line = home.radiators.iter().find(|line| line.name == radiator.as_str());
-    // The report may be older than the last such command.
-    let before_c = state.overrides.target_at(&radiator, unix_ms()).or(line.and_then(|line| line.target_c));
+    let before_c = set_target_c(&state, &radiator).or(line.and_then(|line| line.target_c));
     let celsius = match wish {
         TargetWish::Schedule if until.is_some() => {
             return Err(CommandError::new("`--until` needs a temperature"));

@@ -13,7 +13,7 @@ use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::RadiatorLine;
 use thermidor_api::verdict::is_unreachable;
 use thermidor_model::heat::Mode;
-use thermidor_model::spec::DAY_MINUTES;
+use thermidor_model::spec::minute_of_week;
 
 const STEP_K: f64 = 0.5;
 const FINS: usize = 7;
@@ -51,10 +51,7 @@ pub(super) fn may_set(scene: &Scene<'_>, line: &RadiatorLine) -> bool {
 pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting> {
     let (view, is_tank) = (scene.view, line.heats == RadiatorUse::Water);
     let plan = view.rooms.get(&line.name).filter(|plan| plan.has_sensor && line.has_filler == Some(true))?;
-    let now = scene.locale.local(view.now_ms);
-    let minute = now.weekday().to_monday_zero_offset() as u16 * DAY_MINUTES
-        + now.hour() as u16 * 60
-        + now.minute() as u16;
+    let minute = minute_of_week(scene.locale.local(view.now_ms).datetime());
     let celsius = plan.held_c.or(plan.comfort.as_ref().map(|comfort| comfort.target_at(minute)))?;
     let next_step = plan.comfort.as_ref().and_then(|comfort| comfort.next_step_in(minute));
     let until = |at_ms| scene.locale.fill(Word::Until, &[&scene.moment(at_ms)]);
