@@ -313,6 +313,12 @@ enum SecretCommand {
 /// Runs the command; the error holds the exit code. `commit` is the one from which the program was built.
 pub fn main(cli: Cli, run_process: RunProcess, commit: &str) -> Result<(), CommandError> {
     let paths = &Paths::of(&cli.data);
+    // A process does this once it has a home, and the page's must never read the keys.
+    if !matches!(cli.verb, CliCommand::Process(_))
+        && let Ok(identity) = thermidor_raft::Identity::load(&paths.data)
+    {
+        thermidor_host::slowness::set(identity.own.timing.slowness());
+    }
     match cli.verb {
         CliCommand::Lab(command) => Err(command.hand_over()),
         CliCommand::Doctor(output) => every_day::doctor::main(paths, output.format),
