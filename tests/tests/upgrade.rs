@@ -243,6 +243,14 @@ fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> 
 }
 
 #[test]
+#[ignore = "needs a released program: make test TIER=upgrade"]
+fn a_script_for_the_release_still_works() -> Result<()> {
+    let old = PathBuf::from(std::env::var_os(RELEASED).context("run `make test TIER=upgrade`")?);
+    let commit = std::env::var(COMMIT)?;
+    crate::released::script_runs_with_both(commit.get(..7).context("FROM needs seven digits")?, &old)
+}
+
+#[test]
 #[ignore = "needs a released commit: make test TIER=upgrade"]
 fn the_released_and_the_new_mail_image_take_turns_on_one_volume() -> Result<()> {
     let released = released_mail_image()?;

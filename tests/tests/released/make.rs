@@ -35,22 +35,12 @@ fn make(binary: &Path, folder: &Path) -> Result<()> {
     write("help.txt", &help(binary, &[])?)?;
     write("schema.json", &printed(Command::new(binary).arg("schema"))?)?;
 
-    let mut home = Home::new(lab("released-make", &MAISON, binary.to_owned())?, MAISON[0]);
-    home.form()?;
-    let yaml = maison(&home.lab.floating().to_string());
-    write("home.yaml", &yaml)?;
-    home.set_secret("notes/token", "thym-et-romarin")?;
-    home.set_secret("mail/marie", "lavande-et-thym-7")?;
-    home.apply(&yaml)?;
-    notes_run(&home, &MAISON)?;
-    found_alpes(&mut home)?;
-    let active = fill(&home)?;
-
-    write("kit.txt", &home.run_here(&["kit", "print"])?)?;
-    home.run_here(&["backup", "run", "home-itself"])?;
+    let (home, kit) = run_script("released-make", binary)?;
+    write("home.yaml", &maison(&home.lab.floating().to_string()))?;
+    write("kit.txt", &kit)?;
     let answers = json_outputs(&home)?;
     write("answers.json", &(serde_json::to_string_pretty(&answers)? + "\n"))?;
-    in_notes(&home, &active, "sync -f /data")?;
+    in_notes(&home, &notes_run(&home, &MAISON)?, "sync -f /data")?;
 
     for machine in MAISON.into_iter().chain([CHALET]) {
         home.lab.radiator(machine)?.power_off()?;
@@ -59,6 +49,21 @@ fn make(binary: &Path, folder: &Path) -> Result<()> {
         disk(&home, machine, &folder.join(format!("{machine}.tar.xz")))?;
     }
     Ok(())
+}
+
+/// Founds and fills both homes with this program, without a terminal. Returns maison and its printed kit.
+pub fn run_script(name: &str, binary: &Path) -> Result<(Home, String)> {
+    let mut home = Home::new(lab(name, &MAISON, binary.to_owned())?, MAISON[0]);
+    home.form()?;
+    home.set_secret("notes/token", "thym-et-romarin")?;
+    home.set_secret("mail/marie", "lavande-et-thym-7")?;
+    home.apply(&maison(&home.lab.floating().to_string()))?;
+    notes_run(&home, &MAISON)?;
+    found_alpes(&mut home)?;
+    fill(&home)?;
+    let kit = home.run_here(&["kit", "print"])?;
+    home.run_here(&["backup", "run", "home-itself"])?;
+    Ok((home, kit))
 }
 
 fn found_alpes(home: &mut Home) -> Result<()> {
@@ -76,9 +81,8 @@ fn found_alpes(home: &mut Home) -> Result<()> {
     home.wait_for_only_friend(60, MAISON[0])
 }
 
-/// Gives the home accounts, an override, a backup, and a restore whose earlier files are kept. Returns where the notes
-/// run.
-fn fill(home: &Home) -> Result<String> {
+/// Gives the home accounts, an override, a backup, and a restore whose earlier files are kept.
+fn fill(home: &Home) -> Result<()> {
     let added = run_command(home, MAISON[0], "mail account add paul --alias info", "romarin-et-sauge-8\n")?;
     ensure!(added.status.success(), "{added:?}");
     home.run_here(&["target", "salon", "21"])?;
@@ -94,7 +98,7 @@ fn fill(home: &Home) -> Result<String> {
     let active = notes_run(home, &MAISON)?;
     let letter = in_notes(home, &active, "cat /data/letter")?;
     ensure!(letter == RESTORED, "{letter}");
-    Ok(active)
+    Ok(())
 }
 
 /// Packs a machine's disk.

@@ -38,9 +38,19 @@ fn version_9c9b665_opens_whole() {
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
+fn answers(version: &str) -> Result<Answers> {
+    Ok(serde_json::from_slice(&fs::read(kept().join(version).join("answers.json"))?)?)
+}
+
+/// The script that made a version's files runs with that version's program and with today's, which answers with the same keys.
+pub fn script_runs_with_both(version: &str, released: &Path) -> Result<()> {
+    make::run_script("script-then", released).context("the script fails with the released program")?;
+    let (home, _) = make::run_script("script-now", &program("thermidor")?)?;
+    says_all_it_said(&home, &answers(version)?)
+}
+
 fn opens_whole(version: &str) -> Result<()> {
-    let folder = kept().join(version);
-    let then: Answers = serde_json::from_slice(&fs::read(folder.join("answers.json"))?)?;
+    let (folder, then) = (kept().join(version), answers(version)?);
     let machines = [MAISON[0], MAISON[1], CHALET, BARE];
     let mut home = Home::new(lab(&format!("released-{version}"), &machines, program("thermidor")?)?, CHALET);
 
