@@ -28,7 +28,7 @@ use thermidor_machine::{guard, membership, systemd, upgrade};
 use thermidor_model::scrub::Pace;
 use thermidor_model::telemetry::LeaseRequest;
 use thermidor_radiator::member_call::{Body, MemberCall};
-use thermidor_raft::{HomeClient, Identity, listening_ip};
+use thermidor_raft::{ClientError, HomeClient, Identity, listening_ip};
 use thermidor_volume::process::VolumeOptions;
 use thermidor_volume::{process as volume_process, watchdog};
 use tokio::time::Instant;
@@ -218,9 +218,13 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
             async move {
                 let body = request.to_bytes().map_err(|e| e.to_string())?;
                 let answer = client.call_leader(LeaseRequest::NAME, body, Instant::now() + ask_max).await;
-                let grant =
-                    <LeaseRequest as MemberCall>::Answer::from_bytes(answer.map_err(|e| e.to_string())?)
-                        .map_err(|e| format!("can't read the leader's answer (another version?): {e}"))?;
+                // The guard adds that no leader answers.
+                let answer = answer.map_err(|e| match e {
+                    ClientError::NoLeader(why) => why,
+                    e => e.to_string(),
+                })?;
+                let grant = <LeaseRequest as MemberCall>::Answer::from_bytes(answer)
+                    .map_err(|e| format!("can't read the leader's answer (another version?): {e}"))?;
                 client.set_members(grant.members.clone());
                 Ok::<_, String>(grant)
             }

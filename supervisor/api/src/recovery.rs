@@ -212,7 +212,7 @@ fn words_of(restore: &Restore) -> &'static str {
         }
         RestoreStage::Undoing if restore.is_undone() => "putting the replaced files back",
         RestoreStage::Undoing => "putting the restored files back",
-        RestoreStage::Cleaning => "deleting files that are no longer needed",
+        RestoreStage::Cleaning => "cleaning up",
     }
 }
 
