@@ -144,6 +144,9 @@ pub struct ServiceLine {
     /// A radiator tries again to get its image, after a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retries_image: bool,
+    /// The home was recovered, and has not started it since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub just_recovered: bool,
     /// Its containers may still be those of an earlier home.yaml.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outdated: bool,
@@ -419,6 +422,9 @@ fn service_line(
         held_for_backup: instance.is_some_and(|it| it.serving.held_for_backup),
         retries_image: leader
             .is_some_and(|it| it.reports.values().any(|report| missing_image::is_retrying(report, name))),
+        just_recovered: service.epoch > 0
+            && service.active.is_none()
+            && service.since_ms == state.generation_ms,
         outdated: instance
             .and_then(|it| it.serving.revision)
             .zip(state.declared.as_ref())

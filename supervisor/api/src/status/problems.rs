@@ -130,7 +130,13 @@ fn degraded(state: &State, line: &VolumeLine) -> Option<Problem> {
     };
     let text =
         format!("{name} has fewer in-sync replicas than its durability of {}: {then}", line.durability);
-    (line.state == VolumeState::Degraded).then(|| Problem::new(ProblemCode::VolumeDegraded, text).about(name))
+    let problem = Problem::new(ProblemCode::VolumeDegraded, text).about(name);
+    // The usual remedy is to switch a radiator on, but those of a lost home must stay unplugged.
+    let joined = state.radiators().count();
+    let hint = "add a radiator with `thermidor invite`, or accept the risk and lower `durability:` with `thermidor edit`";
+    let problem =
+        if joined < line.durability as usize { problem.with_hint(hint).without_command() } else { problem };
+    (line.state == VolumeState::Degraded).then_some(problem)
 }
 
 fn differences(line: &VolumeLine) -> impl Iterator<Item = Problem> {

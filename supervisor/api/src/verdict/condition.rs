@@ -61,7 +61,9 @@ impl Condition {
             ServiceState::Sick => Self::Unhealthy,
             ServiceState::Waits => Self::Waiting,
             ServiceState::Down
-                if line.epoch == 0 && !line.retries_image && has(ProblemCode::ServiceWaiting) =>
+                if (line.epoch == 0 || line.just_recovered)
+                    && !line.retries_image
+                    && has(ProblemCode::ServiceWaiting) =>
             {
                 Self::Starting
             }

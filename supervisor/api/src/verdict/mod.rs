@@ -28,7 +28,7 @@ use thermidor_model::{Problem, ProblemCode, ProblemSubject, State, open_enum};
 /// How long a service may take until it answers before that is a problem, ms.
 const START_MAX_MS: u64 = 10 * 60_000;
 
-/// How long a new service may wait for its image and its volume, ms.
+/// How long a new or recovered service may wait for its image and its volume, ms.
 const FIRST_START_MAX_MS: u64 = 30 * 60_000;
 
 /// More services than this are counted, not named.
@@ -151,12 +151,15 @@ fn is_in_progress(home: &HomeStatus, state: Option<&State>, problem: &Problem, n
     match problem.code {
         ProblemCode::ServiceWaiting => {
             let applied = state.and_then(|state| state.last_told("apply"));
+            let is_recent = |at_ms: UnixMs| now.abs_diff(at_ms) < FIRST_START_MAX_MS;
             let mut waiting = home
                 .services
                 .iter()
                 .filter(|line| problem.concerns(&ProblemSubject::Service { name: line.name.clone() }));
-            applied.is_some_and(|it| now.abs_diff(it.at_ms) < FIRST_START_MAX_MS)
-                && waiting.all(|line| line.epoch == 0)
+            waiting.all(|line| match line.epoch {
+                0 => applied.is_some_and(|it| is_recent(it.at_ms)),
+                _ => line.just_recovered && is_recent(line.since_ms),
+            })
         }
         ProblemCode::VolumeDegraded => {
             let volumes = home.volumes.iter().filter(|it| problem.subject.name() == Some(&it.name));

@@ -3,6 +3,7 @@
 use super::*;
 use crate::leader_view::LeaderView;
 use crate::status::tests::report;
+use thermidor_model::disaster_recovery::Recoverer;
 use thermidor_model::spec::Reminder;
 use thermidor_model::telemetry::{Instance, ProbeLeg, ProbeReport, Readiness, Serving};
 use thermidor_model::testing::{done, mail, serving_home};
@@ -293,6 +294,37 @@ fn a_new_service_may_wait_for_its_image_but_not_for_ever() {
     report.retried_images.insert(mail());
     home.services[0].retries_image = HomeStatus::of(&state, Some(&view)).services[0].retries_image;
     assert_eq!(codes(&Verdict::of(&home, None, NOW).problems), ["service-down"]);
+}
+
+#[test]
+fn a_recovered_service_may_wait_like_a_new_one() {
+    let (lost, _) = healthy();
+    let (address, key) = ("192.0.2.1:7470".parse().unwrap(), "key".to_owned());
+    let (_, state) = lost.recovered(NOW, &Recoverer { radiator: "salon".parse().unwrap(), address, key });
+    let mut home = HomeStatus::of(&state, Some(&LeaderView::default()));
+    assert_eq!(home.services[0].state, ServiceState::Down);
+    home.add_problems([
+        Problem::new(ProblemCode::ServiceWaiting, "mail is down: no image yet").about(&mail())
+    ]);
+    let after = |ms| Verdict::of(&home, Some(&state), NOW + ms);
+    let needs_a_person = |ms| {
+        after(ms).problems.iter().any(|it| it.code == ProblemCode::ServiceWaiting && it.needs_a_person())
+    };
+    assert_eq!([needs_a_person(60_000), needs_a_person(FIRST_START_MAX_MS)], [false, true]);
+    assert!(after(60_000).text.starts_with("mail is starting."), "{}", after(60_000).text);
+}
+
+#[test]
+fn too_few_copies_call_for_a_new_radiator_when_there_is_none_to_switch_on() {
+    let (mut state, view) = healthy();
+    state.volumes.values_mut().for_each(|volume| volume.in_sync.retain(|node| *node == 1));
+    let remedy = |state: &State| {
+        let problems = verdict(state, &view, NOW).problems;
+        problems.into_iter().find(|it| it.code == ProblemCode::VolumeDegraded).unwrap().hint.unwrap()
+    };
+    assert!(remedy(&state).starts_with("switch on another radiator"), "{}", remedy(&state));
+    state.members.retain(|node, _| *node == 1);
+    assert!(remedy(&state).starts_with("add a radiator with `thermidor invite`"), "{}", remedy(&state));
 }
 
 #[test]
