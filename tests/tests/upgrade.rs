@@ -239,7 +239,15 @@ fn processes_that_are_in_use_take_a_replaced_program_at_night() {
 #[ignore = "needs a released program: make test TIER=upgrade"]
 fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> {
     let old = PathBuf::from(std::env::var_os(RELEASED).context("run `make test TIER=upgrade`")?);
-    upgrade_without_mirror("released-image", &old, &[home_images(), vec![released_mail_image()?]].concat())
+    // The first release has no package. Its homes upgrade with `system install`, which restarts all units.
+    let has_package = !std::env::var(COMMIT)?.starts_with("8816656");
+    let units: &[&str] = if has_package { &["run"] } else { &["guard", "ingress", "run"] };
+    upgrade_without_mirror(
+        "released-image",
+        &old,
+        &[home_images(), vec![released_mail_image()?]].concat(),
+        units,
+    )
 }
 
 #[test]

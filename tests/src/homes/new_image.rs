@@ -44,8 +44,8 @@ fn changed_image(folder: &Path) -> Result<String> {
     Ok(format!("thermidor/mail:{}", &blake3::hash(&changed).to_hex()[..16]))
 }
 
-/// Begins with the program `old`, whose mail image must be among `images`.
-pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image]) -> Result<()> {
+/// Begins with the program `old`, whose mail image must be among `images`. The installation restarts `units`.
+pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image], units: &[&str]) -> Result<()> {
     let options = crate::options(images)?;
     let folder = tempfile::tempdir_in(&options.base)?;
     let (program, new) = (folder.path().join("thermidor"), folder.path().join("new"));
@@ -70,8 +70,10 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image]) -> Resul
 
     fs::rename(&new, &program)?;
     for radiator in home.lab.radiators() {
-        radiator.unit("run", |unit| unit.down())??;
-        radiator.unit("run", |unit| unit.up())?;
+        for name in units {
+            radiator.unit(name, |unit| unit.down())??;
+            radiator.unit(name, |unit| unit.up())?;
+        }
         wait_until_both_are_ready(&home)?;
     }
     let clients = MailClients::start_sender(&home.lab)?;

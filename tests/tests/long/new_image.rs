@@ -10,7 +10,7 @@ use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 
 #[test]
 fn mail_goes_on_with_its_old_image_while_the_new_one_is_missing_or_broken() -> Result<()> {
-    upgrade_without_mirror("new-image", &thermidor_tests::program("thermidor")?, &home_images())
+    upgrade_without_mirror("new-image", &thermidor_tests::program("thermidor")?, &home_images(), &["run"])
 }
 
 /// Two builds of it have different ids.
