@@ -263,18 +263,23 @@ fn look(
     let seen = home.list()?;
     let mut shared = board.lock();
     let found = compare(&shared.model, &seen, board.now());
+    let print_copies = |id: &str| {
+        for (name, mailbox) in &seen {
+            let copies = mailbox.messages.iter().filter(|copy| copy.id == id);
+            copies.for_each(|copy| println!("      now in {name}: {copy:?}"));
+        }
+    };
     for finding in &found.findings {
         println!("FOUND {finding:?}");
         let past = finding.message().map_or(&[][..], |id| shared.model.history(id));
         past.iter().for_each(|line| println!("      {line}"));
-        for (name, mailbox) in &seen {
-            let copies = mailbox.messages.iter().filter(|copy| finding.message() == Some(copy.id.as_str()));
-            copies.for_each(|copy| println!("      now in {name}: {copy:?}"));
-        }
+        finding.message().into_iter().for_each(print_copies);
     }
     for id in found.twice.difference(&summary.twice) {
         println!("TWICE {id}: {}", shared.model.history(id).join("; "));
+        print_copies(id);
     }
+    let is_doubled = !found.delivered_twice.is_subset(&summary.delivered_twice);
     adopt(&mut shared.model, &seen, &found);
     summary.delivered_twice.extend(found.delivered_twice.iter().cloned());
     summary.twice.extend(found.twice.iter().cloned());
@@ -282,7 +287,7 @@ fn look(
     summary.present = found.present;
     summary.oldest = summary.oldest.max(found.oldest);
     drop(shared);
-    if !found.findings.is_empty() || (summary.evidence.is_none() && found.oldest > LATE) {
+    if !found.findings.is_empty() || is_doubled || (summary.evidence.is_none() && found.oldest > LATE) {
         summary.evidence = Some(keep(plan, home, summary.faults.values().sum())?);
     }
     Ok(found)
