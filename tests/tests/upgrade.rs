@@ -32,6 +32,10 @@ const COMMIT: &str = "THERMIDOR_RELEASED_COMMIT";
 /// The releases after which docs/reference/compatibility.md leaves steps to a person.
 const WITH_STEPS_BY_HAND: [&str; 2] = ["8816656", "1b6871b"];
 
+fn released_program() -> Result<PathBuf> {
+    std::env::var_os(RELEASED).map(PathBuf::from).context("run `make test TIER=upgrade`")
+}
+
 /// The mail image of the released version. A lab's radiators can't build it themselves, for they have no internet.
 fn released_mail_image() -> Result<Image> {
     let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
@@ -69,7 +73,7 @@ struct Upgrade {
 impl Upgrade {
     /// A home of the released version.
     fn from_released(test: &str) -> Result<Self> {
-        let old = PathBuf::from(std::env::var_os(RELEASED).context("run `make test TIER=upgrade`")?);
+        let old = released_program()?;
         let new = options(&[home_images(), vec![released_mail_image()?]].concat())?;
         let released = |options: &mut Options| *options = Options { binary: old.clone(), ..new.clone() };
         let home = RecordHome::form_on(test, &released, &[])?;
@@ -238,7 +242,7 @@ fn processes_that_are_in_use_take_a_replaced_program_at_night() {
 #[test]
 #[ignore = "needs a released program: make test TIER=upgrade"]
 fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> {
-    let old = PathBuf::from(std::env::var_os(RELEASED).context("run `make test TIER=upgrade`")?);
+    let old = released_program()?;
     // The first release has no package. Its homes upgrade with `system install`, which restarts all units.
     let has_package = !std::env::var(COMMIT)?.starts_with("8816656");
     let units: &[&str] = if has_package { &["run"] } else { &["guard", "ingress", "run"] };
@@ -253,7 +257,7 @@ fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> 
 #[test]
 #[ignore = "needs a released program: make test TIER=upgrade"]
 fn a_script_for_the_release_still_works() -> Result<()> {
-    let old = PathBuf::from(std::env::var_os(RELEASED).context("run `make test TIER=upgrade`")?);
+    let old = released_program()?;
     let commit = std::env::var(COMMIT)?;
     crate::released::script_runs_with_both(commit.get(..7).context("FROM needs seven digits")?, &old)
 }
