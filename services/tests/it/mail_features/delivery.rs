@@ -1,7 +1,7 @@
 //! Each mailbox gets a message once, also if the server is killed while it delivers.
 
 use super::people::{shell, until};
-use crate::engine::mail_fixture::{Sender, account, household, log, messages_on_disk, paper, serve};
+use crate::engine::mail_fixture::{Sender, account, household, log, messages_on_disk, paper, serve, start};
 use crate::engine::{TestEngine, name};
 use std::net::{IpAddr, SocketAddr};
 
@@ -84,4 +84,24 @@ async fn a_forwarded_copy_does_not_prove_that_the_inbox_has_the_message() {
 
     serve(&stage, &config).await;
     until(&stage, "Zoe has it", async || has("zoe") == 1).await;
+}
+
+#[tokio::test]
+async fn messages_keep_their_uids_after_dovecot_was_interrupted() {
+    let stage = TestEngine::set().await;
+    let (client, volume) = (stage.folder("client").join("interrupted.py"), stage.folder("volume"));
+    std::fs::write(&client, include_str!("../../../../tests/mail/interrupted.py")).unwrap();
+    let run = |ip: IpAddr, step: &str| {
+        let mut python = std::process::Command::new("/usr/bin/python3");
+        python.arg(&client).arg(ip.to_string()).arg(volume.join("boxes/marie/Maildir")).arg(step);
+        let output = python.output().unwrap();
+        assert!(output.status.success(), "{step}: {}", String::from_utf8_lossy(&output.stderr));
+    };
+    let ip = serve(&stage, &household(&paper())).await;
+    run(ip, "before");
+    stage.engine.kill(&name("mail")).await.unwrap();
+    run(ip, "damage");
+    run(start(&stage, 2).await, "after");
+    let said = log(&stage).await;
+    assert!(!said.contains("Broken file"), "{said}");
 }
