@@ -27,7 +27,7 @@ RUN apt-get update \
       rspamd unbound dns-root-data redis-server radicale age \
  && rm -rf /var/lib/apt/lists/* /var/spool/postfix/* /etc/dovecot/private /etc/ssl/private/*
 
-COPY main.cf master.cf dovecot.conf hooks.sh mark-delivered repair-uid-lists expire-outgoing proxy-gate /usr/share/thermidor/
+COPY main.cf master.cf dovecot.conf hooks.sh mark-delivered repair-folders expire-outgoing proxy-gate /usr/share/thermidor/
 COPY after-dovecot /usr/lib/postfix/sbin/qmgr-after-dovecot
 COPY after-dovecot /usr/lib/postfix/sbin/smtpd-after-dovecot
 COPY features /usr/share/thermidor/features

@@ -1,4 +1,4 @@
-"""Messages keep their UIDs after Dovecot was interrupted while it stored one.
+"""Messages keep their UIDs and keywords after Dovecot was interrupted while it stored one.
 
 interrupted.py HOST MAILDIR STEP      before, then damage while the server is down, then after
 """
@@ -12,7 +12,9 @@ import sys
 from pathlib import Path
 
 HOST, MAILDIR, STEP = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
-FOLDERS = ["Killed", "Unplugged"]
+FOLDERS = ["Killed", "ZerosInList", "ZerosInLog", "HalfZeros", "HalfLong"]
+# A file's name has room for 26.
+KEYWORDS = {f"label{number}" for number in range(30)}
 APPEND_RECORD, HEADER_RECORD, BOUNDARY_RECORD = 0x2, 0x100, 0x80000
 
 
@@ -52,27 +54,39 @@ def before():
     for folder in FOLDERS:
         with login() as imap:
             assert imap.create(folder)[0] == "OK"
-        assert [append(folder, subject) for subject in ("first", "second")] == [b"1", b"2"]
+            assert append(folder, "first") == b"1"
+            assert imap.select(folder)[0] == "OK"
+            assert imap.uid("store", "1", "+FLAGS", f"({' '.join(KEYWORDS)})")[0] == "OK"
+        assert append(folder, "second") == b"2"
 
 
 def damage():
+    def add(name, tail):
+        with open(MAILDIR / name, "ab") as file:
+            file.write(tail)
+
     log = MAILDIR / ".Killed/dovecot.index.log"
     length, noted_ns = before_last_append(log.read_bytes())
+    transaction = log.read_bytes()[length:]
     os.truncate(log, length)
     os.utime(MAILDIR / ".Killed/dovecot-uidlist", ns=(noted_ns, noted_ns))
-    with open(MAILDIR / ".Unplugged/dovecot-uidlist", "ab") as uids:
-        uids.write(bytes(50))
+    add(".ZerosInList/dovecot-uidlist", bytes(50))
+    add(".ZerosInLog/dovecot.index.log", bytes(104))
+    add(".HalfZeros/dovecot.index.log", transaction[:28] + bytes(len(transaction) - 28))
+    # A long transaction of which only the first block has reached the disk.
+    room = -(MAILDIR / ".HalfLong/dovecot.index.log").stat().st_size % 4096 or 4096
+    add(".HalfLong/dovecot.index.log", (transaction[:8] + struct.pack("<I", 8192) + transaction[12:28] * 256)[:room])
 
 
 def after():
     wrong = []
     for folder in FOLDERS:
-        acknowledged = {"first": b"1", "third": append(folder, "third")}
+        acknowledged = {"first": b"1", "third": append(folder, "third"), "keywords": KEYWORDS}
         with login() as imap:
             assert imap.select(folder) == ("OK", [b"3"])
-            found = {subject: imap.uid("search", "subject", subject)[1][0] for subject in acknowledged}
-        if found != acknowledged:
-            wrong.append((folder, acknowledged, found))
+            found = {subject: imap.uid("search", "subject", subject)[1][0] for subject in ("first", "third")}
+            found["keywords"] = set(re.findall(r"label\d+", imap.uid("fetch", "1", "FLAGS")[1][0].decode()))
+        wrong += [(folder, what, found[what]) for what in found if found[what] != acknowledged[what]]
     assert not wrong, wrong
 
 

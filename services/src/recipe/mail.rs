@@ -63,7 +63,7 @@ pub fn mail_image() -> ImageSource {
             asset!("expire-outgoing"),
             asset!("hooks.sh"),
             asset!("mark-delivered"),
-            asset!("repair-uid-lists"),
+            asset!("repair-folders"),
             asset!("after-dovecot"),
             asset!("proxy-gate"),
             asset!("features/calendars.sh"),

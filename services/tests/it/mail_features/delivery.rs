@@ -87,7 +87,7 @@ async fn a_forwarded_copy_does_not_prove_that_the_inbox_has_the_message() {
 }
 
 #[tokio::test]
-async fn messages_keep_their_uids_after_dovecot_was_interrupted() {
+async fn uids_and_keywords_are_kept_after_dovecot_was_interrupted() {
     let stage = TestEngine::set().await;
     let (client, volume) = (stage.folder("client").join("interrupted.py"), stage.folder("volume"));
     std::fs::write(&client, include_str!("../../../../tests/mail/interrupted.py")).unwrap();
@@ -103,5 +103,6 @@ async fn messages_keep_their_uids_after_dovecot_was_interrupted() {
     run(ip, "damage");
     run(start(&stage, 2).await, "after");
     let said = log(&stage).await;
-    assert!(!said.contains("Broken file"), "{said}");
+    assert!(!said.contains("Broken file") && !said.contains("Corrupted"), "{said}");
+    assert_eq!(said.matches("unfinished write").count(), 4, "only what was damaged is cut: {said}");
 }
