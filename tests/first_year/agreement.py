@@ -45,11 +45,14 @@ def settled(house: House, services: Sequence[str]) -> Status:
         assert volume["service"] not in services or in_sync == on, f"{volume['name']} is in sync on {sorted(in_sync)}"
     if home["address"]:
         assert home["address"]["holder"] == placement(home)["mail"][0], f"the address is {home['address']}"
-    # A recovered home also lists the radiators that have not joined again.
     if len(home["radiators"]) == len(on):
         assert not problems, f"all machines are on, but: {problems}"
     elif len(members) > len(on):
         assert problems, "a machine is off, and no problem is reported"
+    else:
+        # A recovered home also lists the radiators that have not joined again. It lacks nothing but their copies.
+        found = {(it["code"], "`thermidor invite`" in it.get("hint", "")) for it in verdict["problems"]}
+        assert found == {("volume-degraded", True)}, f"the recovered home reports {verdict['problems']}"
     survives = "survives the loss of any one radiator" in verdict["text"]
     assert survives == (len(on) == 3), verdict["text"]
     return home

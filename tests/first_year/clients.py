@@ -53,6 +53,7 @@ class Postman(threading.Thread):
         # A real sender would not try again after these answers.
         self.bounces: list[str] = []
         self.last_outcome = ""
+        self.accepted = 0
 
     def run(self) -> None:
         while True:
@@ -64,6 +65,7 @@ class Postman(threading.Thread):
     def deliver(self) -> None:
         try:
             send(self.memory)
+            self.accepted += 1
             outcome = "accepted"
         except OSError as error:
             outcome = repr(error)

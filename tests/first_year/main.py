@@ -55,10 +55,11 @@ def main(folder: Path, numbers: list[int]) -> None:
             house.switch_on(*state["on"])
             agree(house, memory)
         for number in numbers:
-            began = time.monotonic()
+            began, accepted = time.monotonic(), postman.accepted
             say(f"step {number}: {STEPS[number].__doc__}")
             STEPS[number](house, memory)
             assert not postman.bounces, f"mail was refused for good: {postman.bounces}"
+            assert postman.accepted > accepted, "no incoming mail was accepted during this step"
             print(f"test step {number} ... ok ({time.monotonic() - began:.0f} s)")
             if number < len(STEPS):
                 save(house, memory, folder / f"after-{number}")

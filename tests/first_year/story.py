@@ -105,6 +105,8 @@ def summer(house: House, memory: Memory) -> None:
 def deleted_message(house: House, memory: Memory) -> None:
     """A message is deleted, and restored."""
     salon, before = house.machines["salon"], clients.letters(memory.address)
+    table = salon.run("thermidor status")
+    assert re.findall(r"^ +(blog|mail) .* ago$", table, flags=re.M) == ["blog", "mail"], f"no backup ran by itself: {table}"
     salon.type(Section("guides/backups.md", "Check that it works").code("thermidor backup run"))
     deleted = min(memory.owed())
     clients.delete(memory.address, deleted)
