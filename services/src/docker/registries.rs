@@ -35,6 +35,8 @@ const LIMITED: [&str; 4] = ["toomanyrequests", "too many requests", "rate limit"
 /// What a registry that refuses an image says, in lower case.
 const DENIED: [&str; 5] =
     ["access denied", "unauthorized", "authentication required", "no basic auth credentials", ": denied"];
+/// What Docker says, in lower case, when its request to a registry's `/v2/` gets no answer.
+const UNREACHABLE: [&str; 3] = ["dial tcp", "client.timeout exceeded", "tls handshake timeout"];
 
 /// The folder of Docker's settings for the user that runs this program.
 pub(super) fn settings_folder() -> PathBuf {
@@ -285,6 +287,9 @@ impl Registries {
             limit_text(registry, known)
         } else if is_one_of(&DENIED) {
             format!("{}. The answer was: {said}", denied_text(registry, known))
+        } else if lower.contains("/v2/") && is_one_of(&UNREACHABLE) {
+            let advice = "check this radiator's internet connection and DNS. It keeps trying";
+            format!("the registry can't be reached: {advice}. Docker said: {said}")
         } else {
             return error;
         };

@@ -116,6 +116,9 @@ fn a_refusal_of_a_registry_is_explained_with_a_remedy() {
     registries.note_login("ghcr.io", Some(&DockerCredentials::default()));
     let why = explained("unauthorized").to_string();
     assert!(why.contains("refuses it to the account") && why.contains("`docker login ghcr.io`"), "{why}");
+    let offline = "Get \"https://ghcr.io/v2/\": dial tcp: lookup ghcr.io: connect: network is unreachable";
+    let why = explained(offline).to_string();
+    assert!(why.contains("internet connection and DNS") && why.ends_with(offline), "{why}");
     for other in ["no space left on device", "open /var/lib/docker/tmp: permission denied"] {
         assert!(matches!(explained(other), EngineError::Refused { .. }), "{other}");
     }
