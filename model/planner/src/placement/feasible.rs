@@ -115,6 +115,9 @@ pub(super) fn feasible(
     if let Some(words) = small {
         return lasting_obstacle(words, Remedy::Room);
     }
+    if let Some((name, _)) = view.state.volumes_of(service).find(|(_, v)| !v.replicas.contains_key(&node)) {
+        return passing_obstacle(format!("no replica of {name}"));
+    }
     let behind: Vec<&str> = view
         .state
         .volumes_of(service)

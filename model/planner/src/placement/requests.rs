@@ -52,6 +52,10 @@ pub fn move_obstacle(
     }
     let obstacle = feasible_on_request(&view, service, spec, to).err();
     let obstacle = obstacle.or_else(|| obstacle_of_group(&view, service, to))?;
+    // Waiting does not bring a replica, and the home refuses such a move itself.
+    if obstacle.passing && state.volumes_of(service).any(|(_, volume)| !volume.replicas.contains_key(&to)) {
+        return None;
+    }
     let why = obstacle.words;
     let hint = match obstacle.remedy {
         Remedy::Allow => "change that in home.yaml, and run `thermidor apply home.yaml`".into(),

@@ -154,3 +154,12 @@ fn a_move_that_cannot_happen_has_its_reason() {
         |h: &mut Home| h.state.services.get_mut(&mail()).unwrap().avoid.extend([(CAVE, h.now_ms + 1)]);
     assert_eq!(obstacle(crashed), "lasting: it kept crashing there a short while ago");
 }
+
+#[test]
+fn a_radiator_without_a_replica_is_not_said_to_be_out_of_sync() {
+    let home = running(placed(&[], &[], 2));
+    let replicas = &home.state.volumes[&maildir()].replicas;
+    let to = [BUREAU, CAVE].into_iter().find(|node| !replicas.contains_key(node)).unwrap();
+    assert_eq!(home.words_for(to), "no replica of maildir");
+    assert_eq!(move_obstacle(&home.state, &home.observed, home.now(), &mail(), to), None);
+}
