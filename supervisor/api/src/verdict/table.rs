@@ -68,8 +68,8 @@ table! {
     Caa: "A DNS record for certificates is wrong", "Un enregistrement DNS (CAA) est incorrect", "Ein DNS-Eintrag für Zertifikate ist falsch",
         "Your gateway could get a certificate for your names, or the home can't get one.",
         "set the CAA record that `thermidor status` gives";
-    HomeAssistant: "Home Assistant is not connected", "Home Assistant n’est pas connecté", "Home Assistant ist nicht verbunden",
-        "It can't show or change the rooms' temperatures.",
+    HomeAssistant: "The MQTT broker is not connected", "Le broker MQTT n’est pas connecté", "Der MQTT-Broker ist nicht verbunden",
+        "Its sensors and plugs can't be used, and Home Assistant can't show or change the rooms' temperatures.",
         "start the MQTT broker, or correct `mqtt:` with `thermidor edit`";
     Unclassified: "Something needs a look: {}", "Quelque chose est à vérifier : {}", "Etwas muss geprüft werden: {}",
         "A radiator with another version of Thermidor has reported this.",
