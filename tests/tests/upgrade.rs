@@ -15,10 +15,10 @@ use thermidor_model::state::FEATURE_LEVEL;
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::image_context::{Asset, image};
 use thermidor_services::recipe::mail::mail_image;
-use thermidor_tests::homes::agreement::Sight;
+use thermidor_tests::homes::agreement::{GreetedClient, Sight};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
 use thermidor_tests::homes::new_image::upgrade_without_mirror;
-use thermidor_tests::homes::packaged::outdated;
+use thermidor_tests::homes::packaged::{PackagedHome, outdated};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 use thermidor_tests::image_registry::stdout;
 use thermidor_tests::options;
@@ -252,6 +252,31 @@ fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> 
         &[home_images(), vec![released_mail_image()?]].concat(),
         units,
     )
+}
+
+/// The release's own command and installer do the work, and they have to understand the new daemon.
+#[test]
+#[ignore = "needs a released package: make test TIER=upgrade"]
+fn the_released_package_upgrades_itself_with_one_command() -> Result<()> {
+    let program = released_program()?;
+    let files = fs::read_dir(program.with_file_name(""))?.map(|entry| Ok(entry?.path()));
+    let files = files.collect::<Result<Vec<_>>>()?;
+    let package = files.iter().find(|file| file.extension().is_some_and(|extension| extension == "deb"));
+    let package = package.with_context(|| format!("remove {}: it has no package", program.display()))?;
+    let images = [home_images(), vec![released_mail_image()?]].concat();
+    let home = PackagedHome::form_from("released-package", Some(package), &images)?;
+    ensure!(home.versions()?.iter().all(|version| version.starts_with("0.1.0+")));
+    let clients = home.under_mail(|| {
+        let (done, text) = home.upgrade(&[&home.package("2")])?;
+        ensure!(done && text.matches("was upgraded").count() == 3, "{text}");
+        let address = (home.home.lab.floating(), 25).into();
+        let client = GreetedClient { home: &home.home, service: "mail", address, first_words: "" };
+        client.agrees("an upgraded home", Sight::is_healthy).map(drop)
+    })?;
+    println!("{clients:?}");
+    ensure!(home.versions()? == ["2.0"; 3] && home.outdated().is_empty(), "{:?}", home.outdated());
+    ensure!(clients.messages > 20 && clients.refused == 0, "{clients:?}");
+    Ok(())
 }
 
 #[test]

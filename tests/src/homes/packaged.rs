@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
+use thermidor_lab::images::Image;
 use thermidor_lab::{Lab, home_images};
 use thermidor_machine::replaced_program::runs_replaced_program;
 
@@ -32,16 +33,22 @@ pub struct PackagedHome {
 impl PackagedHome {
     /// Installs version 1.0 of [the test packages](../../packages.sh) everywhere, and waits until mail runs.
     pub fn form(test: &str) -> Result<Self> {
-        let options = options(&home_images())?;
+        Self::form_from(test, None, &home_images())
+    }
+
+    /// The same with the package `first`, if there is one, and with these images.
+    pub fn form_from(test: &str, first: Option<&Path>, images: &[Image]) -> Result<Self> {
+        let options = options(images)?;
         let program = options.binary.clone();
         let lab = Lab::new(&format!("{test}-{}", std::process::id()), &RADIATORS, options)?;
         let packages = lab.dir().join("packages");
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("packages.sh");
         output(Command::new(script).arg(program).arg(&packages))?;
         let formed = Self { home: Home::new(lab, RADIATORS[0]), packages };
+        let first = first.map_or_else(|| formed.package("1"), |first| first.display().to_string());
         for radiator in formed.home.lab.radiators() {
             let system = radiator.dir().join("system");
-            radiator.run("sh", &["-ec", INSTALL, "sh", &system.to_string_lossy(), &formed.package("1")])?;
+            radiator.run("sh", &["-ec", INSTALL, "sh", &system.to_string_lossy(), &first])?;
             radiator.install(Path::new("/usr/bin/thermidor"));
         }
         formed.home.form()?;
