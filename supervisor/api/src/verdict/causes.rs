@@ -65,7 +65,7 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
         }
         // A part that only waits for another one has no hint.
         (PartUnwell, PartUnwell) => same_services() && cause.hint.is_some() && effect.hint.is_none(),
-        (Engine | Guard, StepFailed | Jobs) | (DiskFull, ReplicaShort) => same_radiators(),
+        (Engine | Guard, StepFailed) | (Engine, Jobs) | (DiskFull, ReplicaShort) => same_radiators(),
         (Engine | Guard | RadiatorUnreachable, ServiceDown | ServiceWaiting | NoStandby) => {
             let mut able = Vec::from_iter(replicas().filter(|it| it.in_sync).map(|it| &it.radiator));
             if able.is_empty() {

@@ -50,6 +50,19 @@ fn the_taken_port_of_an_app_that_awaits_its_import_follows_from_that() {
 }
 
 #[test]
+fn jobs_need_the_engine_but_not_the_guard() {
+    let cause_of_jobs = |broken| {
+        let cave = || ProblemSubject::Radiator { name: "cave".into() };
+        let mut problems =
+            [broken, ProblemCode::Jobs].map(|code| Problem::new(code, "it is so").about(cave()));
+        causes::link(&mut problems, &HomeStatus::of(&healthy().0, None));
+        problems[1].cause.clone()
+    };
+    assert_eq!(cause_of_jobs(ProblemCode::Engine).as_deref(), Some("engine/radiator/cave"));
+    assert_eq!(cause_of_jobs(ProblemCode::Guard), None);
+}
+
+#[test]
 fn a_healthy_home_has_no_problem_and_each_reminder_can_be_silenced() {
     let (mut state, view) = healthy();
     let found = verdict(&state, &view, NOW);
