@@ -56,6 +56,11 @@ fn released_mail_image() -> Result<Image> {
     Ok(Image { tag: source.reference(), context: BuildSource::Packed(context.to_vec()) })
 }
 
+/// The images that a home needs before and after the upgrade.
+fn images_of_both() -> Result<Vec<Image>> {
+    Ok([home_images(), vec![released_mail_image()?]].concat())
+}
+
 /// Whether the released version has this version's feature level, so that an upgrade raises none.
 fn has_same_level() -> Result<bool> {
     let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
@@ -74,7 +79,7 @@ impl Upgrade {
     /// A home of the released version.
     fn from_released(test: &str) -> Result<Self> {
         let old = released_program()?;
-        let new = options(&[home_images(), vec![released_mail_image()?]].concat())?;
+        let new = options(&images_of_both()?)?;
         let released = |options: &mut Options| *options = Options { binary: old.clone(), ..new.clone() };
         let home = RecordHome::form_on(test, &released, &[])?;
         set_password(&home.home)?;
@@ -246,12 +251,7 @@ fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> 
     // The first release has no package. Its homes upgrade with `system install`, which restarts all units.
     let has_package = !std::env::var(COMMIT)?.starts_with("8816656");
     let units: &[&str] = if has_package { &["run"] } else { &["guard", "ingress", "run"] };
-    upgrade_without_mirror(
-        "released-image",
-        &old,
-        &[home_images(), vec![released_mail_image()?]].concat(),
-        units,
-    )
+    upgrade_without_mirror("released-image", &old, &images_of_both()?, units)
 }
 
 /// The release's own command and installer do the work, and they have to understand the new daemon.
@@ -263,9 +263,9 @@ fn the_released_package_upgrades_itself_with_one_command() -> Result<()> {
     let files = files.collect::<Result<Vec<_>>>()?;
     let package = files.iter().find(|file| file.extension().is_some_and(|extension| extension == "deb"));
     let package = package.with_context(|| format!("remove {}: it has no package", program.display()))?;
-    let images = [home_images(), vec![released_mail_image()?]].concat();
-    let home = PackagedHome::form_from("released-package", Some(package), &images)?;
-    ensure!(home.versions()?.iter().all(|version| version.starts_with("0.1.0+")));
+    let home = PackagedHome::form_from("released-package", Some(package), &images_of_both()?)?;
+    let released = stdout(Command::new("dpkg-deb").arg("--field").arg(package).arg("Version"))?;
+    assert_eq!(home.versions()?, [String::from_utf8(released)?.trim(); 3]);
     let clients = home.under_mail(|| {
         let (done, text) = home.upgrade(&[&home.package("2")])?;
         ensure!(done && text.matches("was upgraded").count() == 3, "{text}");
@@ -290,9 +290,8 @@ fn a_script_for_the_release_still_works() -> Result<()> {
 #[test]
 #[ignore = "needs a released commit: make test TIER=upgrade"]
 fn the_released_and_the_new_mail_image_take_turns_on_one_volume() -> Result<()> {
-    let released = released_mail_image()?;
-    let tags = [released.tag.clone(), mail_image().reference()];
-    let lab = thermidor_tests::lab("two-images", &["salon"], &[home_images(), vec![released]].concat())?;
+    let tags = [released_mail_image()?.tag, mail_image().reference()];
+    let lab = thermidor_tests::lab("two-images", &["salon"], &images_of_both()?)?;
     let mut python = lab.radiator("salon")?.command("/usr/bin/python3")?;
     stdout(python.args(["-c", include_str!("../mail/two_images.py")]).args(tags)).map(drop)
 }
