@@ -3,7 +3,7 @@
 use super::interpolate::{
     EXPANDED_MAX_BYTES, TOO_LARGE, VariableError, escape_lone_dollars, expand, is_cut_hash,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Longest value, bytes: lines that each double the one before would fill the memory.
 const VALUE_MAX_BYTES: usize = 1 << 20;
@@ -15,6 +15,8 @@ pub(super) struct EnvFileContent {
     pub variables: BTreeMap<String, String>,
     /// Variables that values use, and that have no value or default.
     pub unset: Vec<String>,
+    /// The names of the values that use them.
+    cut: BTreeSet<String>,
     /// About the first hash of a password that has lost a piece.
     pub cut_hash: Option<EnvFileError>,
 }
@@ -35,7 +37,15 @@ pub fn parse_env_file(
     Ok(parse_env_file_after(text, env, &BTreeMap::new())?.variables)
 }
 
-/// Reads such a file without variables and escapes, so that a password stays as it is written.
+/// Reads such a file of answers. A value that uses an unset variable stays as it is written, because it is probably a
+/// password with a `$`.
+pub fn parse_answers_file(text: &str) -> Result<BTreeMap<String, String>, EnvFileError> {
+    let EnvFileContent { mut variables, cut, .. } = read(text, &BTreeMap::new(), &BTreeMap::new(), false)?;
+    variables.extend(parse_literal_file(text)?.into_iter().filter(|(name, _)| cut.contains(name)));
+    Ok(variables)
+}
+
+/// Reads such a file without variables and escapes.
 pub fn parse_literal_file(text: &str) -> Result<BTreeMap<String, String>, EnvFileError> {
     Ok(read(text, &BTreeMap::new(), &BTreeMap::new(), true)?.variables)
 }
@@ -71,6 +81,7 @@ fn read(
             content.variables.extend(scope.get(name).map(|value| (name.to_string(), value.clone())));
             continue;
         };
+        content.cut.remove(name);
         let is_literal = is_literal || written.starts_with('\'');
         let raw = match written.chars().next() {
             Some(quote @ ('\'' | '"')) => {
@@ -94,6 +105,9 @@ fn read(
                     return Err(wrong(CUT_HASH));
                 }
                 content.cut_hash.get_or_insert(wrong(CUT_HASH));
+            }
+            if !expanded.unset.is_empty() {
+                content.cut.insert(name.to_string());
             }
             content.unset.extend(expanded.unset);
             expanded.text

@@ -182,21 +182,27 @@ impl StoreFlags {
 fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
     let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
     let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
-    let answers = thermidor_yaml::parse_literal_file(&text).map_err(|e| failed(e.to_string()))?;
-    answer_warnings(&text, &answers).iter().for_each(|words| eprintln!("warning: {words}"));
+    let answers = thermidor_yaml::parse_answers_file(&text).map_err(|e| failed(e.to_string()))?;
+    let written = thermidor_yaml::parse_literal_file(&text).map_err(|e| failed(e.to_string()))?;
+    answer_warnings(&text, &written, &answers).iter().for_each(|words| eprintln!("warning: {words}"));
     Ok(answers)
 }
 
 /// Names the answers that may not be what the writer of `text` meant.
-fn answer_warnings(text: &str, answers: &BTreeMap<String, String>) -> Vec<String> {
+fn answer_warnings(
+    text: &str,
+    written: &BTreeMap<String, String>,
+    answers: &BTreeMap<String, String>,
+) -> Vec<String> {
     let mut all = Vec::new();
-    for (name, value) in answers {
+    for (name, value) in written {
         if text.contains(&format!("{name}={value} #")) {
             all.push(format!("a comment follows the answer {name}; use quotes if the # belongs to it"));
         }
-        // An env file would expand these.
-        for signs in ["$$", "${", r"\$", r"\\"].into_iter().filter(|signs| value.contains(signs)) {
-            all.push(format!("the answer {name} keeps both signs of `{signs}`"));
+        if answers.get(name) != Some(value) {
+            all.push(format!("the answer {name} is expanded; use single quotes to keep it as it is written"));
+        } else if value.contains("${") {
+            all.push(format!("the answer {name} keeps its `${{`, and is not taken from a variable"));
         }
     }
     all
@@ -237,23 +243,33 @@ mod tests {
 
     #[test]
     fn doubtful_answers_are_named_without_their_values() {
-        let text =
-            "CUT=warm #1\nDOUBLE=a$$b\nESCAPED=\"a\\$b\"\nOTHER=${CUT}\nPLAIN=a$b#c\nQUOTED='warm #1'\n";
+        let text = "CUT=warm #1\nDOUBLE=a$$b\nOTHER=${HOME}\nPLAIN=a$b#c\nQUOTED='warm$$ #1'\n";
+        let written = thermidor_yaml::parse_literal_file(text).unwrap();
         assert_eq!(
-            answer_warnings(text, &thermidor_yaml::parse_literal_file(text).unwrap()),
+            answer_warnings(text, &written, &thermidor_yaml::parse_answers_file(text).unwrap()),
             [
                 "a comment follows the answer CUT; use quotes if the # belongs to it",
-                "the answer DOUBLE keeps both signs of `$$`",
-                r"the answer ESCAPED keeps both signs of `\$`",
-                "the answer OTHER keeps both signs of `${`",
+                "the answer DOUBLE is expanded; use single quotes to keep it as it is written",
+                "the answer OTHER keeps its `${`, and is not taken from a variable",
             ]
         );
     }
 
     #[test]
-    fn a_password_keeps_its_dollar_sign() {
+    fn answers_are_an_env_file_in_which_no_password_is_cut() {
+        let cases = [
+            ("Sommer$Regen42", "Sommer$Regen42"),
+            (r#""Sommer$Regen42$$""#, "Sommer$Regen42$$"),
+            ("'a$$b'", "a$$b"),
+            ("a$$b", "a$b"),
+            (r#""one\ntwo""#, "one\ntwo"),
+            ("$USER", "anne"),
+            ("${UNSET:-none}", "none"),
+        ];
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), "PW=Sommer$Regen42\n").unwrap();
-        assert_eq!(read_answers(file.path()).unwrap()["PW"], "Sommer$Regen42");
+        for (written, meant) in cases {
+            std::fs::write(file.path(), format!("USER=anne\nOTHER=a$b\nPW=$c\nPW={written}\n")).unwrap();
+            assert_eq!(read_answers(file.path()).unwrap()["PW"], meant, "{written}");
+        }
     }
 }
