@@ -22,9 +22,12 @@ by_cargo() {
   commit=$(git rev-parse HEAD)
   cd "$elsewhere"
   git clone --quiet --bare "$source" thermidor.git
+  # Cargo assumes that its checkouts never change, and would keep what it built of another commit.
+  rm -rf "$build"/*/.fingerprint/thermidor-*
   cargo install --locked --git "file://$elsewhere/thermidor.git" --rev "$commit" --profile "${PROFILE:-release}" \
     --target-dir "$build" --root . thermidor thermidor-lab
   rm -rf thermidor.git
+  bin/thermidor version | grep "${commit:0:8}"
   demo bin/thermidor
 }
 
