@@ -14,7 +14,7 @@ pub mod stale_status;
 use crate::program;
 use anyhow::{Context, Result, ensure};
 use compare::{Comparison, Finding, adopt, compare};
-use faults::{Faults, RadiatorRole};
+use faults::{Fault, FaultKind, Faults, Process, RadiatorRole};
 use home::MailHome;
 use shared_state::{SharedState, Statistics};
 use std::collections::{BTreeMap, BTreeSet};
@@ -207,7 +207,7 @@ fn campaign(plan: &Plan, home: &MailHome, board: &SharedState) -> Result<Summary
         for fault in &faults {
             *summary.faults.entry(fault.kind.to_string()).or_default() += 1;
         }
-        let found = look(plan, home, board, &mut summary, caused)?;
+        let found = look(plan, home, board, &mut summary, caused, &faults)?;
         let waited = board.lock().account.last_wait;
         if let [fault] = faults[..]
             && (fault.whose == RadiatorRole::Active || fault.kind.affects_all())
@@ -244,7 +244,7 @@ fn campaign(plan: &Plan, home: &MailHome, board: &SharedState) -> Result<Summary
     }
     if summary.findings.is_empty() {
         check(home, &mut summary)?;
-        look(plan, home, board, &mut summary, 0)?;
+        look(plan, home, board, &mut summary, 0, &[])?;
     }
     summary.account = board.lock().account.clone();
     summary.took = began.elapsed();
@@ -258,11 +258,18 @@ fn look(
     board: &SharedState,
     summary: &mut Summary,
     fault: u64,
+    latest: &[Fault],
 ) -> Result<Comparison> {
     ensure!(board.pause(Duration::from_secs(GATE_S)), "a client did not finish its operation in time");
     let seen = home.list()?;
     let mut shared = board.lock();
-    let found = compare(&shared.model, &seen, board.now());
+    let mut found = compare(&shared.model, &seen, board.now());
+    // An engine that hangs reads no log, so Postfix may stall between a delivery and its note of that. If a client
+    // deletes the message meanwhile, nothing proves the delivery, and it is repeated.
+    if latest.iter().any(|it| matches!(it.kind, FaultKind::HungEngine | FaultKind::Stop(Process::Engine))) {
+        let is_kept = |id: &String| shared.model.messages.get(id).is_some_and(|it| !it.copies.is_empty());
+        found.delivered_twice.retain(is_kept);
+    }
     let print_copies = |id: &str| {
         for (name, mailbox) in &seen {
             let copies = mailbox.messages.iter().filter(|copy| copy.id == id);
@@ -297,7 +304,7 @@ fn look(
 fn deliver_all(plan: &Plan, home: &MailHome, board: &SharedState, summary: &mut Summary) -> Result<()> {
     let began = Instant::now();
     loop {
-        let found = look(plan, home, board, summary, 0)?;
+        let found = look(plan, home, board, summary, 0, &[])?;
         if found.on_their_way == 0 || !found.findings.is_empty() {
             return Ok(());
         }
