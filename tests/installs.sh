@@ -27,7 +27,7 @@ by_cargo() {
   cargo install --locked --git "file://$elsewhere/thermidor.git" --rev "$commit" --profile "${PROFILE:-release}" \
     --target-dir "$build" --root . thermidor thermidor-lab
   rm -rf thermidor.git
-  bin/thermidor version | grep "${commit:0:8}"
+  bin/thermidor version 2>&1 | grep "${commit:0:8}"
   demo bin/thermidor
 }
 
@@ -46,7 +46,7 @@ for_arm64() {
   [ "${PROFILE:-release}" != release ] || dpkg-deb --field $folder/*.deb Depends | grep -F 'libc6 (>= 2.36)'
   dpkg-deb --extract $folder/*.deb $folder/root
   scripts/arm64 qemu-aarch64-static $folder/root/usr/bin/thermidor schema | grep '"radiators"'
-  scripts/arm64 qemu-aarch64-static $folder/root/usr/bin/thermidor version | grep "$(git rev-parse --short=8 HEAD)"
+  scripts/arm64 qemu-aarch64-static $folder/root/usr/bin/thermidor version 2>&1 | grep "$(git rev-parse --short=8 HEAD)"
 }
 
 case ${1:-} in
