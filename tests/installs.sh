@@ -39,11 +39,13 @@ for_amd64() {
 }
 
 for_arm64() {
-  local folder=target/arm64-package
+  local folder=target/arm64-package libc
   rm -rf $folder
   OUTPUT=$folder scripts/package arm64
   [ "$(dpkg-deb --field $folder/*.deb Architecture)" = arm64 ]
-  [ "${PROFILE:-release}" != release ] || dpkg-deb --field $folder/*.deb Depends | grep -F 'libc6 (>= 2.36)'
+  # Debian 12 has 2.36.
+  libc=$(dpkg-deb --field $folder/*.deb Depends | grep -oP 'libc6 \(>= \K[\d.]+')
+  [ "${PROFILE:-release}" != release ] || dpkg --compare-versions "$libc" le 2.36
   dpkg-deb --extract $folder/*.deb $folder/root
   scripts/arm64 qemu-aarch64-static $folder/root/usr/bin/thermidor schema | grep '"radiators"'
   scripts/arm64 qemu-aarch64-static $folder/root/usr/bin/thermidor version 2>&1 | grep "$(git rev-parse --short=8 HEAD)"
