@@ -3,7 +3,9 @@
 use super::interpolate::{
     EXPANDED_MAX_BYTES, TOO_LARGE, VariableError, escape_lone_dollars, expand, is_cut_hash,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::iter::Enumerate;
+use std::str::Lines;
 
 /// Longest value, bytes: lines that each double the one before would fill the memory.
 const VALUE_MAX_BYTES: usize = 1 << 20;
@@ -15,10 +17,17 @@ pub(super) struct EnvFileContent {
     pub variables: BTreeMap<String, String>,
     /// Variables that values use, and that have no value or default.
     pub unset: Vec<String>,
-    /// The names of the values that use them.
-    cut: BTreeSet<String>,
+    /// The values before variables and escapes are replaced.
+    written: BTreeMap<String, String>,
     /// About the first hash of a password that has lost a piece.
     pub cut_hash: Option<EnvFileError>,
+}
+
+#[derive(Debug)]
+pub struct Answers {
+    pub values: BTreeMap<String, String>,
+    /// The values before variables and escapes are replaced.
+    pub written: BTreeMap<String, String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -39,15 +48,9 @@ pub fn parse_env_file(
 
 /// Reads such a file of answers. A value that uses an unset variable stays as it is written, because it is probably a
 /// password with a `$`.
-pub fn parse_answers_file(text: &str) -> Result<BTreeMap<String, String>, EnvFileError> {
-    let EnvFileContent { mut variables, cut, .. } = read(text, &BTreeMap::new(), &BTreeMap::new(), false)?;
-    variables.extend(parse_literal_file(text)?.into_iter().filter(|(name, _)| cut.contains(name)));
-    Ok(variables)
-}
-
-/// Reads such a file without variables and escapes.
-pub fn parse_literal_file(text: &str) -> Result<BTreeMap<String, String>, EnvFileError> {
-    Ok(read(text, &BTreeMap::new(), &BTreeMap::new(), true)?.variables)
+pub fn parse_answers_file(text: &str) -> Result<Answers, EnvFileError> {
+    let content = read(text, &BTreeMap::new(), &BTreeMap::new(), true)?;
+    Ok(Answers { values: content.variables, written: content.written })
 }
 
 /// Reads a file that follows others: `earlier` has their variables, which count like earlier lines.
@@ -63,7 +66,7 @@ fn read(
     text: &str,
     env: &BTreeMap<String, String>,
     earlier: &BTreeMap<String, String>,
-    is_literal: bool,
+    keeps_unset: bool,
 ) -> Result<EnvFileContent, EnvFileError> {
     let mut content = EnvFileContent::default();
     let mut all_bytes = 0;
@@ -81,14 +84,18 @@ fn read(
             content.variables.extend(scope.get(name).map(|value| (name.to_string(), value.clone())));
             continue;
         };
-        content.cut.remove(name);
-        let is_literal = is_literal || written.starts_with('\'');
-        let raw = match written.chars().next() {
+        let is_literal = written.starts_with('\'');
+        let (literal, raw) = match written.chars().next() {
             Some(quote @ ('\'' | '"')) => {
-                let mut further = lines.by_ref().map(|(_, line)| line);
-                quoted(&written[1..], quote, is_literal, &mut further).map_err(|what| wrong(&what))?
+                let inside = |is_literal, further: &mut Enumerate<Lines<'_>>| {
+                    quoted(&written[1..], quote, is_literal, further).map_err(|what| wrong(&what))
+                };
+                (inside(true, &mut lines.clone())?, inside(is_literal, &mut lines)?)
             }
-            _ => written.split(" #").next().unwrap_or("").trim_end().to_string(),
+            _ => {
+                let bare = written.split(" #").next().unwrap_or("").trim_end();
+                (bare.to_string(), bare.to_string())
+            }
         };
         let value = if is_literal {
             raw
@@ -106,11 +113,9 @@ fn read(
                 }
                 content.cut_hash.get_or_insert(wrong(CUT_HASH));
             }
-            if !expanded.unset.is_empty() {
-                content.cut.insert(name.to_string());
-            }
+            let stays = keeps_unset && !expanded.unset.is_empty();
             content.unset.extend(expanded.unset);
-            expanded.text
+            if stays { literal.clone() } else { expanded.text }
         };
         if value.len() > VALUE_MAX_BYTES {
             return Err(wrong("the value is longer than 1 MiB"));
@@ -123,6 +128,7 @@ fn read(
             scope.insert(name.to_string(), value.clone());
         }
         content.variables.insert(name.to_string(), value);
+        content.written.insert(name.to_string(), literal);
     }
     Ok(content)
 }
@@ -145,18 +151,18 @@ fn name_and_value(line: &str) -> Result<(&str, Option<&str>), &'static str> {
 
 /// The value in `inner`, the rest of a line after its opening quote, and in as many `further` lines as it has. As in
 /// Compose, a backslash that begins no escape stays, and in a literal value the only escape is that of the quote.
-fn quoted<'t>(
-    inner: &'t str,
+fn quoted(
+    inner: &str,
     quote: char,
     is_literal: bool,
-    further: &mut impl Iterator<Item = &'t str>,
+    further: &mut Enumerate<Lines<'_>>,
 ) -> Result<String, String> {
     let mut out = String::new();
     let mut chars = inner.chars();
     loop {
         match chars.next() {
             None => {
-                chars = further.next().ok_or_else(|| format!("a {quote} is not closed"))?.chars();
+                chars = further.next().ok_or_else(|| format!("a {quote} is not closed"))?.1.chars();
                 out.push('\n');
             }
             Some(c) if c == quote => break,
@@ -253,9 +259,10 @@ mod tests {
     fn a_literal_value_loses_only_its_quotes() {
         let value = r"Sommer$Regen42$$${A}\n\$#";
         for quote in ["", "'", "\""] {
-            assert_eq!(parse_literal_file(&format!("A=1\nP={quote}{value}{quote}")).unwrap()["P"], value);
+            let answers = parse_answers_file(&format!("A=1\nP={quote}{value}{quote}")).unwrap();
+            assert_eq!(answers.written["P"], value);
         }
-        let commented = parse_literal_file("P='a #b' # c\nQ=a #b").unwrap();
+        let commented = parse_answers_file("P='a #b' # c\nQ=a #b").unwrap().written;
         assert_eq!(Vec::from_iter(commented.into_values()), ["a #b", "a"]);
     }
 }

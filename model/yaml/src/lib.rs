@@ -70,7 +70,7 @@ pub use diff::heating::unknown_to_a_member;
 pub use diff::networks::separate_networks;
 pub use diff::{Change, Difference, Kind, compare_stores, difference};
 pub use emptied_variables::FormerDeclaration;
-pub use env_file::{EnvFileError, parse_answers_file, parse_env_file, parse_literal_file};
+pub use env_file::{Answers, EnvFileError, parse_answers_file, parse_env_file};
 pub use files::{FileError, ReadFile, no_files};
 pub use home::{parse, parse_with_variables};
 pub use interpolate::VariableError;

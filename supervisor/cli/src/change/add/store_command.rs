@@ -24,6 +24,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::State;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::spec::app_paths::{below, clean};
+use thermidor_yaml::Answers;
 
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Apps of a store")]
@@ -183,23 +184,18 @@ fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
     let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
     let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
     let answers = thermidor_yaml::parse_answers_file(&text).map_err(|e| failed(e.to_string()))?;
-    let written = thermidor_yaml::parse_literal_file(&text).map_err(|e| failed(e.to_string()))?;
-    answer_warnings(&text, &written, &answers).iter().for_each(|words| eprintln!("warning: {words}"));
-    Ok(answers)
+    answer_warnings(&text, &answers).iter().for_each(|words| eprintln!("warning: {words}"));
+    Ok(answers.values)
 }
 
 /// Names the answers that may not be what the writer of `text` meant.
-fn answer_warnings(
-    text: &str,
-    written: &BTreeMap<String, String>,
-    answers: &BTreeMap<String, String>,
-) -> Vec<String> {
+fn answer_warnings(text: &str, answers: &Answers) -> Vec<String> {
     let mut all = Vec::new();
-    for (name, value) in written {
+    for (name, value) in &answers.written {
         if text.contains(&format!("{name}={value} #")) {
             all.push(format!("a comment follows the answer {name}; use quotes if the # belongs to it"));
         }
-        if answers.get(name) != Some(value) {
+        if answers.values.get(name) != Some(value) {
             all.push(format!("the answer {name} is expanded; use single quotes to keep it as it is written"));
         } else if value.contains("${") {
             all.push(format!("the answer {name} keeps its `${{`, and is not taken from a variable"));
@@ -243,13 +239,14 @@ mod tests {
 
     #[test]
     fn doubtful_answers_are_named_without_their_values() {
-        let text = "CUT=warm #1\nDOUBLE=a$$b\nOTHER=${HOME}\nPLAIN=a$b#c\nQUOTED='warm$$ #1'\n";
-        let written = thermidor_yaml::parse_literal_file(text).unwrap();
+        let text =
+            "CUT=warm #1\nDOUBLE=a$$b\nESCAPED=\"a\\$b\"\nOTHER=${HOME}\nPLAIN=a$b#c\nQUOTED='warm$$ #1'\n";
         assert_eq!(
-            answer_warnings(text, &written, &thermidor_yaml::parse_answers_file(text).unwrap()),
+            answer_warnings(text, &thermidor_yaml::parse_answers_file(text).unwrap()),
             [
                 "a comment follows the answer CUT; use quotes if the # belongs to it",
                 "the answer DOUBLE is expanded; use single quotes to keep it as it is written",
+                "the answer ESCAPED is expanded; use single quotes to keep it as it is written",
                 "the answer OTHER keeps its `${`, and is not taken from a variable",
             ]
         );
@@ -264,6 +261,7 @@ mod tests {
             ("a$$b", "a$b"),
             (r#""one\ntwo""#, "one\ntwo"),
             ("$USER", "anne"),
+            ("$OTHER", "a$b"),
             ("${UNSET:-none}", "none"),
         ];
         let file = tempfile::NamedTempFile::new().unwrap();
