@@ -27,7 +27,7 @@ const ROWS: [TotalsRow; 14] = [
     ("- useful work", |t| t.heat.kwh.useful_work, 0),
     ("- plain load", |t| t.heat.kwh.plain_load, 0),
     ("- element or heater", |t| t.heat.kwh.element, 0),
-    ("wanted heat, %", |t| 100.0 * t.useful_share, 1),
+    ("heat that is not wasted, %", |t| 100.0 * t.useful_share, 1),
     ("from the roof, kWh", |t| t.own_kwh, 0),
     ("under target, K·h", |t| t.heat.under_kh, 0),
     ("water below 40 °C, l", |t| t.heat.too_cold_l, 0),
