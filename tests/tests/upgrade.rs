@@ -290,8 +290,9 @@ fn a_script_for_the_release_still_works() -> Result<()> {
 #[test]
 #[ignore = "needs a released commit: make test TIER=upgrade"]
 fn the_released_and_the_new_mail_image_take_turns_on_one_volume() -> Result<()> {
-    let tags = [released_mail_image()?.tag, mail_image().reference()];
-    let lab = thermidor_tests::lab("two-images", &["salon"], &images_of_both()?)?;
+    let released = released_mail_image()?;
+    let tags = [released.tag.clone(), mail_image().reference()];
+    let lab = thermidor_tests::lab("two-images", &["salon"], &[home_images(), vec![released]].concat())?;
     let mut python = lab.radiator("salon")?.command("/usr/bin/python3")?;
     stdout(python.args(["-c", include_str!("../mail/two_images.py")]).args(tags)).map(drop)
 }
