@@ -46,8 +46,8 @@ pub fn parse_env_file(
     Ok(parse_env_file_after(text, env, &BTreeMap::new())?.variables)
 }
 
-/// Reads such a file of answers. A value that uses an unset variable stays as it is written, because it is probably a
-/// password with a `$`.
+/// Reads such a file of answers. A value of which an unset variable would leave only a part stays as it is written,
+/// because it is probably a password with a `$`.
 pub fn parse_answers_file(text: &str) -> Result<Answers, EnvFileError> {
     let content = read(text, &BTreeMap::new(), &BTreeMap::new(), true)?;
     Ok(Answers { values: content.variables, written: content.written })
@@ -66,7 +66,7 @@ fn read(
     text: &str,
     env: &BTreeMap<String, String>,
     earlier: &BTreeMap<String, String>,
-    keeps_unset: bool,
+    keeps_cut: bool,
 ) -> Result<EnvFileContent, EnvFileError> {
     let mut content = EnvFileContent::default();
     let mut all_bytes = 0;
@@ -113,7 +113,7 @@ fn read(
                 }
                 content.cut_hash.get_or_insert(wrong(CUT_HASH));
             }
-            let stays = keeps_unset && !expanded.unset.is_empty();
+            let stays = keeps_cut && !expanded.unset.is_empty() && !expanded.text.is_empty();
             content.unset.extend(expanded.unset);
             if stays { literal.clone() } else { expanded.text }
         };

@@ -239,8 +239,8 @@ mod tests {
 
     #[test]
     fn doubtful_answers_are_named_without_their_values() {
-        let text =
-            "CUT=warm #1\nDOUBLE=a$$b\nESCAPED=\"a\\$b\"\nOTHER=${HOME}\nPLAIN=a$b#c\nQUOTED='warm$$ #1'\n";
+        let text = "CUT=warm #1\nDOUBLE=a$$b\nESCAPED=\"a\\$b\"\nOTHER=${HOME}/a\n\
+                    PLAIN=a$b#c\nQUOTED='warm$$ #1'\nWHOLE=$WHOLE\n";
         assert_eq!(
             answer_warnings(text, &thermidor_yaml::parse_answers_file(text).unwrap()),
             [
@@ -248,6 +248,7 @@ mod tests {
                 "the answer DOUBLE is expanded; use single quotes to keep it as it is written",
                 "the answer ESCAPED is expanded; use single quotes to keep it as it is written",
                 "the answer OTHER keeps its `${`, and is not taken from a variable",
+                "the answer WHOLE is expanded; use single quotes to keep it as it is written",
             ]
         );
     }
@@ -263,6 +264,8 @@ mod tests {
             ("$USER", "anne"),
             ("$OTHER", "a$b"),
             ("${UNSET:-none}", "none"),
+            ("$UNSET", ""),
+            ("${UNSET}", ""),
         ];
         let file = tempfile::NamedTempFile::new().unwrap();
         for (written, meant) in cases {
