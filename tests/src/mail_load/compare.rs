@@ -1,7 +1,7 @@
 //! Compares all mailboxes, as IMAP shows them, with the clients' model: which messages are lost, have returned, or
 //! exist twice. Afterwards the model adopts the real state wherever the outcome was unknown.
 
-use super::model::{FLAGS, INBOX, Message, Model, Origin};
+use super::model::{Copy, FLAGS, INBOX, Message, Model, Origin};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_lab::client::imap::{Listing, Seen};
@@ -135,6 +135,20 @@ fn look(
     }
     if is_twice_in_one && message.origin == Origin::Sent {
         found.delivered_twice.insert(id.to_owned());
+    }
+}
+
+/// Lets each message that was delivered and deleted since the last comparison arrive once more. One that is back under
+/// its old number is not allowed, since its deletion was lost.
+pub fn allow_repeated_deliveries(model: &mut Model, seen: &Listing) {
+    let compared: BTreeSet<&String> = model.numbers.values().collect();
+    let inbox = seen.get(INBOX).map_or(&[][..], |mailbox| &mailbox.messages);
+    for (id, message) in &mut model.messages {
+        let is_deleted = !message.somewhere && !message.copies.contains_key(INBOX);
+        let is_back = inbox.iter().any(|it| it.id == *id && message.inbox_uids.contains(&it.uid));
+        if message.origin == Origin::Sent && !compared.contains(id) && is_deleted && !is_back {
+            message.copies.insert(INBOX.to_owned(), Copy::new(false, &BTreeSet::new()));
+        }
     }
 }
 
@@ -348,6 +362,32 @@ mod tests {
             1,
             "also when it had been seen to be gone"
         );
+    }
+
+    #[test]
+    fn only_a_message_that_has_just_arrived_may_be_delivered_again_after_its_deletion() {
+        let next = |model: &mut Model, seen: &Listing| {
+            let found = compare(model, seen, NOW);
+            adopt(model, seen, &found);
+            assert_eq!(found.findings, []);
+            found.delivered_twice.len()
+        };
+        let (none, old) = (listing(&[], &[]), listing(&[(1, "b", &[])], &[]));
+        let again = listing(&[(4, "b", &[])], &[]);
+        let doubled = |was_compared: bool, listings: [&Listing; 2]| {
+            let mut model = after(&[("b", Operation::Send, Acknowledged)]);
+            if was_compared {
+                next(&mut model, &old);
+            }
+            model.messages.get_mut("b").unwrap().copies.get_mut(INBOX).unwrap().uid = Some(1);
+            model.record("b", &Operation::Expunge(INBOX.into()), Acknowledged, None, NOW);
+            allow_repeated_deliveries(&mut model, listings[0]);
+            listings.map(|seen| next(&mut model, seen))
+        };
+        assert_eq!(doubled(false, [&again, &again]), [0, 0]);
+        assert_eq!(doubled(false, [&none, &again]), [0, 0], "the queue may take its time");
+        assert_eq!(doubled(false, [&old, &old]), [1, 1], "the deletion was lost");
+        assert_eq!(doubled(true, [&again, &again]), [1, 1], "it had arrived before the fault");
     }
 
     #[test]

@@ -13,7 +13,7 @@ pub mod stale_status;
 
 use crate::program;
 use anyhow::{Context, Result, ensure};
-use compare::{Comparison, Finding, adopt, compare};
+use compare::{Comparison, Finding, adopt, allow_repeated_deliveries, compare};
 use faults::{Fault, FaultKind, Faults, Process, RadiatorRole};
 use home::MailHome;
 use shared_state::{SharedState, Statistics};
@@ -263,13 +263,12 @@ fn look(
     ensure!(board.pause(Duration::from_secs(GATE_S)), "a client did not finish its operation in time");
     let seen = home.list()?;
     let mut shared = board.lock();
-    let mut found = compare(&shared.model, &seen, board.now());
     // An engine that hangs reads no log, so Postfix may stall between a delivery and its note of that. If a client
     // deletes the message meanwhile, nothing proves the delivery, and it is repeated.
     if latest.iter().any(|it| matches!(it.kind, FaultKind::HungEngine | FaultKind::Stop(Process::Engine))) {
-        let is_kept = |id: &String| shared.model.messages.get(id).is_some_and(|it| !it.copies.is_empty());
-        found.delivered_twice.retain(is_kept);
+        allow_repeated_deliveries(&mut shared.model, &seen);
     }
+    let found = compare(&shared.model, &seen, board.now());
     let print_copies = |id: &str| {
         for (name, mailbox) in &seen {
             let copies = mailbox.messages.iter().filter(|copy| copy.id == id);

@@ -46,7 +46,7 @@ pub struct Copy {
 }
 
 impl Copy {
-    fn new(must: bool, set: &BTreeSet<&'static str>) -> Self {
+    pub fn new(must: bool, set: &BTreeSet<&'static str>) -> Self {
         Self {
             must,
             flags: FLAGS.map(|flag| (flag, Some(set.contains(flag)))).into(),
@@ -70,6 +70,8 @@ pub struct Message {
     pub busy: bool,
     /// Whether it was counted as a duplicate already.
     pub twice: bool,
+    /// The numbers by which clients have used it in the inbox.
+    pub inbox_uids: BTreeSet<u32>,
     /// Its history.
     pub past: Vec<String>,
 }
@@ -123,10 +125,12 @@ impl Model {
             somewhere: false,
             busy: false,
             twice: false,
+            inbox_uids: BTreeSet::new(),
             past: Vec::new(),
         });
         message.at = at;
         message.busy = false;
+        message.inbox_uids.extend(message.copies.get(INBOX).and_then(|copy| copy.uid));
         if message.past.len() == PAST_MAX {
             message.past.remove(0);
         }
