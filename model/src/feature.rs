@@ -100,6 +100,8 @@ pub enum Feature {
     FreeLabels,
     /// An app records what its project and its networks were called under Compose.
     ComposeNames,
+    /// A volume that was never attached keeps no radiator from being switched off or leaving.
+    EmptyVolumes,
 }
 
 impl Feature {
@@ -146,6 +148,7 @@ impl Feature {
             | Self::EventTurns
             | Self::OneSignature
             | Self::ComposeNames
+            | Self::EmptyVolumes
             | Self::StoppedParts
             | Self::FreeLabels => 11,
         }

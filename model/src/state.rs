@@ -462,6 +462,11 @@ impl Volume {
         self.in_sync.remove(&node)
     }
 
+    /// Whether it has replicas but was never attached, so that they hold nothing.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.epoch == 0 && !self.driver.is_folder() && !self.replicas.is_empty()
+    }
+
     /// Whether its service must stop until enough replicas are in sync: `on_degraded: stop`, and fewer than
     /// `durability`.
     pub fn stops_its_service(&self) -> bool {

@@ -253,19 +253,11 @@ impl State {
                 let free = self.volumes.get_mut(name).filter(|v| v.active.is_none());
                 let Some(volume) = free.filter(|v| v.service != *user) else { continue };
                 volume.service.clone_from(user);
-                receivers.insert(user);
+                receivers.insert(user.clone());
             }
         }
-        // A volume that was never attached is empty: new replicas are made where its service has its other volumes.
-        let is_new = |v: &Volume| v.epoch == 0 && !v.driver.is_folder() && !v.replicas.is_empty();
-        for (name, volume) in &mut self.volumes {
-            if receivers.contains(&volume.service) && is_new(volume) {
-                self.removed_images.extend(volume.images(name));
-                volume.replicas.clear();
-                volume.in_sync.clear();
-                volume.set_version += 1;
-            }
-        }
+        // New replicas are made where the service has its other volumes.
+        self.drop_empty_replicas(|volume| receivers.contains(&volume.service));
         let (services, volumes) = (&self.services, &self.volumes);
         self.restores.retain(|name, _| {
             services.contains_key(name) || volumes.values().any(|volume| volume.service == *name)

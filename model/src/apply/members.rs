@@ -9,6 +9,10 @@ use crate::state::{Invitation, Member, Off, Phase, Role, State, TOKENS_MAX, Volu
 use crate::timing::Timing;
 use std::net::SocketAddr;
 
+fn is_only_on(volume: &Volume, node: NodeId) -> bool {
+    volume.in_sync.contains(&node) && volume.in_sync.len() == 1
+}
+
 impl State {
     pub(super) fn create_home(
         &mut self,
@@ -83,8 +87,9 @@ impl State {
 
     /// Volumes whose only in-sync replica a member holds: their data would be lost with it.
     fn volumes_only_on(&self, node: NodeId) -> Vec<String> {
-        let alone = |v: &Volume| v.in_sync.contains(&node) && v.in_sync.len() == 1;
-        self.volumes.iter().filter(|(_, v)| alone(v)).map(|(n, _)| n.to_string()).collect()
+        let has_data = |v: &Volume| !(v.is_empty() && self.has(Feature::EmptyVolumes));
+        let alone = self.volumes.iter().filter(|(_, v)| is_only_on(v, node) && has_data(v));
+        alone.map(|(name, _)| name.to_string()).collect()
     }
 
     /// Volumes whose data may be lost with a member, because no other in-sync radiator answers. Each with these others.
@@ -135,6 +140,7 @@ impl State {
                 format!("run `thermidor off {name}` first"),
             );
         }
+        self.drop_empty_replicas(|volume| is_only_on(volume, node));
         self.list_former_replicas(node);
         for volume in self.volumes.values_mut() {
             if volume.lose_replica(node) {
@@ -192,8 +198,8 @@ impl State {
         }
         for node in gone {
             // A member that alone has the latest data of a volume stays listed, as powered off: `status` can then name
-            // it.
-            if self.volumes_only_on(node).is_empty() {
+            // it. A volume that looks empty counts too, since this state may be behind.
+            if !self.volumes.values().any(|volume| is_only_on(volume, node)) {
                 for volume in self.volumes.values_mut() {
                     if volume.lose_replica(node) {
                         volume.set_version += 1;
@@ -276,6 +282,7 @@ impl State {
                 "wait until another radiator is in sync (`thermidor volume ls`)",
             );
         }
+        self.drop_empty_replicas(|volume| is_only_on(volume, node));
         if let Some(member) = self.members.get_mut(&node) {
             member.off = Some(off);
         }

@@ -254,12 +254,12 @@ fn a_planned_move_stops_before_it_starts() {
 #[test]
 fn a_member_with_the_only_copy_of_data_can_neither_leave_nor_be_switched_off() {
     let mut home = TestHome::with_mail();
+    home.activate(0, 1, ActivationReason::Start);
     home.refuses(
         Command::Off { node: 1, off: Off { until_ms: None, power_off: false } },
         "alone has the latest data of box",
     );
     home.refuses(Command::Leave { node: 1 }, "alone has the latest data of box");
-    home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
     home.refuses(Command::Leave { node: 1 }, "thermidor off salon");
     assert_eq!(
@@ -271,6 +271,22 @@ fn a_member_with_the_only_copy_of_data_can_neither_leave_nor_be_switched_off() {
         Command::Off { node: 2, off: Off { until_ms: None, power_off: false } },
         "last radiator that is on",
     );
+}
+
+#[test]
+fn a_volume_that_was_never_attached_is_created_again_when_its_first_radiator_goes() {
+    let off = Command::Off { node: 1, off: Off { until_ms: None, power_off: true } };
+    for (command, images) in [(off.clone(), 3), (Command::Leave { node: 1 }, 2)] {
+        let mut home = TestHome::with_mail();
+        assert_eq!(home.apply(command), Outcome::Done);
+        assert_eq!((home.0.volumes[&box_volume()].replicas.len(), home.0.removed_images.len()), (0, images));
+        let set_was = home.set();
+        home.apply(Command::AddReplica { volume: box_volume(), set_was, node: 2, id: ReplicaId(9) });
+        assert_eq!(home.activate(0, 2, ActivationReason::Start), Outcome::Epoch(1));
+    }
+    let mut older = TestHome::with_mail();
+    older.0.feature_level = crate::feature::Feature::EmptyVolumes.level() - 1;
+    older.refuses(off, "alone has the latest data of box");
 }
 
 #[test]

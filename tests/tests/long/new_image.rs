@@ -4,6 +4,7 @@ use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_lab::command::until;
+use thermidor_lab::home::Status;
 use thermidor_lab::home_images;
 use thermidor_tests::homes::new_image::upgrade_without_mirror;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
@@ -68,4 +69,26 @@ fn a_built_image_is_handed_on_and_a_service_that_is_down_waits_for_no_other_buil
     // Less than a radiator waits for another one's build.
     home.home.wait(400, "the site to run elsewhere", |s| s.runs_on("site").is_some_and(|on| on != active))?;
     Ok(())
+}
+
+#[test]
+fn a_service_that_has_never_run_keeps_no_radiator_from_going_off() -> Result<()> {
+    let mut home = RecordHome::form("never-ran")?;
+    let service = "  late:\n    image: thermidor/late:1\n    volumes: [ \"late:/data\" ]\n";
+    home.declare_with(service, "  late: { size: 64m, replicas: 3 }\n")?;
+    let first_radiator = |status: &Status| {
+        let volume = status.volumes.iter().find(|it| it.name == "late" && it.replicas.len() == 3)?;
+        volume.replicas.iter().find(|it| it.in_sync).map(|it| it.radiator.clone())
+    };
+    let status = home.home.wait(120, "the empty replicas", |s| first_radiator(s).is_some())?;
+    let first = first_radiator(&status).context("the first replica")?;
+
+    home.run_commands_away_from(&[&first])?;
+    home.home.run_here(&["off", &first, "--power-off", "--yes"])?;
+    for name in RADIATORS {
+        home.radiator(name)?.run("docker", &["tag", "thermidor/record:1", "thermidor/late:1"])?;
+    }
+    home.home.wait(300, "it to start elsewhere", |s| s.runs_on("late").is_some_and(|on| on != first))?;
+    home.home.run_here(&["on", &first])?;
+    home.wait_until_healed().map(drop)
 }
