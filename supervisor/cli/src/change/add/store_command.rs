@@ -195,9 +195,15 @@ fn answer_warnings(text: &str, answers: &Answers) -> Vec<String> {
         if text.contains(&format!("{name}={value} #")) {
             all.push(format!("a comment follows the answer {name}; use quotes if the # belongs to it"));
         }
-        if answers.values.get(name) != Some(value) {
+        let taken = answers.values.get(name).map_or("", String::as_str);
+        if taken.is_empty() && !value.is_empty() {
+            all.push(format!(
+                "the answer {name} counts as empty, because its $ names a variable that has no value in this file; \
+                 write the value itself, between single quotes"
+            ));
+        } else if taken != value {
             all.push(format!("the answer {name} is expanded; use single quotes to keep it as it is written"));
-        } else if value.contains("${") {
+        } else if value.contains("${") && !text.contains(&format!("'{value}'")) {
             all.push(format!("the answer {name} keeps its `${{`, and is not taken from a variable"));
         }
     }
@@ -240,7 +246,7 @@ mod tests {
     #[test]
     fn doubtful_answers_are_named_without_their_values() {
         let text = "CUT=warm #1\nDOUBLE=a$$b\nESCAPED=\"a\\$b\"\nOTHER=${HOME}/a\n\
-                    PLAIN=a$b#c\nQUOTED='warm$$ #1'\nWHOLE=$WHOLE\n";
+                    PLAIN=a$b#c\nQUOTED='warm$$ #${A}'\nWHOLE=$WHOLE\n";
         assert_eq!(
             answer_warnings(text, &thermidor_yaml::parse_answers_file(text).unwrap()),
             [
@@ -248,7 +254,8 @@ mod tests {
                 "the answer DOUBLE is expanded; use single quotes to keep it as it is written",
                 "the answer ESCAPED is expanded; use single quotes to keep it as it is written",
                 "the answer OTHER keeps its `${`, and is not taken from a variable",
-                "the answer WHOLE is expanded; use single quotes to keep it as it is written",
+                "the answer WHOLE counts as empty, because its $ names a variable that has no value in this file; \
+                 write the value itself, between single quotes",
             ]
         );
     }
