@@ -60,10 +60,14 @@ impl<'n> Fields<'n> {
         for (key, value) in all {
             match entries.iter().find(|(k, _)| k.text == key.text) {
                 Some((first, _)) => {
+                    let help = match value.value {
+                        Value::Map(_) => "merge them into one",
+                        _ => "keep one of them",
+                    };
                     findings
                         .error(key.place, format!("`{}` is given twice", join(path, &key.text)))
                         .also(first.place, "first here")
-                        .help("keep one of them");
+                        .help(help);
                 }
                 None => entries.push((key, value)),
             }

@@ -169,7 +169,7 @@ fn radiators() {
     one(
         &home("radiators:\n  salon: { heats: room, power: 250 }\n  salon: { heats: room, power: 120 }\n"),
         "3:3",
-        &["`radiators.salon` is given twice"],
+        &["`radiators.salon` is given twice", "merge them"],
     );
 }
 
