@@ -86,7 +86,11 @@ pub fn text(comparison: &Comparison) -> String {
 fn verdict(name: &str, radiator: &RadiatorTotals, span: &str) -> String {
     let heat = &radiator.heat;
     let is_short = radiator.need.is_some_and(|need| need.has_w < need.coldest_day_w);
-    let fall = if is_short { format!(" It falls to {:.0} °C.", radiator.lowest_c) } else { String::new() };
+    let fall = if is_short {
+        format!(" It falls to {} °C.", radiator.lowest_c.round() as i32)
+    } else {
+        String::new()
+    };
     match radiator.need {
         Some(need) if need.kwh < 0.5 => format!("{name} needs no heat in this {span}."),
         Some(need) => format!(
