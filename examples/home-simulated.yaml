@@ -1,4 +1,4 @@
-# Five rooms and a tank, to try `thermidor simulate` with weather/mannheim.csv. `make bench BENCH=heat` measures its year.
+# Five rooms and a tank, to try `thermidor simulate` with weather/mannheim.csv.
 home: maison
 mqtt: broker.lan
 outdoor: { mqtt: zigbee2mqtt/outdoor }
