@@ -257,7 +257,8 @@ impl State {
             }
         }
         // New replicas are made where the service has its other volumes.
-        self.drop_empty_replicas(|volume| receivers.contains(&volume.service));
+        let images = self.drop_empty_replicas(|volume| receivers.contains(&volume.service));
+        self.removed_images.extend(images);
         let (services, volumes) = (&self.services, &self.volumes);
         self.restores.retain(|name, _| {
             services.contains_key(name) || volumes.values().any(|volume| volume.service == *name)

@@ -87,9 +87,20 @@ impl State {
 
     /// Volumes whose only in-sync replica a member holds: their data would be lost with it.
     fn volumes_only_on(&self, node: NodeId) -> Vec<String> {
-        let has_data = |v: &Volume| !(v.is_empty() && self.has(Feature::EmptyVolumes));
-        let alone = self.volumes.iter().filter(|(_, v)| is_only_on(v, node) && has_data(v));
+        let alone = self.volumes.iter().filter(|(_, v)| is_only_on(v, node) && !self.is_empty_on(v, node));
         alone.map(|(name, _)| name.to_string()).collect()
+    }
+
+    /// Whether a member is known to have no data of a volume. One that a rescue has left powered off may have used the
+    /// volume without this state knowing.
+    pub fn is_empty_on(&self, volume: &Volume, node: NodeId) -> bool {
+        self.has(Feature::EmptyVolumes) && volume.is_empty() && !self.is_powered_off(node)
+    }
+
+    /// Lets the empty volumes that depend on a member be created elsewhere. No image is deleted.
+    fn release_empty_volumes(&mut self, node: NodeId) {
+        let images = self.drop_empty_replicas(|volume| is_only_on(volume, node));
+        self.list_spare_images(images);
     }
 
     /// Volumes whose data may be lost with a member, because no other in-sync radiator answers. Each with these others.
@@ -140,7 +151,7 @@ impl State {
                 format!("run `thermidor off {name}` first"),
             );
         }
-        self.drop_empty_replicas(|volume| is_only_on(volume, node));
+        self.release_empty_volumes(node);
         self.list_former_replicas(node);
         for volume in self.volumes.values_mut() {
             if volume.lose_replica(node) {
@@ -282,7 +293,7 @@ impl State {
                 "wait until another radiator is in sync (`thermidor volume ls`)",
             );
         }
-        self.drop_empty_replicas(|volume| is_only_on(volume, node));
+        self.release_empty_volumes(node);
         if let Some(member) = self.members.get_mut(&node) {
             member.off = Some(off);
         }

@@ -74,18 +74,21 @@ impl State {
         Ok(Outcome::Set(volume.set_version))
     }
 
-    /// Removes all replicas of the chosen volumes that are empty. The planner then creates new ones.
-    pub(super) fn drop_empty_replicas(&mut self, is_chosen: impl Fn(&Volume) -> bool) {
+    /// Removes all replicas of the chosen volumes that are empty, and returns their images. The planner then creates
+    /// new ones.
+    pub(super) fn drop_empty_replicas(&mut self, is_chosen: impl Fn(&Volume) -> bool) -> Vec<RemovedImage> {
+        let mut images = Vec::new();
         for (name, volume) in self.volumes.iter_mut().filter(|(_, v)| v.is_empty() && is_chosen(v)) {
-            self.removed_images.extend(volume.images(name));
+            images.extend(volume.images(name));
             volume.replicas.clear();
             volume.in_sync.clear();
             volume.set_version += 1;
         }
+        images
     }
 
     /// Lists images that stay on their radiators until the volume is deleted. A shared folder has one copy for all.
-    fn list_spare_images(&mut self, images: Vec<RemovedImage>) {
+    pub(super) fn list_spare_images(&mut self, images: Vec<RemovedImage>) {
         if self.has(Feature::SpareImages) {
             self.spare_images.extend(images.into_iter().filter(|image| !image.driver.is_folder()));
         }

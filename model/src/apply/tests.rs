@@ -279,11 +279,16 @@ fn a_volume_that_was_never_attached_is_created_again_when_its_first_radiator_goe
     for (command, images) in [(off.clone(), 3), (Command::Leave { node: 1 }, 2)] {
         let mut home = TestHome::with_mail();
         assert_eq!(home.apply(command), Outcome::Done);
-        assert_eq!((home.0.volumes[&box_volume()].replicas.len(), home.0.removed_images.len()), (0, images));
+        assert_eq!((home.0.volumes[&box_volume()].replicas.len(), home.0.spare_images.len()), (0, images));
+        assert_eq!(home.0.removed_images, []);
         let set_was = home.set();
         home.apply(Command::AddReplica { volume: box_volume(), set_was, node: 2, id: ReplicaId(9) });
         assert_eq!(home.activate(0, 2, ActivationReason::Start), Outcome::Epoch(1));
     }
+    let mut rescued = TestHome::with_mail();
+    rescued.apply(Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
+    rescued.refuses(Command::Leave { node: 1 }, "volume promote");
+    rescued.refuses(off.clone(), "alone has the latest data of box");
     let mut older = TestHome::with_mail();
     older.0.feature_level = crate::feature::Feature::EmptyVolumes.level() - 1;
     older.refuses(off, "alone has the latest data of box");

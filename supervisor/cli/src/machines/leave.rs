@@ -77,7 +77,8 @@ fn last_copies(state: &State, node: NodeId) -> Vec<String> {
     for (name, volume) in &state.volumes {
         // A volume that is declared with one replica has no more copies at any time.
         let is_concerned = volume.in_sync.contains(&node) || volume.replicas_wanted > 1;
-        if volume.driver.is_folder() || volume.in_sync.is_empty() || !is_concerned {
+        let is_empty = volume.in_sync.is_empty() || state.is_empty_on(volume, node);
+        if volume.driver.is_folder() || is_empty || !is_concerned {
             continue;
         }
         let mut left = volume.in_sync.iter().filter(|holder| **holder != node);
@@ -172,5 +173,8 @@ mod tests {
         assert_eq!(in_sync(&[1]), one, "the copy on cave was not complete");
         assert_eq!(in_sync(&[3]), ["without cave, no radiator has a complete copy of box"]);
         assert_eq!(in_sync(&[]), Vec::<String>::new(), "it has no data yet");
+        let volume = state.volumes.get_mut(&box_volume()).unwrap();
+        (volume.epoch, volume.in_sync) = (0, [3].into());
+        assert_eq!(last_copies(&state, 3), Vec::<String>::new(), "it was never attached");
     }
 }
