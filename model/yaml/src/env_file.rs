@@ -106,14 +106,15 @@ fn read(
                 VariableError::TooLarge => wrong(TOO_LARGE),
                 VariableError::Malformed(_) => wrong("a ${ begins no variable: write $$ for a dollar sign"),
             })?;
-            if is_cut_hash(&raw, &expanded) {
+            let is_hash = is_cut_hash(&raw, &expanded);
+            if is_hash {
                 // Released versions take a hash of which every piece reads as a variable, so only apps refuse that.
                 if escaped != raw {
                     return Err(wrong(CUT_HASH));
                 }
                 content.cut_hash.get_or_insert(wrong(CUT_HASH));
             }
-            let stays = keeps_cut && !expanded.unset.is_empty() && !expanded.text.is_empty();
+            let stays = keeps_cut && !expanded.unset.is_empty() && (is_hash || !expanded.text.is_empty());
             content.unset.extend(expanded.unset);
             if stays { literal.clone() } else { expanded.text }
         };

@@ -271,6 +271,7 @@ mod tests {
             ("$USER", "anne"),
             ("$OTHER", "a$b"),
             ("${UNSET:-none}", "none"),
+            ("$apr1$salt$hash", "$apr1$salt$hash"),
             ("$UNSET", ""),
             ("${UNSET}", ""),
         ];
