@@ -99,6 +99,10 @@ fn look(
         if there.is_empty() && copy.must {
             absent.push(name);
         }
+        let may_come_again = name == INBOX && copy.uid.is_none() && !copy.must && message.copies.len() == 1;
+        if may_come_again && there.iter().any(|seen| message.inbox_uids.contains(&seen.uid)) {
+            found.findings.push(Finding::Returned(id.to_owned(), name.clone()));
+        }
         let differs = |flag: &&&str| {
             let wanted = copy.flags.get(**flag).copied().flatten();
             wanted.is_some_and(|set| there.iter().all(|seen| seen.flags.contains(**flag) != set))
@@ -138,15 +142,12 @@ fn look(
     }
 }
 
-/// Lets each message that was delivered and deleted since the last comparison arrive once more. One that is back under
-/// its old number is not allowed, since its deletion was lost.
-pub fn allow_repeated_deliveries(model: &mut Model, seen: &Listing) {
+/// Lets each message that was delivered and deleted since the last comparison arrive once more, under a new number.
+pub fn allow_repeated_deliveries(model: &mut Model) {
     let compared: BTreeSet<&String> = model.numbers.values().collect();
-    let inbox = seen.get(INBOX).map_or(&[][..], |mailbox| &mailbox.messages);
     for (id, message) in &mut model.messages {
-        let is_deleted = !message.somewhere && !message.copies.contains_key(INBOX);
-        let is_back = inbox.iter().any(|it| it.id == *id && message.inbox_uids.contains(&it.uid));
-        if message.origin == Origin::Sent && !compared.contains(id) && is_deleted && !is_back {
+        let is_deleted = message.copies.iter().all(|(name, copy)| name != INBOX && !copy.must);
+        if message.origin == Origin::Sent && !compared.contains(id) && is_deleted {
             message.copies.insert(INBOX.to_owned(), Copy::new(false, &BTreeSet::new()));
         }
     }
@@ -369,25 +370,25 @@ mod tests {
         let next = |model: &mut Model, seen: &Listing| {
             let found = compare(model, seen, NOW);
             adopt(model, seen, &found);
-            assert_eq!(found.findings, []);
-            found.delivered_twice.len()
+            found.findings.len() + found.delivered_twice.len()
         };
         let (none, old) = (listing(&[], &[]), listing(&[(1, "b", &[])], &[]));
         let again = listing(&[(4, "b", &[])], &[]);
-        let doubled = |was_compared: bool, listings: [&Listing; 2]| {
+        let errors = |was_compared: bool, listings: [&Listing; 2]| {
             let mut model = after(&[("b", Operation::Send, Acknowledged)]);
             if was_compared {
                 next(&mut model, &old);
             }
             model.messages.get_mut("b").unwrap().copies.get_mut(INBOX).unwrap().uid = Some(1);
             model.record("b", &Operation::Expunge(INBOX.into()), Acknowledged, None, NOW);
-            allow_repeated_deliveries(&mut model, listings[0]);
+            allow_repeated_deliveries(&mut model);
             listings.map(|seen| next(&mut model, seen))
         };
-        assert_eq!(doubled(false, [&again, &again]), [0, 0]);
-        assert_eq!(doubled(false, [&none, &again]), [0, 0], "the queue may take its time");
-        assert_eq!(doubled(false, [&old, &old]), [1, 1], "the deletion was lost");
-        assert_eq!(doubled(true, [&again, &again]), [1, 1], "it had arrived before the fault");
+        assert_eq!(errors(false, [&again, &again]), [0, 0]);
+        assert_eq!(errors(false, [&none, &again]), [0, 0], "the queue may take its time");
+        assert_eq!(errors(false, [&old, &old]), [1, 0], "the deletion was lost");
+        assert_eq!(errors(false, [&none, &old]), [0, 1], "a later fault has undone the deletion");
+        assert_eq!(errors(true, [&again, &again]), [1, 1], "it had arrived before the fault");
     }
 
     #[test]

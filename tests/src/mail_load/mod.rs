@@ -266,7 +266,7 @@ fn look(
     // An engine that hangs reads no log, so Postfix may stall between a delivery and its note of that. If a client
     // deletes the message meanwhile, nothing proves the delivery, and it is repeated.
     if latest.iter().any(|it| matches!(it.kind, FaultKind::HungEngine | FaultKind::Stop(Process::Engine))) {
-        allow_repeated_deliveries(&mut shared.model, &seen);
+        allow_repeated_deliveries(&mut shared.model);
     }
     let found = compare(&shared.model, &seen, board.now());
     let print_copies = |id: &str| {
