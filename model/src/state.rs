@@ -462,6 +462,11 @@ impl Volume {
         self.in_sync.remove(&node)
     }
 
+    /// Whether a radiator has its only in-sync replica.
+    pub(crate) fn is_only_on(&self, node: NodeId) -> bool {
+        self.in_sync.contains(&node) && self.in_sync.len() == 1
+    }
+
     /// Whether it has replicas but was never attached, so that they hold nothing.
     pub(crate) fn is_empty(&self) -> bool {
         self.epoch == 0 && !self.driver.is_folder() && !self.replicas.is_empty()

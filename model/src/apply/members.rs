@@ -9,10 +9,6 @@ use crate::state::{Invitation, Member, Off, Phase, Role, State, TOKENS_MAX, Volu
 use crate::timing::Timing;
 use std::net::SocketAddr;
 
-fn is_only_on(volume: &Volume, node: NodeId) -> bool {
-    volume.in_sync.contains(&node) && volume.in_sync.len() == 1
-}
-
 impl State {
     pub(super) fn create_home(
         &mut self,
@@ -87,7 +83,7 @@ impl State {
 
     /// Volumes whose only in-sync replica a member holds: their data would be lost with it.
     fn volumes_only_on(&self, node: NodeId) -> Vec<String> {
-        let alone = self.volumes.iter().filter(|(_, v)| is_only_on(v, node) && !self.is_empty_on(v, node));
+        let alone = self.volumes.iter().filter(|(_, v)| v.is_only_on(node) && !self.is_empty_on(v, node));
         alone.map(|(name, _)| name.to_string()).collect()
     }
 
@@ -99,7 +95,7 @@ impl State {
 
     /// Lets the empty volumes that depend on a member be created elsewhere. No image is deleted.
     fn release_empty_volumes(&mut self, node: NodeId) {
-        let images = self.drop_empty_replicas(|volume| is_only_on(volume, node));
+        let images = self.drop_empty_replicas(|volume| volume.is_only_on(node));
         self.list_spare_images(images);
     }
 
@@ -210,7 +206,7 @@ impl State {
         for node in gone {
             // A member that alone has the latest data of a volume stays listed, as powered off: `status` can then name
             // it. A volume that looks empty counts too, since this state may be behind.
-            if !self.volumes.values().any(|volume| is_only_on(volume, node)) {
+            if !self.volumes.values().any(|volume| volume.is_only_on(node)) {
                 for volume in self.volumes.values_mut() {
                     if volume.lose_replica(node) {
                         volume.set_version += 1;

@@ -108,7 +108,7 @@ impl State {
         if volume.active == Some(node) {
             return invalid(format!("{name} is active on {}: move its service first", self.name_of(node)));
         }
-        if volume.in_sync.contains(&node) && volume.in_sync.len() == 1 {
+        if volume.is_only_on(node) {
             return invalid(format!("{} holds the last in-sync replica of {name}", self.name_of(node)));
         }
         // A replica that is not in sync has nothing that the others lack: its image is deleted, as a new one may need
