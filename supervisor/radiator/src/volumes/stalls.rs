@@ -1,0 +1,224 @@
+//! Ends the epoch of a service whose volume makes no progress, whatever the cause. The home then starts the service
+//! again, here or on another radiator. A lease does not show such a stall, because the guard goes on renewing it.
+
+use crate::command_support::tell;
+use crate::containers::Containers;
+use crate::volumes::Volumes;
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, Instant};
+use thermidor_host::slowness;
+use thermidor_host::ticks::tick;
+use thermidor_model::state::{Phase, Weight};
+use thermidor_model::{ServiceName, VolumeName};
+use thermidor_volume::activity::Activity;
+use thermidor_volume::control::ControlError;
+use thermidor_volume::file_system::FileSystem;
+use thermidor_volume::loop_device::VolumePaths;
+use tokio::task::JoinHandle;
+use tracing::{debug, warn};
+
+/// How long a volume may make no progress. It is longer than any wait of the replication protocol, and than the 30 s
+/// that the kernel gives a disk.
+const STALL_LIMIT: Duration = Duration::from_secs(45);
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How a volume has stalled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+enum Stall {
+    #[error("its process does not answer")]
+    Process,
+    #[error("a read or a write has not been answered")]
+    Request,
+    #[error("its file system accepts no writes")]
+    FileSystem,
+}
+
+/// When a volume last showed each kind of progress.
+#[derive(Debug)]
+struct Progress {
+    process_answered: Instant,
+    /// When the file system last accepted writes, or the device answered one.
+    wrote: Instant,
+    changes_answered: u64,
+}
+
+impl Progress {
+    fn new(now: Instant) -> Self {
+        Self { process_answered: now, wrote: now, changes_answered: 0 }
+    }
+
+    /// `activity` is the answer of the volume's process. `is_writable` is false while the last test of the file system
+    /// has not returned.
+    fn check(
+        &mut self,
+        activity: Option<Activity>,
+        is_writable: bool,
+        now: Instant,
+        limit: Duration,
+    ) -> Option<Stall> {
+        let Some(activity) = activity else {
+            return (now - self.process_answered >= limit).then_some(Stall::Process);
+        };
+        self.process_answered = now;
+
+        // Writing much data back takes long, but the device answers all the while.
+        if is_writable || activity.changes_answered != self.changes_answered {
+            self.wrote = now;
+        }
+        self.changes_answered = activity.changes_answered;
+
+        if activity.longest_wait >= limit {
+            Some(Stall::Request)
+        } else if now - self.wrote >= limit {
+            Some(Stall::FileSystem)
+        } else {
+            None
+        }
+    }
+}
+
+/// A replicated volume, and the epoch in which its service holds a lease on this radiator.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct ServedVolume {
+    volume: VolumeName,
+    service: ServiceName,
+    epoch: u64,
+}
+
+/// Runs for as long as the daemon lives.
+pub async fn run(containers: Containers, volumes: Volumes) {
+    let mut watches: BTreeMap<ServedVolume, JoinHandle<()>> = BTreeMap::new();
+    loop {
+        tick(slowness::stretched_less(CHECK_INTERVAL)).await;
+        let served = served_volumes(&containers);
+
+        for (_, watch) in watches.extract_if(.., |volume, _| !served.contains(volume)) {
+            watch.abort();
+        }
+        for volume in served {
+            let start = || tokio::spawn(watch(containers.clone(), volumes.clone(), volume.clone()));
+            watches.entry(volume.clone()).or_insert_with(start);
+        }
+    }
+}
+
+fn served_volumes(containers: &Containers) -> Vec<ServedVolume> {
+    let state = containers.node.state().borrow();
+    let mut served = Vec::new();
+    for (name, volume) in &state.volumes {
+        let Some(service) = state.services.get(&volume.service) else { continue };
+        let is_here = volume.active == Some(containers.node.id()) && !volume.driver.is_folder();
+        if is_here && containers.has_lease(&volume.service, service.epoch) {
+            let epoch = service.epoch;
+            served.push(ServedVolume { volume: name.clone(), service: volume.service.clone(), epoch });
+        }
+    }
+    served
+}
+
+/// Watches a volume for one epoch, and ends that epoch if it stalls.
+async fn watch(containers: Containers, volumes: Volumes, served: ServedVolume) {
+    let stall = wait_for_stall(&containers, &volumes, &served).await;
+    let ServedVolume { volume, service, epoch } = served;
+
+    // Both may hang on the disk, and must outlive this task, which ends with the lease.
+    let node = containers.node.clone();
+    let here = node.state().borrow().name_of(node.id());
+    let text = format!("volume {volume} has stalled on {here}, so {service} starts again: {stall}");
+    warn!("{text}");
+    let key = format!("stall/{volume}");
+    tokio::spawn(async move { tell(&node, Weight::Mail, key, text).await });
+    tokio::spawn(async move {
+        if let Err(e) = volumes.detach(&volume, true).await {
+            warn!(%volume, "can't cut its device off: {e}");
+        }
+    });
+
+    // The reconciler kills the service, but returns the lease only once the device is gone.
+    loop {
+        tick(slowness::stretched_less(CHECK_INTERVAL)).await;
+        match containers.guard.release(&service, epoch).await {
+            Ok(()) => return,
+            Err(e) => warn!(%service, "can't give up its lease yet: {e:#}"),
+        }
+    }
+}
+
+async fn wait_for_stall(containers: &Containers, volumes: &Volumes, served: &ServedVolume) -> Stall {
+    let paths = VolumePaths { dir: containers.paths.volume(served.volume.as_str()) };
+    let mut progress = Progress::new(Instant::now());
+    let mut write_test: Option<JoinHandle<()>> = None;
+    loop {
+        // A test keeps the file system open, which would delay the unmounting after a stop.
+        let is_writable = write_test.as_ref().is_none_or(JoinHandle::is_finished);
+        if is_writable && is_running(containers, &served.service) {
+            let paths = paths.clone();
+            write_test = Some(tokio::task::spawn_blocking(move || {
+                // An error is an answer too, and the volume's process deals with its cause.
+                if let Err(e) = test_writing(&paths) {
+                    debug!(dir = %paths.dir.display(), "can't write to the volume: {e}");
+                }
+            }));
+        }
+
+        let activity = match volumes.control(&served.volume).activity().await {
+            Ok(activity) => Some(activity),
+            Err(ControlError::Refused { .. }) => Some(Activity::default()),
+            Err(_) => None,
+        };
+        let limit = slowness::stretched_less(STALL_LIMIT);
+        if let Some(stall) = progress.check(activity, is_writable, Instant::now(), limit) {
+            return stall;
+        }
+        tick(slowness::stretched_less(CHECK_INTERVAL)).await;
+    }
+}
+
+fn is_running(containers: &Containers, service: &ServiceName) -> bool {
+    containers.node.state().borrow().services.get(service).is_some_and(|service| service.phase == Phase::Run)
+}
+
+/// Blocks for as long as a program's write and fsync would, but changes nothing.
+fn test_writing(paths: &VolumePaths) -> io::Result<()> {
+    let Some(file_system) = FileSystem::open(paths)? else { return Ok(()) };
+    file_system.wait_until_writable()?;
+    file_system.write_back()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks a volume once a second for three minutes, and returns when and how it has stalled.
+    fn first_stall(at_second: impl Fn(u64) -> (Option<Activity>, bool)) -> Option<(u64, Stall)> {
+        let began = Instant::now();
+        let mut progress = Progress::new(began);
+        (1..180).find_map(|second| {
+            let (activity, is_writable) = at_second(second);
+            let now = began + Duration::from_secs(second);
+            Some((second, progress.check(activity, is_writable, now, STALL_LIMIT)?))
+        })
+    }
+
+    fn activity(longest_wait_s: u64, changes_answered: u64) -> Option<Activity> {
+        Some(Activity { longest_wait: Duration::from_secs(longest_wait_s), changes_answered })
+    }
+
+    #[test]
+    fn an_idle_or_busy_volume_has_not_stalled() {
+        assert_eq!(first_stall(|_| (activity(0, 0), true)), None);
+        assert_eq!(first_stall(|second| (activity(20, second / 20), false)), None, "a long write-back");
+
+        let seldom = |second: u64| if second.is_multiple_of(30) { activity(0, 0) } else { None };
+        assert_eq!(first_stall(|second| (seldom(second), true)), None, "a starved process");
+    }
+
+    #[test]
+    fn each_kind_of_stall_is_noticed_at_the_limit() {
+        assert_eq!(first_stall(|_| (None, true)), Some((45, Stall::Process)));
+        assert_eq!(first_stall(|second| (activity(second, second), true)), Some((45, Stall::Request)));
+        assert_eq!(first_stall(|_| (activity(0, 0), false)), Some((45, Stall::FileSystem)));
+    }
+}
