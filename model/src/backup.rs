@@ -235,8 +235,15 @@ pub struct TestRestore {
     /// The bytes of the whole backup, if only a random part was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_of: Option<u64>,
-    /// Set if the test failed.
+    /// Set if the test did not pass. Only a failure that needs a person speaks against the backup.
     pub failure: Option<BackupFailure>,
+}
+
+impl TestRestore {
+    /// Whether the test could not be carried out, so that it says nothing about the backup.
+    pub fn is_inconclusive(&self) -> bool {
+        self.failure.as_ref().is_some_and(|failure| failure.passes == FailureEnds::ByItself)
+    }
 }
 
 /// What was restored, whether that is enough or not.
@@ -374,6 +381,12 @@ impl BackupRecord {
             self.failure = self.failure.map(|failure| BackupFailure { quota_used: false, ..failure });
         }
         self
+    }
+
+    /// The sizes before and now, if this record has a new backup that contains far less than the one in `was`.
+    pub fn shrinking_since(&self, was: &Self) -> Option<(BackupSize, BackupSize)> {
+        let (before, now) = was.size.zip(self.size)?;
+        (self.made != was.made && now.is_far_less_than(before)).then_some((before, now))
     }
 
     /// What to tell a person if old snapshots stay at that friend because of a clock.

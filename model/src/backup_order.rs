@@ -2,6 +2,7 @@
 
 use crate::Feature;
 use crate::backup::Subject;
+use crate::kept_backups::Cutoff;
 use crate::state::State;
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +30,12 @@ impl State {
     /// The order of a backup that begins now: a number above those that the home has recorded.
     pub fn next_backup_order(&self, subject: &Subject) -> Option<BackupOrder> {
         let records = self.backups.get(subject).into_iter().flat_map(|records| records.values());
-        let last = records.filter_map(|record| record.order).max();
+        // The records go with their places, and a new backup must never pass for one from before a cutoff.
+        let cutoffs = self.kept_backups_of(subject).into_iter().filter_map(|kept| match kept.before {
+            Cutoff::Order(order) => Some(order),
+            Cutoff::Time(_) => None,
+        });
+        let last = records.filter_map(|record| record.order).chain(cutoffs).max();
         let restore = match subject {
             Subject::Service(service) => self.fetching_restore(service).map_or(0, |r| r.first_number()),
             Subject::HomeItself => 0,

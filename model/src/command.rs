@@ -481,6 +481,11 @@ pub enum Command {
         /// The record now.
         record: Box<BackupRecord>,
     },
+    /// Keeps backups of a service, or releases them.
+    KeepBackups {
+        service: ServiceName,
+        order: crate::kept_backups::KeepOrder,
+    },
     /// From a radiator: what it has counted beyond its ledger in the state. From feature level 8 on.
     NoteEnergy {
         node: NodeId,

@@ -30,6 +30,7 @@ pub mod heat;
 pub mod host_needs;
 pub mod image_name;
 pub mod invariants;
+pub mod kept_backups;
 mod known_since;
 pub mod lease;
 mod lease_extension;

@@ -159,6 +159,9 @@ pub struct State {
     pub backups: BTreeMap<Subject, BTreeMap<HomeName, BackupRecord>>,
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub backup_days: crate::backup_days::BackupDays,
+    /// The backups that stay until a person releases them, the oldest first. No list is empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept_backups: BTreeMap<ServiceName, Vec<crate::kept_backups::KeptBackup>>,
     /// The folders in the friends' vaults for the backups of services that had another name. Every other service has a
     /// folder of its own name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -231,6 +234,7 @@ impl Default for State {
             void_heads: BTreeMap::new(),
             backups: BTreeMap::new(),
             backup_days: Default::default(),
+            kept_backups: BTreeMap::new(),
             backup_folders: BTreeMap::new(),
             contexts: BTreeMap::new(),
             energy: BTreeMap::new(),

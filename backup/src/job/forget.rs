@@ -1,21 +1,22 @@
 //! Deletes backups because a person has asked for it: the older ones of a subject, or all of them.
 
-use super::tidying::{Forget, UNFINISHED, is_unfinished, last_before_generation};
+use super::retention::spare_kept;
+use super::tidying::{Forget, UNFINISHED, is_unfinished};
 use super::{JobError, VaultJob, complete_record};
 use crate::restic::Snapshot;
 use crate::vault::{BlobKind, BlobName, Listing};
 use std::collections::BTreeSet;
 use thermidor_model::backup::BackupRecord;
+use thermidor_model::kept_backups::Cutoff;
 use thermidor_model::name::UnixMs;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 
 impl VaultJob<'_> {
-    /// Deletes backups. With `lost_at`, the service has not got back the data that it had before that time, and the last
-    /// snapshot with that data outlasts [`Forget::Before`].
+    /// Deletes backups. The last snapshot before each cutoff in `kept` outlasts [`Forget::Before`].
     pub async fn forget(
         &self,
         what: Forget,
-        lost_at: Option<UnixMs>,
+        kept: &[Cutoff],
         was: &BackupRecord,
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
@@ -27,7 +28,7 @@ impl VaultJob<'_> {
                 Ok(there) if time > there + CLOCKS_APART_MAX_MS => {
                     Err(JobError::ClockUnconfirmed(self.vault.clone()))
                 }
-                Ok(_) => self.forget_before(time, lost_at, &mut record, &now).await,
+                Ok(_) => self.forget_before(time, kept, &mut record, &now).await,
                 Err(e) => Err(e),
             },
             Forget::Rest => self.forget_rest(&mut record, &now).await,
@@ -38,7 +39,7 @@ impl VaultJob<'_> {
     async fn forget_before(
         &self,
         time: UnixMs,
-        lost_at: Option<UnixMs>,
+        kept: &[Cutoff],
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
@@ -49,10 +50,9 @@ impl VaultJob<'_> {
             Some((BlobName::read(snapshot.id.as_str())?, made))
         };
         let is_complete = |name: &BlobName| head.as_ref().is_none_or(|head| head.snapshots().contains(name));
-        let lost = lost_at.and_then(|_| last_before_generation(&all, self.generation, is_complete));
-        let all: Vec<_> = all.iter().filter_map(named).collect();
-        let mut going = older_snapshots(&all, is_complete, record.snapshot.as_deref(), time, lost_at);
-        going.retain(|name| Some(*name) != lost);
+        let dated: Vec<_> = all.iter().filter_map(named).collect();
+        let mut going = older_snapshots(&dated, is_complete, record.snapshot.as_deref(), time);
+        spare_kept(&mut going, &all, kept, head.as_ref());
         if !going.is_empty() && self.prune(&going, record, now).await? {
             self.repack_with_new_room(record, now).await?;
         }
@@ -88,7 +88,7 @@ impl VaultJob<'_> {
             capacity => capacity?.deletable.is_some(),
         };
         if !knows_abandoning {
-            self.forget_before(UnixMs::MAX, None, record, now).await?;
+            self.forget_before(UnixMs::MAX, &[], record, now).await?;
             return Err(JobError::KeepsLastBackup(self.vault.clone()));
         }
         self.abandon(&listing, record, now).await
@@ -144,20 +144,16 @@ impl VaultJob<'_> {
 }
 
 /// The snapshots from before `time` that may go, of `all` with their times, the oldest first. The recorded one stays,
-/// and so do the newest complete one and the newest complete one from before `lost_at`.
+/// and so does the newest complete one.
 fn older_snapshots(
     all: &[(BlobName, UnixMs)],
     is_complete: impl Fn(&BlobName) -> bool,
     recorded: Option<&str>,
     time: UnixMs,
-    lost_at: Option<UnixMs>,
 ) -> BTreeSet<BlobName> {
-    let newest_before = |end: UnixMs| all.iter().rfind(|(name, made)| is_complete(name) && *made < end);
-    let newest = newest_before(UnixMs::MAX).or(all.last());
-    let kept = [newest, lost_at.and_then(newest_before)];
+    let newest = all.iter().rfind(|(name, _)| is_complete(name)).or(all.last());
     let is_recorded = |name: &BlobName| recorded.is_some_and(|id| name.to_string().starts_with(id));
-    let goes =
-        |one: &&(BlobName, UnixMs)| one.1 < time && !kept.contains(&Some(*one)) && !is_recorded(&one.0);
+    let goes = |one: &&(BlobName, UnixMs)| one.1 < time && newest != Some(*one) && !is_recorded(&one.0);
     all.iter().filter(goes).map(|(name, _)| *name).collect()
 }
 
@@ -166,15 +162,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_complete_snapshot_and_the_last_one_before_a_loss_stay() {
+    fn the_newest_complete_snapshot_and_the_recorded_one_stay() {
         let all: Vec<_> = (1..=5).map(|day: u64| (BlobName::of(&day.to_le_bytes()), day)).collect();
-        let going = |time, recorded: Option<&str>, lost_at| {
-            let going = older_snapshots(&all, |name| *name != all[4].0, recorded, time, lost_at);
+        let going = |time, recorded: Option<&str>| {
+            let going = older_snapshots(&all, |name| *name != all[4].0, recorded, time);
             all.iter().filter(|(name, _)| going.contains(name)).map(|(_, day)| *day).collect::<Vec<_>>()
         };
-        assert_eq!(going(3, None, None), [1, 2]);
-        assert_eq!(going(9, None, None), [1, 2, 3, 5], "the last one is incomplete");
-        assert_eq!(going(9, None, Some(3)), [1, 3, 5]);
-        assert_eq!(going(9, Some(&all[0].0.short()), None), [2, 3, 5]);
+        assert_eq!(going(3, None), [1, 2]);
+        assert_eq!(going(9, None), [1, 2, 3, 5], "the last one is incomplete");
+        assert_eq!(going(9, Some(&all[0].0.short())), [2, 3, 5]);
     }
 }

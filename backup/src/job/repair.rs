@@ -1,10 +1,11 @@
-//! Repairs a repository of which the vault has lost or damaged something. A new index leaves the damaged packs out, and
-//! a new backup sends again what the source still has, which also heals older snapshots with the same data. Snapshots
-//! that still lack something are deleted. Every step can be repeated.
+//! Repairs a repository of which the vault has lost or damaged something. The intact blobs of damaged packs are copied,
+//! a new index leaves these packs out, and a new backup sends again what the source still has, which also heals older
+//! snapshots with the same data. A snapshot that still lacks something is replaced by one with the rest. Every step can
+//! be repeated.
 
 use super::tidying::UNFINISHED;
 use super::{FrozenFiles, JobError, Proof, Repaired, VaultJob, complete_record};
-use crate::restic::{FilesRead, ResticError};
+use crate::restic::{FilesRead, Snapshot};
 use crate::vault::{BlobKind, BlobName, Head, Listing};
 use std::collections::BTreeSet;
 use thermidor_model::backup::{BackupRecord, DOUBTS_MAX};
@@ -40,7 +41,15 @@ impl VaultJob<'_> {
         repaired.damaged_files = damaged.len();
         // From here on the loss is accepted.
         record.head = Some(self.sign_head(&self.folder()?, record, &Head::default(), &[], None, now).await?);
+        let of_kind =
+            |wanted| damaged.iter().copied().filter(|(kind, _)| *kind == wanted).collect::<Vec<_>>();
+        let snapshots = of_kind(BlobKind::Snapshots);
+        let packs = of_kind(BlobKind::Data);
+
         let repository = self.repository(None)?;
+        let (damaged_packs, intact_packs): (BTreeSet<_>, BTreeSet<_>) =
+            listing.names(BlobKind::Data).partition(|name| packs.contains(&(BlobKind::Data, *name)));
+        self.restic.salvage_packs(&repository, damaged_packs, intact_packs).await?;
         let replaced =
             self.unlocking(&repository, || self.restic.rebuild_index(&repository, &damaged)).await?;
         self.delete_all(&replaced, record, now).await?;
@@ -50,12 +59,9 @@ impl VaultJob<'_> {
         self.make(files, FilesRead::All, record, now).await?;
 
         // Only now: a repository must keep a snapshot, and one pack may have been more than the vault's share.
-        let of_kind =
-            |wanted| damaged.iter().copied().filter(|(kind, _)| *kind == wanted).collect::<Vec<_>>();
-        let (snapshots, packs) = (of_kind(BlobKind::Snapshots), of_kind(BlobKind::Data));
         self.delete_all(&snapshots, record, now).await?;
         repaired.lost_snapshots.extend(snapshots.iter().map(|_| None));
-        repaired.lost_snapshots.extend(self.delete_broken_snapshots(record, now).await?);
+        repaired.lost_snapshots.extend(self.replace_broken_snapshots(record, now).await?);
         match self.delete_all(&packs, record, now).await {
             Err(JobError::DeletionsWait(_)) => record.tidied = UNFINISHED,
             deleted => deleted?,
@@ -126,31 +132,44 @@ impl VaultJob<'_> {
         Ok(())
     }
 
-    /// Returns their times.
-    async fn delete_broken_snapshots(
+    /// Replaces the snapshots that lack data. Returns the times of those of which nothing is left, the oldest first.
+    async fn replace_broken_snapshots(
         &self,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<Vec<Option<UnixMs>>, JobError> {
-        let repository = self.repository(None)?;
-        let mut times = Vec::new();
-        for snapshot in self.restic.snapshots(&repository).await? {
-            let name = BlobName::read(snapshot.id.as_str());
-            let name = name.ok_or_else(|| ResticError::Unreadable(format!("snapshot {}", snapshot.id)))?;
-            times.push((name, u64::try_from(snapshot.time.as_millisecond()).ok()));
+        let broken = self.restic.salvage_snapshots(&self.repository(None)?).await?;
+        if broken.is_empty() {
+            return Ok(Vec::new());
         }
-        let all: BTreeSet<_> = times.iter().map(|(name, _)| *name).collect();
-        let is_new =
-            |name: &BlobName| record.snapshot.as_deref().is_some_and(|id| name.to_string().starts_with(id));
-        // In the order of time, since neighbours share their data.
-        let suspects: Vec<_> = times.iter().map(|(name, _)| *name).filter(|name| !is_new(name)).collect();
-        let broken = self.restic.broken_snapshots(&repository, &all, &suspects).await?;
-        if !broken.is_empty() {
-            let blobs: Vec<_> = broken.iter().map(|name| (BlobKind::Snapshots, *name)).collect();
-            self.delete_all(&blobs, record, now).await?;
-            record.tidied = UNFINISHED;
+
+        // A replacement is signed if its original was. Otherwise it would pass for an interrupted backup, and be deleted.
+        let folder = self.folder()?;
+        let mut head =
+            self.last_head(&mut self.vault_client().await?, &folder, record).await?.unwrap_or_default();
+        let signed = head.blobs.entry(BlobKind::Snapshots).or_default();
+        for snapshot in &broken {
+            if signed.contains(&snapshot.name) {
+                signed.extend(snapshot.replacement);
+            }
         }
-        Ok(times.into_iter().filter(|(name, _)| broken.contains(name)).map(|(_, time)| time).collect())
+        record.head = Some(self.sign_head(&folder, record, &head, &[], None, now).await?);
+
+        let originals = Vec::from_iter(broken.iter().map(|snapshot| (BlobKind::Snapshots, snapshot.name)));
+        self.delete_all(&originals, record, now).await?;
+        record.tidied = UNFINISHED;
+
+        let lost = broken.iter().filter(|snapshot| snapshot.replacement.is_none());
+        let mut times = Vec::from_iter(lost.map(|snapshot| snapshot.time.as_millisecond().try_into().ok()));
+        times.sort_unstable();
+        Ok(times)
+    }
+
+    /// The snapshots that repairs could not heal completely, the oldest first.
+    pub async fn damaged_snapshots(&self) -> Result<Vec<Snapshot>, JobError> {
+        let mut all = self.restic.snapshots(&self.repository(None)?).await?;
+        all.retain(Snapshot::is_damaged);
+        Ok(all)
     }
 
     async fn delete_all(

@@ -1,12 +1,13 @@
 //! Chooses the snapshots that have expired, and has them deleted.
 
-use super::tidying::{days, far_ahead_ms, is_unfinished, last_before_generation};
+use super::tidying::{days, far_ahead_ms, is_unfinished};
 use super::{JobError, VaultJob, complete_record};
-use crate::restic::{IgnoredSnapshots, ResticError, RetentionPolicy};
+use crate::restic::{IgnoredSnapshots, ResticError, RetentionPolicy, Snapshot, kept_snapshots};
 use crate::vault::{BlobName, Head, VaultClient};
 use jiff::Timestamp;
 use std::collections::BTreeSet;
 use thermidor_model::backup::BackupRecord;
+use thermidor_model::kept_backups::Cutoff;
 use thermidor_model::name::UnixMs;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 
@@ -57,18 +58,21 @@ impl VaultJob<'_> {
             tracing::warn!(subject = %self.subject, "{warning}");
             return Ok(false);
         }
-        let aside = match head {
-            Some(head) => self.snapshots_to_ignore(&head, there, keep, record, ms).await?,
+        let aside = match &head {
+            Some(head) => self.snapshots_to_ignore(head, there, keep, record, ms).await?,
             None => IgnoredSnapshots::default(),
         };
         let expired = || self.restic.expired_snapshots(&repository, keep, at, &aside);
-        let going = match self.unlocking(&repository, expired).await {
+        let mut going = match self.unlocking(&repository, expired).await {
             Err(e @ ResticError::Future(_)) => {
                 tracing::warn!(subject = %self.subject, vault = %self.vault, "{e}");
                 return Ok(false);
             }
             going => going?,
         };
+        if !going.is_empty() && !keep.kept.is_empty() {
+            spare_kept(&mut going, &self.restic.snapshots(&repository).await?, &keep.kept, head.as_ref());
+        }
         if going.is_empty() && !is_unfinished(record) {
             record.tidied = Some(now());
             return Ok(false);
@@ -81,6 +85,21 @@ impl VaultJob<'_> {
             }
             pruned => pruned,
         }
+    }
+
+    /// The snapshots that are kept for a cutoff, the newest first.
+    pub async fn kept_before(
+        &self,
+        cutoff: Cutoff,
+        record: &BackupRecord,
+    ) -> Result<Vec<Snapshot>, JobError> {
+        let head =
+            self.last_head(&mut self.vault_client().await?, &self.folder()?, &mut record.clone()).await?;
+        let all = self.restic.snapshots(&self.repository(None)?).await?;
+        Ok(kept_snapshots(&all, &[cutoff], |it| is_complete(it, head.as_ref()))
+            .into_iter()
+            .cloned()
+            .collect())
     }
 
     /// A place has no clock of its own: see [`RetentionPolicy::pause_max_ms`].
@@ -132,14 +151,22 @@ impl VaultJob<'_> {
         }
         // These never expire by their arrival: the wrong time may be the last one's.
         aside.stay.extend(misdated);
-        if keep.before.is_some()
-            && let Some(lost) =
-                last_before_generation(&all, self.generation, |name| signed.snapshots().contains(name))
-            && lost.to_string() != last.id.as_str()
-        {
-            aside.go.remove(&lost);
-            aside.stay.insert(lost);
-        }
         Ok(aside)
     }
+}
+
+/// Takes the snapshots that are kept for these cutoffs out of `going`.
+pub(super) fn spare_kept(
+    going: &mut BTreeSet<BlobName>,
+    all: &[Snapshot],
+    kept: &[Cutoff],
+    head: Option<&Head>,
+) {
+    let kept = kept_snapshots(all, kept, |snapshot| is_complete(snapshot, head));
+    going.retain(|name| kept.iter().all(|snapshot| snapshot.id.as_str() != name.to_string()));
+}
+
+fn is_complete(snapshot: &Snapshot, signed: Option<&Head>) -> bool {
+    let name = BlobName::read(snapshot.id.as_str());
+    signed.is_none_or(|head| name.is_some_and(|name| head.snapshots().contains(&name)))
 }

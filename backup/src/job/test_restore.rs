@@ -27,6 +27,24 @@ impl VaultJob<'_> {
         budget: u64,
         was: &BackupRecord,
     ) -> Result<TestRestoreResult, JobError> {
+        let restored = self.restore_and_count(dir, space, budget, was).await;
+
+        // restic words a missing piece like a trouble of this radiator, or waits for it. Its check tells them apart.
+        if let Err(JobError::Restic(ResticError::Failed(_) | ResticError::Stuck(_))) = restored
+            && let Err(damage @ ResticError::Damaged(_)) = self.restic.check(&self.repository(None)?, 0).await
+        {
+            return Err(damage.into());
+        }
+        restored
+    }
+
+    async fn restore_and_count(
+        &self,
+        dir: &Path,
+        space: DiskSpace,
+        budget: u64,
+        was: &BackupRecord,
+    ) -> Result<TestRestoreResult, JobError> {
         let snapshot = was.snapshot.as_deref().and_then(SnapshotId::new);
         let snapshot = snapshot.ok_or(JobError::Restic(ResticError::NoSnapshot))?;
         let repository = self.repository(None)?;

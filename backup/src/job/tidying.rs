@@ -1,7 +1,5 @@
 //! What is to be deleted from a repository, and when: requests of a person, and what a record's `tidied` means. Pure.
 
-use crate::restic::Snapshot;
-use crate::vault::BlobName;
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
@@ -14,7 +12,7 @@ pub(super) const UNFINISHED: Option<UnixMs> = Some(0);
 #[serde(rename_all = "snake_case")]
 pub enum Forget {
     Everything,
-    /// The snapshots from before that time, except the newest complete one.
+    /// The snapshots from before that time, except the newest complete one and those that are kept.
     Before(UnixMs),
     /// The data that an earlier deletion had to leave; never a snapshot.
     Rest,
@@ -42,36 +40,9 @@ pub(super) fn far_ahead_ms(there: UnixMs, here: UnixMs) -> Option<i64> {
     (apart > CLOCKS_APART_MAX_MS).then_some(if there > here { ahead } else { -ahead })
 }
 
-/// The last complete snapshot of the home's earlier generations. It has the data of a lost home, however that loss is
-/// dated.
-pub(super) fn last_before_generation(
-    all: &[Snapshot],
-    generation: u64,
-    is_complete: impl Fn(&BlobName) -> bool,
-) -> Option<BlobName> {
-    let earlier = all.iter().filter(|snapshot| !snapshot.is_of_generation(generation));
-    earlier.filter_map(|snapshot| BlobName::read(snapshot.id.as_str())).rfind(is_complete)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_last_backup_of_a_lost_home_is_found_without_its_time() {
-        let name = |order: &str| BlobName::of(order.as_bytes());
-        let all = ["1-1-0", "1-2-0", "1-3-0", "2-1-0"].map(|order| {
-            let json = serde_json::json!({
-                "id": name(order).to_string(),
-                "time": "2026-11-25T18:00:00Z",
-                "hostname": "maison",
-                "excludes": [format!("/.thermidor-order/{order}")],
-            });
-            serde_json::from_str::<Snapshot>(&json.to_string()).unwrap()
-        });
-        assert_eq!(last_before_generation(&all, 2, |one| *one != name("1-3-0")), Some(name("1-2-0")));
-        assert_eq!(last_before_generation(&all, 1, |_| true), None);
-    }
 
     #[test]
     fn old_snapshots_are_looked_for_each_day_though_a_clock_was_ahead_once() {

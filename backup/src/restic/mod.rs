@@ -23,7 +23,7 @@ pub use output::{Backup, ContentSize, NotASnapshotId, Progress, Snapshot, Snapsh
 pub use process::ResticPriority;
 pub(crate) use process::wrapped_command;
 pub use proxy::SamplingProxy;
-pub use prune::{IgnoredSnapshots, PrunePlan, RetentionPolicy};
+pub use prune::{IgnoredSnapshots, PrunePlan, RetentionPolicy, kept_snapshots};
 pub use reader::Reader;
 pub use repository::{Repository, Secret};
 pub use stall_detector::ResticTimeouts;

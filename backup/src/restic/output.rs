@@ -14,6 +14,8 @@ pub(super) const AHEAD_MAX: SignedDuration = SignedDuration::from_hours(1);
 /// A snapshot has its order as an excluded path that does not exist. A tag would put each snapshot into a group of its
 /// own, of which `forget` deletes nothing.
 const ORDER: &str = "/.thermidor-order/";
+/// The same for the mark of a snapshot in which a repair has replaced damaged files.
+pub(super) const DAMAGED: &str = "/.thermidor-damaged";
 
 /// Progress of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -81,6 +83,9 @@ pub struct Snapshot {
     /// The latest snapshot when this one was made, if it was known.
     #[serde(default)]
     pub parent: Option<SnapshotId>,
+    /// The snapshot that this one has replaced.
+    #[serde(default)]
+    pub original: Option<SnapshotId>,
     /// Its root folder.
     #[serde(default)]
     pub tree: Option<BlobName>,
@@ -113,6 +118,11 @@ impl Snapshot {
             number: numbers.next()??,
             restore: numbers.next()??,
         })
+    }
+
+    /// Whether a repair could not heal all of its files.
+    pub fn is_damaged(&self) -> bool {
+        self.excludes.iter().any(|path| path == DAMAGED)
     }
 
     /// Whether a home of this generation made it, or a later one.
@@ -260,7 +270,7 @@ pub(super) fn parse_forgotten(text: &str) -> Result<Vec<Snapshot>, ResticError> 
     Ok(groups.unwrap_or_default().into_iter().flat_map(|group| group.remove.unwrap_or_default()).collect())
 }
 
-fn json<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, ResticError> {
+pub(super) fn json<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, ResticError> {
     // Newer versions print other lines around the JSON.
     let line = text.lines().find(|line| line.starts_with(['[', '{']) || line.trim() == "null");
     serde_json::from_str(line.unwrap_or_default()).map_err(|e| ResticError::Unreadable(e.to_string()))

@@ -10,10 +10,11 @@ use crate::vault::{BlobKind, BlobName, Head};
 use jiff::Timestamp;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use thermidor_model::kept_backups::Cutoff;
 
 /// Which snapshots to keep. Counted in days and not in snapshots, so that forged ones can't push others out. 0 keeps
 /// none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetentionPolicy {
     /// All snapshots of the last days.
     pub all_days: u32,
@@ -23,8 +24,8 @@ pub struct RetentionPolicy {
     pub weekly_days: u32,
     /// One per month.
     pub monthly_days: u32,
-    /// Keep the newest snapshot before this time too, however old it is: the service has not got its data back yet.
-    pub before: Option<Timestamp>,
+    /// Keep the last snapshot before each of these too, however old it is.
+    pub kept: Vec<Cutoff>,
     /// For a place, where no second clock confirms the time. A longer pause between two snapshots, in ms, may be a jump
     /// of the clock, and makes none of them older.
     pub pause_max_ms: Option<u64>,
@@ -60,7 +61,7 @@ impl Default for RetentionPolicy {
             daily_days: 31,
             weekly_days: 92,
             monthly_days: 731,
-            before: None,
+            kept: Vec::new(),
             pause_max_ms: None,
             old_keys: false,
         }
@@ -99,7 +100,7 @@ impl PrunePlan {
 }
 
 impl Restic {
-    /// The snapshots that are no longer needed at `now`. Changes nothing.
+    /// The snapshots that are too old at `now`, also those that [`kept_snapshots`] spares. Changes nothing.
     pub async fn forget_dry_run(
         &self,
         repository: &Repository,
@@ -127,10 +128,7 @@ impl Restic {
             let days = keep.days_with_pauses(*days, &times);
             arguments.push(format!("--keep-within{which}={days}d").into());
         }
-        let mut going = output::parse_forgotten(&self.output(repository, &arguments).await?)?;
-        let last = keep.before.and_then(|before| all.iter().rfind(|s| s.time < before));
-        going.retain(|s| last.is_none_or(|last| last.id != s.id));
-        Ok(going)
+        output::parse_forgotten(&self.output(repository, &arguments).await?)
     }
 
     /// The snapshots that are no longer needed at `now`, if some don't count. Changes nothing.
@@ -179,7 +177,68 @@ impl Restic {
     }
 }
 
-fn name_of(snapshot: &Snapshot) -> Result<BlobName, ResticError> {
+/// The snapshots that stay for these cutoffs, of `all` with the oldest first: the last complete one before each. If
+/// that one is damaged, so does the last that is not. An incomplete one stays if there is no other.
+pub fn kept_snapshots<'a>(
+    all: &'a [Snapshot],
+    cutoffs: &[Cutoff],
+    is_complete: impl Fn(&Snapshot) -> bool,
+) -> Vec<&'a Snapshot> {
+    let mut kept = Vec::new();
+    for cutoff in cutoffs {
+        let is_earlier = |snapshot: &&Snapshot| {
+            cutoff.is_after(snapshot.order(), snapshot.time.as_millisecond().try_into().unwrap_or_default())
+        };
+        let mut earlier = all.iter().filter(is_earlier);
+        let complete = Vec::from_iter(earlier.clone().filter(|snapshot| is_complete(snapshot)));
+        kept.extend(complete.last().copied().or_else(|| earlier.next_back()));
+        kept.extend(complete.into_iter().rfind(|snapshot| !snapshot.is_damaged()));
+    }
+    kept.dedup();
+    kept
+}
+
+pub(super) fn name_of(snapshot: &Snapshot) -> Result<BlobName, ResticError> {
     BlobName::read(snapshot.id.as_str())
         .ok_or_else(|| ResticError::Unreadable(format!("snapshot {}", snapshot.id)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each has a number as its id, and was made that many seconds after the epoch.
+    fn snapshots(excludes: &[&[&str]]) -> Vec<Snapshot> {
+        let snapshot = |(number, excludes): (usize, _)| {
+            let json = serde_json::json!({
+                "id": format!("{number:08}"),
+                "time": Timestamp::from_second(number as i64).unwrap().to_string(),
+                "hostname": "maison",
+                "excludes": excludes,
+            });
+            serde_json::from_value(json).unwrap()
+        };
+        excludes.iter().enumerate().map(snapshot).collect()
+    }
+
+    #[test]
+    fn the_last_complete_snapshot_before_a_cutoff_is_kept_and_a_whole_one_beside_a_damaged_one() {
+        let all = snapshots(&[
+            &[],
+            &["/.thermidor-order/1-1-0"],
+            &["/.thermidor-order/1-2-0", output::DAMAGED],
+            &["/.thermidor-order/1-3-0"],
+            &["/.thermidor-order/2-1-0"],
+        ]);
+        let kept = |cutoff, incomplete: &[i64]| {
+            let kept = kept_snapshots(&all, &[cutoff], |it| !incomplete.contains(&it.time.as_second()));
+            Vec::from_iter(kept.iter().map(|it| it.time.as_second()))
+        };
+        assert_eq!(kept(Cutoff::generation(2), &[]), [3]);
+        assert_eq!(kept(Cutoff::generation(2), &[3]), [2, 1]);
+        assert_eq!(kept(Cutoff::generation(2), &[0, 1, 2, 3]), [3]);
+        assert_eq!(kept(Cutoff::generation(1), &[]), [0], "an earlier version has recorded no order");
+        assert_eq!(kept(Cutoff::Time(1500), &[]), [1]);
+        assert_eq!(kept(Cutoff::Time(0), &[]), [0; 0]);
+    }
 }

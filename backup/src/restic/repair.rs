@@ -1,16 +1,47 @@
-//! restic's part in a repair: a new index, and the search for snapshots that lack data. Nothing is deleted here.
+//! The part of a repair that works on restic's files: it saves what is intact, and writes a new index. Nothing is deleted here.
 
 use super::error::ResticError;
+use super::output::{self, DAMAGED, Snapshot};
 use super::proxy::ResticProxy;
+use super::prune::name_of;
+use super::reader::{ReadSession, SalvagedTree};
 use super::repository::Repository;
 use super::{NO_LOCK, Restic};
 use crate::vault::{BlobKind, BlobName};
+use serde::Deserialize;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use thermidor_host::durable_file::remove_dir_if_there;
 
 /// From this version on `rebuild-index` is called `repair index`.
 const REPAIR_COMMAND: (u32, u32) = (0, 16);
 
+/// A snapshot that lacks data, and is to be deleted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct BrokenSnapshot {
+    pub name: BlobName,
+    pub time: jiff::Timestamp,
+    /// The new snapshot with all that is intact of it; `None`: nothing is.
+    pub replacement: Option<BlobName>,
+}
+
 impl Restic {
+    /// Copies the intact blobs of the `damaged` packs into new ones. The index must still list them.
+    pub(crate) async fn salvage_packs(
+        &self,
+        repository: &Repository,
+        damaged: BTreeSet<BlobName>,
+        intact: BTreeSet<BlobName>,
+    ) -> Result<(), ResticError> {
+        if damaged.is_empty() {
+            return Ok(());
+        }
+        let work = move |session: &mut ReadSession| {
+            damaged.into_iter().try_for_each(|pack| session.salvage_pack(pack, &intact))
+        };
+        self.with_session(repository, work).await
+    }
+
     /// Writes an index of the packs that exist and are not `damaged`. Returns the indexes that it replaces.
     pub async fn rebuild_index(
         &self,
@@ -24,37 +55,69 @@ impl Restic {
         Ok(overlay.deleted().into_iter().filter(|(kind, _)| *kind == BlobKind::Index).collect())
     }
 
-    /// Those of the `suspects` that lack data, among `all` snapshots. Each version of restic words its findings
-    /// differently, so only its verdict is used: a group that fails the check is halved.
-    pub async fn broken_snapshots(
+    /// Finds the snapshots that need blobs which the index lacks, and adds a replacement for each.
+    pub(crate) async fn salvage_snapshots(
         &self,
         repository: &Repository,
-        all: &BTreeSet<BlobName>,
-        suspects: &[BlobName],
-    ) -> Result<BTreeSet<BlobName>, ResticError> {
-        // Damage that is in no suspect would make each of them look broken.
-        self.check_without(repository, suspects.iter().copied()).await?;
-        let mut broken = BTreeSet::new();
-        let mut groups = vec![suspects];
-        while let Some(group) = groups.pop().filter(|group| !group.is_empty()) {
-            let others = all.iter().copied().filter(|name| !group.contains(name));
-            match (self.check_without(repository, others).await, group) {
-                (Ok(()), _) => {}
-                (Err(ResticError::Damaged(_)), [one]) => drop(broken.insert(*one)),
-                (Err(ResticError::Damaged(_)), _) => groups.extend(group.chunks(group.len().div_ceil(2))),
-                (Err(e), _) => return Err(e),
+    ) -> Result<Vec<BrokenSnapshot>, ResticError> {
+        let listed = self.output(repository, &["snapshots", "--json", NO_LOCK]).await?;
+        let records: Vec<Value> = output::json::<Option<_>>(&listed)?.unwrap_or_default();
+        let snapshots: Result<Vec<Snapshot>, _> = records.iter().map(Snapshot::deserialize).collect();
+        let snapshots = snapshots.map_err(|e| ResticError::Unreadable(e.to_string()))?;
+        let roots: Option<Vec<BlobName>> = snapshots.iter().map(|snapshot| snapshot.tree).collect();
+        let roots = roots.ok_or_else(|| ResticError::Unreadable("a snapshot has no files".into()))?;
+
+        let work = move |session: &mut ReadSession| {
+            let mut broken = Vec::new();
+            for ((snapshot, record), tree) in
+                snapshots.iter().zip(records).zip(session.salvage_trees(&roots)?)
+            {
+                let replacement = match tree {
+                    SalvagedTree::Whole => continue,
+                    SalvagedTree::Lost => None,
+                    SalvagedTree::Rewritten(tree) => {
+                        // An interrupted repair may have stored it already.
+                        let is_replacement = |other: &&Snapshot| {
+                            other.original.as_ref() == Some(&snapshot.id) && other.tree == Some(tree)
+                        };
+                        Some(match snapshots.iter().find(is_replacement) {
+                            Some(stored) => name_of(stored)?,
+                            None => session.store_snapshot(&replacement_of(snapshot, record, tree))?,
+                        })
+                    }
+                };
+                broken.push(BrokenSnapshot { name: name_of(snapshot)?, time: snapshot.time, replacement });
             }
-        }
-        Ok(broken)
+            Ok(broken)
+        };
+        self.with_session(repository, work).await
     }
 
-    /// Checks the structure of the repository as if it lacked some snapshots.
-    async fn check_without(
+    /// Works on the repository with its present index, and with a cache that is deleted afterwards.
+    async fn with_session<T: Send + 'static>(
         &self,
         repository: &Repository,
-        hidden: impl Iterator<Item = BlobName>,
-    ) -> Result<(), ResticError> {
-        let overlay = ResticProxy::hiding_snapshots(repository, hidden).await?;
-        self.output(&overlay.repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
+        work: impl FnOnce(&mut ReadSession) -> Result<T, ResticError> + Send + 'static,
+    ) -> Result<T, ResticError> {
+        let _in_use = self.cache.read().await;
+        let cache = self.settings.cache.join(BlobName::of(&rand::random::<[u8; 32]>()).to_string());
+        let done = async { self.open(repository, &cache).await?.on_own_thread(work).await }.await;
+        remove_dir_if_there(&cache).map_err(|e| ResticError::of_file(&cache, e))?;
+        done
     }
+}
+
+/// The record of a snapshot like this one, but with another root folder. `record` is what restic has listed for it.
+fn replacement_of(snapshot: &Snapshot, mut record: Value, tree: BlobName) -> Value {
+    if let Some(fields) = record.as_object_mut() {
+        fields.remove("id");
+        fields.remove("short_id");
+    }
+    record["original"] = json!(snapshot.id.as_str());
+    record["tree"] = json!(tree);
+    if !snapshot.is_damaged() {
+        let excludes = record["excludes"].as_array().into_iter().flatten().cloned();
+        record["excludes"] = excludes.chain([json!(DAMAGED)]).collect();
+    }
+    record
 }

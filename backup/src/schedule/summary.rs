@@ -151,6 +151,13 @@ fn test_restore_text(
 ) -> Option<(bool, String)> {
     let age = |at: u64| duration_text(now.saturating_sub(at));
     let failure = record.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
+    if let Some(failure) = failure.filter(|failure| failure.passes == FailureEnds::ByItself) {
+        // That says nothing about the backup.
+        return Some((
+            false,
+            format!("no restore from {friend} could be tried {} ago: {}", age(failure.at), failure.why),
+        ));
+    }
     if let Some(failure) = failure {
         let again = format!("`thermidor backup check {} --from {friend} --drill` tries again", wish.subject);
         let words = format!(

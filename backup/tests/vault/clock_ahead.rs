@@ -94,7 +94,7 @@ async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confi
         assert!(warning.contains(&format!("its clock is {} days behind", ahead / (24 * HOUR))), "{warning}");
         record.clock_ahead_ms = kept.clock_ahead_ms;
         assert_eq!(kept, record);
-        let asked = bob.round().forget(Forget::Before(now() - HOUR), None, &record, now).await;
+        let asked = bob.round().forget(Forget::Before(now() - HOUR), &[], &record, now).await;
         assert!(asked.failure.unwrap().why.contains("alice's clock does not confirm"));
     }
     assert_eq!(bob.snapshot_count().await, 3);

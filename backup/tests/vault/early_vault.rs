@@ -46,7 +46,7 @@ async fn an_early_vault_is_repaired_and_keeps_the_last_backup() {
     flip_a_bit(&packs(&bob)[0]);
     let (record, repaired) = repair(&bob, &record).await;
     assert_eq!((&record.failure, repaired.damaged_files), (&None, 1));
-    let left = bob.round().forget(Forget::Everything, None, &record, clock).await;
+    let left = bob.round().forget(Forget::Everything, &[], &record, clock).await;
     assert!(why(&left).0.contains("can't delete the last backup") && left.made == record.made, "{left:?}");
     assert_eq!(bob.snapshot_count().await, 1);
     let waiting = bob.stage.vault.usage(&home("bob")).unwrap().waiting;

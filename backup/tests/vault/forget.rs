@@ -74,7 +74,7 @@ async fn a_full_quota_is_relieved_of_what_has_expired_and_a_long_list_is_cut() {
     assert!(is_unfinished(&relieved) && bob.usage().used > 2 * FILM, "{:?}", bob.usage());
     let (mut record, used) = (relieved, bob.usage().used);
     bob.let_two_weeks_pass();
-    record = bob.round().forget(Forget::Rest, None, &record, clock).await;
+    record = bob.round().forget(Forget::Rest, &[], &record, clock).await;
     assert!(record.failure.is_none() && !is_unfinished(&record), "{record:?}");
     assert!(bob.usage().used < used - FILM / 2, "{:?}", bob.usage());
     assert_eq!(bob.round().prove(&record, clock).await.failure, None);
@@ -85,24 +85,24 @@ async fn a_person_deletes_the_older_backups_and_then_all_with_their_folder() {
     let bob = Bob::new().await;
     let record = bob.with_films(2).await;
     bob.agree(|terms| terms.share_percent = 0);
-    let refused = bob.round().forget(Forget::Everything, None, &record, clock).await;
+    let refused = bob.round().forget(Forget::Everything, &[], &record, clock).await;
     assert!(
         why(&refused).0.contains("accepts no more deletions") && refused.made == record.made,
         "{refused:?}"
     );
     bob.agree(|terms| terms.share_percent = 100);
-    let record = bob.round().forget(Forget::Before(clock() + 1000), None, &refused, clock).await;
+    let record = bob.round().forget(Forget::Before(clock() + 1000), &[], &refused, clock).await;
     assert_eq!((&record.failure, bob.snapshot_count().await), (&None, 1));
     assert!(bob.usage().used < 2 * FILM, "{:?}", bob.usage());
     bob.let_two_weeks_pass();
 
     // No room is needed for it.
     bob.agree(|terms| terms.quota = 0);
-    let half = bob.round().forget(Forget::Everything, None, &record, clock).await;
+    let half = bob.round().forget(Forget::Everything, &[], &record, clock).await;
     assert!(half.failure.is_none() && half.made.is_none() && is_unfinished(&half), "{half:?}");
     assert_eq!(bob.snapshot_count().await, 0);
     bob.agree(|terms| terms.share_percent = 100);
-    let gone = bob.round().forget(Forget::Rest, None, &half, clock).await;
+    let gone = bob.round().forget(Forget::Rest, &[], &half, clock).await;
     assert!(gone == BackupRecord::default() && bob.kept().exists(), "{gone:?}");
     bob.let_two_weeks_pass();
     assert!(!bob.kept().exists());

@@ -123,7 +123,7 @@ pub const ONE_A_DAY: RetentionPolicy = RetentionPolicy {
     daily_days: 7,
     weekly_days: 0,
     monthly_days: 0,
-    before: None,
+    kept: Vec::new(),
     pause_max_ms: None,
     old_keys: false,
 };

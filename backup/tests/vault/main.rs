@@ -18,6 +18,7 @@ mod forget;
 mod hours;
 mod incomplete;
 mod job;
+mod kept;
 mod lossy_link;
 mod memory;
 mod place;

@@ -123,7 +123,7 @@ async fn nothing_is_deleted_where_another_home_or_a_later_generation_has_written
                     .success()
             );
         }
-        assert!(it.job().forget(Forget::Everything, None, &record, clock).await.failure.is_some());
+        assert!(it.job().forget(Forget::Everything, &[], &record, clock).await.failure.is_some());
         assert_eq!((it.server.last_error(), it.stored("mail/snapshots").len()), (Some(expected), 1));
     }
 }
@@ -158,7 +158,7 @@ async fn an_interrupted_creation_leaves_no_second_key_at_a_place_or_a_friend() {
         assert_eq!((record.failure, folder.join("keys").read_dir().unwrap().count()), (None, 1));
     }
     assert_eq!(
-        it.job().forget(Forget::Everything, None, &BackupRecord::default(), clock).await,
+        it.job().forget(Forget::Everything, &[], &BackupRecord::default(), clock).await,
         BackupRecord::default()
     );
     assert!(

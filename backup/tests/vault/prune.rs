@@ -17,7 +17,7 @@ const KEEP: RetentionPolicy = RetentionPolicy {
     daily_days: 0,
     weekly_days: 0,
     monthly_days: 0,
-    before: None,
+    kept: Vec::new(),
     pause_max_ms: None,
     old_keys: false,
 };
@@ -62,9 +62,6 @@ async fn pruning_deletes_only_what_a_signed_list_names() {
 
     let going = restic.forget_dry_run(&bobs, &KEEP, now).await.unwrap();
     assert_eq!(going.len(), 1);
-    // A service that has not got its data back keeps the last snapshot with that data.
-    let lacking = RetentionPolicy { before: Some(now - SignedDuration::from_hours(24 * 10)), ..KEEP };
-    assert!(restic.forget_dry_run(&bobs, &lacking, now).await.unwrap().is_empty());
     let used = stage.vault.usage(&home("bob")).unwrap().used;
     let expired = restic.expired_snapshots(&bobs, &KEEP, now, &IgnoredSnapshots::default()).await.unwrap();
     let forget = restic.plan_prune(&bobs, &expired, None).await.unwrap();

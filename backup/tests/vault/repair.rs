@@ -4,8 +4,10 @@ use crate::fixture::random_bytes;
 use crate::job::{Bob, clock, why};
 use std::path::{Path, PathBuf};
 use thermidor_backup::job::{FrozenFiles, Repaired};
-use thermidor_backup::restic::Restore;
+use thermidor_backup::restic::{Restore, RetentionPolicy, Snapshot};
+use thermidor_backup::restore::{Contents, Selection};
 use thermidor_model::backup::BackupRecord;
+use thermidor_model::kept_backups::Cutoff;
 use tokio::sync::watch;
 
 pub async fn repair(bob: &Bob, was: &BackupRecord) -> (BackupRecord, Repaired) {
@@ -34,34 +36,98 @@ pub fn flip_a_bit(file: &Path) {
     std::fs::write(file, content).unwrap();
 }
 
+/// Restores a snapshot with restic, which compares every byte, and returns the folder of the volume.
+async fn restored(bob: &Bob, snapshot: &Snapshot) -> PathBuf {
+    let target = bob.dir.path().join(snapshot.id.as_str());
+    let restore = Restore { snapshot: snapshot.id.clone(), target: target.clone(), only: None, verify: true };
+    bob.restic.restore(&bob.round().repository(None).unwrap(), &restore).await.unwrap();
+    target.join("volumes/mail")
+}
+
+/// Whether a restore by the home finds that something of a snapshot is damaged.
+async fn is_found_damaged(bob: &Bob, snapshot: &Snapshot) -> bool {
+    let cache = bob.dir.path().join("reader");
+    let reader = bob.restic.open(&bob.round().repository(None).unwrap(), &cache).await.unwrap();
+    let all = Selection { trees: vec![snapshot.tree.unwrap()], path: String::new(), present: None };
+    Contents::new(reader).needed_space(&all).await.unwrap().is_damaged
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn after_rotten_packs_only_the_snapshot_that_cannot_be_healed_is_lost() {
+async fn a_rotten_bit_costs_one_file_and_neither_its_pack_nor_its_backup() {
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), clock()).await;
-    let draft = bob.mail.join("volumes/mail/draft");
-    std::fs::write(&draft, random_bytes(50, 300_000)).unwrap();
+    let drafts = bob.mail.join("volumes/mail/drafts");
+    std::fs::create_dir(&drafts).unwrap();
+    for n in 0..3 {
+        std::fs::write(drafts.join(n.to_string()), random_bytes(50 + n, 100_000)).unwrap();
+    }
     let second = bob.back_up(&first, clock()).await;
-    std::fs::remove_file(&draft).unwrap();
-    // The packs with the messages, which the service still has, and with the draft, which it has not.
+    std::fs::remove_dir_all(&drafts).unwrap();
+
+    // The packs with the messages, which the service still has, and with the drafts, which it has not.
     packs(&bob).iter().rev().take(2).for_each(|pack| flip_a_bit(pack));
     let damaged = bob.round().prove(&second, clock).await;
     assert!(why(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
     assert_eq!(damaged.asked.as_ref().unwrap().doubtful.len(), 2, "a luckier proof does not end the failure");
-
     let (record, repaired) = repair(&bob, &damaged).await;
     assert!(record.failure.is_none() && record.proven > second.proven, "{record:?}");
-    assert_eq!((repaired.damaged_files, repaired.lost_snapshots.len()), (2, 1));
-    let repository = bob.round().repository(None).unwrap();
-    let left = bob.restic.snapshots(&repository).await.unwrap();
+    assert_eq!(repaired, Repaired { damaged_files: 2, lost_snapshots: vec![] });
+
+    // What is left outlasts the next deletion of old data, although it has not been signed by a backup.
+    let keep = RetentionPolicy { all_days: 1, ..RetentionPolicy::default() };
+    let record = bob.round().delete_old_snapshots(&keep, &record, clock).await;
+    assert_eq!(bob.round().prove(&record, clock).await.failure, None);
+    let left = bob.restic.snapshots(&bob.round().repository(None).unwrap()).await.unwrap();
+    let [healed, salvaged, _new] = &left[..] else { panic!("{left:?}") };
+    let signed =
+        bob.round().kept_before(Cutoff::Time(salvaged.time.as_millisecond() as u64 + 1), &record).await;
+    assert_eq!(signed.unwrap(), [salvaged.clone(), healed.clone()]);
+
+    let message = |volume: &Path| std::fs::read(volume.join("marie/cur/1")).unwrap();
+    assert_eq!(message(&restored(&bob, healed).await), message(&bob.mail.join("volumes/mail")));
+    assert!(!is_found_damaged(&bob, healed).await && is_found_damaged(&bob, salvaged).await);
+    assert!(salvaged.original.as_ref().unwrap().as_str().starts_with(second.snapshot.as_deref().unwrap()));
+
+    let drafts = restored(&bob, salvaged).await.join("drafts");
+    let is_intact =
+        |n: &u64| std::fs::read(drafts.join(n.to_string())).ok() == Some(random_bytes(50 + n, 100_000));
+    let (intact, lost): (Vec<u64>, Vec<u64>) = (0..3).partition(is_intact);
+    assert_eq!(intact.len(), 2);
     assert!(
-        left.len() == 2 && left[0].id.as_str().starts_with(first.snapshot.as_deref().unwrap()),
-        "{left:?}"
+        !drafts.join(lost[0].to_string()).exists() && drafts.join(format!("{}.damaged", lost[0])).exists()
     );
-    let target = bob.dir.path().join("healed");
-    let restore = Restore { snapshot: left[0].id.clone(), target: target.clone(), only: None, verify: true };
-    bob.restic.restore(&repository, &restore).await.unwrap();
-    let message = |dir: &Path| std::fs::read(dir.join("volumes/mail/marie/cur/1")).unwrap();
-    assert_eq!(message(&target), message(&bob.mail));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_folder_costs_nothing_beside_it_also_in_a_second_repair() {
+    let bob = Bob::new().await;
+    let volume = bob.mail.join("volumes/mail");
+    let mut record = BackupRecord::default();
+    let mut packs_of_folder = Vec::new();
+    for (seed, folder) in [(60, "letters"), (61, "photos"), (62, "taxes")] {
+        std::fs::create_dir(volume.join(folder)).unwrap();
+        std::fs::write(volume.join(folder).join("one"), random_bytes(seed, 200_000)).unwrap();
+        let before = if record.made.is_some() { packs(&bob) } else { Vec::new() };
+        record = bob.back_up(&record, clock()).await;
+        packs_of_folder.push(Vec::from_iter(packs(&bob).into_iter().filter(|pack| !before.contains(pack))));
+    }
+    for folder in ["letters", "photos", "taxes"] {
+        std::fs::remove_dir_all(volume.join(folder)).unwrap();
+    }
+
+    // First all trees of the second backup are lost, its root among them. Then the data of the first one.
+    std::fs::remove_file(&packs_of_folder[1][0]).unwrap();
+    let (record, repaired) = repair(&bob, &record).await;
+    assert_eq!((&record.failure, repaired.lost_snapshots.len()), (&None, 1));
+    std::fs::remove_file(packs_of_folder[0].last().unwrap()).unwrap();
+    let (record, repaired) = repair(&bob, &record).await;
+    assert_eq!((&record.failure, repaired.lost_snapshots.len()), (&None, 0));
+
+    let damaged = bob.round().damaged_snapshots().await.unwrap();
+    let [_first, third] = &damaged[..] else { panic!("{damaged:?}") };
+    let volume = restored(&bob, third).await;
+    assert_eq!(std::fs::read(volume.join("taxes/one")).unwrap(), random_bytes(62, 200_000));
+    assert!(volume.join("photos.damaged").is_file() && volume.join("letters/one.damaged").is_file());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -73,6 +73,7 @@ impl State {
             self.backup_folders.insert(new.clone(), of_old);
             self.backup_folders.retain(|name, folder| name != folder);
             exchange(&mut self.backups, Subject::Service(old.clone()), Subject::Service(new.clone()));
+            exchange(&mut self.kept_backups, old.clone(), new.clone());
             exchange(&mut self.unrestored, old, new);
         }
     }

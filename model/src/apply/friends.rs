@@ -8,7 +8,8 @@ use crate::friends::{
     ADDRESSES_MAX, Friend, FriendIdentity, KIT_SECRET, KitRecord, KitSplit, PairingInvitation,
 };
 use crate::gateway::{GatewayOffer, PORTS_MAX};
-use crate::name::{HomeName, UnixMs};
+use crate::kept_backups::NamedBackup;
+use crate::name::{HomeName, ServiceName, UnixMs};
 use crate::spec::older_members::needs_upgrade;
 use crate::state::{Sealed, State, Turn, Weight};
 
@@ -349,16 +350,7 @@ impl State {
             && record.made != was.made
         {
             self.redate_loss(service, made);
-            if let (Some(before), Some(size)) = (was.size, record.size)
-                && size.is_far_less_than(before)
-            {
-                let text = format!(
-                    "the new backup of {service} at {friend} contains far less ({size}) than the one before \
-                     ({before}). If nobody meant to delete that, `thermidor backup ls {service}` lists the backups to \
-                     restore it from"
-                );
-                self.record_event(at, Weight::Mail, &format!("shrunk/{service}"), text);
-            }
+            self.tell_of_shrinking(at, service, friend, was, record);
         }
         if record.made.is_some() && record.made != was.made && self.has(crate::Feature::Page) {
             self.backup_days.note(subject, friend, at);
@@ -368,6 +360,34 @@ impl State {
             self.note_forgotten_spread(at, subject, was, record);
         }
         Ok(Outcome::Done)
+    }
+
+    fn tell_of_shrinking(
+        &mut self,
+        at: UnixMs,
+        service: &ServiceName,
+        friend: &HomeName,
+        was: &BackupRecord,
+        record: &BackupRecord,
+    ) {
+        let Some((before, size)) = record.shrinking_since(was) else { return };
+        let kept = record.order.and_then(|order| self.kept_between(service, was, order));
+        let advice = match kept.zip(was.snapshot.as_ref()) {
+            Some((kept, id)) => {
+                let fuller = NamedBackup::new(friend.clone(), id).snapshot;
+                format!(
+                    "`thermidor restore {service} --snapshot {fuller}` restores the fuller one. It is kept until you \
+                     run `{}`",
+                    kept.release_command(service)
+                )
+            }
+            None => format!("`thermidor backup ls {service}` lists the backups to restore it from"),
+        };
+        let text = format!(
+            "the new backup of {service} at {friend} contains far less ({size}) than the one before ({before}). If \
+             nobody meant to delete that, {advice}"
+        );
+        self.record_event(at, Weight::Mail, &format!("shrunk/{service}"), text);
     }
 
     /// Whether that is a place, and another subject that is still backed up there needs a person.

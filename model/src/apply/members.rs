@@ -196,6 +196,7 @@ impl State {
         }
         self.generation += 1;
         self.generation_ms = at;
+        self.keep_backups_before_rescue(at);
         self.page.end_all();
         self.former_replicas.clear();
         self.note_rescue(at);

@@ -234,6 +234,10 @@ impl State {
             Command::NoteBackup { subject, friend, was, record } => {
                 self.note_backup(at, subject, friend, was, record)
             }
+            Command::KeepBackups { service, order } => {
+                self.change_kept_backups(at, service, order);
+                Ok(Outcome::Done)
+            }
             Command::NoteEnergy { node, ledger } => self.note_energy(*node, ledger),
             Command::StandDown { generation, since_ms, from } => {
                 self.stand_down(at, *generation, *since_ms, from)

@@ -22,6 +22,21 @@ const BOOKKEEPING: [&str; 13] = [
     "x-tuid",
     "content-length",
 ];
+/// Every message has one of these, also a draft.
+const MAIL_FIELDS: [&str; 12] = [
+    "from",
+    "sender",
+    "to",
+    "cc",
+    "bcc",
+    "subject",
+    "date",
+    "message-id",
+    "mime-version",
+    "received",
+    "return-path",
+    "delivered-to",
+];
 const SYSTEM_FLAGS: [&str; 5] = ["\\Seen", "\\Answered", "\\Flagged", "\\Draft", "\\Deleted"];
 /// Dovecot's limit.
 const KEYWORD_MAX: usize = 50;
@@ -80,6 +95,33 @@ fn is_folded(line: &[u8]) -> bool {
 fn value_of<'a>(line: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let (start, rest) = line.split_at_checked(name.len())?;
     rest.strip_prefix(b":").filter(|_| start.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// Whether a text begins with a header field: a name of printable ASCII, a colon, and text.
+pub fn begins_with_field(text: &[u8]) -> bool {
+    lines(text).next().is_some_and(|line| field_name(line).is_some())
+}
+
+/// Whether a text is a message: it begins with well-formed header fields, up to one that only mail has. What follows
+/// may be as broken as real mail is.
+pub fn is_message(text: &[u8]) -> bool {
+    // Some delivery programs have left a quoted envelope line in the file.
+    let has_envelope = text.starts_with(b">From ");
+    let mut lines = lines(text).skip(has_envelope.into()).peekable();
+    if lines.peek().is_none_or(|first| is_folded(first)) {
+        return false;
+    }
+    let mut names = lines.filter(|line| !is_folded(line)).map_while(field_name);
+    names.any(|name| MAIL_FIELDS.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes())))
+}
+
+fn field_name(line: &[u8]) -> Option<&[u8]> {
+    let colon = line.iter().position(|byte| *byte == b':')?;
+    // RFC 822 allowed spaces before the colon.
+    let name = line[..colon].trim_ascii_end();
+    let is_name = !name.is_empty() && name.iter().all(u8::is_ascii_graphic);
+    let is_text = !line.contains(&0) && !line.contains(&b'\r');
+    (is_name && is_text).then_some(name)
 }
 
 /// The first header field of a name, unfolded.

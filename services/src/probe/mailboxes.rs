@@ -34,16 +34,20 @@ pub fn count_in_maildir(maildir: &Path) -> io::Result<u64> {
     Ok(all)
 }
 
+/// A folder that is copied while it is in use may have one message under two names, which differ after the colon.
 fn messages(folder: &Path) -> io::Result<u64> {
-    let mut all = 0;
+    let mut names = std::collections::HashSet::new();
     for part in ["cur", "new"] {
         for entry in entries(&folder.join(part))? {
             let entry = entry?;
-            let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
-            all += u64::from(!is_hidden && entry.file_type()?.is_file());
+            let mut name = entry.file_name().into_encoded_bytes();
+            if !name.starts_with(b".") && entry.file_type()?.is_file() {
+                name.truncate(name.iter().position(|byte| *byte == b':').unwrap_or(name.len()));
+                names.insert(name);
+            }
         }
     }
-    Ok(all)
+    Ok(names.len() as u64)
 }
 
 /// The entries of a folder; none if it does not exist.
@@ -66,6 +70,7 @@ mod tests {
         assert_eq!(count_in_maildir(&maildir).unwrap(), 0, "no message has arrived yet");
         for message in [
             "cur/1.a:2,S",
+            "new/1.a",
             "new/2.b",
             ".Sent/cur/3.c:2,S",
             ".A.B/new/4.d",

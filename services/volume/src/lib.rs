@@ -27,7 +27,7 @@ pub mod loop_device;
 mod owner_lock;
 pub mod primary;
 pub mod process;
-mod repair;
+pub mod repair;
 mod replica_connections;
 mod replica_session;
 pub mod resize;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_backup::schedule::{BackupSchedule, Task, summarize};
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject, TestRestore};
 use thermidor_model::backup_order::BackupOrder;
+use thermidor_model::kept_backups::KeptBackup;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::restore::RestoreSource;
 use thermidor_model::spread::SpreadRecord;
@@ -21,6 +22,9 @@ pub struct BackupList {
     pub ended_requests: Vec<EndedRequest>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deletions: Vec<DeletedBackups>,
+    /// For each reason to keep a backup: its subject, and a sentence.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<(String, String)>,
 }
 
 /// What the last `backup forget` of a subject has deleted at a friend or place.
@@ -155,8 +159,11 @@ pub struct TestRestoreLine {
     pub started_ms: Option<u64>,
     /// The result in one sentence.
     pub text: String,
-    /// Why the test failed.
+    /// Why the test did not pass.
     pub failure: Option<String>,
+    /// Whether it could not be carried out, so that the failure says nothing about the backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inconclusive: bool,
     /// Number of failures in a row.
     pub failures: u32,
 }
@@ -172,6 +179,7 @@ impl From<&TestRestore> for TestRestoreLine {
             started_ms: test_restore.started_ms,
             text: test_restore.to_string(),
             failure: test_restore.failure.as_ref().map(|f| f.why.clone()),
+            inconclusive: test_restore.is_inconclusive(),
             failures: test_restore.failure.as_ref().map_or(0, |f| f.count),
         }
     }
@@ -308,7 +316,7 @@ pub struct ChangeRequest {
 #[serde(rename_all = "kebab-case")]
 pub enum BackupChange {
     ForgetAll,
-    /// Deletes the backups from before that time, except the newest.
+    /// Deletes the backups from before that time, except the newest and those that are kept.
     ForgetBefore(UnixMs),
     Repair,
 }
@@ -350,4 +358,10 @@ pub struct StoredBackupLine {
     /// Its place among the backups at all friends; `None`: an earlier version made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<BackupOrder>,
+    /// Whether it lacks files that `backup repair` could not heal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub damaged: bool,
+    /// Why it does not expire.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<KeptBackup>,
 }

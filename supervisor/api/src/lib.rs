@@ -23,6 +23,7 @@ pub mod ports;
 pub mod recovery;
 pub mod refusal;
 pub mod repair;
+pub mod repair_losses;
 pub mod request;
 pub mod scrub;
 pub mod sensors;

@@ -1,6 +1,7 @@
 //! What people are told about damaged file systems and failing disks.
 
 use crate::leader_view::LeaderView;
+use crate::repair_losses::{RepairLosses, losses_text, restore_advice};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,6 +21,8 @@ pub struct RepairProgress {
     pub health: Health,
     /// `None`: the volume is not mounted.
     pub lost_and_found: Option<LostAndFound>,
+    /// Of the last repair whose snapshot is still there; `None`: there is no list.
+    pub losses: Option<RepairLosses>,
 }
 
 /// Where e2fsck puts the files that have lost their names.
@@ -46,8 +49,8 @@ pub fn damage_problem(volume: &VolumeName, service: &ServiceName, damage: &Damag
         return Problem { severity: Severity::Notice, ..under_way.about(volume) };
     };
     let full_check = format!(
-        "run `thermidor volume repair {volume}`, which may delete damaged files. `thermidor restore {service} \
-         --path {volume}/FOLDER` then brings missing ones back from the last backup"
+        "run `thermidor volume repair {volume}`, which may delete damaged files. It lists them, and says how to bring \
+         them back from a backup"
     );
     let hint = match obstacle {
         Obstacle::NeedsFullCheck => full_check,
@@ -69,12 +72,21 @@ pub fn damage_problem(volume: &VolumeName, service: &ServiceName, damage: &Damag
 }
 
 /// A repair may have cost files, and its snapshot takes room.
-pub fn snapshot_problem(volume: &VolumeName, radiator: &str, health: &Health) -> Option<Problem> {
+pub fn snapshot_problem(
+    state: &State,
+    volume: &VolumeName,
+    radiator: &str,
+    health: &Health,
+    losses: Option<&RepairLosses>,
+) -> Option<Problem> {
     let name = health.snapshots.last()?;
-    let text = format!("the snapshot {name} was taken before a repair of the volume {volume}");
+    let text = format!(
+        "the snapshot {name} was taken before a repair of the volume {volume}. {}",
+        losses_text(losses, radiator)
+    );
+    let advice = restore_advice(state, volume, losses).map(|advice| advice + ". ").unwrap_or_default();
     let hint = format!(
-        "check that no files are missing: a repair may delete damaged ones, which only a backup brings back. Then run \
-         `thermidor volume rm-snapshot {volume} {name} --on {radiator}`"
+        "{advice}Once you miss nothing, run `thermidor volume rm-snapshot {volume} {name} --on {radiator}`"
     );
     Some(Problem::new(ProblemCode::VolumeRepaired, text).about(volume).advise(". ", hint).without_command())
 }

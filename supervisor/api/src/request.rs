@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use thermidor_model::backup::Subject;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::energy_ledger::CalendarMonth;
+use thermidor_model::kept_backups::KeptBackup;
 use thermidor_model::name::HomeName;
 use thermidor_model::page::PageRole;
 use thermidor_model::restore::RestoreOptions;
@@ -175,6 +176,8 @@ requests! {
             to: Option<HomeName>,
             task: BackupTask,
         } -> StartedTasks,
+        /// Lets kept backups expire.
+        ReleaseBackups { service: ServiceName, kept: Vec<KeptBackup> } -> Done,
         /// Deletes or repairs backups.
         ChangeBackups {
             #[serde(flatten)]

@@ -16,6 +16,7 @@ use thermidor_heat::sensor::trial;
 use thermidor_heat::target::{boost, dial, set_target, set_target_until};
 use thermidor_heat::{energy, history};
 use thermidor_model::apply::context_pieces;
+use thermidor_model::kept_backups::KeepOrder;
 use thermidor_model::spec::{
     HomeSpec, unknown_apps, unknown_mail_features, unknown_name, unknown_newest_keys,
 };
@@ -160,6 +161,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::RunBackup { subject, to, task, reply } => {
             reply.with(backups::start_backups(node, leader, &state, subject, to, task.into()).await?)
         }
+        Request::ReleaseBackups { service, kept, reply } => {
+            reply.with(propose(Command::KeepBackups { service, order: KeepOrder::Release(kept) }).await?)
+        }
         Request::ChangeBackups { request, reply } => {
             reply.with(backups::start_change(node, &state, request).await?)
         }
@@ -179,6 +183,9 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::Promote { volume, radiator, reply } => {
             let command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
+            if let Some(keep) = state.keeping_before(&command) {
+                propose(keep).await?;
+            }
             reply.with(propose(command).await?)
         }
         Request::Apply { revision_was, mut text, mut spec, keep_overrides, mut contexts, sources, reply } => {

@@ -70,6 +70,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
     let (statuses, warnings) = backups::backup_statuses(state);
     home.backups = statuses;
     home.add_problems(warnings);
+    home.add_problems(backups::untested_problem(state, unix_ms()));
     let heaters = parts.heat.lock().heaters.warnings(state, node.id());
     home.add_problems(heaters.into_iter().map(|text| Problem::new(ProblemCode::HeaterUnwatched, text)));
     let here = || ProblemSubject::Radiator { name: state.name_of(node.id()) };

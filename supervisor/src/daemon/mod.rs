@@ -161,7 +161,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
-    tasks.spawn(volumes::repair::run(node.clone(), shared.clone()));
+    tasks.spawn(volumes::repair::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(thermidor_radiator::notify::left_out::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));

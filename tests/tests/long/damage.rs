@@ -9,6 +9,7 @@ use thermidor_lab::command::{output, until};
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::mail_with_friend::{PATIENCE, form, imap, said_by, yaml};
 use thermidor_tests::homes::output::await_output;
+use thermidor_tests::homes::places::typed;
 use thermidor_tests::homes::recovery::wait_for_backup;
 
 const MIB: u64 = 1 << 20;
@@ -77,10 +78,15 @@ fn damaged_inbox(home: &Home) -> Result<()> {
 
     damage(home, &BOTH, block, &[7; 1024])?;
     await_output(home, "salon", &["status"], "`thermidor volume repair mail`")?;
-    let said = home.run_here(&["volume", "repair", "mail"])?;
-    ensure!(said.contains("is repaired now") && said.contains("mnt/lost+found on "), "{said}");
+    let (is_done, said) = typed(home.lab.radiator("salon")?, &["volume", "repair", "mail"], "")?;
+    ensure!(is_done && said.contains("is repaired now") && said.contains("mnt/lost+found on "), "{said}");
+    ensure!(said.contains("boxes/marie/Maildir/ (may lack files)"), "{said}");
     await_output(home, "salon", &["events"], "is repaired now")?;
-    said_by(home, &["restore", "mail", "--path", "mail/boxes"])?;
+
+    // The newest backup lacks the message, and the advice must not lead to it.
+    said_by(home, &["backup", "run", "mail"])?;
+    let hint = said.split('`').find(|it| it.starts_with("thermidor restore")).context(said.clone())?;
+    said_by(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
     await_inbox(home, "<pay1000")
 }
 

@@ -15,6 +15,7 @@ mod gateway;
 mod host_path_volumes;
 mod hostile_input;
 mod jobs;
+mod kept_backups;
 mod lent_jobs;
 mod long_stop;
 mod mail_holding;

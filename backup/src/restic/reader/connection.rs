@@ -1,14 +1,15 @@
-//! Downloads from a vault for a thread that may block. A broken connection is opened again, and the download continues
-//! at the byte where it stopped.
+//! Downloads and uploads for a thread that may block. A broken connection is opened again, and a download continues at
+//! the byte where it stopped.
 
 use crate::restic::error::ResticError;
 use crate::restic::repository::Repository;
 use crate::restic::stall_detector::ResticTimeouts;
 use crate::vault::BlobName;
 use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::http::request;
 use hyper::{Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
@@ -84,7 +85,7 @@ impl Route {
 
 /// One connection, which is opened when it is needed.
 #[derive(Default)]
-pub(super) struct Connection(Option<SendRequest<Empty<Bytes>>>);
+pub(super) struct Connection(Option<SendRequest<Full<Bytes>>>);
 
 impl Connection {
     /// Lists the index files.
@@ -102,19 +103,30 @@ impl Connection {
         Download { connection: self, route, path, missing: range, body: None, received: BytesMut::new() }
     }
 
-    async fn get(
+    /// Stores a file at a path below the repository.
+    pub fn upload(&mut self, route: &Route, path: &str, content: Bytes) -> Result<(), ResticError> {
+        let repository = &route.repository;
+        route.persist(async || {
+            let request = Request::post(format!("{}{path}", repository.path()));
+            let (_, reply) = self.send(repository, request, content.clone()).await?;
+            match reply.status() {
+                StatusCode::OK => Ok(()),
+                StatusCode::INSUFFICIENT_STORAGE => Err(ResticError::NoRoom),
+                status if status.is_server_error() => Err(unreachable(status)),
+                status => Err(ResticError::Refused(format!("{status} for {path}"))),
+            }
+        })
+    }
+
+    /// Takes the connection, or opens one. The caller puts it back if it can be used again.
+    async fn send(
         &mut self,
         repository: &Repository,
-        path: &str,
-        range: Option<&Range<u64>>,
-    ) -> Result<Incoming, ResticError> {
-        let mut request = Request::get(format!("{}{path}", repository.path()))
-            .header(header::HOST, repository.home.as_str())
-            .header(header::ACCEPT, "application/vnd.x.restic.rest.v2");
-        if let Some(Range { start, end }) = range {
-            request = request.header(header::RANGE, format!("bytes={start}-{}", end - 1));
-        }
-        let request = request.body(Empty::new()).map_err(|e| ResticError::Failed(e.to_string()))?;
+        request: request::Builder,
+        body: Bytes,
+    ) -> Result<(SendRequest<Full<Bytes>>, hyper::Response<Incoming>), ResticError> {
+        let request = request.header(header::HOST, repository.home.as_str()).body(Full::new(body));
+        let request = request.map_err(|e| ResticError::Failed(e.to_string()))?;
         let mut send = match self.0.take().filter(|send| !send.is_closed()) {
             Some(send) => send,
             None => {
@@ -126,6 +138,21 @@ impl Connection {
         };
         send.ready().await.map_err(unreachable)?;
         let reply = send.send_request(request).await.map_err(unreachable)?;
+        Ok((send, reply))
+    }
+
+    async fn get(
+        &mut self,
+        repository: &Repository,
+        path: &str,
+        range: Option<&Range<u64>>,
+    ) -> Result<Incoming, ResticError> {
+        let mut request = Request::get(format!("{}{path}", repository.path()))
+            .header(header::ACCEPT, "application/vnd.x.restic.rest.v2");
+        if let Some(Range { start, end }) = range {
+            request = request.header(header::RANGE, format!("bytes={start}-{}", end - 1));
+        }
+        let (send, reply) = self.send(repository, request, Bytes::new()).await?;
         let expected = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
         match reply.status() {
             status if status == expected => {

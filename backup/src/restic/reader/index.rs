@@ -105,6 +105,15 @@ impl Index {
         &rest[..rest.iter().take_while(|blob| blob.id == id).count()]
     }
 
+    /// The blobs of a pack, in the order of their offsets.
+    pub fn blobs_of(&self, pack: BlobName) -> Vec<Location> {
+        let mut blobs = Vec::from_iter(self.blobs.iter().copied().filter(|blob| self.pack_of(blob) == pack));
+        blobs.sort_unstable_by_key(|blob| blob.offset);
+        // Several index files may list it.
+        blobs.dedup_by_key(|blob| blob.offset);
+        blobs
+    }
+
     pub fn pack_of(&self, location: &Location) -> BlobName {
         self.packs[location.pack as usize]
     }

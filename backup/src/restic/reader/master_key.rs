@@ -1,4 +1,4 @@
-//! Decrypts what restic has stored: AES-256 in counter mode, authenticated by Poly1305-AES.
+//! restic's encryption: AES-256 in counter mode, authenticated by Poly1305-AES.
 
 use aes::cipher::{BlockEncrypt, KeyInit, KeyIvInit, StreamCipher};
 use aes::{Aes128, Aes256};
@@ -43,18 +43,33 @@ impl MasterKey {
     pub fn decrypt<'a>(&self, stored: &'a mut [u8]) -> Option<&'a [u8]> {
         let (nonce, rest) = stored.split_first_chunk_mut::<BLOCK>()?;
         let (encrypted, tag) = rest.split_last_chunk_mut::<BLOCK>()?;
+        let expected = self.tag(nonce, encrypted);
+        // The time that this takes does not depend on where the tags differ.
+        if expected.iter().zip(&*tag).fold(0, |differ, (one, other)| differ | (one ^ other)) != 0 {
+            return None;
+        }
+        self.apply_keystream(nonce, encrypted);
+        Some(encrypted)
+    }
+
+    pub fn encrypt(&self, plain: &[u8]) -> Vec<u8> {
+        let nonce: [u8; BLOCK] = rand::random();
+        let mut encrypted = plain.to_vec();
+        self.apply_keystream(&nonce, &mut encrypted);
+        [&nonce, encrypted.as_slice(), &self.tag(&nonce, &encrypted)].concat()
+    }
+
+    fn apply_keystream(&self, nonce: &[u8; BLOCK], text: &mut [u8]) {
+        ctr::Ctr128BE::<Aes256>::new((&*self.encrypt).into(), nonce.into()).apply_keystream(text);
+    }
+
+    fn tag(&self, nonce: &[u8; BLOCK], encrypted: &[u8]) -> [u8; BLOCK] {
         let mut mask = (*nonce).into();
         Aes128::new((&*self.mac_k).into()).encrypt_block(&mut mask);
         let mut mac_key = Zeroizing::new([0; 2 * BLOCK]);
         mac_key[..BLOCK].copy_from_slice(&*self.mac_r);
         mac_key[BLOCK..].copy_from_slice(&mask);
-        let expected = Poly1305::new((&*mac_key).into()).compute_unpadded(encrypted);
-        // The time that this takes does not depend on where the tags differ.
-        if expected.iter().zip(&*tag).fold(0, |differ, (one, other)| differ | (one ^ other)) != 0 {
-            return None;
-        }
-        ctr::Ctr128BE::<Aes256>::new((&*self.encrypt).into(), (&*nonce).into()).apply_keystream(encrypted);
-        Some(encrypted)
+        Poly1305::new((&*mac_key).into()).compute_unpadded(encrypted).into()
     }
 }
 

@@ -4,9 +4,12 @@
 mod connection;
 mod index;
 mod master_key;
+mod salvage;
 mod tree;
+mod writer;
 
 pub(crate) use index::Location;
+pub(crate) use salvage::SalvagedTree;
 pub(crate) use tree::{Entry, EntryKind};
 
 use super::error::ResticError;
@@ -115,8 +118,13 @@ impl ReadSession {
 
     /// The entries of a folder.
     pub fn tree(&mut self, id: BlobName) -> Result<Vec<Entry>, ResticError> {
+        let json = self.tree_json(id)?;
+        tree::parse(&json).map_err(|e| ResticError::Damaged(format!("folder {} is invalid: {e}", id.short())))
+    }
+
+    fn tree_json(&mut self, id: BlobName) -> Result<Vec<u8>, ResticError> {
         self.ensure_wanted()?;
-        let json = self.any_copy(id, |session, location| {
+        self.any_copy(id, |session, location| {
             let pack = session.reader.index.pack_of(location);
             let length = session.reader.index.tree_end(pack).ok_or_else(|| not_indexed(id))?;
             session.cached("data", pack, length, |session, file| {
@@ -124,8 +132,7 @@ impl ReadSession {
                 file.read_exact_at(&mut stored, location.offset.into()).ok()?;
                 session.reader.decode(location, &mut stored)
             })
-        })?;
-        tree::parse(&json).map_err(|e| ResticError::Damaged(format!("folder {} is invalid: {e}", id.short())))
+        })
     }
 
     /// The content of a blob, from any copy of it that is intact.

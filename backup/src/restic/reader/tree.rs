@@ -8,6 +8,9 @@ use serde::{Deserialize, Deserializer};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
+/// The field in which the stand-in for a damaged file or folder has the original entry.
+pub(super) const ORIGINAL: &str = "thermidor_original";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum EntryKind {
@@ -64,6 +67,8 @@ pub(crate) struct Entry {
     pub content: Vec<BlobName>,
     /// The tree of a folder.
     pub subtree: Option<BlobName>,
+    /// See [`ORIGINAL`].
+    thermidor_original: Option<Box<Entry>>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -99,6 +104,11 @@ pub(super) fn parse(json: &[u8]) -> serde_json::Result<Vec<Entry>> {
     }
     let Tree { mut nodes } = serde_json::from_slice(json)?;
     nodes.retain(|entry| entry.kind != EntryKind::Other);
+    for entry in &mut nodes {
+        if let Some(original) = entry.thermidor_original.take() {
+            *entry = *original;
+        }
+    }
     Ok(nodes)
 }
 
@@ -122,7 +132,7 @@ fn name<'de, D: Deserializer<'de>>(from: D) -> Result<OsString, D::Error> {
 }
 
 /// Names are stored with the escapes of a string in Go, so that any byte can be in them.
-fn unescape(mut text: &str) -> Option<Vec<u8>> {
+pub(super) fn unescape(mut text: &str) -> Option<Vec<u8>> {
     let mut name = Vec::with_capacity(text.len());
     while let Some((plain, escaped)) = text.split_once('\\') {
         name.extend_from_slice(plain.as_bytes());

@@ -306,8 +306,7 @@ impl Circle {
     /// Deletes all snapshots but the last.
     pub async fn prune(&mut self) -> Option<String> {
         let server = self.open().await;
-        let job =
-            async { self.job(&server).forget(Forget::Before(clock()), None, &self.record, clock).await };
+        let job = async { self.job(&server).forget(Forget::Before(clock()), &[], &self.record, clock).await };
         let record = server.run(&self.record, clock, job).await;
         self.note(record)
     }

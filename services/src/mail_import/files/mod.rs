@@ -1,22 +1,26 @@
 //! Old mail in files: mbox, Maildir and .eml, read a group of messages at a time.
 
+mod compression;
 mod folder_index;
 mod labels;
 mod maildir;
 mod mbox;
+mod message_file;
 mod mork;
 mod survey;
 mod takeout;
 
+pub use message_file::DECRYPTION_HINT;
 pub use survey::{MailFiles, SurveyError, survey};
 pub use takeout::{LabelError, LabelRule};
 
 use super::ImportError;
 use super::fetch::{GROUP_BYTES_MAX, GROUP_MAX};
-use super::message::{OldMessage, TOO_LARGE, header_date, left_behind};
+use super::message::{OldMessage, TOO_LARGE, begins_with_field, header_date, left_behind};
 use super::own_mailbox::OwnMailbox;
 use crate::imap::MESSAGE_MAX;
 use jiff::Timestamp;
+use message_file::{NotAMessage, read_message};
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
@@ -27,6 +31,8 @@ use thermidor_model::mail::imports::ImportCounts;
 pub enum FileReport<'a> {
     Progress(&'a ImportCounts),
     LeftBehind(&'a str),
+    /// What was just left behind is encrypted: see [`DECRYPTION_HINT`].
+    Encrypted,
     /// Worth knowing, but no failure.
     Note(&'a str),
 }
@@ -39,12 +45,13 @@ enum FileEntry {
     /// The mail program had deleted it, and not yet compacted the file.
     Deleted,
     Unreadable(String),
+    Encrypted(String),
     Note(String),
 }
 
 impl FileEntry {
     fn is_counted(&self) -> bool {
-        matches!(self, Self::Message(..) | Self::Unreadable(_))
+        matches!(self, Self::Message(..) | Self::Unreadable(_) | Self::Encrypted(_))
     }
 }
 
@@ -120,6 +127,10 @@ pub async fn copy_files(
                 FileEntry::Deleted => deleted += 1,
                 FileEntry::Note(what) => report(FileReport::Note(&what)),
                 FileEntry::Unreadable(what) => leave(what, counts, &mut report),
+                FileEntry::Encrypted(what) => {
+                    leave(what, counts, &mut report);
+                    report(FileReport::Encrypted);
+                }
             }
         }
         let copied = group.copy(own, round, counts, &mut report).await;
@@ -197,6 +208,9 @@ fn mbox_entries(
                     "going by its Content-Length, the `From ` lines in this message are part of its text";
                 remarks.push(FileEntry::Note(format!("{place}: {what}")));
             }
+            if !begins_with_field(&found.message.bytes) {
+                return Some(FileEntry::Unreadable(format!("{place}: what follows is no message")));
+            }
             let message = in_folder(file, found.message);
             let message = match (index.as_mut(), takeout::labels_of(&message.bytes)) {
                 (Some(index), _) => index.with_status(found.offset, message),
@@ -238,7 +252,7 @@ fn single(
     date: impl FnOnce(&[u8], Option<Timestamp>) -> Option<Timestamp>,
 ) -> FileEntry {
     let place = path.display().to_string();
-    match read_message(path) {
+    match message_and_time(path) {
         Ok((bytes, changed)) => entry(
             place,
             in_folder(
@@ -246,27 +260,18 @@ fn single(
                 OldMessage { flags, received: date(&bytes, changed), bytes, ..OldMessage::default() },
             ),
         ),
+        Err(e @ NotAMessage::Encrypted) => FileEntry::Encrypted(format!("{place}: {e}")),
         Err(e) => FileEntry::Unreadable(format!("{place}: {e}")),
     }
 }
 
-fn read_message(path: &Path) -> io::Result<(Vec<u8>, Option<Timestamp>)> {
+fn message_and_time(path: &Path) -> Result<(Vec<u8>, Option<Timestamp>), NotAMessage> {
     let file = File::open(path)?;
     let changed = Timestamp::try_from(file.metadata()?.modified()?).ok();
-    let mut bytes = Vec::new();
-    file.take(MESSAGE_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    if let Some(why) = survey::packing(&bytes) {
-        return Err(io::Error::other(why));
-    }
-    if bytes.len() <= MESSAGE_MAX {
-        let mut skipped = bytes.len() - mbox::without_preamble(&bytes).len();
-        if bytes[skipped..].starts_with(b"From ") {
-            skipped += bytes[skipped..].iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-        }
-        bytes.drain(..skipped);
-    }
-    Ok((bytes, changed))
+    Ok((read_message(&file)?, changed))
 }
 
+#[cfg(test)]
+mod dovecot_tests;
 #[cfg(test)]
 mod tests;

@@ -3,8 +3,10 @@
 use super::folder_index::FolderIndexes;
 use super::maildir::is_maildir;
 use super::mbox::{MboxReader, without_preamble};
+use super::message_file::{NotAMessage, has_only_carriage_returns, read_unpacked};
 use super::takeout::{LabelError, LabelRule, TakeoutLabels, labels_of};
 use crate::mail_import::folder_name;
+use crate::mail_import::message::is_message;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
@@ -13,10 +15,10 @@ use std::sync::OnceLock;
 use thermidor_model::restore_part::unescape_folder;
 
 const DEPTH_MAX: usize = 40;
-const START_BYTES: u64 = 4096;
+/// So much of a file is read to tell its kind. Some servers put long fields of their own first.
+const START_BYTES: u64 = 64 << 10;
 /// So many messages of an mbox tell whether it is a Takeout, in which not all have labels.
 const FIRST_MESSAGES: usize = 5;
-const NO_MAIL: &str = "it is neither an mbox nor a message";
 
 /// Indexes and settings that mail programs and servers keep beside the mail.
 const INDEX_ENDS: [&str; 8] = [".msf", ".dat", ".index", ".ids", ".cmeta", ".lock", ".plist", ".ini"];
@@ -295,50 +297,23 @@ fn kind(file: &Path, name: &str) -> io::Result<Option<MailFileKind>> {
     }
     let mut start = Vec::new();
     File::open(file)?.take(START_BYTES).read_to_end(&mut start)?;
-    if let Some(why) = packing(&start) {
-        return Err(io::Error::other(why));
-    }
     let text = without_preamble(&start);
-    let field = text.split(|byte| *byte == b':').next().unwrap_or_default();
-    let is_field = (1..text.len()).contains(&field.len())
-        && field.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte));
-    Ok(Some(if is_eml(name) {
-        MailFileKind::Single
-    } else if text.is_empty() {
+    if text.is_empty() && !is_eml(name) {
         return Ok(None);
-    } else if text.starts_with(b"From ") {
-        MailFileKind::Mbox
-    } else if is_field {
-        MailFileKind::Single
-    } else {
-        MailFileKind::Other(NO_MAIL.into())
-    }))
-}
-
-/// What to do with a file that begins so, if it can't be read as it is.
-pub(super) fn packing(start: &[u8]) -> Option<&'static str> {
-    let begins = |marks: &[&[u8]]| marks.iter().any(|mark| start.starts_with(mark));
-    let is_tar =
-        start.get(257..263).is_some_and(|mark| mark == b"ustar\0" || mark == b"ustar ") && start.contains(&0);
-    if is_tar
-        || begins(&[
-            b"PK\x03\x04",
-            b"\x1f\x8b",
-            b"BZh",
-            b"\xfd7zXZ",
-            b"7z\xbc\xaf",
-            b"\x28\xb5\x2f\xfd",
-            b"Rar!",
-        ])
-    {
-        Some("it is an archive: unpack it first")
-    } else if begins(&[b"!BDN", b"\xd0\xcf\x11\xe0"]) {
-        Some("it is in a format of Outlook: convert it to mbox or .eml first, a .pst with `readpst -r`")
-    } else if begins(&[b"\xff\xfe", b"\xfe\xff", b"F\0r\0"]) {
-        Some("it was saved as UTF-16: take the file as it was exported, or save it as UTF-8")
-    } else if start.contains(&b'\r') && !start.contains(&b'\n') {
-        Some("its lines end with CR alone: convert it first, with `tr '\\r' '\\n'`")
-    } else {
-        None
     }
+    if text.starts_with(b"From ") && !has_only_carriage_returns(text) {
+        return Ok(Some(if is_eml(name) { MailFileKind::Single } else { MailFileKind::Mbox }));
+    }
+
+    let unpacked = read_unpacked(&File::open(file)?, START_BYTES)?;
+    let text = without_preamble(&unpacked);
+    Ok(Some(match NotAMessage::of(&unpacked) {
+        _ if is_message(text) => MailFileKind::Single,
+        // Reading it gives the hint.
+        NotAMessage::Encrypted => MailFileKind::Single,
+        NotAMessage::Unknown if text.starts_with(b"From ") => {
+            MailFileKind::Other(NotAMessage::Archive.to_string())
+        }
+        why => MailFileKind::Other(why.to_string()),
+    }))
 }

@@ -26,7 +26,9 @@ fn placed(path: &Path) -> Vec<String> {
     let describe = |entry: FileEntry| match entry {
         FileEntry::Message(_, message) => format!("{} {}", message.folder, message.arguments().trim_end()),
         FileEntry::Deleted => "deleted".into(),
-        FileEntry::Unreadable(what) | FileEntry::Note(what) => what.replace(path.to_str().unwrap(), ""),
+        FileEntry::Unreadable(what) | FileEntry::Encrypted(what) | FileEntry::Note(what) => {
+            what.replace(path.to_str().unwrap(), "")
+        }
     };
     read(path).into_iter().map(describe).collect()
 }
@@ -333,4 +335,35 @@ fn what_is_no_mail_is_refused_with_what_to_do() {
         let refusal = survey(&dir.path().join(name)).unwrap_err().to_string();
         assert!(refusal.contains(words), "{refusal}");
     }
+}
+
+#[test]
+fn only_what_is_a_message_is_imported_wherever_it_lies() {
+    let messages = [
+        "Subject: a draft",
+        "X-Spam: no,\n really\nFrom : a@b\nbroken line\n\nnul \0 here\n",
+        ">From a@b Mon Mar  1 10:00:00 2021\nReceived: by c\n\n",
+    ];
+    let others = [
+        "",
+        "\0\0\0\0",
+        "UNHEARD-OF\x01\x02: \x03\nSubject: a\n",
+        "%PDF-1.7\nDate: today\n",
+        "name: value\nother: value\n\nSubject: in the body\n",
+        "Subject: \0\x01",
+        "2 M1e C5f8d\n\x01\x02N 0000\nSubject: in dbox\n",
+    ];
+    for name in ["cur/1614592800.M1.host:2,S", "one.eml", "loose"] {
+        for (text, is_message) in
+            messages.map(|it| (it, true)).into_iter().chain(others.map(|it| (it, false)))
+        {
+            let dir = tree(&[(name, text), ("other.eml", "Subject: other\n")]);
+            let count = read(dir.path()).iter().filter(|it| matches!(it, FileEntry::Message(..))).count();
+            assert_eq!(count, 1 + usize::from(is_message), "{name}: {text:?}");
+        }
+    }
+    let mbox =
+        "From a@b Mon Mar  1 10:00:00 2021\n\x01\x02\n\nFrom a@b Mon Mar  1 10:00:00 2021\nSubject: 2\n";
+    let found = placed(tree(&[("Inbox", mbox)]).path());
+    assert_begin(&found, &["/Inbox, line 1: what follows is no message", "INBOX ("]);
 }

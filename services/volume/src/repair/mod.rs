@@ -2,7 +2,9 @@
 //! snapshot. What can't be repaired is mounted as it is, because the rest of its files is still of use.
 //! While a volume is attached, a repair becomes due when the kernel finds damage or a person asks for a check.
 
+pub mod damaged_folder;
 mod ext4;
+pub mod lost_files;
 
 use crate::attachment::{AttachError, Attachment};
 use crate::control::Refused;
@@ -11,11 +13,15 @@ use crate::health::{Checked, Damage, FullCheck, Obstacle};
 use crate::image::Image;
 use crate::primary::Primary;
 use crate::role::{Process, Role};
+use crate::snapshot::Snapshot;
+use crate::snapshot::mount::MountedSnapshot;
 use crate::watched::{Watched, next_change};
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::error_chain::chain;
 use thermidor_host::threads::blocking;
+use thermidor_model::SnapshotName;
 use thermidor_replication::{EXTENT_BYTES, PrimaryEvent};
 
 const POLL: Duration = Duration::from_millis(100);
@@ -49,6 +55,15 @@ impl RepairState {
     }
 }
 
+/// What is needed to list the files that a run of e2fsck has lost.
+struct BeforeCheck {
+    snapshot: Arc<Snapshot>,
+    /// The snapshot of an attempt before, which has left the file system damaged.
+    earlier_attempt: Option<SnapshotName>,
+    /// `false`: e2fsck has found nothing, since another replica had the good block.
+    has_changed: bool,
+}
+
 /// One attach. Everything in it blocks.
 pub(crate) struct Repair<'a> {
     pub state: &'a Watched<RepairState>,
@@ -65,15 +80,23 @@ impl Repair<'_> {
             ext4::recorded_damage(self.image).map(|recorded| earlier.clone().unwrap_or(recorded));
         let mut is_due = asked.is_some() || damage == Some(Damage::Due);
         let mut is_tried = false;
+        let mut checked_since = None;
         loop {
             if is_due {
-                (damage, is_tried) = (self.repair()?.map(Damage::Unrepaired), true);
+                (damage, is_tried) = (self.repair(&mut checked_since)?.map(Damage::Unrepaired), true);
             }
             let repairs = self.primary.view().own_repairs;
             self.with_state(|state| state.repairs_at_mount = repairs);
             let refusal = match self.attachment.mount(self.primary) {
                 Err(e) if e.is_damage() && self.primary.serves() => e,
-                mounted => return mounted.map(|()| damage),
+                Err(e) => return Err(e),
+                Ok(()) => {
+                    // Before the service starts, and deletes files itself.
+                    if let Some(Err(e)) = checked_since.map(|before| self.list_lost_files(before)) {
+                        tracing::warn!(error = %chain(&e), "can't list the files that the repair has lost");
+                    }
+                    return Ok(damage);
+                }
             };
             self.attachment.places.detach()?;
             self.with_state(|state| state.is_found_here = true);
@@ -91,14 +114,14 @@ impl Repair<'_> {
         }
     }
 
-    /// Returns why it has not succeeded.
-    fn repair(&self) -> Result<Option<Obstacle>, AttachError> {
+    /// Returns why it has not succeeded. If e2fsck has run, `checked_since` is set to what came before.
+    fn repair(&self, checked_since: &mut Option<BeforeCheck>) -> Result<Option<Obstacle>, AttachError> {
         let (asked, is_found_here) = self.with_state(|state| {
             state.damage = Some(Damage::Repairing);
             (state.asked, state.is_found_here)
         });
         tracing::warn!(?asked, "repairing the file system");
-        let outcome = self.try_to_repair(asked, is_found_here);
+        let outcome = self.try_to_repair(asked, is_found_here, checked_since);
         // A device that was cut off says nothing about its file system.
         self.ensure_serving()?;
         tracing::warn!(?outcome, "the repair has ended");
@@ -110,7 +133,12 @@ impl Repair<'_> {
         Ok(outcome.err())
     }
 
-    fn try_to_repair(&self, asked: Option<FullCheck>, is_found_here: bool) -> Result<Checked, Obstacle> {
+    fn try_to_repair(
+        &self,
+        asked: Option<FullCheck>,
+        is_found_here: bool,
+        checked_since: &mut Option<BeforeCheck>,
+    ) -> Result<Checked, Obstacle> {
         let accept_loss = asked.is_some_and(|it| it.accept_loss);
         let mut differing = self.compare_replicas()?;
         // If the replicas differ in one place, and this one is damaged, the others are most likely right.
@@ -121,6 +149,7 @@ impl Repair<'_> {
         let (image, dir) = (self.image, &self.attachment.places.dir);
         let copy = |path: &_| image.copy_to(path, &|| self.primary.serves());
         let seems_sound = differing.is_empty() && !is_found_here && ext4::recorded_damage(image).is_none();
+        let earlier_attempt = self.snapshot_of_failed_attempt();
         let snapshot = match image.snapshots().take_before_repair(&image.origin(dir), copy) {
             Err(e) if !accept_loss => return Err(Obstacle::NoSnapshot(chain(&e))),
             taken => {
@@ -138,15 +167,51 @@ impl Repair<'_> {
         if !differing.is_empty() {
             return Err(Obstacle::ReplicasDiffer);
         }
-        match (ext4::e2fsck(&self.attachment.places, asked.is_some()).map_err(unfinished)?, asked) {
-            (Some(Checked::NoDamage), _) if seems_sound => {
-                snapshot.map_or(Ok(()), |it| image.snapshots().discard(&it)).map_err(unfinished)?;
-                Ok(Checked::NoDamage)
-            }
+
+        let checked = ext4::e2fsck(&self.attachment.places, asked.is_some()).map_err(unfinished)?;
+        if checked == Some(Checked::NoDamage) && seems_sound {
+            snapshot.map_or(Ok(()), |it| image.snapshots().discard(&it)).map_err(unfinished)?;
+            return Ok(Checked::NoDamage);
+        }
+        let has_changed = checked != Some(Checked::NoDamage);
+        *checked_since = snapshot.map(|snapshot| BeforeCheck { snapshot, earlier_attempt, has_changed });
+        match (checked, asked) {
             (Some(_), _) => Ok(Checked::Repaired),
             (None, None) => Err(Obstacle::NeedsFullCheck),
             (None, Some(_)) => Err(Obstacle::BeyondRepair(format!("see {}", dir.join("log").display()))),
         }
+    }
+
+    /// The last snapshot before a repair, if e2fsck has failed since.
+    fn snapshot_of_failed_attempt(&self) -> Option<SnapshotName> {
+        if ext4::recorded_damage(self.image) != Some(Damage::Unrepaired(Obstacle::NeedsFullCheck)) {
+            return None;
+        }
+        let all = self.image.snapshots().all().into_iter().map(|snapshot| snapshot.view());
+        all.filter(|view| view.before_repair).max_by_key(|view| view.taken_ms).map(|view| view.name)
+    }
+
+    /// Compares the mounted volume with the snapshot, and stores the result there.
+    fn list_lost_files(&self, before: BeforeCheck) -> io::Result<()> {
+        let places = &self.attachment.places;
+        let mut lost = Vec::new();
+        if before.has_changed {
+            let mut mounted = MountedSnapshot::make(before.snapshot.clone()).map_err(io::Error::other)?;
+            let compared = lost_files::compare(&mounted.point(), &places.mount(), || self.primary.serves());
+            mounted.unmount().or_else(|_| mounted.force_remove()).map_err(io::Error::other)?;
+            lost = compared?;
+        }
+        if let Some(why) = before.snapshot.lost() {
+            return Err(io::Error::other(format!("the snapshot was given up: {why}")));
+        }
+
+        // An attempt that failed half way may have deleted files too.
+        if let Some(earlier) = &before.earlier_attempt {
+            lost.extend(lost_files::read(places, earlier)?.unwrap_or_default());
+        }
+        lost.sort();
+        lost.dedup();
+        lost_files::write(places, before.snapshot.name(), &lost)
     }
 
     /// Runs a whole pass of the search for bit rot, and returns the extents in which the replicas still differ.

@@ -4,6 +4,7 @@ use super::mount::MountedSnapshot;
 use super::{Snapshot, SnapshotError, SnapshotView};
 use crate::attachment::AttachError;
 use crate::control::Refused;
+use crate::health::Damage;
 use crate::image::Image;
 use crate::primary::Primary;
 use crate::role::{Process, Role};
@@ -171,6 +172,7 @@ impl Process {
     pub(crate) async fn mount_snapshot(&self, name: &SnapshotName) -> Result<PathBuf, Refused> {
         let mut mounts = self.snapshots.lock().await;
         let snapshot = self.image()?.snapshots().get(name).map_err(|e| refused(&e))?;
+        self.ensure_no_repair_reads(&snapshot)?;
         if let Some(mounted) = mounts.get(name) {
             return Ok(mounted.point());
         }
@@ -184,6 +186,14 @@ impl Process {
         self.mounted.lock().insert(name.clone(), point.clone());
         mounts.insert(name.clone(), made);
         Ok(point)
+    }
+
+    /// A repair mounts its snapshot itself, to list what it has lost.
+    fn ensure_no_repair_reads(&self, snapshot: &Snapshot) -> Result<(), Refused> {
+        if snapshot.about.before_repair && self.repair.lock().damage == Some(Damage::Repairing) {
+            return Err(Refused::Failed("a repair is under way: wait until it has ended".into()));
+        }
+        Ok(())
     }
 
     /// Unmounts a snapshot; succeeds if it is not mounted.
@@ -214,6 +224,7 @@ impl Process {
         let mounts = self.snapshots.lock().await;
         let image = self.image()?;
         let snapshot = image.snapshots().find(name).map_err(|e| refused(&e))?;
+        self.ensure_no_repair_reads(&snapshot)?;
         if mounts.contains_key(name) {
             return Err(Refused::Failed(format!("the snapshot {name} is mounted: unmount it first")));
         }

@@ -10,10 +10,12 @@ mod copy_on_write;
 mod metadata;
 pub(crate) mod mount;
 mod overlay;
+mod purpose;
 
 pub use copy_on_write::PIECE_BYTES;
 pub(crate) use copy_on_write::{next_data, usable_space};
 pub use metadata::{SnapshotMethod, folder};
+pub use purpose::SnapshotPurpose;
 
 use crate::image::header::DATA_OFFSET;
 use copy_on_write::CopiedBlocks;
@@ -34,7 +36,7 @@ use thermidor_host::durable_file::remove_dir_if_there;
 use thermidor_model::{ReplicaId, SnapshotName};
 use thermidor_replication::Op;
 
-/// Limit of snapshots per replica.
+/// Limit of a replica's snapshots for each [`SnapshotPurpose`].
 pub const SNAPSHOTS_MAX: usize = 4;
 /// A snapshot this old is given up.
 pub const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -340,7 +342,10 @@ impl Snapshots {
         let io = |source| SnapshotError::Io { path: dir.clone(), source };
         {
             let known = self.known.lock();
-            let counts = |it: &&Arc<Snapshot>| it.lost().is_none() && !it.about.before_repair;
+            let purpose = SnapshotPurpose::of(name);
+            let counts = |it: &&Arc<Snapshot>| {
+                it.lost().is_none() && !it.about.before_repair && SnapshotPurpose::of(it.name()) == purpose
+            };
             match known.get(name) {
                 Some(old) if old.lost().is_none() => return Err(SnapshotError::Taken(name.clone())),
                 _ if known.values().filter(counts).count() >= SNAPSHOTS_MAX => {

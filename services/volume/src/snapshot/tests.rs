@@ -212,6 +212,10 @@ fn names_and_numbers_of_snapshots_are_limited() {
     let begin = |text| image.snapshots().begin(&name(text), &image.origin(dir.path())).unwrap_err();
     assert!(matches!(begin("a"), SnapshotError::Taken(_)));
     assert!(matches!(begin("e"), SnapshotError::TooMany));
+    for own in [SnapshotPurpose::backup_name(1), SnapshotPurpose::export_name(1), "update-1-1".into()] {
+        let taken = image.snapshots().begin(&name(&own), &image.origin(dir.path())).unwrap();
+        image.snapshots().discard(&taken).unwrap();
+    }
     remove_for_replica(dir.path(), ReplicaId(2)).unwrap();
     assert!(folder(dir.path()).join("a").exists(), "of another replica");
     remove_for_replica(dir.path(), ReplicaId(1)).unwrap();

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use thermidor_model::NodeId;
 use thermidor_volume::health::{Checked, Damage, FullCheck, Health, Obstacle};
+use thermidor_volume::repair::lost_files;
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
@@ -21,9 +22,7 @@ fn inbox(home: &Home) -> u64 {
     std::fs::create_dir(mount.join("inbox")).unwrap();
     deliver(&mount.join("inbox"), 0..3).unwrap();
     home.detach(1).unwrap();
-    let image = format!("{}?offset={MIB}", home.radiators[&1].places.image().display());
-    let said = Command::new("debugfs").args(["-R", "bmap /inbox 0", &image]).output().unwrap();
-    MIB + BLOCK * String::from_utf8(said.stdout).unwrap().trim().parse::<u64>().unwrap()
+    MIB + BLOCK * debugfs(home, "bmap /inbox 0").trim().parse::<u64>().unwrap()
 }
 
 fn overwrite(home: &Home, nodes: &[NodeId], at: u64, bytes: &[u8]) {
@@ -54,6 +53,43 @@ fn restart(home: &Home, from: NodeId, on: NodeId) -> (PathBuf, Option<Damage>) {
 
 fn ask_for_full_check(home: &Home, node: NodeId, accept_loss: bool) {
     home.wait(home.radiators[&node].control.full_check(FullCheck { accept_loss })).unwrap();
+}
+
+/// What the last repair on a radiator has lost.
+fn lost(home: &Home, node: NodeId) -> Vec<String> {
+    let snapshot = home.status(node).health.snapshots.pop().unwrap();
+    let list = lost_files::read(&home.radiators[&node].places, &snapshot).unwrap().unwrap();
+    list.iter().map(ToString::to_string).collect()
+}
+
+fn debugfs(home: &Home, request: &str) -> String {
+    let image = format!("{}?offset={MIB}", home.radiators[&1].places.image().display());
+    String::from_utf8(Command::new("debugfs").args(["-R", request, &image]).output().unwrap().stdout).unwrap()
+}
+
+#[test]
+fn a_repair_lists_exactly_the_files_whose_inodes_were_destroyed() {
+    let home = Home::at_pace(207, 1, SIZE, &[], NEVER);
+    inbox(&home);
+    deliver(&home.attach(1).unwrap().join("inbox"), 3..20).unwrap();
+    home.detach(1).unwrap();
+    let place = debugfs(&home, "imap /inbox/letter10");
+    let block: u64 =
+        place.split("located at block ").nth(1).unwrap().split(',').next().unwrap().parse().unwrap();
+    overwrite(&home, &[1], MIB + BLOCK * block, &[7; BLOCK as usize]);
+
+    read(&home.attach(1).unwrap().join("inbox/letter10")).unwrap_err();
+    home.until("the damage is noticed", || home.status(1).health.damage.is_some());
+    if restart(&home, 1, 1).1.is_some() {
+        ask_for_full_check(&home, 1, false);
+    }
+    let (mount, left) = restart(&home, 1, 1);
+    assert_eq!(left, None);
+    let mut gone =
+        Vec::from_iter((0..20).map(|n| format!("inbox/letter{n}")).filter(|it| !mount.join(it).exists()));
+    gone.sort();
+    assert!(gone.contains(&"inbox/letter10".to_owned()), "{gone:?}");
+    assert_eq!(lost(&home, 1), gone);
 }
 
 #[test]
@@ -93,6 +129,7 @@ fn a_block_that_e2fsck_could_not_repair_comes_from_the_other_replica() {
     assert_eq!(left, None);
     has_all(&mount.join("inbox"), 0..3);
     assert!(!home.status(1).health.has_stale_cache);
+    assert_eq!(lost(&home, 1), [""; 0]);
 }
 
 #[test]
@@ -124,6 +161,7 @@ fn severe_damage_is_tried_once_and_then_waits_for_a_full_check() {
     ask_for_full_check(&home, 2, false);
     let (mount, left) = restart(&home, 2, 2);
     assert_eq!(left, None);
+    assert_eq!(lost(&home, 2), ["inbox/ (may lack files)"]);
     let found = std::fs::read_dir(mount.join("lost+found")).unwrap();
     let mut letters: Vec<String> = found.map(|entry| read(&entry.unwrap().path()).unwrap()).collect();
     letters.sort();

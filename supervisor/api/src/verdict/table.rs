@@ -240,12 +240,15 @@ table! {
         "run the `thermidor volume repair {}` command that `thermidor status` gives";
     VolumeRepaired: "Check {} for missing files", "Vérifiez qu’il ne manque rien dans {}", "Prüfe {} auf fehlende Dateien",
         "Its file system was repaired, and the snapshot from before takes up space.",
-        "restore what is missing, then run `thermidor volume rm-snapshot {} SNAPSHOT`";
+        "restore what is missing from the backup that the details name, then run `thermidor volume rm-snapshot {} SNAPSHOT`";
 
     // Backups and friends
     BackupAtRisk: "Backups need attention: {}", "Sauvegardes à vérifier : {}", "Backups müssen geprüft werden: {}",
         "You can't rely on these backups until this is fixed.",
         "fix the cause in the details, then run `thermidor backup run`";
+    BackupUntested: "Backups can't be tested", "Les sauvegardes ne peuvent pas être testées", "Backups können nicht getestet werden",
+        "Backups are still made and verified, but no restore of them is tried.",
+        "fix the cause in the details, then run `thermidor backup check --drill`";
     RestoreStuck: "The restore of {} is stuck", "La restauration de {} est bloquée", "Die Wiederherstellung von {} hängt",
         "The home keeps trying.",
         "fix the cause in the details, such as an unplugged disk or a volume that is too small";

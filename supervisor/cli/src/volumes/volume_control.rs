@@ -3,18 +3,22 @@
 use crate::arguments::refused;
 use crate::backups::restore::mail_devices::before_loss;
 use crate::console::output::ensure_confirmed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_api::format::bytes;
-use thermidor_api::repair::{checked_text, damage_problem, snapshot_problem};
+use thermidor_api::repair::{RepairProgress, checked_text, damage_problem};
+use thermidor_api::repair_losses::{losses_text, restore_advice};
 use thermidor_api::status::{HomeStatus, Trimmed};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
+use thermidor_model::kept_backups::KeepReason;
 use thermidor_model::spec::unknown_name_hint;
-use thermidor_model::{RadiatorName, VolumeName};
-use thermidor_volume::health::{Damage, FullCheck};
+use thermidor_model::{RadiatorName, ServiceName, State, VolumeName};
+use thermidor_volume::health::{Checked, Damage, FullCheck};
 use thermidor_volume::image::header::DATA_OFFSET;
 
 const REPAIR_POLL: Duration = Duration::from_millis(500);
+/// How long the daemon may take to have the last backup kept.
+const KEEPING_MAX: Duration = Duration::from_secs(15);
 
 pub fn trim(paths: &Paths, volume: VolumeName) -> Result<(), CommandError> {
     let done: Trimmed = client::ask(paths, request::Trim { volume: volume.clone() })?;
@@ -110,8 +114,7 @@ pub fn repair(paths: &Paths, volume: &VolumeName, accept_loss: bool) -> Result<(
                         now.radiator
                     );
                 }
-                snapshot_problem(volume, &now.radiator, &now.health).inspect(|it| eprintln!("note: {it}"));
-                return Ok(());
+                return if checked == Checked::Repaired { print_losses(paths, volume, &now) } else { Ok(()) };
             }
             _ => {
                 let text =
@@ -119,5 +122,52 @@ pub fn repair(paths: &Paths, volume: &VolumeName, accept_loss: bool) -> Result<(
                 return Err(CommandError::new(text).with_hint("run this command again"));
             }
         }
+    }
+}
+
+/// Lists what a repair has lost, and says how to get it back.
+fn print_losses(paths: &Paths, volume: &VolumeName, repaired: &RepairProgress) -> Result<(), CommandError> {
+    let RepairProgress { radiator, service, health, .. } = repaired;
+    let state = state_with_kept_backup(paths, volume, service)?;
+    let epoch = state.volumes.get(volume).map(|record| record.epoch);
+    let losses = repaired.losses.as_ref().filter(|losses| Some(losses.epoch) == epoch);
+
+    match losses.filter(|losses| losses.count > 0) {
+        Some(losses) => {
+            println!("Lost by the repair: {}", losses.count);
+            losses.first.iter().for_each(|file| println!("  {file}"));
+            if losses.count > losses.first.len() {
+                println!("{} on {radiator} lists the others.", losses.list.display());
+            }
+        }
+        None => println!("{}.", losses_text(losses, radiator)),
+    }
+    match restore_advice(&state, volume, losses) {
+        Some(advice) => eprintln!("{advice}."),
+        None => eprintln!("The home knows of no backup of {service} from before the repair."),
+    }
+    if let Some(name) = health.snapshots.last() {
+        eprintln!(
+            "Once you miss nothing, run `thermidor volume rm-snapshot {volume} {name} --on {radiator}`."
+        );
+    }
+    Ok(())
+}
+
+/// A quick repair can end before the daemon has had the last backup kept.
+fn state_with_kept_backup(
+    paths: &Paths,
+    volume: &VolumeName,
+    service: &ServiceName,
+) -> Result<State, CommandError> {
+    let began = Instant::now();
+    loop {
+        let state: State = client::ask(paths, request::State)?;
+        let epoch = state.volumes.get(volume).map_or(0, |record| record.epoch);
+        let is_pending = state.needs_keeping(service, &KeepReason::Repair { volume: volume.clone(), epoch });
+        if !is_pending || began.elapsed() > KEEPING_MAX {
+            return Ok(state);
+        }
+        std::thread::sleep(REPAIR_POLL);
     }
 }

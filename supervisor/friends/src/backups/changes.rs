@@ -9,6 +9,7 @@ use thermidor_api::CommandError;
 use thermidor_api::backups::{BackupChange, ChangeRequest, StartedTasks};
 use thermidor_api::format::timestamp;
 use thermidor_backup::job::{Forget, Repaired};
+use thermidor_backup::restic::Snapshot;
 use thermidor_backup::schedule::JobKey;
 use thermidor_model::backup::{BackupFailure, BackupRecord, Subject};
 use thermidor_model::name::UnixMs;
@@ -76,17 +77,6 @@ fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, 
     if matches!(subject, Subject::Service(service) if state.is_restoring(service)) {
         return Err(CommandError::new(format!("{subject} is being restored from its backups"))
             .with_hint("`thermidor status` shows the restore; run the command again afterwards"));
-    }
-    let is_unrestored =
-        matches!(subject, Subject::Service(service) if state.unrestored_since(service).is_some());
-    if is_unrestored && matches!(asked.change, BackupChange::Repair) {
-        return Err(CommandError::new(format!(
-            "{subject} was never restored after the home's recovery, and a repair would delete its damaged backups"
-        ))
-        .with_hint(format!(
-            "restore it first: `thermidor restore {subject}`, with `--from OTHER` for another friend's backup, or with \
-             `--accept-damaged` to do without the damaged files; `--to FOLDER` saves what is intact"
-        )));
     }
     let pairs: Vec<JobKey> = match &asked.at {
         // Also without a record: a friend keeps what it had before the homes were paired again.
@@ -178,7 +168,7 @@ pub(super) fn ways_to_room(state: &State) -> Vec<Problem> {
     left.map(words).collect()
 }
 
-fn date(at: UnixMs) -> String {
+pub(super) fn date(at: UnixMs) -> String {
     let local = timestamp(at).map(|at| at.to_zoned(jiff::tz::TimeZone::system()));
     local.map_or_else(|| "an unknown time".into(), |at| at.strftime("%Y-%m-%d %H:%M").to_string())
 }
@@ -191,31 +181,35 @@ pub(super) async fn tell_forgotten(node: &Node, pair: &JobKey, what: Forget) {
         }
         Forget::Everything => format!("all backups of {subject}"),
         Forget::Before(time) => {
-            format!("the backups of {subject} from before {}, except the newest,", date(time))
+            format!("the backups of {subject} from before {}, except the newest and kept ones,", date(time))
         }
         Forget::Rest => return,
     };
     tell_of_change(node, pair, format!("{which} at {friend} were deleted, as requested")).await;
 }
 
-pub(super) async fn tell_repaired(node: &Node, pair: &JobKey, repaired: &Repaired, is_done: bool) {
-    if is_done || !repaired.lost_snapshots.is_empty() {
-        tell_of_change(node, pair, repaired_text(pair, repaired)).await;
-    }
+/// `damaged` has the snapshots there that lack files, the oldest first.
+pub(super) async fn tell_repaired(node: &Node, pair: &JobKey, repaired: &Repaired, damaged: &[Snapshot]) {
+    let (subject, friend) = pair;
+    let damaged = Vec::from_iter(damaged.iter().map(|it| it.time.as_millisecond().try_into().ok()));
+    let text = format!(
+        "repair of {subject} at {friend}: damaged files: {}; backups that lack some files: {}; backups of which nothing \
+         is left: {}",
+        repaired.damaged_files,
+        count_with_dates(&damaged),
+        count_with_dates(&repaired.lost_snapshots)
+    );
+    tell_of_change(node, pair, text).await;
 }
 
-fn repaired_text((subject, friend): &JobKey, repaired: &Repaired) -> String {
-    let times: Vec<UnixMs> = repaired.lost_snapshots.iter().flatten().copied().collect();
-    let when = match times[..] {
+/// How many snapshots there are, and of when, given their times as far as these are known.
+fn count_with_dates(times: &[Option<UnixMs>]) -> String {
+    let when = match Vec::from_iter(times.iter().flatten().copied())[..] {
         [] => String::new(),
         [one] => format!(", of {}", date(one)),
         [first, .., last] => format!(", from {} to {}", date(first), date(last)),
     };
-    format!(
-        "repair of {subject} at {friend}: damaged files: {}; backups that could not be healed and were deleted: {}{when}",
-        repaired.damaged_files,
-        repaired.lost_snapshots.len()
-    )
+    format!("{}{when}", times.len())
 }
 
 async fn tell_of_change(node: &Node, (subject, friend): &JobKey, text: String) {
@@ -282,16 +276,5 @@ mod tests {
         let [way] = &ways_to_room(&state)[..] else { panic!("only films is left over") };
         assert!(way.to_string().contains("`thermidor backup forget films --at alice`"), "{way}");
         assert_eq!(way.command, None, "it deletes backups, so a person has to read the hint");
-    }
-
-    #[test]
-    fn a_service_that_was_never_restored_is_not_repaired() {
-        let mut state = with_films();
-        state.unrestored.insert(ServiceName::new("mail").unwrap(), 5);
-        let asked =
-            ChangeRequest { subject: service("mail"), at: None, change: BackupChange::Repair, dry_run: true };
-        let refused = pairs_to_change(&state, &asked).unwrap_err();
-        assert!(refused.text.contains("was never restored"), "{}", refused.text);
-        assert!(refused.hint.unwrap().contains("--accept-damaged"));
     }
 }

@@ -183,6 +183,15 @@ pub async fn list(node: &Node) -> Result<BackupList, CommandError> {
         }
         list.items.push(line);
     }
+    for subject in state.backups.keys() {
+        let has_backups =
+            list.items.iter().any(|line| line.subject == subject.as_str() && line.made_ms.is_some());
+        if let (Subject::Service(service), true) = (subject, has_backups) {
+            let kept = state.kept_backups_of(subject);
+            list.kept.extend(kept.iter().map(|kept| (subject.to_string(), kept.describe(service))));
+        }
+    }
+    list.kept.dedup();
     for (radiator, said) in answers {
         match said {
             Ok(doing) => mark(&mut list, doing),

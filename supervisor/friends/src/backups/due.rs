@@ -12,6 +12,7 @@ use thermidor_backup::schedule::{
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupMode, BackupRecord, Subject};
 use thermidor_model::state::State;
+use thermidor_volume::snapshot::SNAPSHOTS_MAX;
 
 /// How often a vault is asked whether it accepts the rest of a deletion.
 const REST_EVERY: Duration = Duration::from_secs(6 * 3600);
@@ -62,8 +63,11 @@ impl ScheduleInputs<'_> {
         for admitted in admit(self.waiting(), self.running()) {
             let Decision { subject, task, .. } = admitted.decision.clone();
             let is_requested = self.queue.next_request(&pair_of(&admitted.decision)) == Some(task);
+            // A backup and a repair that begin together take a snapshot each.
+            let taken = runs.iter().filter(|run| run.subject == subject && run.task.needs_source()).count();
             match runs.iter_mut().find(|run| run.subject == subject && run.task == task) {
                 Some(run) => run.friends.push((admitted, is_requested)),
+                None if task.needs_source() && taken >= self.free_snapshots(&subject) => {}
                 None => runs.push(Run { subject, task, friends: vec![(admitted, is_requested)] }),
             }
         }
@@ -113,6 +117,9 @@ impl ScheduleInputs<'_> {
         {
             return false;
         }
+        if decision.task.needs_source() && self.free_snapshots(&decision.subject) == 0 {
+            return false;
+        }
         // A task that began before its service got another name still uses the folder.
         let folder = self.state.backup_folder(&decision.subject);
         !self
@@ -120,6 +127,16 @@ impl ScheduleInputs<'_> {
             .running
             .iter()
             .any(|((_, friend), running)| *friend == decision.friend && running.folder == folder)
+    }
+
+    /// How many more runs can take a snapshot of a subject now. The others wait, and then share one.
+    fn free_snapshots(&self, subject: &Subject) -> usize {
+        let Subject::Service(service) = subject else { return usize::MAX };
+        if self.state.volumes_of(service).all(|(_, volume)| volume.driver.is_folder()) {
+            return usize::MAX;
+        }
+        let used = self.queue.snapshot_users.get(self.state.backup_folder(subject));
+        SNAPSHOTS_MAX.saturating_sub(used.copied().unwrap_or_default())
     }
 
     fn scheduled(
@@ -249,6 +266,18 @@ mod tests {
         queue.request(mail_at("alice"), Task::Prove);
         queue.request(mail_at("alice"), Task::TestRestore);
         assert_eq!(begun(&state, &queue, 1, &[]), ["Prove mail alice"]);
+    }
+
+    #[test]
+    fn a_backup_waits_until_a_snapshot_is_free() {
+        let (state, queue) = (two_friends([2 * HOUR, 0]), super::super::BackupQueue::default());
+        queue.lock().request(mail_at("carol"), Task::Repair);
+        let mut slots = Vec::from_iter((0..SNAPSHOTS_MAX).map(|_| queue.take_snapshot_slot("mail")));
+        assert_eq!(begun(&state, &queue.lock(), 1, &[]), [""; 0]);
+        slots.pop();
+        assert_eq!(begun(&state, &queue.lock(), 1, &[]), ["Repair mail carol"]);
+        slots.pop();
+        assert_eq!(begun(&state, &queue.lock(), 1, &[]), ["Repair mail carol", "Backup mail alice"]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod commands;
 mod due;
 mod folder_copy;
 mod holds;
+mod kept;
 pub mod lateness;
 mod problems;
 pub(crate) mod queue;
@@ -22,6 +23,7 @@ pub(super) use commands::running;
 pub use commands::{BackupRequest, answer, list, start_backups};
 pub use holds::{HoldRequest, Holds};
 pub use problems::backup_statuses;
+pub use test_restore::untested_problem;
 pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 
 use due::ScheduleInputs;

@@ -32,6 +32,8 @@ pub struct QueueState {
     pub left: BTreeMap<JobKey, Instant>,
     /// The names of the snapshots that running backups read.
     pub snapshots: BTreeSet<SnapshotName>,
+    /// How many jobs use snapshots of each service, by the name of its folder.
+    pub snapshot_users: BTreeMap<String, usize>,
     /// Locked while the volumes of a service are captured.
     pub capturing: BTreeMap<ServiceName, Arc<tokio::sync::Mutex<()>>>,
     /// No test restore has left anything behind.
@@ -76,7 +78,27 @@ pub(crate) struct RunningTask {
 /// How the last task of a pair ended here: when, Unix ms, and why it failed.
 pub(crate) type TaskEnd = (u64, Option<String>);
 
+/// One of the few snapshots that backups may have of a service's volumes at a time. It is free again once this is dropped.
+pub(super) struct SnapshotSlot {
+    queue: BackupQueue,
+    folder: String,
+}
+
+impl Drop for SnapshotSlot {
+    fn drop(&mut self) {
+        let mut inner = self.queue.lock();
+        inner.snapshot_users.entry(self.folder.clone()).and_modify(|count| *count -= 1);
+        inner.snapshot_users.retain(|_, count| *count > 0);
+        self.queue.wake.notify_one();
+    }
+}
+
 impl BackupQueue {
+    pub(super) fn take_snapshot_slot(&self, folder: &str) -> SnapshotSlot {
+        *self.lock().snapshot_users.entry(folder.to_owned()).or_default() += 1;
+        SnapshotSlot { queue: self.clone(), folder: folder.to_owned() }
+    }
+
     pub async fn restic(&self, paths: &Paths) -> Result<&Restic, ResticError> {
         let cache = paths.data.join("backup").join("cache");
         self.restic.get_or_try_init(|| Restic::find(ResticSettings::new(cache))).await

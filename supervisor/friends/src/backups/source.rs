@@ -16,9 +16,8 @@ use thermidor_radiator::volumes::write_back;
 use thermidor_raft::StateWatch;
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::host_path::Folder;
+use thermidor_volume::snapshot::SnapshotPurpose;
 
-/// Prefix of the snapshots that backups take: each backup removes those that no other one reads.
-const PREFIX: &str = "backup-";
 /// How long a service may be held for snapshots. On a standby each waits a few seconds for a flush.
 const SNAPSHOTS_MAX: Duration = Duration::from_secs(20);
 
@@ -60,7 +59,7 @@ impl BackupSource {
         let taken = unix_ms();
         let mut number = taken;
         let name = loop {
-            let name = SnapshotName::new(format!("{PREFIX}{number}"))?;
+            let name = SnapshotName::new(SnapshotPurpose::backup_name(number))?;
             if queue.lock().snapshots.insert(name.clone()) {
                 break name;
             }
@@ -158,7 +157,7 @@ impl BackupSource {
     async fn remove_unused_snapshots(&self, control: &VolumeControl) -> anyhow::Result<()> {
         for left in control.snapshots().await? {
             let is_read = self.queue.lock().snapshots.contains(&left.name);
-            if left.name.as_str().starts_with(PREFIX) && !is_read {
+            if SnapshotPurpose::of(&left.name) == SnapshotPurpose::Backup && !is_read {
                 remove(control, left.name).await;
             }
         }

@@ -148,6 +148,6 @@ async fn forget_shares(
         folder_name: folder.to_string(),
         challenges: challenge_file(&backups.paths.data, folder.as_str(), friend),
     };
-    let mut record = round.forget(Forget::Everything, None, &BackupRecord::default(), unix_ms).await;
+    let mut record = round.forget(Forget::Everything, &[], &BackupRecord::default(), unix_ms).await;
     record.failure.take().map_or(Ok(record), |failure| Err(anyhow::Error::msg(failure.why)))
 }

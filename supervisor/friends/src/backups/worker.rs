@@ -2,17 +2,16 @@
 //! free for its next task as soon as it is done, however long the others take.
 
 use super::due::{Run, is_wanted};
-use super::queue::{BackupQueue, RunningTask};
+use super::queue::{BackupQueue, RunningTask, SnapshotSlot};
 use super::source::BackupSource;
 use super::stage::BackupStage;
 use super::wanted::{content_hash, declared, wanted_backups};
-use super::{Backups, changes, spread, test_restore};
+use super::{Backups, changes, kept, spread, test_restore};
 use crate::friends::spread_connection::{connect_to_place, connect_to_spread};
 use crate::friends::vault_connection::{confirmation_hint, connect_to_vault, passes_of};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::backups::DeletedBackups;
-use thermidor_api::format::timestamp;
 use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
 use thermidor_backup::schedule::{JobKey, Task, settle};
@@ -43,6 +42,7 @@ pub struct BackupJob {
     subject: Subject,
     task: Task,
     pairs: Vec<PairTask>,
+    _slot: Option<SnapshotSlot>,
 }
 
 /// The task at one friend. It counts as running until this is dropped.
@@ -98,7 +98,8 @@ impl BackupJob {
                 queue,
             });
         }
-        Self { subject, task, pairs }
+        let _slot = task.needs_source().then(|| queue.take_snapshot_slot(folder));
+        Self { subject, task, pairs, _slot }
     }
 
     /// Runs the task and records the results in the home's state.
@@ -190,7 +191,13 @@ impl PairTask {
                 was: Box::new(was.clone()),
                 record: Box::new(record.clone()),
             };
-            match node.propose(command, within(NOTE_MAX)).await {
+            let proposed = async {
+                if let Some(keep) = kept::before_shrinking(&self.subject, friend, was, &record) {
+                    node.propose(keep, within(NOTE_MAX)).await?;
+                }
+                node.propose(command, within(NOTE_MAX)).await
+            };
+            match proposed.await {
                 Ok(Outcome::Refused(why)) => {
                     // It was recorded before the answer was lost, or the friend was removed meanwhile.
                     tracing::info!(
@@ -298,7 +305,7 @@ impl JobContext<'_> {
                     }
                 }
                 let before = round.snapshot_count().await.ok();
-                let mut record = round.forget(what, lost_at(state, &pair.subject), was, unix_ms).await;
+                let mut record = round.forget(what, &kept::cutoffs(state, &pair.subject), was, unix_ms).await;
                 // A vault deletes at most half of a home's data at a time. The other shares follow like the rest of a copy.
                 record.tidied = shares.tidied.or(record.tidied);
                 let count = before
@@ -344,9 +351,7 @@ impl JobContext<'_> {
             progress: &pair.progress,
         };
         let mut record = if pair.task == Task::Repair {
-            let (record, repaired) = round.repair(&files, was, unix_ms).await;
-            changes::tell_repaired(node, &pair.key(), &repaired, record.failure.is_none()).await;
-            record
+            repair(node, round, &files, was).await
         } else if matches!(&pair.subject, Subject::Service(service) if state.is_restoring(service))
             || connection.spread().is_some_and(|server| !server.may_prune())
         {
@@ -357,6 +362,9 @@ impl JobContext<'_> {
                 .back_up_and_tidy(&files, &retention_policy(state, &pair.subject, &pair.friend), was, unix_ms)
                 .await
         };
+        if let Err(e) = kept::name_backup_before_rescue(node, state, round, was, &record).await {
+            tracing::warn!(subject = %pair.subject, "can't look for the last backup before the rescue: {e}");
+        }
         // Once a day.
         if record.tidied != was.tidied
             && let Err(e) = warn_of_spoiled_links(node, self.restic, &pair.subject, &stage.dir).await
@@ -475,6 +483,29 @@ impl JobContext<'_> {
     }
 }
 
+/// Repairs a repository, and records what has become of its backups.
+async fn repair(
+    node: &Node,
+    round: &VaultJob<'_>,
+    files: &FrozenFiles<'_>,
+    was: &BackupRecord,
+) -> BackupRecord {
+    let (record, repaired) = round.repair(files, was, unix_ms).await;
+    if record.failure.is_some() && repaired.lost_snapshots.is_empty() {
+        return record;
+    }
+    let told = async {
+        let damaged = round.damaged_snapshots().await?;
+        changes::tell_repaired(node, &(round.subject.clone(), round.vault.clone()), &repaired, &damaged)
+            .await;
+        kept::follow_replacements(node, round, &damaged).await
+    };
+    if let Err(e) = told.await {
+        tracing::warn!(subject = %round.subject, ?repaired, "can't record the result of a repair: {e:#}");
+    }
+    record
+}
+
 /// The failure of a backup whose snapshot has ended after that time. restic takes the files for unreadable, but no
 /// person is needed: a snapshot lasts a day, and a first upload may take weeks.
 fn failure_after_loss(was: &BackupRecord, loss: String, lasted: Duration) -> Option<BackupFailure> {
@@ -491,7 +522,7 @@ fn retention_policy(state: &State, subject: &Subject, at: &HomeName) -> Retentio
     let awaits_export =
         *subject != Subject::HomeItself && !state.backup_record(&Subject::HomeItself, at).old_keys.is_empty();
     RetentionPolicy {
-        before: lost_at(state, subject).and_then(timestamp),
+        kept: kept::cutoffs(state, subject),
         pause_max_ms: state.is_place(at).then(|| longest_pause_ms(state, subject)),
         old_keys: state.is_place(at) && (awaits_export || state.accepts_only_old_kit(at)),
         ..RetentionPolicy::default()
@@ -502,12 +533,6 @@ fn retention_policy(state: &State, subject: &Subject, at: &HomeName) -> Retentio
 fn longest_pause_ms(state: &State, subject: &Subject) -> u64 {
     let own = declared(state).find(|(name, _)| name.as_str() == subject.as_str());
     own.map_or(HOME_EVERY_MS, |(_, spec)| spec.every_ms) + 24 * 3_600_000
-}
-
-/// Until when backups contained what a service has not got back since the home was recovered.
-fn lost_at(state: &State, subject: &Subject) -> Option<UnixMs> {
-    let Subject::Service(service) = subject else { return None };
-    state.unrestored_since(service)
 }
 
 /// Warns of symbolic links that the installed restic can't store. No proof would notice them.

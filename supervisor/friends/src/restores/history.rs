@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::backups::{BackupHistory, StoredBackupLine};
+use thermidor_backup::restic::kept_snapshots;
 use thermidor_backup::vault::BlobName;
 use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_model::State;
@@ -77,6 +78,10 @@ impl Restores {
                 Some(format!("some backups at {friend} are not counted yet: the same command continues"))
             }
         };
+        let kept = state.kept_backups_of(subject).into_iter().map(|kept| {
+            (kept_snapshots(&backups.snapshots, &[kept.before], |it| backups.is_complete(it)), kept)
+        });
+        let kept = Vec::from_iter(kept);
         let (mut items, mut before) = (Vec::new(), None);
         for snapshot in &backups.snapshots {
             let recorded = snapshot.summary.map(|summary| (summary.files, summary.bytes));
@@ -90,6 +95,12 @@ impl Restores {
                 bytes,
                 files_change: files.zip(before).map(|(now, before): (u64, u64)| now as i64 - before as i64),
                 order: snapshot.order(),
+                damaged: snapshot.is_damaged(),
+                kept: kept
+                    .iter()
+                    .filter(|(all, _)| all.contains(&snapshot))
+                    .map(|(_, it)| it.clone())
+                    .collect(),
             });
             before = files;
         }
@@ -101,7 +112,7 @@ impl Restores {
 /// others from being counted.
 async fn count(backups: &FriendBackups, counts: &mut Counts) -> anyhow::Result<()> {
     let mut result = Ok(());
-    for snapshot in backups.snapshots.iter().rev().filter(|snapshot| snapshot.summary.is_none()) {
+    for snapshot in backups.snapshots.iter().rev().filter(|it| it.summary.is_none() && !it.is_damaged()) {
         let tree = tree_of(snapshot)?;
         if counts.contains_key(&tree) {
             continue;

@@ -25,9 +25,18 @@ fn bars(days: [Option<bool>; DAYS_SHOWN]) -> Markup {
 fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Markup {
     html! {
         @if let Some(test) = &row.line.drill {
-            p.proof {
+            @let when = scene.when(Some(test.at_ms));
+            @let is_bad = test.failure.is_some() && !test.inconclusive;
+            p.proof.bad[is_bad] {
                 (icon(if test.failure.is_some() { "warn" } else { "check" }))
-                span { "Test restore of " (row.line.subject) ", " (scene.when(Some(test.at_ms))) ": " (test.text) }
+                span {
+                    "Test restore of " (row.line.subject) ", " (when) ": "
+                    @match &test.failure {
+                        Some(why) if is_bad => { b { "failed" } ": " (why) }
+                        Some(why) => { "not possible, which says nothing about the backup: " (why) }
+                        None => (test.text),
+                    }
+                }
             }
         }
     }
@@ -38,8 +47,9 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
     let mut friends = BTreeMap::<&str, Vec<&BackupRow>>::new();
     let of_services = scene.view.backups.iter().filter(|row| scene.view.apps.contains_key(&row.line.subject));
     of_services.clone().for_each(|row| friends.entry(&row.line.friend).or_default().push(row));
-    let tested = of_services
-        .max_by_key(|row| row.line.drill.as_ref().map(|test| (test.failure.is_some(), test.at_ms)));
+    let tested = of_services.max_by_key(|row| {
+        row.line.drill.as_ref().map(|test| (test.failure.is_some(), !test.inconclusive, test.at_ms))
+    });
     html! {
         @if let Some(tested) = tested {
             section #backups .card lang="en" {
@@ -50,10 +60,8 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
                             span.tile { (icon("home")) }
                             span {
                                 b { (friend) }
-                                small {
-                                    @if rows.iter().any(|row| row.line.failure.is_some()) { "Failing" }
-                                    @else { "Last complete: " (scene.when(rows.iter().map(|row| row.line.made_ms).min().flatten())) }
-                                }
+                                @if rows.iter().any(|row| row.line.failure.is_some()) { small.bad { b { "Failing" } } }
+                                @else { small { "Last complete: " (scene.when(rows.iter().map(|row| row.line.made_ms).min().flatten())) } }
                             }
                             (bars(std::array::from_fn(|day| rows.iter().filter_map(|row| row.days[day]).min())))
                         } }
@@ -68,7 +76,10 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
 pub(super) fn screen(scene: &Scene<'_>) -> Markup {
     let is_of_backups = |it: &thermidor_model::Problem| {
         matches!(it.subject, ProblemSubject::Friend { .. })
-            || matches!(it.code, ProblemCode::BackupAtRisk | ProblemCode::RestoreStuck)
+            || matches!(
+                it.code,
+                ProblemCode::BackupAtRisk | ProblemCode::BackupUntested | ProblemCode::RestoreStuck
+            )
     };
     html! {
         h1 { "Backups" }
@@ -102,7 +113,7 @@ fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Markup {
                             span {
                                 b { (row.line.friend) }
                                 small { "Made: " (scene.when(row.line.made_ms)) ". Read back: " (scene.when(row.line.proved_ms)) "." }
-                                @if let Some(why) = &row.line.failure { small { "Failing: " (why) } }
+                                @if let Some(why) = &row.line.failure { small.bad { b { "Failing" } ": " (why) } }
                             }
                             (bars(row.days))
                         }

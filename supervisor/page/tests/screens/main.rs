@@ -109,6 +109,18 @@ fn every_page_is_whole_and_has_no_inline_style_or_script() {
 }
 
 #[test]
+fn a_failed_test_restore_says_so_and_one_that_was_not_possible_blames_no_backup() {
+    let summary = home_screen("failed-tests", Admin);
+    let failed = between(&summary, "<p class=\"proof bad\">", "</p>").next().unwrap();
+    assert!(failed.contains("<b>failed</b>: a pack is damaged") && !failed.contains("read back"), "{failed}");
+
+    let all = pages(Some("failed-tests"), &[Some(Admin)], &[English]);
+    let screen = &all.iter().find(|page| page.path == "/backups").unwrap().html;
+    let untested = between(screen, "<p class=\"proof\">", "</p>").next().unwrap();
+    assert!(untested.contains("says nothing about the backup: there is no room"), "{untested}");
+}
+
+#[test]
 fn names_and_messages_stay_text() {
     for page in pages(Some("hostile"), &ANYBODY, &Language::ALL) {
         assert!(!page.html.contains("<script>") && !page.html.contains("\"'"), "{page}");

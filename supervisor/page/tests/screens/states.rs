@@ -212,6 +212,17 @@ fn large() -> StoredHome {
     home("large", &Vec::from_iter(names.iter().map(String::as_str)), &yaml, &[], |_| {})
 }
 
+/// The test restore of mail has failed, and that of the photos was not possible.
+fn failed_tests() -> StoredHome {
+    let mut home = lived_in("failed-tests", &[]);
+    for row in &mut home.view.backups {
+        let test = row.line.drill.as_mut().expect("a test restore");
+        test.inconclusive = row.line.subject == "photos";
+        test.failure = Some(if test.inconclusive { "there is no room" } else { "a pack is damaged" }.into());
+    }
+    home
+}
+
 fn restoring() -> StoredHome {
     let mut home = lived_in("restore", &[]);
     let restores = [("mail", "the restored files are in use", true), ("photos", "fetching: 40 %", false)];
@@ -260,6 +271,7 @@ pub fn all() -> Vec<StoredHome> {
         lived_in("no-majority", &[2, 3]),
         large(),
         restoring(),
+        failed_tests(),
         planted("long-names", "Großelternschlafzimmerankleidezimmer unterm Dach"),
         planted("hostile", HOSTILE),
     ]

@@ -3,7 +3,7 @@
 
 use super::super::command_support::{find_volume, tell};
 use super::OrderError;
-use crate::command_support::restart_here;
+use crate::command_support::{record, restart_here};
 use crate::member_call::{MemberCall, call};
 use crate::observed::SharedObserved;
 use serde::{Deserialize, Serialize};
@@ -12,15 +12,19 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
 use thermidor_api::repair::{LostAndFound, RepairProgress, checked_text, damage_problem, snapshot_problem};
+use thermidor_api::repair_losses::{RepairLosses, losses_text, restore_advice};
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
 use thermidor_host::ticks::{tick, within};
+use thermidor_model::kept_backups::{KeepOrder, KeepReason};
 use thermidor_model::reconcile::Device;
 use thermidor_model::state::{Volume, Weight};
-use thermidor_model::{ProblemCode, State, VolumeName};
+use thermidor_model::{Command, Problem, ProblemCode, State, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::control::VolumeControl;
-use thermidor_volume::health::{Damage, FullCheck, Health};
+use thermidor_volume::control::{Status, VolumeControl};
+use thermidor_volume::health::{Checked, Damage, FullCheck, Health};
+use thermidor_volume::loop_device::VolumePaths;
+use thermidor_volume::repair::lost_files;
 
 const EVERY: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -33,21 +37,35 @@ pub struct RepairQuery(VolumeName, Option<FullCheck>);
 
 impl MemberCall for RepairQuery {
     const NAME: &'static str = "repair";
-    type Answer = (Health, Option<LostAndFound>);
+    type Answer = (Health, Option<LostAndFound>, Option<RepairLosses>);
 }
 
 pub async fn answer(
     paths: &Paths,
     RepairQuery(volume, begin): RepairQuery,
-) -> Result<(Health, Option<LostAndFound>), OrderError> {
-    let control = VolumeControl::new(&paths.run, volume);
+) -> Result<(Health, Option<LostAndFound>, Option<RepairLosses>), OrderError> {
+    let control = VolumeControl::new(&paths.run, volume.clone());
     if let Some(check) = begin {
         control.full_check(check).await?;
     }
     let status = control.status().await?;
     let list =
         |path: PathBuf| LostAndFound { entries: std::fs::read_dir(&path).map_or(0, Iterator::count), path };
-    Ok((status.health, blocking(move || status.mounted.map(|root| list(root.join("lost+found")))).await))
+    let losses = read_losses(paths, &volume, &status).await;
+    let lost_and_found = blocking(move || status.mounted.map(|root| list(root.join("lost+found")))).await;
+    Ok((status.health, lost_and_found, losses))
+}
+
+/// What the last repair here has lost, for as long as its snapshot is kept.
+async fn read_losses(paths: &Paths, volume: &VolumeName, status: &Status) -> Option<RepairLosses> {
+    let name = status.health.snapshots.last()?.clone();
+    let epoch = status.snapshots.iter().find(|snapshot| snapshot.name == name)?.epoch;
+    let places = VolumePaths { dir: paths.volume(volume.as_str()) };
+    let list = lost_files::list_path(&places, &name);
+    let lost = blocking(move || lost_files::read(&places, &name)).await;
+    let lost = lost
+        .inspect_err(|e| tracing::warn!(path = %list.display(), "can't read the list of lost files: {e}"));
+    Some(RepairLosses::new(epoch, lost.ok()??, list))
 }
 
 /// Begins a full check, or asks for its progress. `None`: the service is between its stop and its start.
@@ -83,8 +101,9 @@ pub async fn ask_active(
     };
     let radiator = state.name_of(active);
     let answer = call(node, active, &RepairQuery(volume.clone(), begin), ANSWER_MAX).await;
-    let (health, lost_and_found) = answer.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
-    Ok(Some(RepairProgress { radiator, service, health, lost_and_found }))
+    let (health, lost_and_found, losses) =
+        answer.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
+    Ok(Some(RepairProgress { radiator, service, health, lost_and_found, losses }))
 }
 
 /// How a repair has ended, for the events.
@@ -102,10 +121,105 @@ fn recorded_result(state: &State, name: &VolumeName) -> Option<String> {
     state.last_told(&format!("repair/{name}")).filter(|it| it.at_ms >= since_ms).map(|it| it.text.clone())
 }
 
+/// What a repair means for the kept backups. They are kept from its beginning, because a standby may back the repaired
+/// files up before it has ended. `is_news`: its result has not been recorded yet, so nobody has released anything.
+fn keep_order(state: &State, name: &VolumeName, health: &Health, is_news: bool) -> Option<KeepOrder> {
+    let volume = state.volumes.get(name)?;
+    let reason = KeepReason::Repair { volume: name.clone(), epoch: volume.epoch };
+    let may_lose_files = match (&health.damage, health.checked) {
+        (Some(Damage::Repairing), _) => true,
+        (Some(Damage::Unrepaired(_)), _) | (None, Some(Checked::Repaired)) => is_news,
+        (None, Some(Checked::NoDamage)) => {
+            let needless =
+                state.releasable_backups(&volume.service).iter().find(|kept| kept.reason == reason)?;
+            return Some(KeepOrder::Release(vec![needless.clone()]));
+        }
+        (Some(Damage::Due), _) | (None, None) => false,
+    };
+    (may_lose_files && state.needs_keeping(&volume.service, &reason)).then_some(KeepOrder::Keep(reason))
+}
+
+/// Follows the repairs of the volumes that are active here.
+struct RepairWatch {
+    node: Node,
+    paths: Paths,
+    /// The last result of each volume that the home has an event of.
+    told: BTreeMap<VolumeName, Option<String>>,
+    /// What each volume has lost, and the health for which that was read.
+    losses: BTreeMap<VolumeName, (Health, Option<RepairLosses>)>,
+}
+
+impl RepairWatch {
+    async fn losses(
+        &mut self,
+        name: &VolumeName,
+        health: &Health,
+    ) -> Result<Option<RepairLosses>, OrderError> {
+        if health.snapshots.is_empty() {
+            return Ok(None);
+        }
+        if let Some((_, losses)) = self.losses.get(name).filter(|(read_for, _)| read_for == health) {
+            return Ok(losses.clone());
+        }
+        let status = VolumeControl::new(&self.paths.run, name.clone()).status().await?;
+        let losses = read_losses(&self.paths, name, &status).await;
+        self.losses.insert(name.clone(), (status.health, losses.clone()));
+        Ok(losses)
+    }
+
+    /// Has the last backups kept, and then records how the repair has ended.
+    async fn record(&mut self, name: &VolumeName, volume: &Volume, health: &Health) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
+        let result = result_text(name, volume, health);
+        let is_news = match self.told.get(name) {
+            Some(told) => *told != result,
+            None => recorded_result(&state, name) != result,
+        };
+        if let Some(order) = keep_order(&state, name, health, is_news) {
+            // The next round sees it in the state, and can name the backup.
+            return record(&self.node, Command::KeepBackups { service: volume.service.clone(), order }).await;
+        }
+
+        if let Some(text) = result.clone().filter(|_| is_news) {
+            if health.damage.is_none() && health.checked == Some(Checked::Repaired) {
+                self.tell_losses(&state, name, volume, health).await?;
+            }
+            tell(&self.node, Weight::Note, format!("repair/{name}"), text).await;
+        }
+        self.told.insert(name.clone(), result);
+        Ok(())
+    }
+
+    async fn tell_losses(
+        &mut self,
+        state: &State,
+        name: &VolumeName,
+        volume: &Volume,
+        health: &Health,
+    ) -> Result<(), OrderError> {
+        let losses = self.losses(name, health).await?.filter(|losses| losses.epoch == volume.epoch);
+        let mut text = format!("{name}: {}", losses_text(losses.as_ref(), &state.name_of(self.node.id())));
+        text.extend(restore_advice(state, name, losses.as_ref()).map(|advice| format!(". {advice}")));
+        tell(&self.node, Weight::Note, format!("repair-losses/{name}"), text).await;
+        Ok(())
+    }
+
+    async fn problem(&mut self, name: &VolumeName, volume: &Volume, health: &Health) -> Option<Problem> {
+        if let Some(damage) = &health.damage {
+            return Some(damage_problem(name, &volume.service, damage));
+        }
+        let losses = self.losses(name, health).await;
+        let losses =
+            losses.inspect_err(|e| tracing::warn!(volume = %name, "can't ask what its repair has lost: {e}"));
+        let state = self.node.state().borrow();
+        snapshot_problem(&state, name, &state.name_of(self.node.id()), health, losses.ok().flatten().as_ref())
+    }
+}
+
 /// Runs for as long as the daemon lives.
-pub async fn run(node: Node, shared: SharedObserved) {
+pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     let mut restarted: BTreeMap<VolumeName, Instant> = BTreeMap::new();
-    let mut told = BTreeMap::new();
+    let mut watch = RepairWatch { node: node.clone(), paths, told: BTreeMap::new(), losses: BTreeMap::new() };
     loop {
         tick(EVERY).await;
         restarted.retain(|_, at| at.elapsed() < STALE_RESTARTS_APART);
@@ -116,17 +230,11 @@ pub async fn run(node: Node, shared: SharedObserved) {
         };
         for (name, health) in healths {
             let Some((volume, device)) = state.volumes.get(&name).zip(devices.get(&name)) else { continue };
-            problems.extend(match &health.damage {
-                Some(damage) => Some(damage_problem(&name, &volume.service, damage)),
-                None => snapshot_problem(&name, &state.name_of(node.id()), &health),
-            });
-            let result = result_text(&name, volume, &health);
-            let before = told.insert(name.clone(), result.clone());
-            if before.unwrap_or_else(|| recorded_result(&state, &name)) != result
-                && let Some(text) = result
-            {
-                tell(&node, Weight::Note, format!("repair/{name}"), text).await;
+            if let Err(e) = watch.record(&name, volume, &health).await {
+                tracing::warn!(volume = %name, "can't record its repair yet: {e:#}");
             }
+            problems.extend(watch.problem(&name, volume, &health).await);
+
             let why = match health.damage {
                 Some(Damage::Due) => "for a repair",
                 _ if health.has_stale_cache && !restarted.contains_key(&name) => "to serve the repaired data",
@@ -148,8 +256,28 @@ pub async fn run(node: Node, shared: SharedObserved) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::Command;
+    use thermidor_model::backup::{BackupRecord, Subject};
     use thermidor_model::testing::{box_volume, done, mail, serving_home};
+
+    #[test]
+    fn a_backup_is_kept_from_the_start_of_a_repair_unless_that_finds_nothing() {
+        let mut state = serving_home(3, 1);
+        state.feature_level = thermidor_model::state::FEATURE_LEVEL;
+        let record = BackupRecord { made: Some(1), ..BackupRecord::default() };
+        state.backups.insert(Subject::Service(mail()), [("disk".parse().unwrap(), record)].into());
+        let mut kept_after = |damage, checked, is_news| {
+            let health = Health { damage, checked, ..Health::default() };
+            if let Some(order) = keep_order(&state, &box_volume(), &health, is_news) {
+                done(&mut state, Command::KeepBackups { service: mail(), order });
+            }
+            assert_eq!(keep_order(&state, &box_volume(), &health, is_news), None);
+            state.releasable_backups(&mail()).len()
+        };
+        assert_eq!(kept_after(Some(Damage::Repairing), None, false), 1);
+        assert_eq!(kept_after(None, Some(Checked::NoDamage), true), 0);
+        assert_eq!(kept_after(None, Some(Checked::Repaired), false), 0, "a person has released it");
+        assert_eq!(kept_after(None, Some(Checked::Repaired), true), 1, "it was too quick to be seen");
+    }
 
     #[test]
     fn a_new_daemon_knows_the_result_of_this_start_but_not_of_an_earlier_one() {

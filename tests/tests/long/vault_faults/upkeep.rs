@@ -18,7 +18,9 @@ pub fn rotten_pack(homes: &FriendHomes) -> Result<()> {
     ensure!(line.failure.is_none() && line.proved_ms == line.made_ms, "{line:?}");
     let events = homes.run_ok(&["events"])?;
     ensure!(
-        events.contains("damaged files: 1; backups that could not be healed and were deleted: 0"),
+        events.contains(
+            "damaged files: 1; backups that lack some files: 0; backups of which nothing is left: 0"
+        ),
         "{events}"
     );
     // The pack stays on the disk for two weeks, and later steps expect every pack there to be whole.

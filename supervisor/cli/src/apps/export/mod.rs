@@ -1,11 +1,12 @@
 //! `thermidor export`: writes a service's data into a folder, with a Compose file that runs on it.
 
 mod compose_file;
+mod salvage;
+mod snapshots;
 
 use crate::apps::compose_project::ProjectEngine;
 use crate::arguments::{refused, until_signal};
 use crate::change::home_yaml;
-use crate::volumes::snapshots;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -16,7 +17,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
 use thermidor_api::format::bytes;
-use thermidor_api::status::SnapshotList;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_app_data::volume_files::{completion_record, read_record};
 use thermidor_backup::restore::{BEFORE, OpenFolder};
@@ -30,6 +30,7 @@ use thermidor_model::spec::{APP_RECORDS, AppSpec, MountSource, PartMount, PartSp
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
 use thermidor_services::docker::Engine;
 use thermidor_volume::host_path::copy_folder;
+use thermidor_volume::snapshot::SnapshotPurpose;
 
 /// The folder of an export that has one folder for each volume.
 const DATA: &str = "data";
@@ -37,8 +38,11 @@ const DATA: &str = "data";
 /// The name of a Compose file that would start its app without an image or some of its data. Compose does not look for it.
 const INCOMPLETE: &str = "compose.incomplete.yaml";
 
-/// A copy that was just killed may keep a snapshot busy for a moment.
-const UNMOUNT_RETRIES: usize = 10;
+/// Lists what could not be read of a damaged volume.
+const UNREADABLE: &str = "unreadable-files.txt";
+
+/// So many of these are printed too.
+const UNREADABLE_SHOWN: usize = 20;
 
 /// How long the disk may take for a piece of an image.
 const WRITE_MAX: Duration = Duration::from_secs(600);
@@ -62,11 +66,21 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     home_yaml::ensure_no_witness(paths)?;
     let ask = || client::ask(paths, request::Export { service: args.app.clone() });
     let plan = plan_after_end(&args.app, ask, ENDING_MAX)?;
-    let name = SnapshotName::new(format!("export-{}", clock::unix_ms())).map_err(refused)?;
+    let name = SnapshotName::new(SnapshotPurpose::export_name(clock::unix_ms())).map_err(refused)?;
     let export = Export { paths, args, plan, name };
-    export.run().map_err(|e| refused(format!("{e:#}; nothing was exported")))?;
+    let unreadable = export.run().map_err(|e| refused(format!("{e:#}; nothing was exported")))?;
     export.plan.warnings.iter().for_each(|words| eprintln!("warning: {words}"));
     let (app, folder) = (&args.app, args.folder.display());
+    if !unreadable.is_empty() {
+        unreadable.iter().take(UNREADABLE_SHOWN).for_each(|line| eprintln!("unreadable: {line}"));
+        let text = format!(
+            "{folder} has all that is readable of {app}, and {UNREADABLE} there lists the rest ({})",
+            unreadable.len()
+        );
+        return Err(CommandError::new(text).with_hint(format!(
+            "`thermidor restore {app} --to FOLDER` fetches the files of its last backup"
+        )));
+    }
     if args.folder.join(INCOMPLETE).exists() {
         return Err(CommandError::new(format!(
             "{folder} has all data of {app}, but {INCOMPLETE} can't run it as it was"
@@ -157,10 +171,12 @@ struct Export<'a> {
 }
 
 impl Export<'_> {
-    fn run(&self) -> anyhow::Result<()> {
+    /// Returns a line for each file or folder that could not be read.
+    fn run(&self) -> anyhow::Result<Vec<String>> {
         let ProjectEngine { runtime, engine } = ProjectEngine::new(self.paths)?;
         let (folder, interrupted) = (&self.args.folder, until_signal(&runtime)?);
         make_private(folder).with_context(|| format!("can't export into {}", folder.display()))?;
+        let _running = self.remove_abandoned_snapshots()?;
         let unfinished = tempfile::Builder::new().prefix("unfinished-").tempdir_in(folder)?;
         let written = runtime.block_on(async {
             tokio::select! {
@@ -170,45 +186,19 @@ impl Export<'_> {
             }
         });
         for volume in self.replicated() {
-            if let Err(e) = self.remove_snapshot(volume) {
+            if let Err(e) = self.remove_snapshot(volume, &self.name) {
                 eprintln!("warning: the snapshot {} of {volume} may stay for a day: {e}", self.name);
             }
         }
-        written?;
+        let unreadable = written?;
         // The next command may delete the original.
         rustix::fs::syncfs(File::open(folder)?)?;
         for entry in fs::read_dir(unfinished.path())? {
             let entry = entry?;
             fs::rename(entry.path(), folder.join(entry.file_name()))?;
         }
-        Ok(durable_file::sync_dir(folder)?)
-    }
-
-    fn replicated(&self) -> impl Iterator<Item = &VolumeName> {
-        self.plan
-            .volumes
-            .iter()
-            .filter(|(_, source)| **source == ExportSource::Snapshot)
-            .map(|(name, _)| name)
-    }
-
-    fn snapshot(&self, volume: &VolumeName, order: SnapshotCommand) -> Result<SnapshotList, CommandError> {
-        snapshots::ask(self.paths, volume, Some(self.plan.radiator.clone()), order)
-    }
-
-    fn remove_snapshot(&self, volume: &VolumeName) -> Result<(), CommandError> {
-        let list = self.snapshot(volume, SnapshotCommand::List)?;
-        if list.silent.is_empty() && list.items.iter().all(|it| it.name != self.name.as_str()) {
-            return Ok(());
-        }
-        // If it stays mounted, the removal says so.
-        for _ in 0..UNMOUNT_RETRIES {
-            if self.snapshot(volume, SnapshotCommand::Unmount { name: self.name.clone() }).is_ok() {
-                break;
-            }
-            std::thread::sleep(Duration::from_secs(1));
-        }
-        self.snapshot(volume, SnapshotCommand::Remove { name: self.name.clone() }).map(drop)
+        durable_file::sync_dir(folder)?;
+        Ok(unreadable)
     }
 
     /// An update, a restore or a start could leave data that does not fit the plan.
@@ -236,7 +226,7 @@ impl Export<'_> {
         sources.collect()
     }
 
-    async fn write(&self, engine: &Engine, to: &Path) -> anyhow::Result<()> {
+    async fn write(&self, engine: &Engine, to: &Path) -> anyhow::Result<Vec<String>> {
         let (sources, mut needed) = (self.sources()?, 0);
         for source in &sources {
             needed += used_bytes(source).await?;
@@ -254,9 +244,11 @@ impl Export<'_> {
         eprintln!("Copying {}.", bytes(needed));
         fs::create_dir(to.join(DATA))?;
         let mut project = self.plan.project.clone();
+        let mut unreadable = Vec::new();
         for ((volume, kind), source) in self.plan.volumes.iter().zip(&sources) {
             let copy = to.join(DATA).join(volume.as_str());
-            copy_folder(source, &copy).await.with_context(|| format!("can't copy volume {volume}"))?;
+            let copied = copy_volume(volume, source, &copy).await;
+            unreadable.extend(copied.with_context(|| format!("can't copy volume {volume}"))?);
             if let Some(project) = project.as_mut().filter(|_| volume.as_str() == self.args.app.as_str()) {
                 project.once = completed(&project.once, &copy)?;
             }
@@ -270,14 +262,24 @@ impl Export<'_> {
                 self.ensure_unchanged()?;
             }
         }
-        match project {
-            Some(project) => self.write_project(engine, project, to).await,
-            None => Ok(()),
+
+        if !unreadable.is_empty() {
+            fs::write(to.join(UNREADABLE), unreadable.join("\n") + "\n")?;
         }
+        if let Some(project) = project {
+            let file_name = if unreadable.is_empty() { "compose.yaml" } else { INCOMPLETE };
+            self.write_project(engine, project, to, file_name).await?;
+        }
+        Ok(unreadable)
     }
 
-    async fn write_project(&self, engine: &Engine, mut project: AppSpec, to: &Path) -> anyhow::Result<()> {
-        let mut file_name = "compose.yaml";
+    async fn write_project(
+        &self,
+        engine: &Engine,
+        mut project: AppSpec,
+        to: &Path,
+        mut file_name: &'static str,
+    ) -> anyhow::Result<()> {
         let active = project.parts.iter_mut().map(|it| (it, true));
         for ((name, part), is_active) in active.chain(project.on_demand.iter_mut().map(|it| (it, false))) {
             let image = part.image.clone().unwrap_or_default();
@@ -354,15 +356,25 @@ fn make_private(folder: &Path) -> anyhow::Result<()> {
     Ok(fs::set_permissions(folder, Permissions::from_mode(0o700))?)
 }
 
+/// Copies all that is readable, and returns a line for each file or folder that is not.
+async fn copy_volume(volume: &VolumeName, source: &Path, copy: &Path) -> anyhow::Result<Vec<String>> {
+    let Err(failure) = copy_folder(source, copy).await else { return Ok(Vec::new()) };
+    let unreadable = salvage::complete_copy(source, copy).await.with_context(|| failure.to_string())?;
+    if unreadable.is_empty() {
+        return Err(failure.into());
+    }
+    let line = |salvage::Unreadable { path, error, saved }| {
+        format!("{DATA}/{volume}/{}: {error}; {saved}", path.display()).replace(char::is_control, "?")
+    };
+    Ok(unreadable.into_iter().map(line).collect())
+}
+
+/// Of a damaged volume `du` counts what is readable, and then fails.
 async fn used_bytes(folder: &Path) -> anyhow::Result<u64> {
     let mut du = tokio::process::Command::new("du");
     let done = du.args(["-s", "-B1", "--"]).arg(folder.join(".")).kill_on_drop(true).output().await?;
-    ensure!(
-        done.status.success(),
-        "can't measure the data: {}",
-        String::from_utf8_lossy(&done.stderr).trim()
-    );
-    Ok(String::from_utf8_lossy(&done.stdout).split('\t').next().unwrap_or_default().parse()?)
+    let total = String::from_utf8_lossy(&done.stdout).split('\t').next().and_then(|bytes| bytes.parse().ok());
+    total.with_context(|| format!("can't measure the data: {}", String::from_utf8_lossy(&done.stderr).trim()))
 }
 
 /// The jobs whose completion is recorded in this copy of their app's volume. Compose must still run the others.

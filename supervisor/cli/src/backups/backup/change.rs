@@ -17,7 +17,7 @@ pub struct ForgetArgs {
     /// Name of the place or friend; all that have backups of it if omitted.
     #[arg(long, value_name = "NAME")]
     at: Option<HomeName>,
-    /// Delete only the backups from before a date or a duration ago, such as 90d; the newest one stays.
+    /// Delete only the backups from before a date or a duration ago, such as 90d; the newest and the kept ones stay.
     #[arg(long, value_name = "TIME")]
     older_than: Option<String>,
     /// Do not ask.
@@ -59,6 +59,13 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
     let list: BackupList = client::ask(paths, request::Backups)?;
     let name = request.subject.as_str();
     losses(name, &friends, request.change, &list.items).iter().for_each(|line| eprintln!("{line}"));
+    for (_, text) in list.kept.iter().filter(|(subject, _)| subject == name) {
+        match request.change {
+            BackupChange::ForgetAll => eprintln!("That includes what was to be kept: {text}."),
+            BackupChange::ForgetBefore(_) => eprintln!("This stays too: {text}."),
+            BackupChange::Repair => {}
+        }
+    }
     let question = if request.change == BackupChange::Repair { "Repair them?" } else { "Delete them?" };
     if !yes {
         ensure_confirmed(question, Some("add `--yes` to do it without asking"))?;
@@ -88,11 +95,15 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
 /// `count` is how many backups were deleted, if that is known.
 fn outcome(change: BackupChange, line: &BackupLine, count: Option<usize>) -> String {
     let mut text = match (change, count) {
-        (BackupChange::Repair, _) => return "repaired; `thermidor events` shows what was deleted".into(),
-        (BackupChange::ForgetBefore(time), Some(0)) if line.made_ms.is_some_and(|made| made < time) => {
-            "nothing was deleted, because the newest backup stays".into()
+        (BackupChange::Repair, _) => {
+            return "repaired; `thermidor events` shows what could not be healed".into();
         }
-        (BackupChange::ForgetBefore(_), Some(0)) => "no backup is that old".into(),
+        (BackupChange::ForgetBefore(time), Some(0)) if line.made_ms.is_some_and(|made| made < time) => {
+            "nothing was deleted, because the newest backup stays, and so do kept ones".into()
+        }
+        (BackupChange::ForgetBefore(_), Some(0)) => {
+            "no backup is that old, apart from any that are kept".into()
+        }
         (_, Some(0)) => "deleted what was left there, which was no complete backup".into(),
         (_, None) => "deleted".into(),
         (_, Some(1)) => "deleted 1 backup".into(),
@@ -114,8 +125,8 @@ fn losses(name: &str, friends: &[&str], change: BackupChange, lines: &[BackupLin
         let newest = kept().find(|line| line.friend == *friend).and_then(|line| line.made_ms).map(local_time);
         match (change, newest) {
             (BackupChange::Repair, _) => format!(
-                "Damaged files among the backups of {name} at {friend} are deleted, and what {name} still has is sent \
-                 again. Every older backup there that then lacks anything is deleted as a whole."
+                "What is damaged among the backups of {name} at {friend} is deleted, and what {name} still has is sent \
+                 again. Older backups keep all that is intact."
             ),
             (BackupChange::ForgetBefore(time), _) => format!(
                 "The backups of {name} at {friend} from before {} are deleted for good, except the newest one.",

@@ -2,6 +2,7 @@
 
 mod change;
 mod join;
+mod release;
 
 use crate::arguments::refused;
 use crate::backups::place_login::PlaceLogin;
@@ -20,6 +21,7 @@ use thermidor_backup::recovery_kit::EnteredKit;
 use thermidor_backup::vault::Folder;
 use thermidor_host::paths::Paths;
 use thermidor_model::backup::{HOME_ITSELF, Subject};
+use thermidor_model::kept_backups::KeepReason;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
@@ -66,8 +68,12 @@ pub enum BackupCommand {
     Forget(change::ForgetArgs),
     /// Repair the backups of a service at a place or friend that has lost or damaged a part of them.
     ///
-    /// Sends again what the service still has. Older backups that lack anything else are deleted. Asks first.
+    /// Sends again what the service still has. Older backups lose only the files that are damaged. Asks first.
     Repair(change::RepairArgs),
+    /// Let backups expire that are kept from before a repair, a rescue or a sharp shrinking.
+    ///
+    /// It deletes nothing by itself.
+    Release(release::ReleaseArgs),
     /// Make a plain restic repository from the friends' folders of a spread backup.
     ///
     /// It needs no home, and only reads the folders. Of five friends, any three are enough.
@@ -91,6 +97,7 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
         }
         BackupCommand::Forget(args) => change::forget(paths, args),
         BackupCommand::Repair(args) => change::repair(paths, args),
+        BackupCommand::Release(args) => release::main(paths, args),
         BackupCommand::Join(args) => join::main(&args),
         BackupCommand::Password(args) => print_password(&args),
     }
@@ -132,6 +139,7 @@ fn tried(line: &BackupLine) -> String {
     let Some(test_restore) = &line.drill else { return time_or_dash(line.drilled_ms) };
     let at = local_time(test_restore.at_ms);
     match (&test_restore.failure, test_restore.by_imap) {
+        (Some(why), _) if test_restore.inconclusive => format!("not possible {at}: {why}"),
         (Some(why), _) => format!("failed {at}: {why}"),
         (None, Some(shown)) => format!("{at}, {shown} messages"),
         (None, None) => at,
@@ -161,6 +169,7 @@ fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
             let header = ["SERVICE", "AT", "LAST", "VERIFIED", "RESTORE TESTED", "SAMPLES", "STATE"];
             print_line(&table(header, list.items.iter().map(row)));
             list.items.iter().filter_map(spread_text).for_each(|text| print_line(&text));
+            list.kept.iter().for_each(|(_, text)| print_line(&format!("\nKept: {text}.")));
             Ok(())
         }
         format => print_list(list.items, format),
@@ -221,8 +230,15 @@ pub(crate) fn order(
                     });
                 }
             },
-            (_, Some(why)) => {
-                eprintln!("{subject} at {friend}: {why}");
+            (line, Some(why)) => {
+                let is_inconclusive =
+                    task == BackupTask::Drill && line.drill.is_some_and(|test| test.inconclusive);
+                let remark = if is_inconclusive {
+                    "no test is possible, which says nothing about the backup: "
+                } else {
+                    ""
+                };
+                eprintln!("{subject} at {friend}: {remark}{why}");
                 failed.push(format!("{subject} at {friend}"));
             }
         }
@@ -354,11 +370,25 @@ fn list_history(paths: &Paths, subject: Subject, format: Format) -> Result<(), C
     print_line(&table(header, history.items.iter().map(history_row)));
     if let Subject::Service(service) = subject {
         eprintln!("`thermidor restore {service} --snapshot SNAPSHOT` restores one of them.");
+        if history.items.iter().flat_map(|line| &line.kept).any(|kept| kept.reason != KeepReason::HomeLost) {
+            eprintln!("`thermidor backup release {service} SNAPSHOT` lets a kept one expire.");
+        }
     }
     Ok(())
 }
 
 fn history_row(line: &StoredBackupLine) -> [String; 7] {
+    let mut state = String::from(match (line.complete, line.damaged) {
+        (false, _) => "incomplete",
+        (true, true) => "damaged",
+        (true, false) => "complete",
+    });
+    let mut reasons = Vec::from_iter(line.kept.iter().map(|kept| kept.reason.to_string()));
+    reasons.dedup();
+    if !reasons.is_empty() {
+        state += &format!(", kept: the last before {}", reasons.join(" and "));
+    }
+
     let change = |change: i64| if change == 0 { "0".into() } else { format!("{change:+}") };
     [
         line.snapshot.chars().take(8).collect(),
@@ -367,7 +397,7 @@ fn history_row(line: &StoredBackupLine) -> [String; 7] {
         line.bytes.map_or("-".into(), bytes),
         line.files.map_or("-".into(), |files| files.to_string()),
         line.files_change.map_or("-".into(), change),
-        if line.complete { "complete" } else { "incomplete" }.into(),
+        state,
     ]
 }
 

@@ -15,7 +15,7 @@ use thermidor_api::format::bytes;
 use thermidor_api::mail::imports::{Access, Address};
 use thermidor_model::mail::imports::ImportCounts;
 use thermidor_services::mail_import::files::{
-    FileReport, LabelRule, MailFiles, copy_files, count_messages, survey,
+    DECRYPTION_HINT, FileReport, LabelRule, MailFiles, copy_files, count_messages, survey,
 };
 use thermidor_services::mail_import::{ImportError, MailboxAccess, OwnMailbox};
 
@@ -50,9 +50,12 @@ pub(super) fn import(
     let mut access: Result<MailboxAccess, ImportError> = Ok(ask(again)?);
     eprintln!("0 of {total} messages");
     let (mut copied, mut copied_bytes, mut attempts) = (0, 0, 0);
+    let mut has_encrypted = false;
     let (mut counts, deleted) = loop {
         let mut counts = ImportCounts::default();
-        let tried = access.and_then(|access| runtime.block_on(attempt(&files, total, &access, &mut counts)));
+        let tried = access.and_then(|access| {
+            runtime.block_on(attempt(&files, total, &access, &mut counts, &mut has_encrypted))
+        });
         let error = match tried {
             Ok(deleted) => break (counts, deleted),
             Err(error) => error,
@@ -73,6 +76,11 @@ pub(super) fn import(
     print_line(&format!("{} ({})", counts.summary(), bytes(counts.copied_bytes + copied_bytes)));
     if deleted > 0 {
         print_line(&format!("{deleted} left out, which the mail program had deleted"));
+    }
+    if has_encrypted {
+        return Err(
+            CommandError::new("the encrypted messages could not be copied").with_hint(DECRYPTION_HINT)
+        );
     }
     if counts.left_behind > 0 {
         return Err(CommandError::new("not everything could be copied")
@@ -119,11 +127,13 @@ async fn attempt(
     total: u64,
     access: &MailboxAccess,
     counts: &mut ImportCounts,
+    has_encrypted: &mut bool,
 ) -> Result<u64, ImportError> {
     let mut own = OwnMailbox::open(access).await?;
     let mut shown = Instant::now();
     let report = |report: FileReport<'_>| match report {
         FileReport::LeftBehind(what) => eprintln!("left behind: {what}"),
+        FileReport::Encrypted => *has_encrypted = true,
         FileReport::Note(what) => eprintln!("note: {what}"),
         FileReport::Progress(so_far) if shown.elapsed() >= SHOW_EVERY => {
             let dealt_with = so_far.dealt_with();

@@ -28,8 +28,9 @@ pub fn may_start(app: &AppSpec) -> bool {
 /// Returns how long the app took until it worked. `engine` and `plan` are those for tests.
 pub async fn start(engine: &Engine, plan: &AppPlan, app: &AppSpec) -> Result<Duration, TestRestoreError> {
     let service = &plan.service;
-    let unable =
-        |why: String| TestRestoreError::for_now(format!("the restored {service} can't be started: {why}"));
+    let unable = |why: String| {
+        TestRestoreError::inconclusive(format!("the restored {service} can't be started: {why}"))
+    };
     let began = Instant::now();
     std::fs::create_dir_all(&plan.folder).map_err(|e| unable(format!("{}: {e}", plan.folder.display())))?;
     if let Readiness::Preparing(why) | Readiness::Failed(why) = engine.prepare_app(plan).await {

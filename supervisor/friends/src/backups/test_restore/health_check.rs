@@ -96,8 +96,6 @@ enum CheckResult {
     Well,
     /// Not yet, for this reason.
     NotYet(String),
-    /// It never will, for this reason.
-    Never(String),
 }
 
 /// A service during a test restore.
@@ -126,14 +124,17 @@ impl<'a> TestedService<'a> {
             tokio::time::sleep(SHOWN).await;
         }
         // Another process may have the id by now: the network is the container's if the container still has the id.
-        let now =
-            engine.find_test_restore(service).await.map_err(|e| TestRestoreError::for_now(e.to_string()))?;
+        let now = engine
+            .find_test_restore(service)
+            .await
+            .map_err(|e| TestRestoreError::inconclusive(e.to_string()))?;
         let now = now.ok_or_else(|| gone(service))?;
         if now.pid != Some(pid) {
             return Err(ended(engine, service, &now).await);
         }
-        let inside = inside
-            .map_err(|e| TestRestoreError::for_now(format!("the network of the restored {service}: {e}")))?;
+        let inside = inside.map_err(|e| {
+            TestRestoreError::inconclusive(format!("the network of the restored {service}: {e}"))
+        })?;
         Ok(Self { engine, service, inside, began, started: took })
     }
 
@@ -146,6 +147,9 @@ impl<'a> TestedService<'a> {
                     return Err(ended(self.engine, self.service, &found).await);
                 }
                 Ok(Some(found)) => self.ask(knock, &found).await,
+                Err(e) if self.began.elapsed() > knock.patience() => {
+                    return Err(TestRestoreError::inconclusive(e));
+                }
                 Err(e) => CheckResult::NotYet(e.to_string()),
             };
             let waited = self.began.elapsed();
@@ -154,7 +158,7 @@ impl<'a> TestedService<'a> {
                 CheckResult::Well if matches!(knock, ServiceCheck::Steady) => return Ok(self.started),
                 CheckResult::Well => return Ok(waited),
                 CheckResult::NotYet(_) if waited <= knock.patience() => tokio::time::sleep(LOOK).await,
-                CheckResult::NotYet(why) | CheckResult::Never(why) => {
+                CheckResult::NotYet(why) => {
                     return Err(TestRestoreError::not_up(self.service, waited, &why));
                 }
             }
@@ -230,12 +234,12 @@ impl<'a> TestedService<'a> {
             .engine
             .find_test_restore(self.service)
             .await
-            .map_err(|e| TestRestoreError::for_now(e.to_string()))?;
+            .map_err(|e| TestRestoreError::inconclusive(e.to_string()))?;
         match found {
             None => Err(gone(self.service)),
             Some(found) if !found.running => Err(ended(self.engine, self.service, &found).await),
             Some(_) => {
-                Err(TestRestoreError::for_a_person(format!("can't count the messages of {account}: {why}")))
+                Err(TestRestoreError::bad_backup(format!("can't count the messages of {account}: {why}")))
             }
         }
     }
@@ -245,14 +249,15 @@ impl<'a> TestedService<'a> {
 fn healthy(said: Option<bool>, is_late: bool) -> CheckResult {
     match said {
         Some(true) => CheckResult::Well,
-        Some(false) => CheckResult::Never("its health check fails".into()),
+        // With little processor time it may fail for long before it passes.
+        Some(false) => CheckResult::NotYet("its health check fails".into()),
         None if is_late => CheckResult::Well,
         None => CheckResult::NotYet("its health check has not been run yet".into()),
     }
 }
 
 fn gone(service: &ServiceName) -> TestRestoreError {
-    TestRestoreError::for_now(format!("the container of the restored {service} was removed"))
+    TestRestoreError::inconclusive(format!("the container of the restored {service} was removed"))
 }
 
 /// The error for a service that ended: how, and its last output.
@@ -261,12 +266,12 @@ async fn ended(engine: &Engine, service: &ServiceName, found: &ContainerStatus) 
         Ok(words) => words,
         Err(e) => vec![e.to_string()],
     };
-    TestRestoreError::for_a_person(format!("the restored {service} {}", last_words(found, &words)))
+    TestRestoreError::bad_backup(format!("the restored {service} {}", last_words(found, &words)))
 }
 
 fn last_words(found: &ContainerStatus, words: &[String]) -> String {
     let how = match (found.oom, found.exit_code) {
-        (true, _) => "ran out of memory: raise mem_limit".to_owned(),
+        (true, _) => "ran out of memory, its mem_limit or the radiator's".to_owned(),
         (false, Some(code)) => format!("exited with code {code}"),
         (false, None) => "never ran".to_owned(),
     };
@@ -302,7 +307,7 @@ mod tests {
     #[test]
     fn the_result_of_a_health_check_is_awaited_and_counts() {
         assert_eq!(healthy(Some(true), false), CheckResult::Well);
-        assert!(matches!(healthy(Some(false), false), CheckResult::Never(_)));
+        assert!(matches!(healthy(Some(false), true), CheckResult::NotYet(_)));
         assert!(matches!(healthy(None, false), CheckResult::NotYet(_)));
         assert_eq!(healthy(None, true), CheckResult::Well, "it runs, and nobody has anything against it");
     }

@@ -4,6 +4,8 @@ use rand::RngCore;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use thermidor_backup::restore::{OpenFolder, PresentMail, prepare_mailboxes};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file::entries_in;
 use thermidor_model::spec::PROBE_ACCOUNT;
 use thermidor_services::probe::mailboxes::count_in_maildir;
@@ -22,8 +24,18 @@ pub struct RestoredMailboxes(BTreeMap<String, u64>);
 pub struct MessagesMissing(Vec<String>);
 
 impl RestoredMailboxes {
-    /// Counts the messages below the folder of the mailboxes. Blocks on the disk.
-    pub fn find(dir: &Path) -> io::Result<Self> {
+    /// Prepares the mailboxes of a restored volume as a recovery does, and counts their messages. Blocks on the disk.
+    ///
+    /// That drops Dovecot's indexes. With them it would finish a move or a deletion that the backup has caught half way,
+    /// and so show fewer messages than there are files.
+    pub fn prepare(volume: &Path) -> io::Result<Self> {
+        let root = OpenFolder::open(volume)?;
+        prepare_mailboxes(&root, mail::BOXES.as_ref(), PresentMail::Lost, unix_ms() / 1000)?;
+        Self::find(&volume.join(mail::BOXES))
+    }
+
+    /// Counts the messages below the folder of the mailboxes.
+    fn find(dir: &Path) -> io::Result<Self> {
         let mut found = BTreeMap::new();
         for entry in entries_in(dir)? {
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -103,6 +115,41 @@ mod tests {
         );
         std::fs::write(dir.path().join("file"), "").unwrap();
         assert!(RestoredMailboxes::find(&dir.path().join("file")).is_err());
+    }
+
+    /// The real Dovecot moves one of two messages, and is killed before it has deleted the old file.
+    const HALF_A_MOVE: &str = r#"
+        for n in 1 2; do printf 'Subject: %s\n\n' $n | doveadm -c ~/conf save; done
+        doveadm -c ~/conf mailbox create Archive
+        doveadm -c ~/conf flags add '\Seen' all
+        old=$(ls -d ~/Maildir/cur/* | head -1)
+        ! strace -o /dev/null -P "$old" -e trace=unlink,unlinkat -e inject=all:signal=KILL \
+            doveadm -c ~/conf move Archive mailbox INBOX uid 1"#;
+
+    #[test]
+    fn a_move_that_the_backup_has_caught_half_way_loses_no_message() {
+        let dir = tempfile::tempdir().unwrap();
+        let account = dir.path().join("boxes/marie");
+        std::fs::create_dir_all(&account).unwrap();
+        let settings =
+            "mail_location = maildir:~/Maildir\nssl = no\nstats_writer_socket_path =\nlog_path = /dev/stderr";
+        std::fs::write(account.join("conf"), format!("{settings}\nbase_dir = {}/run\n", account.display()))
+            .unwrap();
+        std::fs::set_permissions(dir.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+        std::os::unix::fs::chown(&account, Some(65534), Some(65534)).unwrap();
+        let as_marie = |script: &str| {
+            let mut shell = std::process::Command::new("setpriv");
+            shell.args(["--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-ec", script]);
+            let ran = shell.env("USER", "marie").env("HOME", &account).output().unwrap();
+            assert!(ran.status.success(), "{ran:?}");
+            String::from_utf8(ran.stdout).unwrap()
+        };
+        as_marie(HALF_A_MOVE);
+
+        let found = RestoredMailboxes::prepare(dir.path()).unwrap();
+        assert_eq!(found.message_count(), 3);
+        let shown = as_marie("doveadm -c ~/conf search all").lines().count() as u64;
+        assert_eq!(found.check_shown(&[("marie".to_owned(), shown)].into()), Ok(()));
     }
 
     #[test]

@@ -2,25 +2,32 @@
 //! one and without any network, to check that it works and shows what was backed up.
 
 mod app;
+mod circumstances;
 mod health_check;
 mod mailboxes;
 mod sandbox;
+mod untested;
 
 pub use sandbox::remove_leftovers;
+pub use untested::untested_problem;
 
 use super::Backups;
+use circumstances::TestedContainer;
 use health_check::{ServiceCheck, TestedService};
 use mailboxes::RestoredMailboxes;
 use sandbox::Sandbox;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 use thermidor_backup::job::{JobError, VaultJob};
+use thermidor_backup::restic::ResticError;
 use thermidor_backup::restore::free_for_test_restore;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
+use thermidor_host::threads::blocking;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject, TestRestore};
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::{AppSpec, RecipeSpec, ServiceSpec};
+use thermidor_model::spec::{AppSpec, MailSpec, RecipeSpec, ServiceSpec};
 use thermidor_model::state::{State, Weight};
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_radiator::command_support::tell;
@@ -39,18 +46,18 @@ struct TestRestoreError {
 }
 
 impl TestRestoreError {
-    /// A failure that may pass automatically.
-    fn for_now(why: impl Into<String>) -> Self {
-        Self { passes: FailureEnds::ByItself, why: why.into() }
+    /// The test could not be carried out. That says nothing about the backup, and may pass by itself.
+    fn inconclusive(why: impl ToString) -> Self {
+        Self { passes: FailureEnds::ByItself, why: why.to_string() }
     }
 
-    /// A failure that a person has to look into.
-    fn for_a_person(why: impl ToString) -> Self {
+    /// The backup itself is at fault, so a person has to look into it.
+    fn bad_backup(why: impl ToString) -> Self {
         Self { passes: FailureEnds::ByAPerson, why: why.to_string() }
     }
 
     fn not_up(service: &ServiceName, waited: Duration, why: &str) -> Self {
-        Self::for_a_person(format!("the restored {service} is not up after {} s: {why}", waited.as_secs()))
+        Self::bad_backup(format!("the restored {service} is not up after {} s: {why}", waited.as_secs()))
     }
 }
 
@@ -92,11 +99,37 @@ fn told(subject: &Subject, friend: &HomeName, was: &BackupRecord, record: &Backu
     let came = record.drill.as_ref().map(ToString::to_string).unwrap_or_default();
     let text = match failure(record) {
         None => format!("test restore of {subject} from {friend} passed: {came}"),
+        Some(failure) if failure.passes == FailureEnds::ByItself => {
+            format!("test restore of {subject} from {friend} was not possible: {}", failure.why)
+        }
         Some(failure) => {
             format!("test restore of {subject} from {friend} failed: {}", failure.why)
         }
     };
     (weight, text)
+}
+
+/// Whether restic has found the backup itself missing or damaged, and not merely a trouble here or on the way.
+fn speaks_against_backup(error: &JobError) -> bool {
+    use ResticError::{Damaged, Missing, NoSnapshot, WrongPassword};
+    matches!(error, JobError::Restic(Damaged(_) | Missing | NoSnapshot | WrongPassword))
+}
+
+/// Takes the blame off the backup if the service has failed for lack of something that the test has denied it.
+async fn unless_caused_by_test<T>(
+    ran: Result<T, TestRestoreError>,
+    containers: impl Future<Output = Result<Vec<TestedContainer>, EngineError>>,
+    is_recipe: bool,
+) -> Result<T, TestRestoreError> {
+    let Err(TestRestoreError { passes: FailureEnds::ByAPerson, why }) = &ran else { return ran };
+    let cause = match containers.await {
+        Ok(all) => all.iter().find_map(|container| container.shortage(is_recipe)).map(|it| it.to_string()),
+        Err(e) => Some(e.to_string()),
+    };
+    match cause {
+        Some(cause) => Err(TestRestoreError::inconclusive(format!("{cause}: {why}"))),
+        None => ran,
+    }
 }
 
 /// A test restore in progress.
@@ -117,14 +150,16 @@ impl RunningTestRestore<'_> {
         test_restore: &mut TestRestore,
     ) -> Result<(), TestRestoreError> {
         if was.made.is_some() && was.snapshot.is_none() {
-            return Err(TestRestoreError::for_now("no backup was made there since the home was recovered"));
+            return Err(TestRestoreError::inconclusive(
+                "no backup was made there since the home was recovered",
+            ));
         }
         let Subject::Service(service) = &self.round.subject else {
             return self.restore(was, test_restore).await;
         };
         let spec = self.state.spec().and_then(|spec| spec.services.get(service));
         let spec = spec.ok_or_else(|| {
-            TestRestoreError::for_now(format!("{service} is no longer declared in home.yaml"))
+            TestRestoreError::inconclusive(format!("{service} is no longer declared in home.yaml"))
         })?;
         if let Some(app) = &spec.app {
             return self.carry_out_for_app(service, spec, app, was, test_restore).await;
@@ -136,34 +171,66 @@ impl RunningTestRestore<'_> {
         if test_restore.part_of.is_some() {
             return Ok(());
         }
-        match &spec.recipe {
+        let ran = match &spec.recipe {
             Some(RecipeSpec::Mail(settings)) => {
-                let boxes = self.boxes(spec).await?;
-                test_restore.message_files = Some(boxes.message_count());
-                let config = (self.backups.mail_config)(self.state, service, settings);
-                let config = config.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
-                let (config, password) =
-                    boxes.with_test_password(config).map_err(TestRestoreError::for_a_person)?;
-                mail::write_config(&self.scratch.config(), &config)
-                    .map_err(TestRestoreError::for_a_person)?;
-                let authority = mail_authority(self.state, settings);
-                let knock = ServiceCheck::imap(&settings.hostname, &authority)
-                    .map_err(TestRestoreError::for_a_person)?;
-                let watch = self.start(service, &plan, &knock, test_restore).await?;
-                let shown = watch.count(&knock, config.accounts.keys(), &password).await?;
-                test_restore.by_imap = Some(shown.values().sum());
-                boxes.check_shown(&shown).map_err(TestRestoreError::for_a_person)
+                self.run_mail(service, spec, settings, &plan, test_restore).await
             }
-            Some(recipe @ (RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)) => {
-                let written =
-                    self.backups.specs.write_files(self.state, service, recipe, &self.scratch.config());
-                written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
-                self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
-            }
-            Some(RecipeSpec::Yacy(_)) | None => {
-                self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
+            _ => self.run_service(service, spec, &plan, test_restore).await,
+        };
+        let containers = TestedContainer::of_service(&self.backups.engine, service);
+        unless_caused_by_test(ran, containers, spec.recipe.is_some()).await
+    }
+
+    async fn run_service(
+        &self,
+        service: &ServiceName,
+        spec: &ServiceSpec,
+        plan: &ContainerSpec,
+        test_restore: &mut TestRestore,
+    ) -> Result<(), TestRestoreError> {
+        if let Some(recipe @ (RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)) = &spec.recipe {
+            let written = self.backups.specs.write_files(self.state, service, recipe, &self.scratch.config());
+            written.map_err(|e| TestRestoreError::inconclusive(format!("{e:#}")))?;
+        }
+        let started = self.start(service, plan, &ServiceCheck::of(spec), test_restore).await.map(drop);
+
+        // A job that has done its work has not failed.
+        if started.is_err() && spec.recipe.is_none() {
+            let found = self.backups.engine.find_test_restore(service).await;
+            let found = found.map_err(TestRestoreError::inconclusive)?;
+            if found
+                .is_some_and(|found| !found.running && found.exit_code == Some(0) && found.error.is_empty())
+            {
+                return Ok(());
             }
         }
+        started
+    }
+
+    async fn run_mail(
+        &self,
+        service: &ServiceName,
+        spec: &ServiceSpec,
+        settings: &MailSpec,
+        plan: &ContainerSpec,
+        test_restore: &mut TestRestore,
+    ) -> Result<(), TestRestoreError> {
+        let boxes = self.boxes(spec).await?;
+        test_restore.message_files = Some(boxes.message_count());
+
+        // The configuration comes from the home, and not from the backup.
+        let config = (self.backups.mail_config)(self.state, service, settings);
+        let config = config.map_err(|e| TestRestoreError::inconclusive(format!("{e:#}")))?;
+        let (config, password) = boxes.with_test_password(config).map_err(TestRestoreError::inconclusive)?;
+        mail::write_config(&self.scratch.config(), &config).map_err(TestRestoreError::inconclusive)?;
+        let authority = mail_authority(self.state, settings);
+        let knock =
+            ServiceCheck::imap(&settings.hostname, &authority).map_err(TestRestoreError::inconclusive)?;
+
+        let watch = self.start(service, plan, &knock, test_restore).await?;
+        let shown = watch.count(&knock, config.accounts.keys(), &password).await?;
+        test_restore.by_imap = Some(shown.values().sum());
+        boxes.check_shown(&shown).map_err(TestRestoreError::bad_backup)
     }
 
     /// An app that can't run beside itself is only restored.
@@ -182,7 +249,7 @@ impl RunningTestRestore<'_> {
         let plan =
             self.backups.specs.app_plan_on(self.state, service, spec, &self.places(spec), [&config, &run]);
         let plan =
-            plan.map_err(|e| TestRestoreError::for_a_person(format!("can't configure {service}: {e:#}")))?;
+            plan.map_err(|e| TestRestoreError::inconclusive(format!("can't configure {service}: {e:#}")))?;
         for part in plan.parts.values() {
             let image = &part.container.image;
             self.backups.engine.ensure_image(image).await.map_err(|e| self.no_image(service, &e))?;
@@ -191,8 +258,10 @@ impl RunningTestRestore<'_> {
         if test_restore.part_of.is_none() {
             let opened = self.backups.specs.sealed.app(self.state, service);
             let app = opened.as_ref().unwrap_or(app);
+            let engine = self.backups.engine.for_test_restores();
+            let started = app::start(&engine, &plan.for_test_restore(), app).await;
             let took =
-                app::start(&self.backups.engine.for_test_restores(), &plan.for_test_restore(), app).await?;
+                unless_caused_by_test(started, TestedContainer::of_app(&engine, service), false).await?;
             test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
         }
         Ok(())
@@ -214,13 +283,13 @@ impl RunningTestRestore<'_> {
         let planned =
             self.backups.specs.plan_on(self.state, service, spec, &volumes, [&folders[0], &folders[1]]);
         planned.map_err(|e| {
-            TestRestoreError::for_a_person(format!("can't configure the container of {service}: {e:#}"))
+            TestRestoreError::inconclusive(format!("can't configure the container of {service}: {e:#}"))
         })
     }
 
     fn no_image(&self, service: &ServiceName, error: &EngineError) -> TestRestoreError {
         let here = self.state.name_of(self.backups.node.id());
-        TestRestoreError::for_now(format!("{here} can't get the image of {service}: {error}"))
+        TestRestoreError::inconclusive(format!("{here} can't get the image of {service}: {error}"))
     }
 
     async fn restore(
@@ -230,34 +299,42 @@ impl RunningTestRestore<'_> {
     ) -> Result<(), TestRestoreError> {
         let target = self.scratch.restored();
         let free = free_for_test_restore(self.scratch.dir())
-            .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", self.scratch.dir().display())))?;
-        let restored =
-            self.round.test_restore(&target, free, self.budget, was).await.map_err(|e| self.blame(&e))?;
+            .map_err(|e| TestRestoreError::inconclusive(format!("{}: {e}", self.scratch.dir().display())))?;
+        let mut restored = self.round.test_restore(&target, free, self.budget, was).await;
+        // A test of what fits is better than none, unless a person has asked for all of it.
+        if matches!(restored, Err(JobError::NoRoom(_))) && self.budget != u64::MAX {
+            restored = self.round.test_restore(&target, free, self.budget.min(free.free / 2), was).await;
+        }
+        let restored = restored.map_err(|e| self.blame(&e))?;
         (test_restore.files, test_restore.bytes) = (restored.files, restored.bytes);
         test_restore.part_of = restored.part_of;
         Ok(())
     }
 
-    /// restic reports only that the vault is unreachable; the connection knows why.
     fn blame(&self, error: &JobError) -> TestRestoreError {
-        let why = match error.passes() {
-            FailureEnds::ByItself => self.connection.last_error(),
-            FailureEnds::ByAPerson => None,
-        };
-        TestRestoreError { passes: error.passes(), why: why.unwrap_or_else(|| error.to_string()) }
+        if speaks_against_backup(error) {
+            return TestRestoreError::bad_backup(error);
+        }
+        // restic reports only that the vault is unreachable; the connection knows why.
+        let trouble =
+            if error.passes() == FailureEnds::ByItself { self.connection.last_error() } else { None };
+        TestRestoreError::inconclusive(trouble.unwrap_or_else(|| error.to_string()))
     }
 
-    /// Counts the restored mailboxes.
+    /// Prepares the restored mailboxes, and counts their messages.
     async fn boxes(&self, spec: &ServiceSpec) -> Result<RestoredMailboxes, TestRestoreError> {
         let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == mail::DATA);
         let mount = mount.ok_or_else(|| {
-            TestRestoreError::for_a_person(format!("no volume is mounted at {}", mail::DATA))
+            TestRestoreError::inconclusive(format!("no volume is mounted at {}", mail::DATA))
         })?;
-        let dir = self.scratch.volume(&mount.volume).join(mail::BOXES);
-        let found = tokio::task::spawn_blocking(move || RestoredMailboxes::find(&dir)).await;
-        let found = found.map_err(std::io::Error::other).and_then(|found| found);
+        let root = self.scratch.volume(&mount.volume);
+        let found = blocking(move || RestoredMailboxes::prepare(&root)).await;
         found.map_err(|e| {
-            TestRestoreError::for_a_person(format!("can't count the mailboxes in {}: {e}", mount.volume))
+            let why = format!("can't open the mailboxes in {}: {e}", mount.volume);
+            match e.kind() {
+                ErrorKind::NotADirectory | ErrorKind::IsADirectory => TestRestoreError::bad_backup(why),
+                _ => TestRestoreError::inconclusive(why),
+            }
         })
     }
 
@@ -273,18 +350,13 @@ impl RunningTestRestore<'_> {
         for mount in plan.mounts.iter().filter(|mount| mount.host.starts_with(&restored)) {
             // A volume that was declared after the backup is not in it, and starts empty.
             std::fs::create_dir_all(&mount.host)
-                .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", mount.host.display())))?;
+                .map_err(|e| TestRestoreError::inconclusive(format!("{}: {e}", mount.host.display())))?;
         }
         let began = Instant::now();
         let engine = &self.backups.engine;
         let started = engine.start_test_restore(plan).await;
         let started = started.map_err(|e| {
-            let why = format!("the restored {service} can't be started: {e}");
-            if e.is_temporary() {
-                TestRestoreError::for_now(why)
-            } else {
-                TestRestoreError::for_a_person(why)
-            }
+            TestRestoreError::inconclusive(format!("the restored {service} can't be started: {e}"))
         })?;
         let watch = TestedService::watch(engine, service, &started, began).await?;
         let took = watch.wait(knock).await?;
@@ -296,6 +368,18 @@ impl RunningTestRestore<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_trouble_of_this_radiator_does_not_speak_against_the_backup() {
+        let no_room = thermidor_backup::restore::NotEnoughSpace::Bytes { needed: 2, free: 1 };
+        assert!(!speaks_against_backup(&JobError::NoRoom(no_room)));
+        for error in
+            [ResticError::DiskFull, ResticError::Killed(9), ResticError::NoRoom, ResticError::NotInstalled]
+        {
+            assert!(!speaks_against_backup(&error.into()));
+        }
+        assert!(speaks_against_backup(&ResticError::Damaged("a pack is missing".into()).into()));
+    }
 
     #[test]
     fn only_failures_that_need_a_person_are_mailed() {

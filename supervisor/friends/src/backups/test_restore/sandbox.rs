@@ -48,7 +48,7 @@ impl Sandbox {
                 let cleared = clear(Some(&backups.engine), &place).await;
                 let here = backups.node.state().borrow().name_of(backups.node.id());
                 cleared.map_err(|e| {
-                    TestRestoreError::for_now(format!(
+                    TestRestoreError::inconclusive(format!(
                         "{here} can't start {service} for a test restore: {e:#}"
                     ))
                 })?;
@@ -59,7 +59,7 @@ impl Sandbox {
         let scratch = Self { engine, dir: place.join(format!("{subject}-{friend}")), is_clear: false };
         for folder in [scratch.dir(), &scratch.config(), &scratch.run()] {
             make_private(folder)
-                .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", folder.display())))?;
+                .map_err(|e| TestRestoreError::inconclusive(format!("{}: {e}", folder.display())))?;
         }
         Ok(scratch)
     }

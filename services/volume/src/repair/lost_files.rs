@@ -1,0 +1,111 @@
+//! The files that a repair has lost. They are found by comparing the repaired file system with the snapshot from before,
+//! in which a file still has its name although its inode is destroyed. The list is stored with that snapshot.
+
+use super::damaged_folder::FolderListing;
+use crate::loop_device::VolumePaths;
+use serde::{Deserialize, Serialize};
+use std::fs::Metadata;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use thermidor_host::durable_file::{read_if_there, write_atomic};
+use thermidor_model::SnapshotName;
+
+/// In the snapshot's folder, with one JSON object in each line.
+const FILE: &str = "lost-files";
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LostFile {
+    /// From the root of the volume.
+    pub path: String,
+    pub loss: Loss,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Loss {
+    Deleted,
+    /// It is there, but could not be read before, or has another size now.
+    Changed,
+    /// A folder that could not be listed before, so nobody knows what it lacks.
+    UnknownContent,
+}
+
+impl std::fmt::Display for LostFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // A name may contain what would steer a terminal.
+        let path = self.path.replace(char::is_control, "?");
+        match self.loss {
+            Loss::Deleted => write!(f, "{path}"),
+            Loss::Changed => write!(f, "{path} (may be damaged)"),
+            Loss::UnknownContent => write!(f, "{path}/ (may lack files)"),
+        }
+    }
+}
+
+/// The list of the repair that followed a snapshot; `None` if it could not be made.
+pub fn read(volume: &VolumePaths, snapshot: &SnapshotName) -> io::Result<Option<Vec<LostFile>>> {
+    let Some(text) = read_if_there(&list_path(volume, snapshot))? else { return Ok(None) };
+    let lost = serde_json::Deserializer::from_slice(&text).into_iter().collect::<Result<_, _>>()?;
+    Ok(Some(lost))
+}
+
+pub(super) fn write(volume: &VolumePaths, snapshot: &SnapshotName, lost: &[LostFile]) -> io::Result<()> {
+    let mut text = Vec::new();
+    for file in lost {
+        serde_json::to_writer(&mut text, file)?;
+        text.push(b'\n');
+    }
+    write_atomic(&list_path(volume, snapshot), &text)
+}
+
+pub fn list_path(volume: &VolumePaths, snapshot: &SnapshotName) -> PathBuf {
+    volume.snapshot(snapshot).dir.join(FILE)
+}
+
+/// What `after` lacks of `before`. Nothing may write to either. Fails once `is_wanted` returns `false`.
+pub(super) fn compare(
+    before: &Path,
+    after: &Path,
+    is_wanted: impl Fn() -> bool,
+) -> io::Result<Vec<LostFile>> {
+    let mut lost = Vec::new();
+    let mut note =
+        |path: &Path, loss| lost.push(LostFile { path: path.to_string_lossy().into_owned(), loss });
+    let mut folders = vec![PathBuf::from(".")];
+    let mut seen_folders = std::collections::HashSet::new();
+
+    while let Some(folder) = folders.pop() {
+        if !is_wanted() {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
+        let listing = FolderListing::read(&before.join(&folder));
+        if listing.error.is_some() {
+            note(&folder, Loss::UnknownContent);
+        }
+        for name in listing.names {
+            let path = if folder == Path::new(".") { name.into() } else { folder.join(name) };
+            let was = before.join(&path).symlink_metadata();
+            match (&was, after.join(&path).symlink_metadata()) {
+                // Damage may have made a folder its own ancestor.
+                (Ok(was), _) if was.is_dir() => {
+                    folders.extend(seen_folders.insert(was.ino()).then_some(path))
+                }
+                (Ok(was), Ok(is)) if is_same(was, &is) => {}
+                (_, Ok(_)) => note(&path, Loss::Changed),
+                (_, Err(e)) if is_absent(&e) => note(&path, Loss::Deleted),
+                // It is still damaged, and a later attempt decides about it.
+                (_, Err(_)) => {}
+            }
+        }
+    }
+    Ok(lost)
+}
+
+fn is_same(was: &Metadata, is: &Metadata) -> bool {
+    (was.file_type(), was.len(), was.blocks()) == (is.file_type(), is.len(), is.blocks())
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}

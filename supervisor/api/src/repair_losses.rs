@@ -1,0 +1,161 @@
+//! What people are told about the files that a repair of a volume has lost, and how to get them back.
+
+use crate::format::listed;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use thermidor_model::{State, VolumeName};
+use thermidor_volume::repair::lost_files::{Loss, LostFile};
+
+/// So many names are sent to a command.
+const SENT_MAX: usize = 1000;
+/// So many are named in a problem or an event.
+const NAMED_MAX: usize = 3;
+/// Postfix's folder in a mail volume. An older queue would deliver its messages again.
+const MAIL_QUEUE: &str = "queue";
+
+/// A summary of the list that a repair has made.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairLosses {
+    /// The volume's epoch in which it was repaired.
+    pub epoch: u64,
+    pub count: usize,
+    pub first: Vec<LostFile>,
+    /// The file with all of them, on the radiator that has made the repair.
+    pub list: PathBuf,
+    /// The parts of the path of the deepest folder that contains all of them.
+    common_folder: Vec<String>,
+    /// The folders at the top of the volume that contain any.
+    top_folders: BTreeSet<String>,
+}
+
+impl RepairLosses {
+    pub fn new(epoch: u64, mut lost: Vec<LostFile>, list: PathBuf) -> Self {
+        let folders = Vec::from_iter(lost.iter().map(folder_of));
+        let top_folders = folders.iter().filter_map(|folder| folder.first().cloned()).collect();
+        let common_folder = folders.into_iter().reduce(|mut common, other| {
+            common.truncate(common.iter().zip(&other).take_while(|(one, other)| one == other).count());
+            common
+        });
+
+        let count = lost.len();
+        lost.truncate(SENT_MAX);
+        Self {
+            epoch,
+            count,
+            first: lost,
+            list,
+            common_folder: common_folder.unwrap_or_default(),
+            top_folders,
+        }
+    }
+}
+
+/// The folder that lacks something, as far down as its names need no quotes in a command.
+fn folder_of(lost: &LostFile) -> Vec<String> {
+    let mut parts = Vec::from_iter(lost.path.split('/').filter(|part| *part != "."));
+    if lost.loss != Loss::UnknownContent {
+        parts.pop();
+    }
+    let is_plain = |part: &&str| part.chars().all(|sign| sign.is_alphanumeric() || "._-".contains(sign));
+    parts.into_iter().take_while(is_plain).map(str::to_owned).collect()
+}
+
+/// A sentence about what was lost, without its full stop. `None`: there is no list.
+pub fn losses_text(losses: Option<&RepairLosses>, radiator: &str) -> String {
+    let Some(RepairLosses { count, first, list, .. }) = losses else {
+        return "It can't be told which files the repair has lost".into();
+    };
+    let named = Vec::from_iter(first.iter().take(NAMED_MAX).map(ToString::to_string)).join(", ");
+    match count {
+        0 => "The repair has lost no file".into(),
+        1..=NAMED_MAX => format!("The repair has lost {named}"),
+        _ => format!(
+            "The repair has lost {named}, and {} more: {} on {radiator} lists them",
+            count - NAMED_MAX,
+            list.display()
+        ),
+    }
+}
+
+/// How to get the lost files back, in sentences without the last full stop.
+pub fn restore_advice(state: &State, volume: &VolumeName, losses: Option<&RepairLosses>) -> Option<String> {
+    let service = &state.volumes.get(volume)?.service;
+    let mut kept = state.releasable_backups(service).iter().filter(|kept| kept.is_for_repair_of(volume));
+    let last = kept.next_back()?;
+    let mut advice = last.describe(service);
+    advice[..1].make_ascii_uppercase();
+    if losses.is_some_and(|losses| losses.count == 0) {
+        return Some(advice);
+    }
+
+    let snapshot = last.newest.as_ref().map_or("SNAPSHOT", |newest| &newest.snapshot);
+    let command = |path| format!("`thermidor restore {service} --path {path} --snapshot {snapshot}`");
+    let commands = Vec::from_iter(paths_to_restore(state, volume, losses).into_iter().map(command));
+    let commands = listed(&Vec::from_iter(commands.iter().map(String::as_str)));
+    advice = format!("To bring missing files back, run {commands}. {advice}");
+    if last.newest.is_none() || kept.next().is_some() {
+        advice += &format!("; `thermidor backup ls {service}` marks all that are kept");
+    }
+    Some(advice)
+}
+
+/// A merge also brings back what was deleted on purpose since the backup, so the path is as narrow as it can be.
+fn paths_to_restore(state: &State, volume: &VolumeName, losses: Option<&RepairLosses>) -> Vec<String> {
+    let service = state.volumes.get(volume).map(|record| &record.service);
+    let mailboxes = service.and_then(|service| state.mailboxes(service));
+    let Some(mailboxes) = mailboxes.filter(|path| path.starts_with(&format!("{volume}/"))) else {
+        let folder = losses.map(|losses| losses.common_folder.join("/")).filter(|folder| !folder.is_empty());
+        return vec![format!("{volume}/{}", folder.as_deref().unwrap_or("."))];
+    };
+
+    // Mailboxes are merged as a whole, because a message may have moved since.
+    let others = losses.iter().flat_map(|losses| &losses.top_folders).filter(|folder| *folder != MAIL_QUEUE);
+    let others =
+        others.map(|folder| format!("{volume}/{folder}")).filter(|path| !mailboxes.starts_with(path));
+    std::iter::once(mailboxes.clone()).chain(others).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::kept_backups::{Cutoff, KeepReason, KeptBackup, NamedBackup};
+    use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
+
+    fn losses(paths: &[&str]) -> RepairLosses {
+        let lost = paths.iter().map(|path| LostFile { path: (*path).into(), loss: Loss::Deleted });
+        RepairLosses::new(2, lost.collect(), "/list".into())
+    }
+
+    #[test]
+    fn the_advice_names_the_kept_backup_and_the_folder_that_lacks_files() {
+        let mut state = serving_home(3, 1);
+        assert_eq!(restore_advice(&state, &box_volume(), None), None);
+        let kept = KeptBackup {
+            reason: KeepReason::Repair { volume: box_volume(), epoch: 2 },
+            since_ms: 0,
+            before: Cutoff::generation(2),
+            newest: Some(NamedBackup::new("disk".parse().unwrap(), "0123abcd99")),
+        };
+        state.kept_backups.insert(mail(), vec![kept]);
+        let advice = restore_advice(&state, &box_volume(), Some(&losses(&["a/b/c/1", "a/b/2"]))).unwrap();
+        assert!(
+            advice.contains("run `thermidor restore mail --path box/a/b --snapshot 0123abcd`. "),
+            "{advice}"
+        );
+
+        let paths =
+            |state: &State, lost: &[&str]| paths_to_restore(state, &box_volume(), Some(&losses(lost)));
+        assert_eq!(paths(&state, &["a/1", "b/2"]), ["box/."]);
+        assert_eq!(paths(&state, &["a/it's/1"]), ["box/a"]);
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
+        let lost = ["boxes/marie/Maildir/cur/1", "queue/active/2", "calendars/marie/3"];
+        assert_eq!(paths(&state, &lost), ["box/boxes", "box/calendars"]);
+    }
+
+    #[test]
+    fn a_long_list_is_cut_and_says_where_the_rest_is() {
+        let text = losses_text(Some(&losses(&["1", "2", "3", "4", "5"])), "salon");
+        assert_eq!(text, "The repair has lost 1, 2, 3, and 2 more: /list on salon lists them");
+    }
+}

@@ -1,0 +1,121 @@
+//! A task's share in keeping backups: it has the one before a shrinking kept, and names the one before a rescue.
+
+use super::changes::date;
+use thermidor_backup::job::{JobError, VaultJob};
+use thermidor_backup::restic::Snapshot;
+use thermidor_model::Command;
+use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::kept_backups::{Cutoff, KeepOrder, KeepReason, NamedBackup, event_key};
+use thermidor_model::name::HomeName;
+use thermidor_model::state::{State, Weight};
+use thermidor_radiator::command_support::{record, tell};
+use thermidor_raft::Node;
+
+/// The last backup before each of these must not be deleted.
+pub(super) fn cutoffs(state: &State, subject: &Subject) -> Vec<Cutoff> {
+    state.kept_backups_of(subject).iter().map(|kept| kept.before).collect()
+}
+
+/// The command that must be applied before `record` replaces `was`, if its backup contains far less.
+pub(super) fn before_shrinking(
+    subject: &Subject,
+    place: &HomeName,
+    was: &BackupRecord,
+    record: &BackupRecord,
+) -> Option<Command> {
+    let Subject::Service(service) = subject else { return None };
+    record.shrinking_since(was)?;
+    let order = KeepOrder::Shrunk { place: place.clone(), order: record.order? };
+    Some(Command::KeepBackups { service: service.clone(), order })
+}
+
+/// A rescued home can't know its last backup at a place. The first backup after the rescue looks it up.
+pub(super) async fn name_backup_before_rescue(
+    node: &Node,
+    state: &State,
+    round: &VaultJob<'_>,
+    was: &BackupRecord,
+    record: &BackupRecord,
+) -> Result<(), JobError> {
+    let Subject::Service(service) = &round.subject else { return Ok(()) };
+    let is_first_after = |cutoff: Cutoff| {
+        let had_later = was.made.is_some() && !cutoff.is_after_last(was);
+        !had_later && record.made.is_some() && !cutoff.is_after_last(record)
+    };
+    let rescues = state.releasable_backups(service).iter().filter(|kept| kept.reason == KeepReason::Rescue);
+    for rescue in rescues.filter(|kept| is_first_after(kept.before)) {
+        let Some(last) = round.kept_before(rescue.before, record).await?.into_iter().next() else { continue };
+        let named = NamedBackup::new(round.vault.clone(), last.id.as_str());
+        let text = format!(
+            "the last backup of {service} from before the rescue, {named}, is of {}. `thermidor restore {service} \
+             --snapshot {id} --to FOLDER` fetches its files. It is kept until you run `thermidor backup release \
+             {service} {id}`",
+            date(last.time.as_millisecond().try_into().unwrap_or_default()),
+            id = named.snapshot
+        );
+        tell(node, Weight::Note, event_key(service), text).await;
+    }
+    Ok(())
+}
+
+/// Lets the advice name the snapshots with which a repair has replaced kept ones.
+pub(super) async fn follow_replacements(
+    node: &Node,
+    round: &VaultJob<'_>,
+    replacements: &[Snapshot],
+) -> anyhow::Result<()> {
+    let Subject::Service(service) = &round.subject else { return Ok(()) };
+    let state = node.state().borrow();
+    for replacement in replacements {
+        let Some(original) = &replacement.original else { continue };
+        let old = NamedBackup::new(round.vault.clone(), original.as_str());
+        if state.releasable_backups(service).iter().any(|kept| kept.newest.as_ref() == Some(&old)) {
+            let new = NamedBackup::new(round.vault.clone(), replacement.id.as_str());
+            let order = KeepOrder::Replaced { old, new };
+            record(node, Command::KeepBackups { service: service.clone(), order }).await?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::wanted::tests::{home, state};
+    use super::*;
+    use thermidor_model::backup::BackupSize;
+    use thermidor_model::testing::{done, mail};
+
+    #[test]
+    fn the_backup_before_a_sharp_shrinking_is_kept_and_named_in_the_mail() {
+        let mut state = state();
+        state.feature_level = thermidor_model::state::FEATURE_LEVEL;
+        let subject = Subject::Service(mail());
+        let mut records = vec![BackupRecord::default()];
+        for (made, files) in [(1, 1000), (2, 900), (3, 12), (4, 13)] {
+            let record = BackupRecord {
+                made: Some(made),
+                size: Some(BackupSize { files, bytes: files << 20 }),
+                snapshot: Some(format!("{made:08}")),
+                order: state.next_backup_order(&subject),
+                ..BackupRecord::default()
+            };
+            let was = Box::new(records[records.len() - 1].clone());
+            if let Some(keep) = before_shrinking(&subject, &home("alice"), &was, &record) {
+                done(&mut state, keep);
+            }
+            records.push(record.clone());
+            let record = Box::new(record);
+            done(
+                &mut state,
+                Command::NoteBackup { subject: subject.clone(), friend: home("alice"), was, record },
+            );
+        }
+
+        let [cutoff] = cutoffs(&state, &subject)[..] else { panic!("{:?}", state.kept_backups) };
+        assert!(cutoff.is_after_last(&records[2]) && !cutoff.is_after_last(&records[3]));
+        let mailed = Vec::from_iter(state.events.iter().filter(|event| event.key == "shrunk/mail"));
+        let words = "far less (12 files, 12 MiB) than the one before (900 files, 900 MiB). If nobody meant to delete \
+                     that, `thermidor restore mail --snapshot 00000002` restores the fuller one";
+        assert!(matches!(&mailed[..], [one] if one.text.contains(words)), "{mailed:?}");
+    }
+}
