@@ -4,6 +4,7 @@
 use crate::Feature;
 use crate::backup_order::BackupOrder;
 use crate::name::{HomeName, NodeId, ServiceName, UnixMs};
+use crate::place_fault::PlaceFault;
 use crate::sentences::older;
 use crate::spread::SpreadRecord;
 use serde::{Deserialize, Serialize};
@@ -184,6 +185,9 @@ pub struct BackupFailure {
     /// An earlier cause needs a person, but that of the last attempt passes by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub last_passes: bool,
+    /// Set if the place itself could not be used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub place_fault: Option<PlaceFault>,
 }
 
 impl BackupFailure {
@@ -204,6 +208,7 @@ impl BackupFailure {
             quota_used: false,
             ended_by: Evidence::Backup,
             last_passes: false,
+            place_fault: None,
         }
     }
 

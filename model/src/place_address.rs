@@ -59,6 +59,15 @@ impl PlaceAddress {
         &self.kind
     }
 
+    /// The host and the port of a server that is reached by HTTPS.
+    pub fn https_server(&self) -> Option<(&str, u16)> {
+        let (PlaceKind::S3 { endpoint: url, .. } | PlaceKind::Rest { url, .. }) = &self.kind else {
+            return None;
+        };
+        let server = Server::of(url.strip_prefix("https://")?)?;
+        Some((server.host.trim_matches(['[', ']']), server.port.unwrap_or(443)))
+    }
+
     pub fn needs_password(&self) -> bool {
         !matches!(self.kind, PlaceKind::Folder(_) | PlaceKind::Rest { user: None, .. })
     }
@@ -85,8 +94,15 @@ impl FromStr for PlaceAddress {
 }
 
 fn has_password(text: &str) -> bool {
-    let login = text.split_once('@').map_or("", |(login, _)| login);
-    login.split_once("//").map_or(login, |(_, login)| login).contains(':')
+    let has_colon = |login: &str| login.split_once("//").map_or(login, |(_, login)| login).contains(':');
+    if text.split_once('@').is_some_and(|(login, _)| has_colon(login)) {
+        return true;
+    }
+
+    // The user of a URL may be a mail address, which the password then follows.
+    let server = text.split_once("//").filter(|(scheme, _)| !scheme.contains('@'));
+    let server = server.and_then(|(_, rest)| rest.split('/').next());
+    server.and_then(|server| server.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'))
 }
 
 /// Splits at the colon after a host, which may be an IPv6 address in brackets.
@@ -129,8 +145,10 @@ fn sftp(text: &str) -> Option<PlaceKind> {
     let Server { user, host, port, path } = match text.strip_prefix("//") {
         Some(url) => Server::of(url)?,
         None => {
-            let (user, rest) = text.split_once('@').filter(|(user, _)| !user.is_empty())?;
-            let (host, path) = after_host(rest)?;
+            // Both the user and the path may contain an `@`.
+            let before_path = text.split(':').next()?;
+            let (user, _) = before_path.rsplit_once('@').filter(|(user, _)| !user.is_empty())?;
+            let (host, path) = after_host(&text[user.len() + 1..])?;
             Server { user: Some(user.to_owned()), host, port: None, path }
         }
     };
@@ -214,6 +232,22 @@ mod tests {
         ] {
             assert_eq!(kind(text), Ok(meant), "{text}");
         }
+    }
+
+    #[test]
+    fn a_user_may_be_a_mail_address() {
+        for (text, host, path) in [
+            ("sftp:marie@example.org@nas:/b", "nas", "/b"),
+            ("sftp:marie@example.org@[fd00::1]:/@b", "[fd00::1]", "/@b"),
+            ("sftp://marie@example.org@nas//@b", "nas", "/@b"),
+        ] {
+            let user = "marie@example.org".into();
+            assert_eq!(
+                kind(text),
+                Ok(PlaceKind::Sftp { user, host: host.into(), port: 22, path: path.into() })
+            );
+        }
+        assert_eq!(kind("rest:https://marie@example.org:sesame@nas/"), Err(AddressError::Password));
     }
 
     #[test]

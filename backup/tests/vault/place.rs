@@ -19,7 +19,7 @@ const FIRST: Writer = Writer { generation: 1, since: 0 };
 
 async fn store(disk: &Path) -> Store {
     let address = disk.to_str().unwrap().parse().unwrap();
-    Store::of(&BackupPlaceSpec { address, password: None, host_keys: Vec::new() }, None).await.unwrap()
+    Store::of(&BackupPlaceSpec::at(address), None).await.unwrap()
 }
 
 async fn prepare(disk: &Path, kit: &Kit, writer: Writer) -> Result<(), PlaceError> {

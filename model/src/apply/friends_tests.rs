@@ -223,7 +223,7 @@ fn a_backup_record_replaces_only_the_record_it_was_computed_from() {
 fn a_place_gets_its_all_clear_when_the_last_subject_works_again() {
     let mut state = crate::testing::home_of(3);
     let address = "/mnt/usb".parse().unwrap();
-    let place = crate::spec::BackupPlaceSpec { address, password: None, host_keys: Vec::new() };
+    let place = crate::spec::BackupPlaceSpec::at(address);
     state.declared.as_mut().unwrap().spec.backup_places.insert(home("usb"), place);
     let well = BackupRecord { made: Some(5), ..BackupRecord::default() };
     let failed = well.after_failure(9, FailureEnds::ByAPerson, "it is full".into());

@@ -62,9 +62,20 @@ pub struct BackupPlaceSpec {
     pub password: Option<SecretName>,
     /// The keys of an SFTP server, each as `TYPE BASE64`.
     pub host_keys: Vec<String>,
+    /// The only certificate that the server may show. Without it, the radiators' authorities decide.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<crate::fingerprint::Fingerprint>,
+    /// Another disk; see [`HomeSpec::disks_in_turn`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takes_turns_with: Option<HomeName>,
 }
 
 impl BackupPlaceSpec {
+    /// A place of which only the address is known.
+    pub fn at(address: crate::place_address::PlaceAddress) -> Self {
+        Self { address, password: None, host_keys: Vec::new(), certificate: None, takes_turns_with: None }
+    }
+
     /// The key in a line of `ssh-keyscan`, of `known_hosts` or of a `.pub` file.
     pub fn host_key_in(line: &str) -> Option<String> {
         let words = Vec::from_iter(line.split_whitespace());

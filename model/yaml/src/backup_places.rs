@@ -3,23 +3,46 @@
 use super::diagnostics::Findings;
 use super::fields::{Fields, name, non_empty_text};
 use super::secret_reference::password;
-use super::yaml_tree::{Key, Node};
+use super::yaml_tree::{Key, Node, Value, get};
 use std::collections::BTreeMap;
+use thermidor_model::fingerprint::Fingerprint;
 use thermidor_model::name::HomeName;
 use thermidor_model::place_address::{PlaceAddress, PlaceKind};
-use thermidor_model::spec::BackupPlaceSpec;
+use thermidor_model::spec::{BackupPlaceSpec, HomeSpec};
 
 pub(super) fn read(
     entries: Vec<(&Key, &Node)>,
     findings: &mut Findings,
 ) -> BTreeMap<HomeName, BackupPlaceSpec> {
-    let entry = |(key, node): (&Key, &Node)| {
-        Some((name(&key.text, key.place, findings)?, place(key, node, findings)?))
+    let is_disk = |node: &Node| {
+        get(node, "address").is_some_and(|it| matches!(&it.value, Value::Text(path) if path.starts_with('/')))
     };
-    entries.into_iter().filter_map(entry).collect()
+    let disks =
+        Vec::from_iter(entries.iter().filter(|(_, node)| is_disk(node)).map(|(key, _)| key.text.as_str()));
+
+    let entry = |&(key, node): &(&Key, &Node)| {
+        Some((name(&key.text, key.place, findings)?, place(key, node, &disks, findings)?))
+    };
+    entries.iter().filter_map(entry).collect()
 }
 
-fn place(key: &Key, node: &Node, findings: &mut Findings) -> Option<BackupPlaceSpec> {
+/// Disks that take turns count as one place, so a `to:` that names one of them gets the others too.
+pub(super) fn add_disks_in_turn(spec: &mut HomeSpec) {
+    let group_of = |disk| Vec::from_iter(spec.disks_in_turn(disk).into_iter().cloned());
+    let groups = Vec::from_iter(spec.backup_places.keys().map(group_of));
+
+    for backup in spec.services.values_mut().filter_map(|service| service.backup.as_mut()) {
+        for group in &groups {
+            let missing = Vec::from_iter(group.iter().filter(|disk| !backup.to.contains(disk)).cloned());
+            if missing.len() < group.len() {
+                backup.to.extend(missing);
+            }
+        }
+    }
+}
+
+/// `disks` are the names of all places that are folders.
+fn place(key: &Key, node: &Node, disks: &[&str], findings: &mut Findings) -> Option<BackupPlaceSpec> {
     let mut fields = Fields::of(node, key.place, &format!("backup_places.{}", key.text), findings)?;
     let address = fields.read_needed("address", "/mnt/usb", address, findings);
     let usual_secret = format!("backup/{}", key.text);
@@ -36,8 +59,54 @@ fn place(key: &Key, node: &Node, findings: &mut Findings) -> Option<BackupPlaceS
             .error(key.place, format!("`{}` must list the server's keys", fields.at("host_keys")))
             .help("copy them from `ssh-keyscan HOST`, or let `thermidor add backup` write the whole entry");
     }
-    fields.finish(&["address", "password", "host_keys"], findings);
-    Some(BackupPlaceSpec { address: address?, password, host_keys })
+
+    let has_tls = address.as_ref().is_none_or(|address| address.https_server().is_some());
+    let certificate = fields.read(
+        "certificate",
+        |node, path, findings| certificate(node, path, has_tls, findings),
+        findings,
+    );
+    let takes_turns_with = fields.read(
+        "takes_turns_with",
+        |node, path, findings| other_disk(node, path, &key.text, disks, findings),
+        findings,
+    );
+
+    fields.finish(&["address", "password", "host_keys", "certificate", "takes_turns_with"], findings);
+    Some(BackupPlaceSpec { address: address?, password, host_keys, certificate, takes_turns_with })
+}
+
+fn certificate(node: &Node, path: &str, has_tls: bool, findings: &mut Findings) -> Option<Fingerprint> {
+    let parsed = non_empty_text(node, path, findings)?.parse::<Fingerprint>();
+    if let Err(why) = parsed {
+        findings.error(node.place, format!("`{path}` is not a fingerprint")).help(why.to_string());
+    } else if !has_tls {
+        findings
+            .error(node.place, format!("`{path}` is only for an address with `https://`"))
+            .help("remove it, or correct the address");
+    }
+    parsed.ok()
+}
+
+fn other_disk(
+    node: &Node,
+    path: &str,
+    own: &str,
+    disks: &[&str],
+    findings: &mut Findings,
+) -> Option<HomeName> {
+    let other = non_empty_text(node, path, findings)?;
+    if !disks.contains(&own) {
+        findings.error(node.place, format!("`{path}`: only disks can take turns")).help("remove this key");
+        return None;
+    }
+    if other == own || !disks.contains(&other) {
+        findings
+            .error(node.place, format!("`{path}`: there is no other disk `{other}`"))
+            .help("name another entry of `backup_places:` whose address is a folder");
+        return None;
+    }
+    name(other, node.place, findings)
 }
 
 fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<PlaceAddress> {
@@ -83,6 +152,41 @@ mod tests {
         {
             assert!(!error(entry).contains("sesame"), "{}", error(entry));
         }
+    }
+
+    #[test]
+    fn a_certificate_needs_https_and_turns_need_two_disks() {
+        let pinned = format!("{{ address: 'rest:http://nas', certificate: '{}' }}", "AB".repeat(32));
+        for (entry, words) in [
+            (pinned.as_str(), "only for an address with `https://`"),
+            ("{ address: 'rest:https://nas', certificate: 'AB:CD' }", "is not a fingerprint"),
+            ("{ address: 'rest:https://nas', takes_turns_with: usb }", "only disks can take turns"),
+            ("{ address: /mnt/usb, takes_turns_with: usb }", "there is no other disk `usb`"),
+            ("{ address: /mnt/usb, takes_turns_with: nas }", "there is no other disk `nas`"),
+        ] {
+            assert!(error(entry).contains(words), "{}", error(entry));
+        }
+    }
+
+    #[test]
+    fn a_backup_to_one_disk_goes_to_all_that_take_turns_with_it() {
+        let text = "home: a
+radiators: { salon: { heats: room, power: 250 } }
+services:
+  notes: { image: a, volumes: [ 'notes:/data' ], backup: { every: 1h, to: [ red ] } }
+  wiki: { image: a, volumes: [ 'wiki:/data' ], backup: { every: 1h, to: [ nas ] } }
+volumes: { notes: { size: 1g }, wiki: { size: 1g } }
+backup_places:
+  blue: { address: /mnt/usb, takes_turns_with: green }
+  green: { address: /mnt/usb, takes_turns_with: red }
+  red: { address: /mnt/usb }
+  nas: { address: /mnt/nas }
+";
+        let (spec, _) = crate::parse(text, "home.yaml", &Default::default(), &crate::no_files).unwrap();
+        let places = |service: &thermidor_model::spec::ServiceSpec| {
+            Vec::from_iter(service.backup.iter().flat_map(|it| &it.to).map(ToString::to_string)).join(" ")
+        };
+        assert_eq!(Vec::from_iter(spec.services.values().map(places)), ["red blue green", "nas"]);
     }
 
     #[test]

@@ -24,6 +24,12 @@ pub fn without_app(text: &str, name: &str) -> Option<String> {
     with_value(text, &["apps"], name, None).filter(|rest| rest != text)
 }
 
+/// The text in which a key of a place has this value, which is YAML on one line, or is absent. `None`: the entry has an
+/// unusual form.
+pub fn with_place_key(text: &str, place: &str, key: &str, value: Option<&str>) -> Option<String> {
+    with_value(text, &["backup_places", place], key, value)
+}
+
 fn tree(text: &str) -> Option<Node> {
     yaml_tree::parse(text, &mut Findings::default())
 }

@@ -465,6 +465,8 @@ fn backup_place_text(place: &BackupPlaceSpec) -> String {
     if !place.host_keys.is_empty() {
         text += &format!(", host keys {}", value_text::root(&place.host_keys.concat()));
     }
+    text.extend(place.certificate.map(|fingerprint| format!(", certificate {fingerprint}")));
+    text.extend(place.takes_turns_with.iter().map(|other| format!(", takes turns with {other}")));
     text
 }
 

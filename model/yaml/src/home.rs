@@ -171,6 +171,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     spec.page = page.and_then(|(key, node)| super::page::read(key, node, &spec, findings));
     spec.gateway = gateway.and_then(|(key, node)| super::gateway::read(key, node, &spec, findings));
     app::drop_taken_loopback_ports(&mut spec, &services, findings);
+    super::backup_places::add_disks_in_turn(&mut spec);
     Some(spec)
 }
 

@@ -133,6 +133,10 @@ struct BackupPlace {
     password: Option<String>,
     /// All public keys of an SFTP server.
     host_keys: Option<Vec<String>>,
+    /// The SHA-256 fingerprint of the only certificate that the server may show, such as a self-signed one.
+    certificate: Option<String>,
+    /// The name of another disk. The two count as one place, and each may be away for 30 days.
+    takes_turns_with: Option<String>,
 }
 
 #[derive(JsonSchema)]

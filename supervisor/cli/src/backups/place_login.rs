@@ -31,7 +31,7 @@ impl PlaceLogin {
             })
         };
         let password = address.needs_password().then(read).transpose()?;
-        Ok(Self { place: BackupPlaceSpec { address, password: None, host_keys }, password })
+        Ok(Self { place: BackupPlaceSpec { host_keys, ..BackupPlaceSpec::at(address) }, password })
     }
 }
 

@@ -90,7 +90,7 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
 }
 
 async fn open_place(orders: &HomeOrders, kit: &Kit) -> Result<PlaceServer> {
-    let spec = BackupPlaceSpec { address: orders.to.parse()?, password: None, host_keys: Vec::new() };
+    let spec = BackupPlaceSpec::at(orders.to.parse()?);
     let (store, writer) = (Store::of(&spec, None).await?, Writer { generation: GENERATION, since: 0 });
     let place = if let HomeStep::Init = orders.step {
         std::fs::create_dir_all(Path::new(&orders.to).join("thermidor"))?;
