@@ -1,6 +1,6 @@
 //! The connection to a vault for restic: a local port that forwards to the vault while this is held.
 
-use crate::place::{OwnPlace, PlaceServer};
+use crate::place::{OwnPlace, PlaceError, PlaceServer};
 use crate::recovery_kit::Kit;
 use crate::spread::SpreadServer;
 use crate::transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dial_vault};
@@ -85,6 +85,14 @@ impl VaultConnection {
             }
             Destination::Place(server) => server.last_error().map(|why| why.to_string()),
             Destination::Spread { server, .. } => server.last_shortage(),
+        }
+    }
+
+    /// The same as a value, if this leads to a place.
+    pub fn place_error(&self) -> Option<PlaceError> {
+        match &self.route {
+            Destination::Place(server) => server.last_error(),
+            Destination::Friend(_) | Destination::Spread { .. } => None,
         }
     }
 

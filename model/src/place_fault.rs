@@ -44,6 +44,12 @@ impl PlaceFault {
                     "raise the cap in your account there, then run {run}; a daily cap also ends by itself, at Backblaze at midnight GMT"
                 );
             }
+            (Self::WrongContent, _) => {
+                return format!(
+                    "put the backups back there and run {run}, or correct `backup_places.{name}.address`. If they are lost, \
+                     `thermidor add backup --to ADDRESS --name NAME` begins anew"
+                );
+            }
             (Self::LoginRefused, PlaceKind::Folder(path)) => format!("allow root to write to {path}"),
             (Self::LoginRefused, _) => match &place.password {
                 Some(secret) => format!(
@@ -64,9 +70,6 @@ impl PlaceFault {
             }
             (Self::Full, _) => "make room there".to_owned(),
             (Self::ReadOnly, _) => "check the disk for errors and mount it for writing".to_owned(),
-            (Self::WrongContent, _) => format!(
-                "put its folder `thermidor` back, or correct `backup_places.{name}.address` with `thermidor edit`"
-            ),
             (Self::NoSsh, _) => "run `apt install openssh-client` on each radiator".to_owned(),
             (Self::Malfunction, PlaceKind::Folder(_)) => {
                 "look for disk errors with `dmesg` where it is mounted".to_owned()

@@ -1,12 +1,15 @@
 //! TLS between ends that know each other's keys: the members of a home, and homes that are friends. Each crate decides
 //! with [`Trust`] which certificates it accepts. The handshake proves that the other end has the certificate's key.
 //!
-//! TLS 1.3 only, and no session is resumed, since a resumed one would skip these checks.
+//! TLS 1.3 only, and no session is resumed, since a resumed one would skip these checks. Servers of other makers
+//! are checked with [`CertificateCheck`] instead.
 
 #![forbid(unsafe_code)]
 
+mod foreign_server;
 mod unfinished_handshakes;
 
+pub use foreign_server::{CertificateCheck, Distrust, RefusedCertificate, ServerTrust};
 pub use unfinished_handshakes::UnfinishedHandshakes;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};

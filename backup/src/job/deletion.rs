@@ -52,6 +52,7 @@ impl VaultJob<'_> {
         let capacity = self.vault_client().await?.capacity_for_deletion().await?;
         // What is packed again needs room, and frees some only once the old packs are on a list.
         let repack_max = capacity.map(|there| (there.room() / 2).min(there.deletable.unwrap_or(u64::MAX)));
+        let repack_max = repack_max.into_iter().chain(self.metered_repack_max().await?).min();
         let plan = match self
             .unlocking(&repository, || self.restic.plan_prune(&repository, going, repack_max))
             .await

@@ -7,6 +7,7 @@ pub mod challenge_store;
 mod deletion;
 mod error;
 mod forget;
+mod metered;
 mod rekey;
 mod repair;
 mod retention;
@@ -86,6 +87,14 @@ pub struct Repaired {
     pub damaged_files: usize,
     /// The times of the snapshots that could not be healed, the oldest first; `None`: it could not be read.
     pub lost_snapshots: Vec<Option<UnixMs>>,
+}
+
+/// What the proof of a new backup has to know.
+struct MadeBackup {
+    /// The previous head.
+    before: Head,
+    /// Whether that head is the recorded one, and no file has new content.
+    is_unchanged: bool,
 }
 
 /// Where a proof takes the index and the trees from. Both kinds read random packs from the vault.
@@ -181,9 +190,16 @@ impl VaultJob<'_> {
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
         let done = async {
-            let unchanged_since = self.make(files, FilesRead::Changed, record, now).await?;
-            if let Some(head) = unchanged_since.filter(|_| may_skip_sample)
-                && let Some(added) = self.few_additions(&head, record).await?
+            let made = self.make(files, FilesRead::Changed, record, now).await?;
+
+            // A small sample must not end a failure that a larger one has found.
+            let needs_person = record.failure.as_ref().is_some_and(|it| it.passes == FailureEnds::ByAPerson);
+            if !needs_person && self.is_metered().await? {
+                return Box::pin(self.prove_sparingly(&made.before, files.taken, record)).await;
+            }
+            if made.is_unchanged
+                && may_skip_sample
+                && let Some(added) = self.few_additions(&made.before, record).await?
             {
                 return Box::pin(self.read_additions(&added, record)).await;
             }
@@ -278,14 +294,13 @@ impl VaultJob<'_> {
         }
     }
 
-    /// Returns the previous head if it is the recorded one and no file has new content.
     async fn make(
         &self,
         files: &FrozenFiles<'_>,
         read: FilesRead,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
-    ) -> Result<Option<Head>, JobError> {
+    ) -> Result<MadeBackup, JobError> {
         let FrozenFiles { dir, taken, mut order, by, progress, .. } = *files;
         let (repository, folder) = (self.repository(None)?, self.folder()?);
         let noted = record.head.clone();
@@ -359,7 +374,7 @@ impl VaultJob<'_> {
         self.update_challenge_store(|there| *there = store);
         record.head = Some(mark);
         record.by = Some(by);
-        Ok((is_recorded && made.is_unchanged).then_some(known))
+        Ok(MadeBackup { before: known, is_unchanged: is_recorded && made.is_unchanged })
     }
 
     /// The highest order in the repository.

@@ -36,8 +36,9 @@ impl VaultJob<'_> {
             let drawn = self.restic.draw_files(&repository, &snapshot, budget).await?;
             restore::check_space(&drawn.size, space).map_err(JobError::NoRoom)?;
             self.restic.restore_drawn(&repository, &snapshot, &drawn, dir).await?;
-            // restic restores only whole files, so the rest of the budget goes to random packs.
-            if drawn.skips_large_files {
+            // restic restores only whole files, so the rest of the budget goes to random packs. A bucket has its
+            // daily sample instead.
+            if drawn.skips_large_files && !self.is_metered().await? {
                 let mib = u32::try_from((budget - drawn.size.bytes) >> 20).unwrap_or(u32::MAX);
                 self.unlocking(&repository, || self.restic.check(&repository, mib)).await?;
             }

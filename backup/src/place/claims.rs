@@ -118,7 +118,7 @@ impl OwnPlace {
     }
 
     /// Writes a file, reads it back, and deletes it.
-    async fn test(&self) -> Result<(), PlaceError> {
+    pub async fn test(&self) -> Result<(), PlaceError> {
         let content = rand::random::<[u8; 32]>();
         self.store.prepare(CLAIMS).await?;
         let file =

@@ -4,12 +4,18 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::time::Duration;
 use thermidor_model::name::HomeName;
+use thermidor_model::place_fault::PlaceFault;
 
 /// It travels between radiators when a disk is plugged into another one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum PlaceError {
     #[error("its disk is not mounted at {0}")]
     NotMounted(String),
+    #[error("it is not at {path}, where the place {other} is instead")]
+    OtherDisk { path: String, other: HomeName },
+    /// The home has never had a backup there.
+    #[error("{cause}. If it is a new place, `thermidor add backup --to {name}` prepares it")]
+    NotSetUp { cause: Box<Self>, name: HomeName },
     #[error("{radiator} does not answer, and no other radiator has its disk mounted at {path}")]
     RadiatorSilent { radiator: String, path: String },
     #[error("there are no backups at this address")]
@@ -31,10 +37,22 @@ pub enum PlaceError {
     Denied(String),
     #[error("the server shows another key than those in `host_keys:`")]
     OtherHostKey,
+    #[error("the server shows another certificate than that in `certificate:`")]
+    OtherCertificate,
+    /// With why, as words that follow "the certificate".
+    #[error("the server's certificate {0}")]
+    UntrustedCertificate(String),
+    /// With the provider's words.
+    #[error("a cap of your account there is reached ({0})")]
+    CapReached(String),
+    #[error("the bucket does not exist")]
+    NoBucket,
+    #[error("it can't be reached ({0})")]
+    Unreachable(String),
     #[error("it has not answered for {0} s")]
     Silent(u64),
-    #[error("rclone is not installed: run `apt install rclone` on each radiator")]
-    NoRclone,
+    #[error("ssh is not installed; it is in the package openssh-client")]
+    NoSsh,
     #[error("a file is missing there")]
     NotFound,
     #[error("its disk can't read a file")]
@@ -44,6 +62,28 @@ pub enum PlaceError {
 }
 
 impl PlaceError {
+    /// `None`: its own text says what to do.
+    pub fn fault(&self) -> Option<PlaceFault> {
+        Some(match self {
+            Self::NotSetUp { .. } | Self::Superseded => return None,
+            Self::NotMounted(_) | Self::OtherDisk { .. } => PlaceFault::NotMounted,
+            Self::RadiatorSilent { .. } => PlaceFault::RadiatorSilent,
+            Self::Unprepared | Self::Foreign | Self::OtherPlace(_) | Self::NoBucket => {
+                PlaceFault::WrongContent
+            }
+            Self::Full => PlaceFault::Full,
+            Self::ReadOnly => PlaceFault::ReadOnly,
+            Self::Denied(_) => PlaceFault::LoginRefused,
+            Self::OtherHostKey | Self::OtherCertificate | Self::UntrustedCertificate(_) => {
+                PlaceFault::Untrusted
+            }
+            Self::CapReached(_) => PlaceFault::CapReached,
+            Self::Unreachable(_) | Self::Silent(_) => PlaceFault::Unreachable,
+            Self::NoSsh => PlaceFault::NoSsh,
+            Self::NotFound | Self::Unreadable | Self::Failed(_) => PlaceFault::Malfunction,
+        })
+    }
+
     pub(super) fn failed(error: impl std::fmt::Display) -> Self {
         Self::Failed(error.to_string())
     }

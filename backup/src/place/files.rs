@@ -48,6 +48,20 @@ impl RepositoryFile {
     }
 }
 
+/// Whether a folder in `data` is one of restic's. A NAS or a desktop adds its own anywhere, which may not even be readable.
+pub(super) fn is_pack_folder(name: &str) -> bool {
+    name.len() == 2 && is_hexadecimal(name)
+}
+
+/// Whether a file among the unfinished ones is ours. These are named by random numbers.
+pub(super) fn is_upload(name: &str) -> bool {
+    is_hexadecimal(name)
+}
+
+fn is_hexadecimal(name: &str) -> bool {
+    name.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+}
+
 /// The folder in which a repository's uploads are until they are complete.
 pub(super) fn unfinished_folder(repository: &str) -> String {
     format!("{repository}/tmp")

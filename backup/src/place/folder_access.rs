@@ -2,7 +2,7 @@
 //! can be unmounted between two. It needs nothing that exFAT or a network share lacks, and follows no link.
 
 use super::error::{PlaceError, if_there, within};
-use super::files::{NamesAndSizes, RepositoryFile, TOP, unfinished_folder};
+use super::files::{NamesAndSizes, RepositoryFile, TOP, is_pack_folder, is_upload, unfinished_folder};
 use crate::restore::OpenFolder;
 use crate::vault::verification::is_damage;
 use crate::vault::{BlobKind, BlobName};
@@ -108,11 +108,7 @@ impl FolderRequest {
         let folder = |path: String| top.folder(path)?.ok_or(PlaceError::NotFound);
         match self.action {
             FolderAction::List { repository, kind } => {
-                list(
-                    &folder(format!("{repository}/{}", kind.as_str()))?,
-                    kind == BlobKind::Data,
-                    &mut answer.listed,
-                )?;
+                answer.listed = list(&folder(format!("{repository}/{}", kind.as_str()))?, kind)?;
             }
             FolderAction::Size(file) => answer.size = top.hold(file.path())?.about.len(),
             FolderAction::Read { file, offset, length } => {
@@ -147,11 +143,7 @@ impl FolderRequest {
                 sync(&above)?;
             }
             FolderAction::RemoveUnfinished { repository } => {
-                let unfinished = folder(unfinished_folder(&repository))?;
-                unfinished
-                    .names()?
-                    .iter()
-                    .try_for_each(|name| remove_if_there(&unfinished.entry(name)).map(drop))?;
+                remove_uploads(&folder(unfinished_folder(&repository))?)?;
             }
             FolderAction::FreeBytes => {
                 // Some shares report no size at all.
@@ -163,15 +155,38 @@ impl FolderRequest {
     }
 }
 
-fn list(folder: &OpenFolder, has_subfolders: bool, listed: &mut NamesAndSizes) -> io::Result<()> {
+fn list(folder: &OpenFolder, kind: BlobKind) -> io::Result<NamesAndSizes> {
+    if kind != BlobKind::Data {
+        return blobs_in(folder, "");
+    }
+
+    let mut packs = Vec::new();
+    for name in folder.names()?.iter().filter_map(|name| name.to_str()).filter(|name| is_pack_folder(name)) {
+        if let Some(below) = folder.folder(name)? {
+            packs.extend(blobs_in(&below, name)?);
+        }
+    }
+    Ok(packs)
+}
+
+/// The files in a folder that are named like ours and begin with `prefix`.
+fn blobs_in(folder: &OpenFolder, prefix: &str) -> io::Result<NamesAndSizes> {
+    let mut listed = Vec::new();
     for name in folder.names()? {
-        if has_subfolders {
-            folder.folder(&name)?.map_or(Ok(()), |below| list(&below, false, listed))?;
-        } else if let Some(blob) = name.to_str().and_then(BlobName::read) {
+        if let Some(blob) = name.to_str().filter(|name| name.starts_with(prefix)).and_then(BlobName::read) {
             listed.extend(folder.about(&name)?.filter(|it| it.is_file()).map(|it| (blob, it.len())));
         }
     }
-    Ok(())
+    Ok(listed)
+}
+
+/// Tries all of them, and returns the first error.
+fn remove_uploads(unfinished: &OpenFolder) -> io::Result<()> {
+    let mut outcome = Ok(());
+    for name in unfinished.names()?.iter().filter(|name| name.to_str().is_some_and(is_upload)) {
+        outcome = outcome.and(remove_if_there(&unfinished.entry(name)).map(drop));
+    }
+    outcome
 }
 
 fn finish(written: File, from: &Path, into: &OpenFolder, name: &str) -> io::Result<()> {

@@ -36,12 +36,18 @@ impl OwnPlace {
     ) -> Result<(), PlaceError> {
         let heads = heads_of(repository);
         let earlier = self.store.list(&heads, BlobKind::Locks).await?;
+        let has_next = next.is_some();
         if let Some(content) = next {
             self.store.prepare(&heads).await?;
             self.store.put(&heads, BlobKind::Locks, content).await?;
         }
+
         for (name, _) in earlier {
-            self.store.remove(&RepositoryFile::blob(&heads, BlobKind::Locks, name)).await?;
+            match self.store.remove(&RepositoryFile::blob(&heads, BlobKind::Locks, name)).await {
+                // Only the head with the highest number counts.
+                Err(error) if has_next => tracing::warn!(repository, "can't delete an earlier head: {error}"),
+                removed => removed?,
+            }
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The HTTP requests to rclone and to rest-server.
+//! The HTTP requests to buckets and to rest-server.
 
 use super::error::{PlaceError, within};
 use super::files::Pieces;
@@ -6,11 +6,15 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use parking_lot::Mutex;
-use reqwest::{Body, Client, RequestBuilder, Response, header};
+use reqwest::{Body, Client, Method, RequestBuilder, Response};
 use serde::de::DeserializeOwned;
 use std::error::Error;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
+use thermidor_model::place_address::{PlaceAddress, PlaceKind};
+use thermidor_model::spec::BackupPlaceSpec;
+use thermidor_tls::{CertificateCheck, Distrust, RefusedCertificate, ServerTrust};
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a download may stand still.
@@ -18,27 +22,73 @@ pub(super) const SILENCE: Duration = Duration::from_secs(120);
 /// The most bytes that are held in memory: a list of half a million files.
 const WHOLE_MAX: usize = 160 << 20;
 
-pub(super) fn client(url: &str) -> Result<Client, PlaceError> {
-    let _installed_before = rustls::crypto::ring::default_provider().install_default();
-    let builder = Client::builder().tls_backend_rustls().http1_only().no_proxy().no_gzip().no_deflate();
-    let builder = if url.starts_with("https:") { builder } else { builder.tls_certs_only([]) };
-    builder
-        .redirect(reqwest::redirect::Policy::none())
-        .connect_timeout(CONNECT_TIMEOUT)
-        .build()
-        .map_err(unreachable)
+/// The connections to the server of one place.
+pub(super) struct HttpClient {
+    client: Client,
+    check: Arc<CertificateCheck>,
 }
 
-pub(super) fn unreachable(error: reqwest::Error) -> PlaceError {
+impl HttpClient {
+    pub async fn to(place: &BackupPlaceSpec) -> Result<Self, PlaceError> {
+        let trust = match (place.certificate, place.address.https_server()) {
+            (Some(pinned), _) => ServerTrust::Pinned(pinned.0),
+            (None, Some(_)) => {
+                tokio::task::spawn_blocking(ServerTrust::of_machine).await.map_err(PlaceError::failed)?
+            }
+            (None, None) => ServerTrust::of_authorities([]),
+        };
+        let check = CertificateCheck::new(trust);
+
+        let builder = Client::builder()
+            .tls_backend_preconfigured(check.client_config().map_err(PlaceError::failed)?)
+            .user_agent("thermidor")
+            .http1_only()
+            .no_proxy()
+            .no_gzip()
+            .no_deflate()
+            .redirect(reqwest::redirect::Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT);
+        Ok(Self { client: builder.build().map_err(unreachable)?, check })
+    }
+
+    pub fn request(&self, method: Method, url: &str) -> RequestBuilder {
+        self.client.request(method, url)
+    }
+
+    /// Returns the answer, whatever its status.
+    pub async fn send(&self, request: RequestBuilder) -> Result<Response, PlaceError> {
+        request.send().await.map_err(|error| match self.check.refused().map(|refused| refused.why) {
+            Some(Distrust::NotPinned) => PlaceError::OtherCertificate,
+            Some(why) => PlaceError::UntrustedCertificate(why.to_string()),
+            None => unreachable(error),
+        })
+    }
+}
+
+/// The certificate of a place's server, unless an authority vouches for it. No login is sent.
+pub async fn untrusted_certificate(address: &PlaceAddress) -> Result<Option<RefusedCertificate>, PlaceError> {
+    let (PlaceKind::S3 { endpoint: url, .. } | PlaceKind::Rest { url, .. }) = address.kind() else {
+        return Ok(None);
+    };
+    let client = HttpClient::to(&BackupPlaceSpec::at(address.clone())).await?;
+    let sent = within(2 * CONNECT_TIMEOUT, client.send(client.request(Method::OPTIONS, url))).await;
+
+    match client.check.refused() {
+        Some(refused) => Ok(Some(refused)),
+        None => sent.map(|_| None),
+    }
+}
+
+fn unreachable(error: reqwest::Error) -> PlaceError {
     let cause = std::iter::successors(Some(&error as &dyn Error), |&it| it.source()).last().unwrap_or(&error);
     if cause.to_string().contains("InvalidContentType") {
         return PlaceError::failed("the server does not speak TLS, so its address needs `http://`");
     }
-    PlaceError::Failed(format!("it can't be reached ({cause})"))
+    PlaceError::Unreachable(cause.to_string())
 }
 
-pub(super) fn with_range(request: RequestBuilder, range: &Range<u64>) -> RequestBuilder {
-    request.header(header::RANGE, format!("bytes={}-{}", range.start, range.end - 1))
+pub(super) fn range_header(range: &Range<u64>) -> String {
+    format!("bytes={}-{}", range.start, range.end - 1)
 }
 
 pub(super) fn body(pieces: Pieces) -> Body {

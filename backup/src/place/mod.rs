@@ -1,6 +1,7 @@
 //! Places: disks, servers and buckets that only store files. For each task a local server shows one as a vault, so jobs,
 //! restic and restores are those of a friend.
 
+mod bucket;
 mod claims;
 mod deletion;
 mod error;
@@ -10,15 +11,16 @@ mod folder_access;
 mod heads;
 mod http;
 mod new_folder;
-mod rclone;
 mod rest;
 mod server;
+mod sftp;
 mod store;
 
 pub use claims::{OwnPlace, Writer, vault_copy_link};
 pub use error::PlaceError;
 pub use folder::{FolderCarrier, FolderStore};
 pub use folder_access::{FolderAnswer, FolderRequest};
+pub use http::untrusted_certificate;
 pub use new_folder::prepare_folder;
 pub use server::PlaceServer;
 pub use store::Store;

@@ -2,16 +2,16 @@
 
 use super::error::{PlaceError, if_there};
 use super::files::{NamesAndSizes, Pieces, RepositoryFile, TOP};
-use super::http;
+use super::http::{self, HttpClient};
 use crate::restic::Secret;
 use crate::vault::download::V2;
 use crate::vault::{BlobKind, BlobName};
-use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, header};
+use reqwest::{Method, RequestBuilder, Response, StatusCode, header};
 use serde::Deserialize;
 use std::ops::Range;
 
 pub struct RestServer {
-    client: Client,
+    client: HttpClient,
     url: String,
     login: Option<(String, Secret)>,
 }
@@ -23,13 +23,13 @@ struct RestEntry {
 }
 
 impl RestServer {
-    pub(super) fn new(url: &str, login: Option<(String, Secret)>) -> Result<Self, PlaceError> {
-        Ok(Self { client: http::client(url)?, url: url.into(), login })
+    pub(super) fn new(client: HttpClient, url: &str, login: Option<(String, Secret)>) -> Self {
+        Self { client, url: url.into(), login }
     }
 
     /// Below a user's folder the server allows no further level, so a prefix keeps our repositories apart from others.
     fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        let request = self.client.request(method, format!("{}/{TOP}-{path}", self.url));
+        let request = self.client.request(method, &format!("{}/{TOP}-{path}", self.url));
         match &self.login {
             Some((user, password)) => request.basic_auth(user, Some(password.expose())),
             None => request,
@@ -42,18 +42,18 @@ impl RestServer {
     }
 
     pub(super) async fn create(&self, repository: &str) -> Result<(), PlaceError> {
-        send(self.request(Method::POST, &format!("{repository}/?create=true"))).await.map(drop)
+        self.send(self.request(Method::POST, &format!("{repository}/?create=true"))).await.map(drop)
     }
 
     pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {
         let request = self.request(Method::GET, &format!("{repository}/{}/", kind.as_str()));
         let entries: Option<Vec<RestEntry>> =
-            http::json(send(request.header(header::ACCEPT, V2)).await?).await?;
+            http::json(self.send(request.header(header::ACCEPT, V2)).await?).await?;
         Ok(entries.iter().flatten().filter_map(|it| Some((BlobName::read(&it.name)?, it.size))).collect())
     }
 
     pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
-        let response = send(self.about(Method::HEAD, file)).await?;
+        let response = self.send(self.about(Method::HEAD, file)).await?;
         let size =
             response.headers().get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
         size.ok_or_else(|| PlaceError::failed("it does not tell the size of a file"))
@@ -61,7 +61,9 @@ impl RestServer {
 
     pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
         // The server ignores a range of the config, of which restic asks for none.
-        send(http::with_range(self.about(Method::GET, file), &range)).await.map(http::pieces)
+        self.send(self.about(Method::GET, file).header(header::RANGE, http::range_header(&range)))
+            .await
+            .map(http::pieces)
     }
 
     pub(super) async fn write(
@@ -71,7 +73,7 @@ impl RestServer {
         pieces: Pieces,
     ) -> Result<(), PlaceError> {
         let request = self.about(Method::POST, file).header(header::CONTENT_LENGTH, size);
-        match send(request.body(http::body(pieces))).await {
+        match self.send(request.body(http::body(pieces))).await {
             // It refuses a file that it has, as after an answer that was lost.
             Err(_) if file.blob.is_some() && self.size(file).await == Ok(size) => Ok(()),
             sent => sent.map(drop),
@@ -79,7 +81,7 @@ impl RestServer {
     }
 
     pub(super) async fn remove(&self, file: &RepositoryFile) -> Result<(), PlaceError> {
-        send(self.about(Method::DELETE, file)).await.map(drop)
+        self.send(self.about(Method::DELETE, file)).await.map(drop)
     }
 
     /// Asks it to delete a file that can't exist.
@@ -91,17 +93,17 @@ impl RestServer {
             removed => removed.map(|_| false),
         }
     }
-}
 
-async fn send(request: RequestBuilder) -> Result<Response, PlaceError> {
-    let response = request.send().await.map_err(http::unreachable)?;
-    match response.status() {
-        status if status.is_success() => Ok(response),
-        StatusCode::NOT_FOUND => Err(PlaceError::NotFound),
-        StatusCode::INSUFFICIENT_STORAGE => Err(PlaceError::Full),
-        status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-            Err(PlaceError::Denied(status.to_string()))
+    async fn send(&self, request: RequestBuilder) -> Result<Response, PlaceError> {
+        let response = self.client.send(request).await?;
+        match response.status() {
+            status if status.is_success() => Ok(response),
+            StatusCode::NOT_FOUND => Err(PlaceError::NotFound),
+            StatusCode::INSUFFICIENT_STORAGE => Err(PlaceError::Full),
+            status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+                Err(PlaceError::Denied(status.to_string()))
+            }
+            status => Err(PlaceError::Failed(format!("it answers {status}; its log may tell why"))),
         }
-        status => Err(PlaceError::Failed(format!("it answers {status}; its log may tell why"))),
     }
 }

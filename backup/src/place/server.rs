@@ -4,6 +4,7 @@ use super::claims::{OwnPlace, Writer, opened};
 use super::error::{PlaceError, if_there};
 use super::files::{Pieces, RepositoryFile};
 use super::http;
+use super::store::Store;
 use crate::transport::{Throttle, listen_with_small_buffers, local_user, serve_connections};
 use crate::vault::download::{ByteRange, V2, wanted};
 use crate::vault::request_path::{self, Endpoint, RequestPath, Resource, View};
@@ -106,6 +107,7 @@ fn is_lasting(error: &Option<PlaceError>) -> bool {
         error,
         None | Some(
             PlaceError::Failed(_)
+                | PlaceError::Unreachable(_)
                 | PlaceError::RadiatorSilent { .. }
                 | PlaceError::Unreadable
                 | PlaceError::NotFound
@@ -314,6 +316,7 @@ impl PlaceSession {
                     quota: u64::MAX,
                     free: self.room().await?,
                     deletable,
+                    is_metered: matches!(place.store, Store::Bucket(_)),
                     ..Capacity::default()
                 })
             }

@@ -1,12 +1,13 @@
 //! What all kinds of place can do with files. A file appears complete or not at all.
 
+use super::bucket::Bucket;
 use super::error::{PlaceError, if_there, within};
 use super::files::{NamesAndSizes, Pieces, RepositoryFile};
 use super::folder::FolderStore;
 use super::folder_access::FolderAction;
-use super::http::{self, SILENCE};
-use super::rclone::Rclone;
+use super::http::{self, HttpClient, SILENCE};
 use super::rest::RestServer;
+use super::sftp::{SftpFolder, SshLogin};
 use crate::restic::Secret;
 use crate::vault::{BlobKind, BlobName, SignedStatement};
 use futures::{StreamExt, stream};
@@ -20,7 +21,8 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub enum Store {
     Folder(FolderStore),
-    Rclone(Box<Rclone>),
+    Sftp(SftpFolder),
+    Bucket(Box<Bucket>),
     Rest(RestServer),
 }
 
@@ -30,15 +32,27 @@ impl Store {
         let password = password.unwrap_or_else(|| Secret::new(""));
         Ok(match place.address.kind() {
             PlaceKind::Folder(path) => Self::Folder(FolderStore::here(path)),
-            PlaceKind::Sftp { user, host, port, path } => Self::Rclone(
-                Rclone::sftp((user, host, *port), path, &password, &place.host_keys).await?.into(),
-            ),
+            PlaceKind::Sftp { user, host, port, path } => {
+                let login = SshLogin {
+                    user: user.clone(),
+                    host: host.clone(),
+                    port: *port,
+                    secret: password,
+                    host_keys: place.host_keys.clone(),
+                };
+                Self::Sftp(SftpFolder::new(login, path))
+            }
             PlaceKind::S3 { key_id, endpoint, path, region } => {
-                Self::Rclone(Rclone::s3((key_id, endpoint, region.as_deref()), path, &password).await?.into())
+                let client = HttpClient::to(place).await?;
+                Self::Bucket(
+                    Bucket::new(client, (key_id, endpoint, region.as_deref()), path, password).into(),
+                )
             }
-            PlaceKind::Rest { user, url } => {
-                Self::Rest(RestServer::new(url, user.clone().zip(Some(password)))?)
-            }
+            PlaceKind::Rest { user, url } => Self::Rest(RestServer::new(
+                HttpClient::to(place).await?,
+                url,
+                user.clone().zip(Some(password)),
+            )),
         })
     }
 
@@ -49,7 +63,8 @@ impl Store {
                 Self::Folder(it) => {
                     Ok(it.ask(FolderAction::List { repository: repository.into(), kind }).await?.listed)
                 }
-                Self::Rclone(it) => it.list(repository, kind).await,
+                Self::Sftp(it) => it.list(repository, kind).await,
+                Self::Bucket(it) => it.list(repository, kind).await,
                 Self::Rest(it) => it.list(repository, kind).await,
             }
         });
@@ -59,7 +74,8 @@ impl Store {
     pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
         match self {
             Self::Folder(it) => Ok(it.ask(FolderAction::Size(file.clone())).await?.size),
-            Self::Rclone(it) => within(SILENCE, it.size(file)).await,
+            Self::Sftp(it) => within(SILENCE, it.size(file)).await,
+            Self::Bucket(it) => within(SILENCE, it.size(file)).await,
             Self::Rest(it) => within(SILENCE, it.size(file)).await,
         }
     }
@@ -68,7 +84,12 @@ impl Store {
         match self {
             _ if range.is_empty() => Ok(stream::empty().boxed()),
             Self::Folder(it) => Ok(it.read(file, range)),
-            Self::Rclone(it) => within(SILENCE, it.read(file, range)).await,
+            Self::Sftp(it) => within(SILENCE, it.read(file, range)).await,
+            // It fetches a head as a whole.
+            Self::Bucket(it) if file.blob.is_some_and(|(kind, _)| kind == BlobKind::Locks) => {
+                within(LONG_TIMEOUT, it.read(file, range)).await
+            }
+            Self::Bucket(it) => within(SILENCE, it.read(file, range)).await,
             Self::Rest(it) => within(SILENCE, it.read(file, range)).await,
         }
     }
@@ -82,7 +103,8 @@ impl Store {
     ) -> Result<(), PlaceError> {
         match self {
             Self::Folder(it) => it.write(file, pieces).await,
-            Self::Rclone(it) => it.write(file, pieces).await,
+            Self::Sftp(it) => it.write(file, pieces).await,
+            Self::Bucket(it) => it.write(file, size, pieces).await,
             Self::Rest(it) => it.write(file, size, pieces).await,
         }
     }
@@ -90,7 +112,8 @@ impl Store {
     pub(super) async fn remove(&self, file: &RepositoryFile) -> Result<(), PlaceError> {
         let removed = match self {
             Self::Folder(it) => it.ask(FolderAction::Remove(file.clone())).await.map(drop),
-            Self::Rclone(it) => within(SILENCE, it.remove(&file.path())).await,
+            Self::Sftp(it) => within(SILENCE, it.remove(&file.path())).await,
+            Self::Bucket(it) => within(SILENCE, it.remove(file)).await,
             Self::Rest(it) => within(SILENCE, it.remove(file)).await,
         };
         if_there(removed).map(drop)
@@ -98,14 +121,20 @@ impl Store {
 
     /// Makes a repository ready for uploads, and deletes those that were interrupted.
     pub(super) async fn prepare(&self, repository: &str) -> Result<(), PlaceError> {
-        let prepared = match self {
+        let cleaned = match self {
             Self::Folder(it) => {
                 it.ask(FolderAction::RemoveUnfinished { repository: repository.into() }).await.map(drop)
             }
-            Self::Rclone(it) => within(SILENCE, it.remove_unfinished(repository)).await,
-            Self::Rest(it) => within(SILENCE, it.create(repository)).await,
+            Self::Sftp(it) => within(SILENCE, it.remove_unfinished(repository)).await,
+            Self::Bucket(_) => Ok(()),
+            Self::Rest(it) => return if_there(within(SILENCE, it.create(repository)).await).map(drop),
         };
-        if_there(prepared).map(drop)
+
+        // What stays only takes room. If the place itself is broken, the upload that follows says so.
+        if let Err(error) = if_there(cleaned) {
+            tracing::warn!(repository, "can't delete interrupted uploads at a place for backups: {error}");
+        }
+        Ok(())
     }
 
     /// `None`: the place does not tell.
@@ -114,15 +143,23 @@ impl Store {
             Self::Folder(it) => {
                 Ok(Some(it.ask(FolderAction::FreeBytes).await?.size).filter(|free| *free < u64::MAX))
             }
-            Self::Rclone(it) => within(SILENCE, async { Ok(it.free_bytes().await) }).await,
-            Self::Rest(_) => Ok(None),
+            Self::Sftp(it) => within(SILENCE, it.free_bytes()).await,
+            Self::Bucket(_) | Self::Rest(_) => Ok(None),
         }
     }
 
     pub(super) async fn is_append_only(&self, repository: &str) -> Result<bool, PlaceError> {
         match self {
             Self::Rest(it) => within(SILENCE, it.is_append_only(repository)).await,
-            Self::Folder(_) | Self::Rclone(_) => Ok(false),
+            Self::Folder(_) | Self::Sftp(_) | Self::Bucket(_) => Ok(false),
+        }
+    }
+
+    /// Whether it is a bucket in which deleted files stay as old versions.
+    pub async fn keeps_versions(&self) -> Result<bool, PlaceError> {
+        match self {
+            Self::Bucket(it) => within(SILENCE, it.keeps_versions()).await,
+            Self::Folder(_) | Self::Sftp(_) | Self::Rest(_) => Ok(false),
         }
     }
 
@@ -139,14 +176,19 @@ impl Store {
         Ok(file)
     }
 
-    /// The files of a folder, each with the statement in it unless it is damaged.
+    /// The files of a folder, each with the statement in it unless it is damaged. Of the two copies of a claim, which
+    /// differ by a final newline, one intact one is enough.
     pub(super) async fn statements(
         &self,
         repository: &str,
         kind: BlobKind,
     ) -> Result<Vec<(RepositoryFile, Option<SignedStatement>)>, PlaceError> {
         let mut all = Vec::new();
+        let mut spare_copies = Vec::new();
         for (name, size) in self.list(repository, kind).await? {
+            if spare_copies.contains(&name) {
+                continue;
+            }
             let file = RepositoryFile::blob(repository, kind, name);
             let content = match async { http::whole(self.read(&file, 0..size).await?).await }.await {
                 Err(PlaceError::Unreadable) => Vec::new(),
@@ -155,10 +197,14 @@ impl Store {
                 }
                 content => content?,
             };
-            all.push((
-                file,
-                serde_json::from_slice(&content).ok().filter(|_| BlobName::of(&content) == name),
-            ));
+
+            if BlobName::of(&content) != name {
+                all.push((file, None));
+                continue;
+            }
+            let text = content.trim_ascii_end();
+            spare_copies.extend([BlobName::of(text), BlobName::of(&[text, b"\n"].concat())]);
+            all.push((file, serde_json::from_slice(&content).ok()));
         }
         Ok(all)
     }

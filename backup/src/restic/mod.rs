@@ -244,6 +244,11 @@ impl Restic {
         self.run_check(repository, vec!["check".into(), "--with-cache".into()], read_mib).await
     }
 
+    /// Checks with the cache that the repository lacks nothing that a snapshot needs. It writes and downloads nothing.
+    pub(crate) async fn check_structure(&self, repository: &Repository) -> Result<(), ResticError> {
+        self.output(repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
+    }
+
     async fn run_check(
         &self,
         repository: &Repository,

@@ -9,7 +9,10 @@ use std::ffi::OsString;
 use std::path::Path;
 
 /// Each file is an argument of restic, and a pattern that it compares with every name.
-const FILES_MAX: usize = 500;
+const FILES_MAX: u64 = 500;
+/// Each file costs a request too, so a small budget draws one for this many bytes, but at least `FILES_MIN`.
+const BUDGET_PER_FILE: u64 = 1 << 20;
+const FILES_MIN: u64 = 32;
 
 /// Files of a snapshot that were drawn at random.
 #[derive(Debug, Default)]
@@ -30,6 +33,7 @@ impl Restic {
     ) -> Result<DrawnFiles, ResticError> {
         let arguments = ["ls", "--json", NO_LOCK, snapshot.as_str()].map(OsString::from).to_vec();
         let mut drawn = DrawnFiles::default();
+        let files_max = (budget / BUDGET_PER_FILE).clamp(FILES_MIN, FILES_MAX) as usize;
         // The files with the lowest lots.
         let mut lots = std::collections::BTreeMap::<u64, ListedEntry>::new();
         let on_line = |text: &str| {
@@ -42,7 +46,7 @@ impl Restic {
             {
                 lots.insert(rand::random(), entry);
             }
-            if lots.len() > FILES_MAX {
+            if lots.len() > files_max {
                 lots.pop_last();
             }
             LineUse::Progress

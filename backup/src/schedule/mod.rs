@@ -9,7 +9,7 @@ mod tests;
 
 pub use admission::{ActiveTask, Admitted, Place, Waiting, admit};
 pub use outcome::settle;
-pub use summary::{BackupSummary, age_max, summarize};
+pub use summary::{BackupSummary, age_max, last_cause, summarize};
 pub use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 
 use crate::job::Forget;
@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::Backoff;
 use thermidor_model::backup::{Evidence, RETRY_MAX_MS};
 use thermidor_model::name::HomeName;
+use thermidor_model::place_fault::PlaceFault;
 use thermidor_model::spread::{HolderRecord, SpreadRecord};
 
 const MINUTE: u64 = 60_000;
@@ -29,6 +30,8 @@ const DAY: u64 = 24 * HOUR;
 
 /// The wait after a failure that a person has to solve.
 const PERSON: u64 = 6 * HOUR;
+/// The longest wait for a disk that is not mounted. Looking for it costs little, and disks are swapped by hand.
+const DISK_RETRY_MAX: u64 = 30 * MINUTE;
 /// The wait after a failed test restore is long, since each test transfers everything again.
 const TEST_RESTORE_BACKOFF: Backoff = Backoff::from_millis(30 * MINUTE, DAY);
 /// How often a vault is asked for proofs about random ranges, which cost a few hundred bytes each.
@@ -96,8 +99,10 @@ pub struct Decision {
 
 /// When to try again after a failure.
 fn next_attempt(wish: &BackupSchedule, failure: &BackupFailure) -> u64 {
+    let is_unplugged = failure.place_fault == Some(PlaceFault::NotMounted);
+    let longest = if is_unplugged { DISK_RETRY_MAX.max(wish.retry) } else { RETRY_MAX_MS };
     let wait = match outcome::last_cause_passes(failure) {
-        FailureEnds::ByItself => Backoff::from_millis(wish.retry, RETRY_MAX_MS).delay_ms(failure.count),
+        FailureEnds::ByItself => Backoff::from_millis(wish.retry, longest).delay_ms(failure.count),
         FailureEnds::ByAPerson => PERSON,
     };
     failure.at.saturating_add(wait)
@@ -131,7 +136,13 @@ pub fn decide(
             if running.contains(&pair) {
                 continue;
             }
-            let record = records.get(&pair).cloned().unwrap_or_default();
+            let mut record = records.get(&pair).cloned().unwrap_or_default();
+            if let Some(failure) = &mut record.failure
+                && has_place_worked_since(failure, friend, records)
+            {
+                // The cause has probably ended, so the wait is that after a first failure.
+                failure.count = 1;
+            }
             let (task, due, why) = next_task(wish, friend, &record, now);
             let ready = earliest_start(wish, &record, task, due, awake, now, zone);
             let overdue = now.saturating_sub(due).saturating_mul(1000) / wish.every.max(1);
@@ -144,6 +155,17 @@ pub fn decide(
         (waits, std::cmp::Reverse(*overdue), decision.task, decision.subject.clone(), decision.friend.clone())
     });
     all.into_iter().map(|(_, decision)| decision).collect()
+}
+
+/// Whether a place that could not be used has taken a backup of something else since.
+fn has_place_worked_since(
+    failure: &BackupFailure,
+    place: &HomeName,
+    records: &BTreeMap<JobKey, BackupRecord>,
+) -> bool {
+    let mut there = records.iter().filter(|((_, at), _)| at == place).map(|(_, record)| record);
+    failure.place_fault.is_some()
+        && there.any(|record| record.failure.is_none() && record.made > Some(failure.at))
 }
 
 /// A recorded time; `None` if a clock was ahead when it was recorded.

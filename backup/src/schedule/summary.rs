@@ -1,7 +1,8 @@
 //! The summary of a service's backups for `status`, based on the last backup that was proved, at any friend.
 
 use super::{
-    BackupRecord, BackupSchedule, DAY, FailureEnds, HOUR, JobKey, MINUTE, duration_text, plausible_time,
+    BackupFailure, BackupRecord, BackupSchedule, DAY, FailureEnds, HOUR, JobKey, MINUTE, duration_text,
+    plausible_time,
 };
 use crate::vault::TransferLimits;
 use std::collections::BTreeMap;
@@ -81,7 +82,7 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
         failing.push(friend.clone());
         let span = duration_text(now.saturating_sub(failure.since));
         if !person {
-            of_failure = Some(format!("{friend} has failed for {span}: {}", failure.why));
+            of_failure = Some(format!("{friend} has failed for {span}: {}", last_cause(failure, now)));
         }
         person |= failure.passes == FailureEnds::ByAPerson;
         text += &format!("; {friend} has failed for {span} ({}): {}", times_text(failure.count), failure.why);
@@ -120,6 +121,14 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
         _ => of_test.map(about),
     };
     BackupSummary { problem, age, late, untried, fragile, spread, failing, person, text }
+}
+
+/// Why the last attempt has failed, and when that was unless it was just now: the cause may have ended since.
+pub fn last_cause(failure: &BackupFailure, now: u64) -> String {
+    match now.saturating_sub(failure.at) {
+        0..MINUTE => failure.why.clone(),
+        age => format!("{} (at the last attempt, {} ago)", failure.why, duration_text(age)),
+    }
 }
 
 fn spread_text(spread: &SpreadRecord, now: u64) -> String {

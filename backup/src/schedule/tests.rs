@@ -462,3 +462,20 @@ fn a_failed_backup_is_tried_again_while_friends_are_being_filled() {
         [Task::Fill, Task::Backup]
     );
 }
+
+#[test]
+fn a_place_is_tried_sooner_if_it_is_a_disk_or_has_worked_for_another_service() {
+    let wait = |fault, others: &[(JobKey, BackupRecord)]| {
+        let mut record = failed(made(NOW - DAY), NOW, 20, FailureEnds::ByItself);
+        record.failure.as_mut().unwrap().place_fault = Some(fault);
+        let mut records = records_of(&[("far", record)]);
+        records.extend(others.iter().cloned());
+        short(&wish(HOUR, &["far"]), &records, NOW + 1)[0].2 + 1
+    };
+    let notes_at = |place, at| [((service("notes"), home(place)), made(at))];
+
+    assert_eq!(wait(PlaceFault::NotMounted, &[]), 30 * MINUTE);
+    assert_eq!(wait(PlaceFault::Unreachable, &notes_at("far", NOW - 1)), 2 * HOUR);
+    assert_eq!(wait(PlaceFault::Unreachable, &notes_at("near", NOW + 1)), 2 * HOUR);
+    assert_eq!(wait(PlaceFault::Unreachable, &notes_at("far", NOW + 1)), RETRY_DEFAULT_MS);
+}

@@ -59,6 +59,10 @@ impl BlobName {
         Self::digest(ring::digest::digest(&ring::digest::SHA256, content))
     }
 
+    pub(crate) fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+
     /// The first eight digits, as restic shows them.
     pub fn short(self) -> String {
         self.to_string()[..8].to_owned()

@@ -23,6 +23,9 @@ pub struct Capacity {
     /// How much may be announced for deletion now; `None`: the vault has an early version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletable: Option<u64>,
+    /// Whether it stands for a bucket, whose provider counts reads and downloaded bytes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_metered: bool,
 }
 
 /// The limit that was reached.

@@ -160,8 +160,18 @@ impl VaultClient {
     /// Lists a repository with sizes and locks. The locks come first: a backup that ends meanwhile shows by its lock or
     /// by its snapshot.
     pub async fn listing(&mut self, folder: &Folder) -> Result<Listing, VaultClientError> {
+        let kinds = [BlobKind::Locks, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys];
+        self.listing_of(folder, &kinds).await
+    }
+
+    /// The same for some kinds of files.
+    pub async fn listing_of(
+        &mut self,
+        folder: &Folder,
+        kinds: &[BlobKind],
+    ) -> Result<Listing, VaultClientError> {
         let mut listing = Listing::default();
-        for kind in [BlobKind::Locks, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys] {
+        for &kind in kinds {
             let listed = self.entries(&format!("{}{}/", repository_path(folder), kind.as_str())).await?;
             listing.sizes.extend(listed.into_iter().map(|entry| ((kind, entry.name), entry.size)));
         }

@@ -141,6 +141,7 @@ impl FriendSpace {
         let disk = self.disk.space()?;
         let (terms, books) = (self.terms(), self.state().books.clone());
         Ok(Capacity {
+            is_metered: false,
             quota: terms.quota,
             used: books.used,
             free: disk.free,

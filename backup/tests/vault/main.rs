@@ -21,6 +21,7 @@ mod job;
 mod lossy_link;
 mod memory;
 mod place;
+mod places;
 mod power_loss;
 mod protocol;
 mod prune;

@@ -44,6 +44,9 @@ pub struct ImportSource {
     pub user: String,
     /// The root of its certificate, if the radiators don't know it.
     pub root_pem: Option<String>,
+    /// The only certificate that it may show, if no authority vouches for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<crate::fingerprint::Fingerprint>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

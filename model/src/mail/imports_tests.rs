@@ -10,8 +10,13 @@ fn change(state: &mut State, change: ImportsChange) {
 }
 
 fn start(state: &mut State, id: u32) {
-    let source =
-        ImportSource { host: "imap.example.net".into(), port: 993, user: "m".into(), root_pem: None };
+    let source = ImportSource {
+        host: "imap.example.net".into(),
+        port: 993,
+        user: "m".into(),
+        root_pem: None,
+        certificate: None,
+    };
     let password = Sealed { nonce: [0; 12], bytes: vec![1], key: state.keys.sealed_under };
     change(state, ImportsChange::Start { id, account: "marie".into(), source, password });
 }

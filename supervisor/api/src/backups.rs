@@ -39,6 +39,9 @@ pub struct PreparedPlace {
     pub device: Option<String>,
     pub free_bytes: Option<u64>,
     pub is_append_only: bool,
+    /// It is a bucket in which deleted files stay as old versions.
+    #[serde(default)]
+    pub keeps_versions: bool,
 }
 
 impl BackupList {

@@ -65,6 +65,8 @@ open_enum! {
         Proved = "proved",
         NotProved = "not proved",
         Failing = "failing",
+        /// A disk that takes turns with another one.
+        Away = "away",
         Never = "never",
         Runs = "runs",
         BeingDeleted = "being deleted",

@@ -17,6 +17,7 @@ use thermidor_backup::place::{
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::restic::Secret;
 use thermidor_model::NodeId;
+use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::HomeName;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::BackupPlaceSpec;
@@ -135,18 +136,28 @@ pub(crate) async fn open(
     errors.sort_by_key(|error| {
         (matches!(error, PlaceError::NotMounted(_)), matches!(error, PlaceError::RadiatorSilent { .. }))
     });
-    match errors.swap_remove(0) {
-        error @ (PlaceError::Unprepared | PlaceError::NotMounted(_)) if !state.has_backups_at(name) => {
-            anyhow::bail!("{error}. If it is a new place, `thermidor add backup --to {name}` prepares it")
+    let error = match (errors.swap_remove(0), place.address.kind()) {
+        (cause @ (PlaceError::Unprepared | PlaceError::NotMounted(_)), _) if !state.has_backups_at(name) => {
+            PlaceError::NotSetUp { cause: cause.into(), name: name.clone() }
         }
-        PlaceError::OtherPlace(other) => {
-            anyhow::bail!("it is not at {}, where the place {other} is instead", place.address)
+        (PlaceError::OtherPlace(other), PlaceKind::Folder(path)) => {
+            PlaceError::OtherDisk { path: path.clone(), other }
         }
-        error => Err(error.into()),
-    }
+        (error, _) => error,
+    };
+    Err(error.into())
 }
 
-/// Tests a place from this radiator, and claims it for the home. Without `password` the sealed one is used.
+/// The record of a task that has just failed, with what was wrong with its place, if that was the cause.
+pub(crate) fn with_fault(mut record: BackupRecord, error: Option<&PlaceError>) -> BackupRecord {
+    if let Some(failure) = &mut record.failure {
+        failure.place_fault = error.and_then(PlaceError::fault);
+    }
+    record
+}
+
+/// Tests a place from this radiator. It is claimed for the home unless it has had backups: an empty disk or bucket must
+/// not become that place. Without `password` the sealed one is used.
 pub async fn prepare(
     node: &Node,
     data: &Path,
@@ -167,18 +178,33 @@ pub async fn prepare(
                     .await??,
             );
         }
-        let own =
-            OwnPlace::prepare(Store::of(place, password).await?, &kit, home, name, writer(&state)).await?;
+
+        let store = Store::of(place, password).await?;
+        let own = if state.has_backups_at(name) {
+            let own = OwnPlace::open(store, &[kit]).await?.named(name)?;
+            own.test().await?;
+            own
+        } else {
+            OwnPlace::prepare(store, &kit, home, name, writer(&state)).await?
+        };
         anyhow::Ok(PreparedPlace {
             device,
             free_bytes: own.store.free_bytes().await?,
             is_append_only: own.is_append_only().await?,
+            keeps_versions: own.store.keeps_versions().await?,
         })
     };
     prepared.await.map_err(|error| {
         let refusal =
             CommandError::new(format!("can't back up to {}: {error:#}; nothing was changed", place.address));
         match error.downcast_ref() {
+            Some(PlaceError::OtherPlace(other))
+                if state.backup_place(other).is_some_and(|it| it.address.kind() == place.address.kind()) =>
+            {
+                refusal.with_hint(format!(
+                    "{other} is there now: put the new disk in its place, or choose another folder"
+                ))
+            }
             Some(PlaceError::OtherPlace(other)) if state.is_place(other) => refusal.with_hint(format!(
                 "if {other} has moved there, change `backup_places.{other}.address` with `thermidor edit`"
             )),

@@ -115,6 +115,14 @@ pub enum BackupServer {
     S3,
     /// Append-only, with a folder for each user.
     Rest,
+    /// The same with TLS. It gets a new certificate at each start.
+    SelfSignedRest,
+}
+
+/// Makes `/run/public_key` and `/run/private_key`. Like the certificate of rest-server's README, it is an authority's.
+pub fn certify_anew(machine: &Radiator) -> Result<()> {
+    let request = "openssl req -newkey rsa:2048 -nodes -x509 -subj /CN=nas -keyout /run/private_key -out /run/public_key";
+    shell(machine, request).map(drop)
 }
 
 impl BackupServer {
@@ -122,6 +130,12 @@ impl BackupServer {
     /// in `/run/server.pid`, and marie's key for SSH in `/run/marie`.
     pub fn start(self, nas: &Radiator, folder: &str) -> Result<String> {
         let host = nas.address();
+        let (scheme, tls) = if self == Self::SelfSignedRest {
+            certify_anew(nas)?;
+            ("https", "--tls --tls-cert /run/public_key --tls-key /run/private_key")
+        } else {
+            ("http", "")
+        };
         let (prepare, program, args, address) = match self {
             Self::Sftp => (
                 format!(
@@ -146,16 +160,16 @@ impl BackupServer {
                 format!("server --quiet --address :8000 {folder}"),
                 format!("s3:http://marie@{host}:8000/backups"),
             ),
-            Self::Rest => (
+            Self::Rest | Self::SelfSignedRest => (
                 "echo \"marie:{SHA}$(printf %s \"$password\" | openssl sha1 -binary | base64)\" >/run/users".into(),
                 "rest-server",
-                format!("--append-only --private-repos --htpasswd-file /run/users --listen :8000 --path {folder}"),
-                format!("rest:http://marie@{host}:8000/marie"),
+                format!("--append-only --private-repos --htpasswd-file /run/users --listen :8000 --path {folder} {tls}"),
+                format!("rest:{scheme}://marie@{host}:8000/marie"),
             ),
         };
         let is_ready = match self {
             Self::S3 => "curl -sf --noproxy '*' http://127.0.0.1:8000/minio/health/cluster",
-            Self::Sftp | Self::Rest => "ss -Hltn sport 8000 | grep -q .",
+            Self::Sftp | Self::Rest | Self::SelfSignedRest => "ss -Hltn sport 8000 | grep -q .",
         };
         let (program, log) = (pinned_program(program)?, nas.dir().join("logs/server.log"));
         let script = format!(

@@ -131,3 +131,34 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
     ensure!(in_notes(&home, "neuf", "sha256sum /data/it")? == sum);
     Ok(())
 }
+
+#[test]
+fn two_disks_take_turns_at_one_mount_point() -> Result<()> {
+    let home = Home::new(thermidor_tests::lab("turns", &["salon"], &home_images())?, "salon");
+    home.init("maison", "salon", &["--slow=3"])?;
+    home.apply(&YAML.replace(", bureau: { heats: room, power: 250 }", ""))?;
+    home.wait(120, "the notes to run", |status| status.runs_on("notes").is_some())?;
+    let salon = home.lab.radiator("salon")?;
+    let (red, blue) = (UsbDisk::formatted(&home, "red", "ext4")?, UsbDisk::formatted(&home, "blue", "ext4")?);
+    let back_up = || typed(salon, &["backup", "run"], "");
+
+    red.plug(salon, USB)?;
+    expect(add_backup(salon, &[USB], "")?, true, "notes at disk: done")?;
+    let second_disk = [USB, "--takes-turns-with", "disk"];
+    expect(add_backup(salon, &second_disk, "")?, false, "put the new disk in its place")?;
+    unplug(salon)?;
+    blue.plug(salon, USB)?;
+    expect(add_backup(salon, &second_disk, "")?, true, "notes at disk2: done")?;
+
+    expect(back_up()?, true, "disk is away, which is no failure")?;
+    ensure!(problems(&home)?.is_empty(), "{:?}", problems(&home));
+    let list = home.run_here(&["backup", "ls"])?;
+    ensure!(list.contains("away") && !list.contains("failing"), "{list}");
+
+    unplug(salon)?;
+    expect(back_up()?, false, "plug the disk in and mount it at /run/usb")?;
+    red.plug(salon, USB)?;
+    expect(back_up()?, true, "disk2 is away, which is no failure")?;
+    ensure!(problems(&home)?.is_empty(), "{:?}", problems(&home));
+    Ok(())
+}

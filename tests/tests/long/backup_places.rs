@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use std::process::Stdio;
 use thermidor_lab::home::Home;
-use thermidor_lab::{Lab, home_images};
+use thermidor_lab::{Lab, Radiator, home_images};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, set_password};
 use thermidor_tests::homes::mail_with_friend::{deliver, imap};
 use thermidor_tests::homes::output::await_output;
@@ -17,7 +17,7 @@ use thermidor_tests::options;
 const MESSAGES: usize = 12;
 const MOUNTED: &str = "/run/disk";
 
-fn home_with_mail(test: &str) -> Result<Home> {
+pub fn home_with_mail(test: &str) -> Result<Home> {
     let lab = Lab::new(
         &format!("{test}-{}", std::process::id()),
         &["salon", "nas", "neuf"],
@@ -92,6 +92,23 @@ fn with_disk(file_system: &str) -> Result<()> {
     expect(typed(home.lab.radiator("neuf")?, &["backup", "run"], "")?, true, "mail at disk: done")
 }
 
+/// Switches the bucket's versioning on.
+fn versions_are_noticed(salon: &Radiator, nas: &Radiator) -> Result<()> {
+    let ask_to_forget = || typed(salon, &["backup", "forget", "mail", "--older-than", "1s"], "");
+    expect(ask_to_forget()?, false, "deleted for good")?;
+
+    let script = format!(
+        "settings='<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>'
+         curl -sf --noproxy '*' -X PUT --aws-sigv4 aws:amz:us-east-1:s3 --user 'marie:{LOGIN_PASSWORD}' --data \"$settings\" \
+           -H \"x-amz-content-sha256: $(printf %s \"$settings\" | sha256sum | cut -c-64)\" \
+           'http://127.0.0.1:8000/backups?versioning='"
+    );
+    shell(nas, &script)?;
+    let (_, said) = ask_to_forget()?;
+    ensure!(said.contains("far keeps old versions") && !said.contains("for good"), "{said}");
+    expect(add_backup(salon, &["far"], "")?, true, "two lifecycle rules")
+}
+
 fn with_server(kind: BackupServer) -> Result<()> {
     let mut home = home_with_mail(&format!("{kind:?}").to_lowercase())?;
     let (salon, nas) = (home.lab.radiator("salon")?, home.lab.radiator("nas")?);
@@ -109,15 +126,18 @@ fn with_server(kind: BackupServer) -> Result<()> {
     )?;
     let forgotten = typed(salon, &["backup", "forget", "mail", "--older-than", "1s", "--yes"], "")?;
     match kind {
-        BackupServer::Rest => expect(forgotten, false, "far is append-only")?,
+        BackupServer::Rest | BackupServer::SelfSignedRest => expect(forgotten, false, "far is append-only")?,
         BackupServer::Sftp | BackupServer::S3 => expect(forgotten, true, "mail at far: deleted")?,
+    }
+    if kind == BackupServer::S3 {
+        versions_are_noticed(salon, nas)?;
     }
 
     cut_power_during_a_backup(&home, "nas", false)?;
     let repository = match kind {
         BackupServer::Sftp => format!("{MOUNTED}/thermidor/mail"),
         BackupServer::S3 => "s3:http://127.0.0.1:8000/backups/thermidor/mail".into(),
-        BackupServer::Rest => format!("{MOUNTED}/marie/thermidor-mail"),
+        BackupServer::Rest | BackupServer::SelfSignedRest => format!("{MOUNTED}/marie/thermidor-mail"),
     };
     check_with_restic(nas, &words, "far", &repository)?;
     let login =

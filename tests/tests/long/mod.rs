@@ -34,6 +34,7 @@ mod real_apps;
 mod remedies;
 mod router_forwards;
 mod search;
+mod server_trust;
 mod shrinking_home;
 mod spread_backup;
 mod summer;

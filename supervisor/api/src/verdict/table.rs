@@ -245,7 +245,7 @@ table! {
     // Backups and friends
     BackupAtRisk: "Backups need attention: {}", "Sauvegardes à vérifier : {}", "Backups müssen geprüft werden: {}",
         "You can't rely on these backups until this is fixed.",
-        "fix the cause in the details, then run `thermidor backup run`";
+        "`thermidor status` names the step for the cause, and `thermidor backup run` tries again";
     RestoreStuck: "The restore of {} is stuck", "La restauration de {} est bloquée", "Die Wiederherstellung von {} hängt",
         "The home keeps trying.",
         "fix the cause in the details, such as an unplugged disk or a volume that is too small";

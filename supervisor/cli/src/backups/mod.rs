@@ -4,4 +4,5 @@ pub mod backup;
 pub mod friends;
 pub mod kit;
 pub mod place_login;
+pub mod place_notes;
 pub mod restore;

@@ -1,12 +1,15 @@
-//! Asks for what a place needs beside its address: the password, and trust in an SFTP server's keys.
+//! Asks for what a place needs beside its address: the password, and trust in its server's keys or certificate.
 
-use crate::console::output::ensure_confirmed;
 use crate::console::secret_input::read_value;
+use crate::console::server_certificate::{ServerConsent, ask_to_pin};
 use std::io::{IsTerminal, Write};
 use std::process::{Command, Stdio};
 use thermidor_api::CommandError;
+use thermidor_backup::place::{PlaceError, untrusted_certificate};
+use thermidor_model::fingerprint::Fingerprint;
 use thermidor_model::place_address::{PlaceAddress, PlaceKind};
 use thermidor_model::spec::BackupPlaceSpec;
+use thermidor_tls::RefusedCertificate;
 
 #[derive(Clone)]
 pub struct PlaceLogin {
@@ -16,12 +19,27 @@ pub struct PlaceLogin {
 }
 
 impl PlaceLogin {
-    /// With `is_trusted` nobody is asked about the server's keys.
-    pub fn asked(address: PlaceAddress, is_trusted: bool) -> Result<Self, CommandError> {
-        let host_keys = match address.kind() {
-            PlaceKind::Sftp { host, port, .. } => host_keys(host, *port, is_trusted)?,
-            _ => Vec::new(),
-        };
+    pub fn asked(address: PlaceAddress, consent: ServerConsent<'_>) -> Result<Self, CommandError> {
+        let mut place = BackupPlaceSpec::at(address.clone());
+        if let PlaceKind::Sftp { host, port, .. } = address.kind() {
+            place.host_keys = scan_host_keys(host, *port)?;
+            if place.host_keys.is_empty() {
+                let text = format!("no SSH server answers at {host}, port {port}; nothing was changed");
+                return Err(CommandError::new(text));
+            }
+            show_host_keys(host, &place.host_keys)?;
+            // Every SSH server begins as an unknown one, and a private key takes the terminal's place.
+            if std::io::stdin().is_terminal() {
+                consent.ensure("Trust them?", None)?;
+            }
+        }
+        // If the server can't be reached, using the place says so.
+        if let Some((host, _)) = address.https_server()
+            && let Ok(Some(refused)) = look_at_certificate(&address)?
+        {
+            place.certificate = Some(ask_to_pin(host, &refused, consent)?);
+        }
+
         let what = if matches!(address.kind(), PlaceKind::S3 { .. }) { "Secret key" } else { "Password" };
         let read = || {
             read_value(&format!("{what} for {address}: ")).map_err(|error| {
@@ -30,30 +48,76 @@ impl PlaceLogin {
                 ))
             })
         };
-        let password = address.needs_password().then(read).transpose()?;
-        Ok(Self { place: BackupPlaceSpec { host_keys, ..BackupPlaceSpec::at(address) }, password })
+        Ok(Self { password: address.needs_password().then(read).transpose()?, place })
     }
 }
 
-/// All keys of the server, since rclone does not ask for the kind that it knows.
-fn host_keys(host: &str, port: u16, is_trusted: bool) -> Result<Vec<String>, CommandError> {
-    let scanned =
-        openssh("ssh-keyscan", &["-T", "15", "-p", &port.to_string(), host.trim_matches(['[', ']'])], "")?;
-    let mut keys = Vec::from_iter(scanned.lines().filter_map(BackupPlaceSpec::host_key_in));
-    keys.sort();
-    if keys.is_empty() {
-        return Err(CommandError::new(format!(
-            "no SSH server answers at {host}, port {port}; nothing was changed"
-        )));
+/// A known place with the keys or the certificate that its server shows now. If those have changed, a person has to
+/// agree. A server that can't be reached keeps what it has.
+pub fn trusted_anew(
+    known: &BackupPlaceSpec,
+    consent: ServerConsent<'_>,
+) -> Result<BackupPlaceSpec, CommandError> {
+    let mut place = known.clone();
+    if let PlaceKind::Sftp { host, port, .. } = known.address.kind() {
+        let shown = scan_host_keys(host, *port)?;
+        if have_keys_changed(&known.host_keys, &shown) {
+            warn_of_change(host, "keys");
+            show_host_keys(host, &shown)?;
+            consent.ensure("Trust them?", None)?;
+            place.host_keys = shown;
+        }
     }
-    eprint!(
-        "{host} shows these keys:\n{}",
-        openssh("ssh-keygen", &["-lf", "-"], &keys.join("\n"))?.replace(" no comment", "")
+
+    if let Some((host, _)) = known.address.https_server() {
+        match look_at_certificate(&known.address)? {
+            Ok(Some(refused)) if known.certificate != Some(Fingerprint(refused.sha256())) => {
+                warn_of_change(host, "certificate");
+                place.certificate = Some(ask_to_pin(host, &refused, consent)?);
+            }
+            // An authority vouches for it, so a pin would only break at the next renewal.
+            Ok(None) => place.certificate = None,
+            Ok(Some(_)) | Err(_) => {}
+        }
+    }
+    Ok(place)
+}
+
+fn warn_of_change(host: &str, what: &str) {
+    eprintln!(
+        "warning: the home does not know the {what} of {host}. Unless that server was set up anew, somebody may be posing as it."
     );
-    if !is_trusted && std::io::stdin().is_terminal() {
-        ensure_confirmed("Trust them?", None)?;
-    }
+}
+
+/// The inner error is why the server can't be reached.
+fn look_at_certificate(
+    address: &PlaceAddress,
+) -> Result<Result<Option<RefusedCertificate>, PlaceError>, CommandError> {
+    Ok(crate::arguments::runtime()?.block_on(untrusted_certificate(address)))
+}
+
+/// A further kind of key is no change, since ssh asks for a kind that it knows.
+fn have_keys_changed(known: &[String], shown: &[String]) -> bool {
+    let is_of_known_kind =
+        |key: &&String| known.iter().any(|it| it.split(' ').next() == key.split(' ').next());
+    let comparable = Vec::from_iter(shown.iter().filter(is_of_known_kind));
+    !shown.is_empty() && (comparable.is_empty() || comparable.iter().any(|key| !known.contains(key)))
+}
+
+/// Empty if no SSH server answers. It connects once for each kind of key, and the server may allow only a few connections.
+fn scan_host_keys(host: &str, port: u16) -> Result<Vec<String>, CommandError> {
+    let args =
+        ["-T", "15", "-t", "ecdsa,ed25519,rsa", "-p", &port.to_string(), host.trim_matches(['[', ']'])];
+    let mut keys =
+        Vec::from_iter(openssh("ssh-keyscan", &args, "")?.lines().filter_map(BackupPlaceSpec::host_key_in));
+    keys.sort();
     Ok(keys)
+}
+
+fn show_host_keys(host: &str, keys: &[String]) -> Result<(), CommandError> {
+    let fingerprints = openssh("ssh-keygen", &["-lf", "-"], &keys.join("\n"))?;
+    eprint!("{host} shows these keys:\n{}", fingerprints.replace(" no comment", ""));
+    Ok(())
 }
 
 fn openssh(program: &str, args: &[&str], input: &str) -> Result<String, CommandError> {
@@ -71,4 +135,24 @@ fn openssh(program: &str, args: &[&str], input: &str) -> Result<String, CommandE
         CommandError::new(format!("can't run {program}: {e}")).with_hint("run `apt install openssh-client`")
     })?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_have_changed_if_ssh_would_refuse_them() {
+        let known = ["ssh-ed25519 A".to_owned(), "ssh-rsa B".to_owned()];
+        for (shown, has_changed) in [
+            (&["ssh-ed25519 A"][..], false),
+            (&["ssh-ed25519 A", "ecdsa-sha2-nistp256 C"], false),
+            (&[], false),
+            (&["ssh-ed25519 D", "ssh-rsa B"], true),
+            (&["ecdsa-sha2-nistp256 C"], true),
+        ] {
+            let shown = Vec::from_iter(shown.iter().map(ToString::to_string));
+            assert_eq!(have_keys_changed(&known, &shown), has_changed, "{shown:?}");
+        }
+    }
 }

@@ -4,5 +4,6 @@ pub mod outcome;
 pub mod output;
 pub mod question;
 pub mod secret_input;
+pub mod server_certificate;
 pub mod terminal;
 pub mod text_file;

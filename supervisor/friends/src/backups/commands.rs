@@ -181,6 +181,9 @@ pub async fn list(node: &Node) -> Result<BackupList, CommandError> {
             line.state =
                 if is_unfinished(&record) { BackupState::BeingDeleted } else { BackupState::Deleted };
         }
+        if state.is_away_in_turn(&pair.0, &pair.1) {
+            (line.state, line.failure, line.failures) = (BackupState::Away, None, 0);
+        }
         list.items.push(line);
     }
     for (radiator, said) in answers {

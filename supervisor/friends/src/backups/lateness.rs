@@ -1,6 +1,7 @@
 //! Mails what no single failure reports: a backup that has become too old.
 
 use super::commands::running;
+use super::turns;
 use super::wanted::{declared, home_backup_radiator, records, wanted_backups};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -50,13 +51,14 @@ fn gone(text: String) -> Sighting {
 fn late_backups(state: &State, getting_on: &BTreeSet<JobKey>, now: UnixMs) -> Sightings {
     let known = records(state);
     let mut all: Sightings =
-        ["late/", "unpaired/", "away/"].into_iter().flat_map(|it| all_gone(state, it)).collect();
+        ["late/", "unpaired/", "away/", "turn/"].into_iter().flat_map(|it| all_gone(state, it)).collect();
     let is_first = |pair: &JobKey| known.get(pair).is_none_or(|record| record.proven.is_none());
     // First uploads to a friend take turns.
     let uploads = |friend: &HomeName| getting_on.iter().any(|pair| pair.1 == *friend && is_first(pair));
     let wishes = wanted_backups(state);
     never_begun(state, &wishes, &mut all);
-    for mut wish in wishes {
+    missed_turns(state, now, &mut all);
+    for mut wish in turns::without_away_disks(state, wishes) {
         let remark = match &wish.subject {
             // It has nothing to back up yet.
             Subject::Service(service) if state.blocked_by_restore(service).is_some() => continue,
@@ -116,6 +118,17 @@ fn never_begun(state: &State, wishes: &[BackupSchedule], all: &mut Sightings) {
         } else {
             all.insert(key, gone(format!("the {kind} of {service} can begin")));
         }
+    }
+}
+
+/// The backups are in time without a disk that takes turns, so nothing else would report that one.
+fn missed_turns(state: &State, now: UnixMs, all: &mut Sightings) {
+    for (disk, _) in state.backup_places().filter(|(name, _)| state.takes_turns(name)) {
+        let sighting = match turns::overdue(state, disk, now) {
+            Some(problem) => present(PATIENCE_MS, problem.to_string()),
+            None => gone(format!("{disk} has had its turn")),
+        };
+        all.insert(format!("turn/{disk}"), sighting);
     }
 }
 
@@ -249,6 +262,22 @@ mod tests {
             proved(&mut state, Subject::Service(mail()), "carol", hours_ago);
             assert_eq!(mails(&mut state, &[], 50).len(), count);
         }
+    }
+
+    #[test]
+    fn a_disk_that_takes_turns_is_mailed_only_after_30_days() {
+        use super::super::place_tests::{backed_up, failed, home_with, unplugged};
+        let mut state = home_with(&[("red", "/mnt/usb"), ("blue", "/mnt/usb")]);
+        backed_up(&mut state, "red", NOW);
+        let mut mails_after = |days: u64| {
+            backed_up(&mut state, "blue", NOW - days * 24 * HOUR);
+            failed(&mut state, "blue", NOW, &unplugged());
+            mails(&mut state, &[], 50)
+        };
+
+        assert_eq!(mails_after(29), [""; 0]);
+        let mailed = mails_after(30);
+        assert!(matches!(&mailed[..], [one] if one.contains("has been away for 30 days")), "{mailed:?}");
     }
 
     #[test]

@@ -8,12 +8,16 @@ mod due;
 mod folder_copy;
 mod holds;
 pub mod lateness;
+mod metered;
+#[cfg(test)]
+mod place_tests;
 mod problems;
 pub(crate) mod queue;
 mod source;
 mod spread;
 mod stage;
 mod test_restore;
+mod turns;
 mod wanted;
 mod worker;
 

@@ -1,23 +1,30 @@
 //! What `status` says about backups.
 
+use super::turns;
 use super::wanted::{content_hash, declared, records, wanted_backups};
 use thermidor_api::backups::ServiceBackupStatus;
 use thermidor_api::format::listed;
-use thermidor_backup::schedule::{BackupSchedule, summarize};
+use thermidor_backup::schedule::{BackupSchedule, last_cause, summarize};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{FailureEnds, HOME_EVERY_MS, Subject};
-use thermidor_model::name::HomeName;
+use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::problem::{Problem, ProblemCode, marked_command};
 use thermidor_model::state::State;
 
 /// The state of each wanted backup, and the problems with them.
 pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>) {
-    let (known, now, wishes) = (records(state), unix_ms(), wanted_backups(state));
+    let now = unix_ms();
+    let known = turns::sharing_test_restores(state, records(state));
+    let all_wishes = wanted_backups(state);
+    let wishes = turns::without_away_disks(state, all_wishes.clone());
+
     let mut problems = Vec::from_iter(state.backup_places().filter_map(|(name, _)| {
-        failing_place(state, &wishes, name).or_else(|| open_to_old_kit(state, &wishes, name))
+        turns::overdue(state, name, now)
+            .or_else(|| failing_place(state, &wishes, name, now))
+            .or_else(|| open_to_old_kit(state, &all_wishes, name))
     }));
     let mut statuses = Vec::new();
-    for wish in &wishes {
+    for wish in wishes.iter().filter(|wish| !wish.friends.is_empty()) {
         let mut status = ServiceBackupStatus::of(wish, &known, now);
         let mut rest = wish.clone();
         rest.friends
@@ -84,16 +91,27 @@ fn at_risk(text: String, hint: String) -> Problem {
 }
 
 /// One problem for all backups that fail at a place.
-fn failing_place(state: &State, wishes: &[BackupSchedule], place: &HomeName) -> Option<Problem> {
+fn failing_place(state: &State, wishes: &[BackupSchedule], place: &HomeName, now: UnixMs) -> Option<Problem> {
     let subjects = wishes.iter().filter(|wish| wish.friends.contains(place)).map(|wish| &wish.subject);
+    let subjects = subjects.filter(|subject| !turns::may_have_been_swapped(state, subject, place));
     let failing =
         Vec::from_iter(subjects.filter_map(|it| Some((it, state.backup_record(it, place).failure?))));
     let (_, worst) = failing.iter().max_by_key(|(subject, failure)| {
         (failure.passes == FailureEnds::ByAPerson, **subject != Subject::HomeItself, failure.at)
     })?;
+
     let names = listed(&Vec::from_iter(failing.iter().map(|(subject, _)| subject.as_str())));
-    let text = format!("{names} can't be backed up to {place}: {}", worst.why);
-    Some(at_risk(text, format!("fix the cause, then run `thermidor backup run --to {place}`")).about(place))
+    let text = format!("{names} can't be backed up to {place}: {}", last_cause(worst, now));
+    let run = format!("`thermidor backup run --to {place}`");
+    let problem = match worst.place_fault {
+        Some(fault) => Problem::new(ProblemCode::BackupAtRisk, text)
+            .advise("; ", fault.remedy(place, state.backup_place(place)?)),
+        // The text says how to make room.
+        None if worst.is_for_quota() => at_risk(text, format!("then run {run}")),
+        // The cause is on the radiator that makes the backup.
+        None => at_risk(text, format!("{run} tries again, and `thermidor doctor` checks the radiator")),
+    };
+    Some(problem.about(place))
 }
 
 /// Keys of a replaced recovery kit that no coming backup will delete.

@@ -9,6 +9,7 @@ use super::wanted::{content_hash, declared, wanted_backups};
 use super::{Backups, changes, spread, test_restore};
 use crate::friends::spread_connection::{connect_to_place, connect_to_spread};
 use crate::friends::vault_connection::{confirmation_hint, connect_to_vault, passes_of};
+use crate::places::with_fault;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::backups::DeletedBackups;
@@ -109,7 +110,9 @@ impl BackupJob {
                 let why = format!("{e:#}");
                 for pair in self.pairs {
                     let was = pair.known(state);
-                    pair.finish(&backups.node, &was, failed(&was, FailureEnds::ByItself, why.clone())).await;
+                    let record =
+                        with_fault(failed(&was, FailureEnds::ByItself, why.clone()), e.downcast_ref());
+                    pair.finish(&backups.node, &was, record).await;
                 }
                 return;
             }
@@ -397,7 +400,8 @@ impl JobContext<'_> {
                     backups.refused.notify_one();
                 }
                 let hint = e.downcast_ref::<DialError>().map(|e| confirmation_hint(e, &home));
-                return failed(was, passes_of(&e), format!("{e:#}{}", hint.unwrap_or_default()));
+                let why = format!("{e:#}{}", hint.unwrap_or_default());
+                return with_fault(failed(was, passes_of(&e), why), e.downcast_ref());
             }
         };
         let is_place = connection.place().is_some();
@@ -456,7 +460,7 @@ impl JobContext<'_> {
             // restic would retry for minutes, although that cannot help.
             why = connection.wait_for_refusal() => {
                 if is_place {
-                    return failed(was, FailureEnds::ByItself, why);
+                    return with_fault(failed(was, FailureEnds::ByItself, why), connection.place_error().as_ref());
                 }
                 backups.refused.notify_one();
                 return failed(was, FailureEnds::ByAPerson, why);
@@ -470,6 +474,7 @@ impl JobContext<'_> {
             && failure.passes == FailureEnds::ByItself
         {
             failure.why = trouble;
+            return with_fault(record, connection.place_error().as_ref());
         }
         record
     }

@@ -78,6 +78,7 @@ mod tests {
                 port: 993,
                 user: "marie".into(),
                 root_pem: None,
+                certificate: None,
             },
             started_ms: 0,
             progress: ImportProgress::default(),

@@ -2,15 +2,14 @@
 
 use crate::config::{import_password, probe_password};
 use anyhow::Context as _;
-use rustls::pki_types::CertificateDer;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use thermidor_model::mail::imports::ImportSource;
 use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
-use thermidor_services::imap::{ImapSession, client_config};
+use thermidor_services::imap::ImapSession;
 use thermidor_services::mail_import::{ImportError, MailboxAccess};
 use thermidor_services::recipe::mail::{IMPORT_LOGIN, mail_authority};
+use thermidor_tls::{CertificateCheck, ServerTrust};
 
 pub const IMAP_PORT: u16 = 993;
 
@@ -35,22 +34,24 @@ pub fn access(
 
 /// [`ImportError::Refused`]: the server does not take user and password.
 pub async fn log_in(source: &ImportSource, password: &str) -> Result<ImapSession, ImportError> {
-    let tls = match &source.root_pem {
-        Some(pem) => client_config(pem)?,
-        None => machine_roots().await.map_err(|e| ImportError::Broken(format!("{e:#}")))?,
+    let ImportSource { host, port, user, root_pem, certificate } = source;
+    let broken = |error: &dyn std::error::Error| ImportError::Broken(format!("can't set TLS up: {error}"));
+    let trust = match (certificate, root_pem) {
+        (Some(pinned), _) => ServerTrust::Pinned(pinned.0),
+        (None, Some(pem)) => ServerTrust::of_pem(pem),
+        (None, None) => tokio::task::spawn_blocking(ServerTrust::of_machine).await.map_err(|e| broken(&e))?,
     };
-    let mut session = ImapSession::connect(&source.host, source.port, &source.host, tls).await?;
-    session.log_in(&source.user, password).await?;
-    Ok(session)
-}
+    let check = CertificateCheck::new(trust);
+    let tls = check.client_config().map_err(|e| broken(&e))?;
 
-async fn machine_roots() -> anyhow::Result<Arc<rustls::ClientConfig>> {
-    let found: Vec<CertificateDer<'static>> =
-        tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?.certs;
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(found);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder =
-        rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
+    let connected = ImapSession::connect(host, *port, host, tls.into()).await;
+    let mut session = connected.map_err(|error| match check.refused() {
+        Some(refused) => ImportError::Broken(format!(
+            "the certificate of {host} {}; starting the import again, without `--certificate`, shows it and asks about it",
+            refused.why
+        )),
+        None => error,
+    })?;
+    session.log_in(user, password).await?;
+    Ok(session)
 }

@@ -58,7 +58,12 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
     let friends: Vec<&str> = planned.pairs.iter().map(|(_, friend, _)| friend.as_str()).collect();
     let list: BackupList = client::ask(paths, request::Backups)?;
     let name = request.subject.as_str();
-    losses(name, &friends, request.change, &list.items).iter().for_each(|line| eprintln!("{line}"));
+    let (versioned, notes): (Vec<_>, Vec<_>) =
+        crate::backups::place_notes::versioned(paths, &friends)?.into_iter().unzip();
+    losses(name, &friends, &versioned, request.change, &list.items)
+        .iter()
+        .chain(&notes)
+        .for_each(|line| eprintln!("{line}"));
     let question = if request.change == BackupChange::Repair { "Repair them?" } else { "Delete them?" };
     if !yes {
         ensure_confirmed(question, Some("add `--yes` to do it without asking"))?;
@@ -107,28 +112,33 @@ fn outcome(change: BackupChange, line: &BackupLine, count: Option<usize>) -> Str
     text
 }
 
-/// One sentence for each thing that is lost.
-fn losses(name: &str, friends: &[&str], change: BackupChange, lines: &[BackupLine]) -> Vec<String> {
+/// One sentence for each thing that is lost. The `versioned` places may keep what is deleted.
+fn losses(
+    name: &str,
+    friends: &[&str],
+    versioned: &[&str],
+    change: BackupChange,
+    lines: &[BackupLine],
+) -> Vec<String> {
     let kept = || lines.iter().filter(|line| line.subject == name && line.made_ms.is_some());
     let at = |friend: &&str| {
         let newest = kept().find(|line| line.friend == *friend).and_then(|line| line.made_ms).map(local_time);
+        let deleted = if versioned.contains(friend) { "deleted" } else { "deleted for good" };
         match (change, newest) {
             (BackupChange::Repair, _) => format!(
                 "Damaged files among the backups of {name} at {friend} are deleted, and what {name} still has is sent \
                  again. Every older backup there that then lacks anything is deleted as a whole."
             ),
             (BackupChange::ForgetBefore(time), _) => format!(
-                "The backups of {name} at {friend} from before {} are deleted for good, except the newest one.",
+                "The backups of {name} at {friend} from before {} are {deleted}, except the newest one.",
                 local_time(time)
             ),
             (BackupChange::ForgetAll, Some(newest)) => {
-                format!(
-                    "All backups of {name} at {friend} are deleted for good; the last one is from {newest}."
-                )
+                format!("All backups of {name} at {friend} are {deleted}; the last one is from {newest}.")
             }
             (BackupChange::ForgetAll, None) => format!(
                 "This home knows of no complete backup of {name} at {friend}. Whatever is there under that name is \
-                 deleted for good."
+                 {deleted}."
             ),
         }
     };
@@ -151,7 +161,7 @@ mod tests {
         let record = BackupRecord { made: Some(1), ..BackupRecord::default() };
         let pairs = [("films", "alpes"), ("films", "plaine"), ("mail", "lac")];
         let lines = pairs.map(|(name, friend)| BackupLine::of(name, friend, &record, None));
-        let said = |friends| losses("films", friends, BackupChange::ForgetAll, &lines);
+        let said = |friends| losses("films", friends, &[], BackupChange::ForgetAll, &lines);
         let one = said(&["alpes"]);
         assert!(
             one[0].starts_with("All backups of films at alpes are deleted for good; the last one is from 19")

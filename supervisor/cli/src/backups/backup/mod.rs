@@ -6,6 +6,7 @@ mod join;
 use crate::arguments::refused;
 use crate::backups::place_login::PlaceLogin;
 use crate::console::output::{Format, Output, local_time, print_line, print_list, table, time_or_dash};
+use crate::console::server_certificate::ServerConsent;
 use clap::{Args, Subcommand};
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -207,6 +208,7 @@ pub(crate) fn order(
     });
     let mut failed = Vec::from_iter(unusable.iter().map(|it| format!("{} at {}", it.service, it.target)));
     failed.dedup();
+    let mut failed_tasks = Vec::new();
     for (subject, friend, at_ms) in &ordered.pairs {
         match wait(|| client::ask(paths, request::Backups), subject, friend, *at_ms, Some(task))? {
             (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
@@ -223,7 +225,7 @@ pub(crate) fn order(
             },
             (_, Some(why)) => {
                 eprintln!("{subject} at {friend}: {why}");
-                failed.push(format!("{subject} at {friend}"));
+                failed_tasks.push((self::subject(subject)?, HomeName::new(friend).map_err(refused)?));
             }
         }
     }
@@ -232,7 +234,7 @@ pub(crate) fn order(
             "warning: {place} did not have the new recovery kit yet: keep it connected until `thermidor kit show` no longer names it, and back up again"
         );
     }
-    if failed.is_empty() { Ok(()) } else { Err(CommandError::new(format!("failed: {}", failed.join(", ")))) }
+    super::place_notes::conclude(paths, failed, &failed_tasks, to.is_some())
 }
 
 /// What the last backup contains.
@@ -325,7 +327,7 @@ fn print_password(args: &PasswordArgs) -> Result<(), CommandError> {
         eprintln!("This password fits only if `{}` is spelled as it was in home.yaml.", args.at);
     }
     let name = named.or_else(|address| {
-        let login = PlaceLogin::asked(address, false)?;
+        let login = PlaceLogin::asked(address, ServerConsent::NeedsTerminal)?;
         let name =
             async { crate::emergencies::recover::connect_to_place(&login, &kit).await.map(|it| it.vault) };
         crate::arguments::runtime()?.block_on(name).map_err(|e| refused(format!("{}: {e:#}", args.at)))

@@ -1,14 +1,17 @@
 //! `thermidor add backup`: tests a place, backs every service with data up to it, and prints the recovery kit.
 
+use super::backup_entry::{with_changed_place, with_new_place};
 use super::backup_target::BackupTarget;
-use super::home_file::{HomeFile, quoted, unsafe_form};
+use super::home_file::{HomeFile, unsafe_form};
 use super::new_service::FirstLogin;
 use super::password::Password;
 use super::{AddArgs, vault};
 use crate::backups::kit::{KitCommand, KitFormat};
-use crate::backups::place_login::PlaceLogin;
+use crate::backups::place_login::{PlaceLogin, trusted_anew};
+use crate::backups::place_notes::{KEEPS_VERSIONS, keeps_versions};
 use crate::change::apply;
 use crate::change::edit::{change_for_page, elsewhere, takes_something_away};
+use crate::console::server_certificate::ServerConsent;
 use crate::every_day::checks::print_step;
 use clap::Args;
 use std::io::IsTerminal;
@@ -17,9 +20,10 @@ use thermidor_api::backups::{BackupTask, PreparedPlace};
 use thermidor_api::{CommandError, client, format, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::{BackupPlaceSpec, HomeSpec};
+use thermidor_model::place_address::PlaceKind;
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
-use thermidor_yaml::{Change, Entry};
+use thermidor_yaml::Change;
 
 #[derive(Debug, Default, PartialEq, Args)]
 pub struct BackupFlags {
@@ -28,6 +32,9 @@ pub struct BackupFlags {
     /// key is read from standard input.
     #[arg(long, value_name = "PLACE")]
     to: Option<String>,
+    /// The name of a disk with which this one takes turns, so that one can be kept outside of the house.
+    #[arg(long, value_name = "NAME")]
+    takes_turns_with: Option<HomeName>,
     /// The space that this home lends to each friend in return, such as 50g; asked for if it has no vault.
     #[arg(long, value_name = "SIZE")]
     lend: Option<String>,
@@ -37,27 +44,52 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let AddArgs { file, consent, .. } = args;
     let state: State = client::ask(paths, request::State)?;
     let (old, _) = apply::validate(file, &HomeFile::complete(paths, file, &state, consent)?.text)?;
-    let (name, login) =
-        match BackupTarget::asked(args.backup.to.as_deref(), args.app.name.as_deref(), &old, &state)? {
-            BackupTarget::Known(name) => (name, None),
-            BackupTarget::NewPlace(name, address) => (name, Some(PlaceLogin::asked(address, consent.yes)?)),
-            BackupTarget::NewFriend => match new_friend(paths, args, &state)? {
-                Some(name) => (name, None),
-                None => return Ok(()),
-            },
-        };
-    declare(paths, args, &name, login)?;
+    let partner = args.backup.takes_turns_with.as_ref();
+    let server_consent = if consent.yes { ServerConsent::Given } else { ServerConsent::NeedsYes };
+
+    let (name, mut entry) = match BackupTarget::asked(
+        args.backup.to.as_deref(),
+        args.app.name.as_deref(),
+        partner,
+        &old,
+        &state,
+    )? {
+        BackupTarget::Known(name) => {
+            let place = old.backup_places.get(&name).map(|place| trusted_anew(place, server_consent));
+            (name, place.transpose()?.map(|place| PlaceLogin { place, password: None }))
+        }
+        BackupTarget::NewPlace(name, address) => (name, Some(PlaceLogin::asked(address, server_consent)?)),
+        BackupTarget::NewFriend => match new_friend(paths, args, &state)? {
+            Some(name) => (name, None),
+            None => return Ok(()),
+        },
+    };
+    if let (Some(entry), Some(partner)) = (&mut entry, partner) {
+        entry.place.takes_turns_with = Some(partner.clone());
+    }
+    declare(paths, args, &name, entry)?;
     if consent.dry_run {
         return Ok(());
     }
+
+    // The bucket's settings may have changed since it was new.
+    if state.has_backups_at(&name)
+        && keeps_versions(paths, &client::ask(paths, request::State)?, &name) == Some(true)
+    {
+        eprintln!("warning: {name} {KEEPS_VERSIONS}");
+    }
+
     let mut made = Ok(());
     if args.no_wait {
         eprintln!("`thermidor backup ls` shows the progress.");
     } else {
         made = crate::backups::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
-        if made.is_err() && state.is_place(&name) && state.has_backups_at(&name) {
+        let is_disk =
+            state.backup_place(&name).is_some_and(|it| matches!(it.address.kind(), PlaceKind::Folder(_)));
+        if made.is_err() && is_disk && state.has_backups_at(&name) {
             eprintln!(
-                "This address belongs to the place `{name}`. For a new disk there, add `--name` with a new name."
+                "This address belongs to the place `{name}`. For a new disk there, add `--name` with a new name, and \
+                 `--takes-turns-with {name}` if you swap them."
             );
         }
     }
@@ -94,6 +126,7 @@ fn new_friend(paths: &Paths, args: &AddArgs, state: &State) -> Result<Option<Hom
     Ok(friend)
 }
 
+/// `login` is what the entry of a place is to be.
 fn declare(
     paths: &Paths,
     args: &AddArgs,
@@ -109,9 +142,11 @@ fn declare(
     }
     let home_file = HomeFile::open(paths, file, &state, consent)?;
     let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
-    let text = match &login {
-        Some(login) => with_place(file, &home_file.text, name, &login.place, &secret.secret)?,
-        None => home_file.text.clone(),
+    let (old, _) = apply::validate(file, &home_file.text)?;
+    let text = match (&login, old.backup_places.get(name)) {
+        (Some(login), Some(known)) => with_changed_place(file, &home_file.text, name, known, &login.place)?,
+        (Some(login), None) => with_new_place(file, &home_file.text, name, &login.place, &secret.secret)?,
+        (None, _) => home_file.text.clone(),
     };
     let (text, spec) = with_all_services(file, text, name)?;
     let proposal = home_file.proposal(paths, &text, consent)?;
@@ -169,36 +204,21 @@ fn prepare(
     if let Some(place) = spec.backup_places.get(name).filter(|_| !state.has_backups_at(name)) {
         let password = password.map(str::to_owned);
         let test = request::PreparePlace { name: name.clone(), place: Box::new(place.clone()), password };
-        print_step(&tested_text(name, client::wait_for(paths, test)?));
+        let tested = client::wait_for(paths, test)?;
+        print_step(&tested_text(name, &tested));
+        if tested.keeps_versions {
+            eprintln!("warning: {name} {KEEPS_VERSIONS}");
+        }
     }
     Ok(())
 }
 
-fn tested_text(
-    name: &HomeName,
-    PreparedPlace { device, free_bytes, is_append_only }: PreparedPlace,
-) -> String {
+fn tested_text(name: &HomeName, tested: &PreparedPlace) -> String {
     let mut text = format!("{name} can be written and read");
-    text.extend(device.map(|device| format!("; it is on {device}")));
-    text.extend(free_bytes.map(|free| format!("; {} are free", format::bytes(free))));
-    text.extend(is_append_only.then_some("; it is append-only, so no old backup is deleted there"));
+    text.extend(tested.device.iter().map(|device| format!("; it is on {device}")));
+    text.extend(tested.free_bytes.map(|free| format!("; {} are free", format::bytes(free))));
+    text.extend(tested.is_append_only.then_some("; it is append-only, so no old backup is deleted there"));
     text
-}
-
-fn with_place(
-    file: &Path,
-    text: &str,
-    name: &HomeName,
-    place: &BackupPlaceSpec,
-    secret: &str,
-) -> Result<String, CommandError> {
-    let mut lines = vec![format!("{name}:"), format!("  address: {}", quoted(&place.address.to_string()))];
-    lines.extend(place.address.needs_password().then(|| format!("  password: secret:{secret}")));
-    lines.extend(place.host_keys.first().map(|_| "  host_keys:".to_owned()));
-    lines.extend(place.host_keys.iter().map(|key| format!("    - {}", quoted(key))));
-    let grown = thermidor_yaml::extended(text, &[Entry { section: "backup_places", lines }]);
-    let hint = "put each entry of `backup_places:` on a line of its own, and run this again";
-    Ok(grown.ok_or_else(|| unsafe_form(file, hint.into()))?.0)
 }
 
 /// The text in which each service with data is backed up to `name`, and what it declares.

@@ -26,9 +26,11 @@ pub enum BackupTarget {
 }
 
 impl BackupTarget {
+    /// `partner` is the disk with which it is to take turns.
     pub fn asked(
         to: Option<&str>,
         name: Option<&str>,
+        partner: Option<&HomeName>,
         spec: &HomeSpec,
         state: &State,
     ) -> Result<Self, CommandError> {
@@ -47,11 +49,33 @@ impl BackupTarget {
         let usual = known.first().filter(|_| to.is_none());
         let question = usual.map_or("Where".into(), |usual| format!("Where (Enter for {usual})"));
         answer("add", &question, "--to", to, |given| {
-            Self::of(usual.filter(|_| given.is_empty()).unwrap_or(&given), name.as_ref(), spec, state)
+            let given = usual.filter(|_| given.is_empty()).unwrap_or(&given);
+            let target = Self::of(given, name.as_ref(), partner, spec, state)?;
+            partner.map_or(Ok(()), |partner| target.ensure_takes_turns(partner, spec)).map(|()| target)
         })
     }
 
-    fn of(given: &str, name: Option<&HomeName>, spec: &HomeSpec, state: &State) -> Result<Self, String> {
+    fn ensure_takes_turns(&self, partner: &HomeName, spec: &HomeSpec) -> Result<(), String> {
+        let is_folder = |address: &PlaceAddress| matches!(address.kind(), PlaceKind::Folder(_));
+        let is_disk = |name| spec.backup_places.get(name).is_some_and(|place| is_folder(&place.address));
+        match self {
+            _ if !is_disk(partner) => Err(format!(
+                "`--takes-turns-with` needs the name of a disk, and this home has no disk {partner}"
+            )),
+            Self::Known(name) if name == partner => Err("a disk can't take turns with itself".into()),
+            Self::Known(name) if is_disk(name) => Ok(()),
+            Self::NewPlace(_, address) if is_folder(address) => Ok(()),
+            _ => Err("only disks can take turns".into()),
+        }
+    }
+
+    fn of(
+        given: &str,
+        name: Option<&HomeName>,
+        partner: Option<&HomeName>,
+        spec: &HomeSpec,
+        state: &State,
+    ) -> Result<Self, String> {
         let is_taken = |name: &HomeName| {
             name.as_str() == FRIEND
                 || spec.backup_places.contains_key(name)
@@ -73,8 +97,13 @@ impl BackupTarget {
             }
             parsed => parsed.map_err(|why| format!("this is no valid address: {why}"))?,
         };
-        let mut same = spec.backup_places.iter().filter(|(_, place)| place.address.kind() == address.kind());
-        if let Some((known, _)) = same.find(|(known, _)| name.is_none_or(|name| name == *known)) {
+
+        // Of several disks at one mount point, the one with the latest backup is most likely there.
+        let same = spec.backup_places.iter().filter(|(_, place)| place.address.kind() == address.kind());
+        let meant = same
+            .map(|(known, _)| known)
+            .filter(|known| Some(*known) != partner && name.is_none_or(|name| name == *known));
+        if let Some(known) = meant.max_by_key(|known| state.last_backup_at(known)) {
             return Ok(Self::Known(known.clone()));
         }
         let usual = match address.kind() {

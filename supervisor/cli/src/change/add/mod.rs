@@ -1,6 +1,7 @@
 //! `thermidor add`: writes a service into home.yaml, applies that, and waits until the service answers.
 
 pub(crate) mod backup;
+mod backup_entry;
 mod backup_target;
 pub(crate) mod draft;
 pub(crate) mod floating_address;
@@ -71,12 +72,15 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
             answers.gateway.public.clone_from(&args.answers.gateway.public);
             app.name.clone_from(&args.app.name);
             if answers != args.answers || app != args.app {
-                return usage("a backup takes only `--to`, `--name`, `--public` and `--lend`".into());
+                return usage(
+                    "a backup takes only `--to`, `--name`, `--takes-turns-with`, `--public` and `--lend`"
+                        .into(),
+                );
             }
             backup::add(paths, args)
         }
         _ if args.backup != Default::default() => {
-            usage("`--to` and `--lend` are for `thermidor add backup`".into())
+            usage("`--to`, `--takes-turns-with` and `--lend` are for `thermidor add backup`".into())
         }
         Ok(recipe) if args.app == Default::default() => add_recipe(paths, recipe, args),
         Ok(_) if args.app.store.is_none() => {

@@ -12,6 +12,7 @@ use crate::arguments::{listen_address, refused};
 use crate::backups::place_login::PlaceLogin;
 use crate::backups::restore::mail_devices;
 use crate::console::output::print_line;
+use crate::console::server_certificate::ServerConsent;
 use crate::machines::waiting_daemon::{daemon_is_waiting, wait_for_daemon};
 use clap::Args;
 use search::{ExportSearch, FoundExport};
@@ -24,6 +25,7 @@ use thermidor_app_data::context_files::ContextFiles;
 use thermidor_backup::recovery_kit::{EnteredKit, Friend, Kit};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
+use thermidor_model::fingerprint::Fingerprint;
 use thermidor_model::name::HomeName;
 use thermidor_model::place_address::PlaceAddress;
 use thermidor_model::spec::VolumeDriver;
@@ -43,6 +45,9 @@ pub struct RecoverArgs {
     /// several. A password or a private key is read from standard input.
     #[arg(long, value_name = "ADDRESS")]
     from: Vec<String>,
+    /// SHA-256 fingerprint of a place's self-signed certificate, to trust it without a question; repeat for several.
+    #[arg(long, value_name = "FINGERPRINT", requires = "from")]
+    certificate: Vec<Fingerprint>,
     /// Address of a friend who keeps the backups; repeat for several. Friends on the kit's page are asked too.
     #[arg(long, value_name = "HOST[:PORT]")]
     friend: Vec<String>,
@@ -86,11 +91,12 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
             .with_hint("give one with `--from ADDRESS` or `--friend HOST[:PORT]`"));
     }
     paths.create().map_err(|e| refused(format!("can't create {}: {e}", paths.data.display())))?;
+    let consent = ServerConsent::ForCertificates(&args.certificate);
     let wanted = RecoverGoal {
         kit: paper.kit,
         friends: args.friend.iter().map(|address| vec![address.clone()]).collect(),
         listed: paper.friends,
-        places: addresses.into_iter().map(|it| PlaceLogin::asked(it, false)).collect::<Result<_, _>>()?,
+        places: addresses.into_iter().map(|it| PlaceLogin::asked(it, consent)).collect::<Result<_, _>>()?,
         as_of,
         accept_older: args.accept_older,
         radiator: args.radiator.clone(),

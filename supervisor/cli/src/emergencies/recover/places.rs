@@ -64,7 +64,8 @@ pub(super) fn adopt(
             "Keep {path} in place, and add no radiator, until all services are restored."
         )));
     };
-    let mut now = login.place.clone();
+    let mut now =
+        BackupPlaceSpec { takes_turns_with: declared.takes_turns_with.clone(), ..login.place.clone() };
     if let Some(password) = &login.password {
         let secret = declared.password.clone().unwrap_or_else(|| SecretName(format!("backup/{name}")));
         let sealed = keys.seal(home.state.keys.sealed_under, &secret.0, password.as_bytes())?;
@@ -72,6 +73,7 @@ pub(super) fn adopt(
         now.password = Some(secret);
     }
     if declared.address.kind() == address.kind()
+        && now.certificate == declared.certificate
         && now.host_keys.iter().all(|key| declared.host_keys.contains(key))
     {
         return Ok(None);

@@ -3,19 +3,26 @@
 use super::AccountImports;
 use crate::console::output::{Format, local_time, print_line, print_list};
 use crate::console::secret_input::read_secret;
+use crate::console::server_certificate::{ServerConsent, ask_to_pin};
 use crate::console::text_file;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use std::path::Path;
 use std::time::Duration;
-use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_api::mail::imports::{Address, ImportPhase, ImportView, List, Start, Stop};
+use thermidor_api::{CommandError, client, request};
+use thermidor_model::fingerprint::Fingerprint;
 use thermidor_model::mail::imports::{DAYS_AFTER_MX, ImportSource};
-use thermidor_services::imap::client_config;
+use thermidor_services::imap::{ImapSession, client_config};
+use thermidor_tls::{CertificateCheck, ServerTrust};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// How often the radiator may not show the import yet, before it counts as replaced.
 const MISSES_MAX: u32 = 20;
 const ROOT_BYTES_MAX: usize = 32 << 10;
+/// How long the look at a server's certificate may take.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl AccountImports<'_> {
     fn list(&self) -> Result<Vec<ImportView>, CommandError> {
@@ -28,6 +35,7 @@ impl AccountImports<'_> {
         port: u16,
         user: Option<String>,
         root: Option<&Path>,
+        certificate: Option<Fingerprint>,
         again: bool,
     ) -> Result<u32, CommandError> {
         let account = self.account.clone();
@@ -37,14 +45,51 @@ impl AccountImports<'_> {
             return Err(CommandError::new("`--user` must be one line of 1 to 256 characters"));
         }
         let root_pem = root.map(read_root).transpose()?;
-        let password = read_secret(&format!("password of {user} at {host}: "))?;
-        let source = ImportSource { host, port, user, root_pem };
+        let mut source = ImportSource { host, port, user, root_pem, certificate };
+        if certificate.is_none() {
+            source.certificate = self.certificate_to_pin(&source)?;
+        }
+
+        let password = read_secret(&format!("password of {} at {}: ", source.user, source.host))?;
         let id = self.ask(Start { account, source, password, again })?;
         eprintln!(
             "The import has begun, and goes on without this command: `thermidor mail import {} --status` shows it.",
             self.account
         );
         Ok(id)
+    }
+
+    /// The server's certificate, if no authority vouches for it and a person does.
+    fn certificate_to_pin(&self, source: &ImportSource) -> Result<Option<Fingerprint>, CommandError> {
+        let ImportSource { host, port, root_pem, .. } = source;
+        let check = CertificateCheck::new(
+            root_pem.as_deref().map_or_else(ServerTrust::of_machine, ServerTrust::of_pem),
+        );
+        let tls = check.client_config().map_err(|e| CommandError::new(format!("can't set TLS up: {e}")))?;
+
+        // If the server can't be reached, the home's own attempt says so.
+        let visit = async {
+            if let Ok(session) = ImapSession::connect(host, *port, host, tls.into()).await {
+                session.log_out().await;
+            }
+        };
+        let _timed_out = crate::arguments::runtime()?
+            .block_on(async { tokio::time::timeout(HANDSHAKE_TIMEOUT, visit).await });
+        let Some(refused) = check.refused() else { return Ok(None) };
+
+        // A person has vouched for it already by giving it as `--root`, or for an earlier import from this server.
+        let shown = Fingerprint(refused.sha256());
+        let mut roots =
+            CertificateDer::pem_slice_iter(root_pem.as_deref().unwrap_or_default().as_bytes()).flatten();
+        let state = client::ask(self.paths, request::State)?;
+        let mut earlier =
+            state.mail.values().flat_map(|records| &records.imports.jobs).map(|job| &job.source);
+        if roots.any(|root| root == refused.certificate)
+            || earlier.any(|it| it.host == *host && it.certificate == Some(shown))
+        {
+            return Ok(Some(shown));
+        }
+        ask_to_pin(host, &refused, ServerConsent::ForCertificates(&[])).map(Some)
     }
 
     /// Shows the progress until the import has been through all folders.

@@ -13,6 +13,7 @@ use thermidor_api::mail::imports::ImportsRequest;
 use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
+use thermidor_model::fingerprint::Fingerprint;
 use thermidor_services::mail_import::files::LabelRule;
 
 const IMAP_PORT: u16 = 993;
@@ -33,6 +34,9 @@ pub struct MailImportArgs {
     /// Root certificate of the old server, if a private authority has signed its certificate.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["status", "stop"])]
     root: Option<PathBuf>,
+    /// SHA-256 fingerprint of the old server's self-signed certificate, to trust it without a question.
+    #[arg(long, value_name = "FINGERPRINT", conflicts_with_all = ["status", "stop"])]
+    certificate: Option<Fingerprint>,
     /// Return once the import from a server has begun.
     #[arg(long, conflicts_with_all = ["status", "stop"])]
     no_wait: bool,
@@ -66,7 +70,19 @@ impl AccountImports<'_> {
 }
 
 pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Result<(), CommandError> {
-    let MailImportArgs { account, from, user, root, no_wait, again, label, status, stop, format } = args;
+    let MailImportArgs {
+        account,
+        from,
+        user,
+        root,
+        certificate,
+        no_wait,
+        again,
+        label,
+        status,
+        stop,
+        format,
+    } = args;
     let account = account_named(paths, &service, account)?;
     let imports = AccountImports { paths, service, account };
     let from = match (from, status, stop) {
@@ -75,9 +91,10 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
         (None, ..) => return imports.show(format.unwrap_or(Format::Table)),
     };
     if Path::new(&from).exists() {
-        if user.is_some() || root.is_some() || no_wait {
-            let text =
-                format!("{from} is on this machine, and `--user`, `--root` and `--no-wait` are for a server");
+        if user.is_some() || root.is_some() || certificate.is_some() || no_wait {
+            let text = format!(
+                "{from} is on this machine, and `--user`, `--root`, `--certificate` and `--no-wait` are for a server"
+            );
             let hint = format!("leave them out; a server of that name is `--from imaps://{from}`");
             return Err(usage_error(text).with_hint(hint));
         }
@@ -95,7 +112,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
         let text = format!("`--label` is for a Google Takeout, and {from} is not on this machine");
         return Err(usage_error(text).with_hint("leave it out for a server"));
     }
-    let id = imports.start(host, port, user, root.as_deref(), again)?;
+    let id = imports.start(host, port, user, root.as_deref(), certificate, again)?;
     if no_wait { Ok(()) } else { imports.wait(id) }
 }
 

@@ -63,7 +63,9 @@ pub async fn run(
     was: &BackupRecord,
     is_requested: bool,
 ) -> BackupRecord {
-    let budget = if is_requested { u64::MAX } else { BUDGET };
+    let scheduled =
+        super::metered::test_restore_budget(state, &round.subject, &round.vault).unwrap_or(BUDGET);
+    let budget = if is_requested { u64::MAX } else { scheduled };
     let mut test_restore = TestRestore::default();
     let done = match Sandbox::make(backups, &round.subject, &round.vault).await {
         Ok(scratch) => {

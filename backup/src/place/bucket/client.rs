@@ -1,0 +1,269 @@
+//! The five requests of S3 that a place needs. A file goes up in one request, so no part of an upload stays behind. None
+//! is a HEAD, whose refusal has no reason, and none names a version, which Cloudflare R2 refuses.
+
+use super::signature::{Credentials, canonical_target};
+use crate::place::error::PlaceError;
+use crate::place::files::Pieces;
+use crate::place::http::{self, HttpClient};
+use crate::vault::BlobName;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use jiff::Timestamp;
+use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// The pauses before further attempts. Providers answer 500 or 503 now and then, and expect a client to try again.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
+/// How many characters of a provider's explanation are kept.
+const REASON_MAX: usize = 300;
+
+pub(super) struct S3Client {
+    http: HttpClient,
+    endpoint: String,
+    bucket: String,
+    credentials: Credentials,
+    /// A bucket with Object Lock takes no upload without a checksum, and some other servers take none with one.
+    needs_checksums: AtomicBool,
+    has_left_delete_marker: AtomicBool,
+}
+
+/// Up to a thousand objects, sorted by their keys.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Page {
+    #[serde(default)]
+    pub contents: Vec<Object>,
+    /// A server that does not tell this has not answered with a list.
+    is_truncated: bool,
+    next_continuation_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Object {
+    pub key: String,
+    pub size: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Versioning {
+    status: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Refusal {
+    code: String,
+    message: String,
+}
+
+type Headers = BTreeMap<&'static str, String>;
+
+impl S3Client {
+    pub fn new(http: HttpClient, endpoint: &str, bucket: &str, credentials: Credentials) -> Self {
+        Self {
+            http,
+            endpoint: endpoint.into(),
+            bucket: bucket.into(),
+            credentials,
+            needs_checksums: AtomicBool::default(),
+            has_left_delete_marker: AtomicBool::default(),
+        }
+    }
+
+    /// The first page of the objects whose keys have this prefix and sort after `after`.
+    pub async fn page(&self, prefix: &str, after: Option<&str>) -> Result<Page, PlaceError> {
+        self.list(prefix, after.map(|key| ("start-after", key))).await
+    }
+
+    /// The same for all pages.
+    pub async fn objects(&self, prefix: &str, after: Option<&str>) -> Result<Vec<Object>, PlaceError> {
+        let mut page = self.page(prefix, after).await?;
+        let mut objects = std::mem::take(&mut page.contents);
+        while page.is_truncated {
+            let token =
+                page.next_continuation_token.ok_or_else(|| PlaceError::failed("its list breaks off"))?;
+            page = self.list(prefix, Some(("continuation-token", &token))).await?;
+            objects.append(&mut page.contents);
+        }
+        Ok(objects)
+    }
+
+    async fn list(&self, prefix: &str, start: Option<(&str, &str)>) -> Result<Page, PlaceError> {
+        let query = Vec::from_iter([("list-type", "2"), ("prefix", prefix)].into_iter().chain(start));
+        let url = self.url(None, &query)?;
+        xml(accepted(self.send(Method::GET, &url, Headers::new(), Bytes::new()).await?).await?).await
+    }
+
+    /// Without a range, the whole object.
+    pub async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Pieces, PlaceError> {
+        let headers = Headers::from_iter(range.iter().map(|range| ("range", http::range_header(range))));
+        let response = self.send(Method::GET, &self.url(Some(key), &[])?, headers, Bytes::new()).await?;
+        let response = accepted(response).await?;
+
+        if response.status() != StatusCode::PARTIAL_CONTENT && range.is_some_and(|range| range.start > 0) {
+            return Err(PlaceError::failed("it sends a whole file instead of a part"));
+        }
+        Ok(http::pieces(response))
+    }
+
+    /// Stores a small object. Each task begins with one, and so learns whether the bucket needs checksums.
+    pub async fn put(&self, key: &str, content: Bytes) -> Result<(), PlaceError> {
+        let (url, hash) = (self.url(Some(key), &[])?, BlobName::of(&content));
+        loop {
+            let headers = self.upload_headers(hash);
+            let has_checksum = !headers.is_empty();
+            let response = self.send(Method::PUT, &url, headers, content.clone()).await?;
+            let status = response.status();
+            if status.is_success() {
+                return Ok(());
+            }
+
+            let refusal = Refusal::of(response).await;
+            if has_checksum || !refusal.message.to_lowercase().contains("content-md5") {
+                return Err(refusal.into_error(status));
+            }
+            self.needs_checksums.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Stores an object while it arrives. The bucket refuses it unless it has this hash.
+    pub async fn put_streamed(
+        &self,
+        key: &str,
+        hash: BlobName,
+        size: u64,
+        pieces: Pieces,
+    ) -> Result<(), PlaceError> {
+        let request = self.signed(Method::PUT, &self.url(Some(key), &[])?, self.upload_headers(hash), hash);
+        let request = request.header("content-length", size).body(http::body(pieces));
+        accepted(self.http.send(request).await?).await.map(drop)
+    }
+
+    fn upload_headers(&self, hash: BlobName) -> Headers {
+        let mut headers = Headers::new();
+        if self.needs_checksums.load(Ordering::Relaxed) {
+            headers.insert("x-amz-sdk-checksum-algorithm", "SHA256".into());
+            headers.insert("x-amz-checksum-sha256", STANDARD.encode(hash.as_bytes()));
+        }
+        headers
+    }
+
+    pub async fn delete(&self, key: &str) -> Result<(), PlaceError> {
+        let response =
+            self.send(Method::DELETE, &self.url(Some(key), &[])?, Headers::new(), Bytes::new()).await?;
+        if accepted(response).await?.headers().get("x-amz-delete-marker").is_some_and(|value| value == "true")
+        {
+            self.has_left_delete_marker.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Whether deleted objects stay as old versions. A key may lack the right to ask, so an earlier deletion tells too.
+    pub async fn keeps_versions(&self) -> Result<bool, PlaceError> {
+        if self.has_left_delete_marker.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
+
+        let url = self.url(None, &[("versioning", "")])?;
+        let response = self.send(Method::GET, &url, Headers::new(), Bytes::new()).await?;
+        if response.status().is_client_error() || response.status() == StatusCode::NOT_IMPLEMENTED {
+            return Ok(false);
+        }
+
+        // Suspending keeps the versions that exist.
+        let versioning: Versioning = xml(accepted(response).await?).await?;
+        Ok(matches!(versioning.status.as_deref(), Some("Enabled" | "Suspended")))
+    }
+
+    fn url(&self, key: Option<&str>, query: &[(&str, &str)]) -> Result<Url, PlaceError> {
+        let path = key.map_or_else(|| self.bucket.clone(), |key| format!("{}/{key}", self.bucket));
+        format!("{}{}", self.endpoint, canonical_target(&path, query)).parse().map_err(PlaceError::failed)
+    }
+
+    fn signed(&self, method: Method, url: &Url, headers: Headers, content: BlobName) -> RequestBuilder {
+        let headers = self.credentials.sign(&method, url, headers, content, Timestamp::now());
+        let request = self.http.request(method, url.as_str());
+        headers.into_iter().fold(request, |request, (name, value)| request.header(name, value))
+    }
+
+    /// Sends a request, and repeats it while the provider is busy.
+    async fn send(
+        &self,
+        method: Method,
+        url: &Url,
+        headers: Headers,
+        body: Bytes,
+    ) -> Result<Response, PlaceError> {
+        let mut delays = RETRY_DELAYS.into_iter();
+        loop {
+            let mut request = self.signed(method.clone(), url, headers.clone(), BlobName::of(&body));
+            if method == Method::PUT {
+                request = request.header("content-length", body.len()).body(body.clone());
+            }
+            let sent = self.http.send(request).await;
+
+            let may_pass = match &sent {
+                Ok(response) => matches!(response.status().as_u16(), 408 | 429 | 500 | 502..=504),
+                Err(error) => matches!(error, PlaceError::Unreachable(_)),
+            };
+            match delays.next() {
+                Some(delay) if may_pass => tokio::time::sleep(delay).await,
+                _ => return sent,
+            }
+        }
+    }
+}
+
+async fn accepted(response: Response) -> Result<Response, PlaceError> {
+    match response.status() {
+        status if status.is_success() => Ok(response),
+        status => Err(Refusal::of(response).await.into_error(status)),
+    }
+}
+
+async fn xml<T: DeserializeOwned>(response: Response) -> Result<T, PlaceError> {
+    let text = http::whole(http::pieces(response)).await?;
+    quick_xml::de::from_str(&String::from_utf8_lossy(&text))
+        .map_err(|error| PlaceError::Failed(format!("it does not answer like a bucket ({error})")))
+}
+
+impl Refusal {
+    /// It is empty if a proxy has answered with a page of its own.
+    async fn of(response: Response) -> Self {
+        xml(response).await.unwrap_or_default()
+    }
+
+    fn into_error(self, status: StatusCode) -> PlaceError {
+        let words = Vec::from_iter(self.message.split_whitespace()).join(" ");
+        let message = String::from_iter(words.chars().filter(|c| !c.is_control()).take(REASON_MAX));
+        let is_about =
+            |topic| message.to_lowercase().contains(topic) || self.code.to_lowercase().contains(topic);
+
+        match (status.as_u16(), self.code.as_str()) {
+            // Backblaze gives a cap the status and the code of a wrong key.
+            _ if is_about("cap exceeded") || is_about("cap_exceeded") => PlaceError::CapReached(message),
+            (_, "NoSuchBucket") => PlaceError::NoBucket,
+            (404, "NoSuchKey") => PlaceError::NotFound,
+            (507, _) => PlaceError::Full,
+            _ if is_about("quota") || is_about("storagefull") => PlaceError::Full,
+            (_, "RequestTimeTooSkewed") => {
+                PlaceError::failed("its clock and this radiator's are too far apart")
+            }
+            (301 | 307, _) | (_, "AuthorizationHeaderMalformed") => PlaceError::Failed(format!(
+                "the bucket is in another region: use that region's host, or end the address with `?region=NAME` ({message})"
+            )),
+            (401 | 403, "") => PlaceError::Denied(status.to_string()),
+            (401 | 403, code) => PlaceError::Denied(code.escape_debug().to_string()),
+            (_, "") => PlaceError::Failed(format!("it answers {status}")),
+            _ => PlaceError::Failed(format!("it answers {status}: {message}")),
+        }
+    }
+}

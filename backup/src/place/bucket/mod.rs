@@ -1,0 +1,184 @@
+//! A place that is an S3 bucket. Providers count requests, and Backblaze allows only 2,500 lists and 2,500 reads a day
+//! for free. A job and its runs of restic ask the same things many times, so this remembers the answers during one task.
+
+mod client;
+mod signature;
+
+use super::claims::CLAIMS;
+use super::error::PlaceError;
+use super::files::{NamesAndSizes, Pieces, RepositoryFile, TOP};
+use super::http::{self, HttpClient};
+use crate::restic::Secret;
+use crate::vault::{BlobKind, BlobName};
+use bytes::Bytes;
+use client::{Object, S3Client};
+use futures::{StreamExt, stream};
+use parking_lot::Mutex;
+use signature::Credentials;
+use std::collections::HashMap;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+/// What servers without regions accept, and Cloudflare R2 too.
+const DEFAULT_REGION: &str = "us-east-1";
+/// How long a list is used again.
+const LIST_AGE_MAX: Duration = Duration::from_secs(300);
+/// A file of up to this many bytes is held in memory, so that its upload can be repeated.
+const SMALL_FILE_MAX: u64 = 1 << 20;
+
+pub struct Bucket {
+    client: S3Client,
+    /// How the keys of all our objects begin.
+    top: String,
+    /// Locked while a list is fetched, so that none from before a change is stored after it.
+    lists: tokio::sync::Mutex<HashMap<(String, Part), FetchedList>>,
+    /// By key. A file never changes under its name, so these and the next don't age.
+    sizes: Mutex<HashMap<String, u64>>,
+    /// The configs, keys, locks, claims and heads that were read.
+    contents: Mutex<HashMap<String, Bytes>>,
+}
+
+/// The files of a repository that one request lists.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Part {
+    Packs,
+    /// Indexes, keys, locks and snapshots.
+    Others,
+}
+
+struct FetchedList {
+    at: Instant,
+    files: Vec<(BlobKind, BlobName, u64)>,
+}
+
+impl Bucket {
+    /// `path` begins with the bucket's name.
+    pub(super) fn new(
+        http: HttpClient,
+        (key_id, endpoint, region): (&str, &str, Option<&str>),
+        path: &str,
+        secret_key: Secret,
+    ) -> Self {
+        let mut folders = path.split('/').filter(|folder| !matches!(*folder, "" | "."));
+        let name = folders.next().unwrap_or_default();
+        let top = String::from_iter(folders.chain([TOP]).flat_map(|folder| [folder, "/"]));
+
+        let region = region.unwrap_or(DEFAULT_REGION).into();
+        let client =
+            S3Client::new(http, endpoint, name, Credentials { key_id: key_id.into(), secret_key, region });
+        Self { client, top, lists: Default::default(), sizes: Mutex::default(), contents: Mutex::default() }
+    }
+
+    fn key(&self, file: &RepositoryFile) -> String {
+        format!("{}{}", self.top, file.path())
+    }
+
+    pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {
+        let mut lists = self.lists.lock().await;
+        // Locks, heads and claims show what others do, and what is listed after them must not be older.
+        if kind == BlobKind::Locks || repository == CLAIMS {
+            lists.retain(|(listed, _), _| listed != repository);
+        }
+        lists.retain(|_, list| list.at.elapsed() < LIST_AGE_MAX);
+
+        let part = if kind == BlobKind::Data { Part::Packs } else { Part::Others };
+        let wanted = (repository.to_owned(), part);
+        if !lists.contains_key(&wanted) {
+            let folder = format!("{}{repository}/", self.top);
+            let objects = match part {
+                Part::Packs => self.client.objects(&format!("{folder}data/"), None).await?,
+                // `0` is the character after `/`.
+                Part::Others => self.client.objects(&folder, Some(&format!("{folder}data0"))).await?,
+            };
+            let files = self.own_files(repository, objects);
+            lists.insert(wanted.clone(), FetchedList { at: Instant::now(), files });
+        }
+
+        let of_kind = lists[&wanted].files.iter().filter(|(of, ..)| *of == kind);
+        Ok(of_kind.map(|&(_, name, size)| (name, size)).collect())
+    }
+
+    /// Leaves out the objects that are no files of the repository, and remembers the sizes of the others.
+    fn own_files(&self, repository: &str, objects: Vec<Object>) -> Vec<(BlobKind, BlobName, u64)> {
+        let folder = format!("{}{repository}/", self.top);
+        let own_file = |Object { key, size }| {
+            let kind = BlobKind::of(key.strip_prefix(&folder)?.split('/').next()?)?;
+            let name = BlobName::read(key.rsplit('/').next()?)?;
+            if key != self.key(&RepositoryFile::blob(repository, kind, name)) {
+                return None;
+            }
+            self.sizes.lock().insert(key, size);
+            Some((kind, name, size))
+        };
+        objects.into_iter().filter_map(own_file).collect()
+    }
+
+    pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
+        let Some((kind, _)) = file.blob else { return Ok(self.content(file).await?.len() as u64) };
+        let key = self.key(file);
+
+        // One page that begins with this file tells the sizes of the next thousand too.
+        if !self.sizes.lock().contains_key(&key) {
+            let folder = format!("{}{}/{}/", self.top, file.repository, kind.as_str());
+            let page = self.client.page(&folder, Some(&key[..key.len() - 1])).await?;
+            self.own_files(&file.repository, page.contents);
+        }
+        self.sizes.lock().get(&key).copied().ok_or(PlaceError::NotFound)
+    }
+
+    pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
+        if !matches!(file.blob, None | Some((BlobKind::Keys | BlobKind::Locks, _))) {
+            return self.client.get(&self.key(file), Some(range)).await;
+        }
+
+        let content = self.content(file).await?;
+        let within = |offset: u64| offset.min(content.len() as u64) as usize;
+        Ok(stream::iter([Ok(content.slice(within(range.start)..within(range.end)))]).boxed())
+    }
+
+    async fn content(&self, file: &RepositoryFile) -> Result<Bytes, PlaceError> {
+        let key = self.key(file);
+        if let Some(known) = self.contents.lock().get(&key) {
+            return Ok(known.clone());
+        }
+
+        let content = Bytes::from(http::whole(self.client.get(&key, None).await?).await?);
+        self.contents.lock().insert(key, content.clone());
+        Ok(content)
+    }
+
+    pub(super) async fn write(
+        &self,
+        file: &RepositoryFile,
+        size: u64,
+        pieces: Pieces,
+    ) -> Result<(), PlaceError> {
+        let key = self.key(file);
+        let written = match file.blob {
+            Some((_, name)) if size > SMALL_FILE_MAX => {
+                self.client.put_streamed(&key, name, size, pieces).await
+            }
+            _ => self.client.put(&key, http::whole(pieces).await?.into()).await,
+        };
+        self.forget(file).await;
+        written
+    }
+
+    pub(super) async fn remove(&self, file: &RepositoryFile) -> Result<(), PlaceError> {
+        let removed = self.client.delete(&self.key(file)).await;
+        self.forget(file).await;
+        removed
+    }
+
+    /// Forgets what a change of this file has outdated. A request that has failed may have changed it too.
+    async fn forget(&self, file: &RepositoryFile) {
+        let key = self.key(file);
+        self.lists.lock().await.retain(|(listed, _), _| *listed != file.repository);
+        self.sizes.lock().remove(&key);
+        self.contents.lock().remove(&key);
+    }
+
+    pub(super) async fn keeps_versions(&self) -> Result<bool, PlaceError> {
+        self.client.keeps_versions().await
+    }
+}

@@ -1,0 +1,63 @@
+//! Lets disks that take turns count as one place in what the home says about its backups.
+
+use std::collections::BTreeMap;
+use thermidor_api::format::listed;
+use thermidor_backup::schedule::{BackupSchedule, JobKey};
+use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::disks_in_turn::AWAY_DAYS_MAX;
+use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::problem::{Problem, ProblemCode};
+use thermidor_model::state::State;
+
+const DAY_MS: u64 = 86_400_000;
+/// Attempts at several disks that end within this many ms count as one.
+const TOGETHER_MS: u64 = 60_000;
+
+/// The wanted backups without the disks that are away. If all disks of a group are, the one that was here last stays.
+pub(super) fn without_away_disks(state: &State, mut wishes: Vec<BackupSchedule>) -> Vec<BackupSchedule> {
+    for BackupSchedule { subject, friends, .. } in &mut wishes {
+        friends.retain(|place| {
+            let rank = |disk: &&HomeName| (!state.is_away_in_turn(subject, disk), state.last_backup_at(disk));
+            !state.is_away_in_turn(subject, place)
+                || state.disks_in_turn(place).into_iter().max_by_key(rank) == Some(place)
+        });
+    }
+    wishes
+}
+
+/// The records in which a test restore from one disk counts for those that take turns with it.
+pub(super) fn sharing_test_restores(
+    state: &State,
+    mut records: BTreeMap<JobKey, BackupRecord>,
+) -> BTreeMap<JobKey, BackupRecord> {
+    for ((subject, place), record) in &mut records {
+        let of_group =
+            state.disks_in_turn(place).into_iter().map(|disk| state.backup_record(subject, disk).drilled);
+        record.drilled = of_group.fold(record.drilled, Option::max);
+    }
+    records
+}
+
+/// Whether a disk has gone, and another one that may have replaced it has not been looked for since.
+pub(super) fn may_have_been_swapped(state: &State, subject: &Subject, disk: &HomeName) -> bool {
+    let failure = |disk| state.backup_record(subject, disk).failure;
+    let Some(gone) = failure(disk).filter(|_| state.is_away_in_turn(subject, disk)) else { return false };
+    let mut others = state.disks_in_turn(disk).into_iter().filter_map(failure);
+    others.any(|other| other.at.saturating_add(TOGETHER_MS) < gone.since)
+}
+
+/// The problem of a disk that has missed its turn.
+pub(super) fn overdue(state: &State, disk: &HomeName, now: UnixMs) -> Option<Problem> {
+    let days = now.saturating_sub(state.last_backup_at(disk)?) / DAY_MS;
+    let is_away = state.backups.keys().any(|subject| state.is_away_in_turn(subject, disk));
+    if !is_away || days < AWAY_DAYS_MAX {
+        return None;
+    }
+
+    let others =
+        Vec::from_iter(state.disks_in_turn(disk).into_iter().filter(|it| *it != disk).map(HomeName::as_str));
+    let text = format!("{disk} takes turns with {}, but has been away for {days} days", listed(&others));
+    let path = &state.backup_place(disk)?.address;
+    let hint = format!("bring it home and mount it at {path}, then run `thermidor backup run --to {disk}`");
+    Some(Problem::new(ProblemCode::BackupAtRisk, text).advise("; ", hint).about(disk))
+}
