@@ -66,8 +66,8 @@ async fn five_hourly_services_stay_within_a_free_day_at_backblaze() {
         (hourly, 5 * 25 + 10),
         (daily, 6),
         (half_audit, 6 * 4 * 2),
-        // Services of 320 MiB together are restored as a whole.
-        (whole_restore, (320u64 << 20).div_ceil(restored)),
+        // Services of 256 MiB together are restored as a whole.
+        (whole_restore, (256u64 << 20).div_ceil(restored)),
         (partial_restore, 4),
     ];
     let total = |of: fn(&Usage) -> u64| day.iter().map(|(usage, times)| of(usage) * times).sum::<u64>();

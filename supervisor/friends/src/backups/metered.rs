@@ -8,7 +8,7 @@ use thermidor_model::place_address::PlaceKind;
 use thermidor_model::state::State;
 
 /// The smallest services are restored as a whole, as long as they have this many bytes together.
-const WHOLE_SERVICES_MAX: u64 = 320 << 20;
+const WHOLE_SERVICES_MAX: u64 = 256 << 20;
 /// Of each of the others, random files of this many bytes are.
 const SAMPLE_MAX: u64 = 16 << 20;
 
