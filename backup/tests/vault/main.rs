@@ -22,6 +22,7 @@ mod kept;
 mod lossy_link;
 mod memory;
 mod place;
+mod places;
 mod power_loss;
 mod protocol;
 mod prune;

@@ -35,6 +35,7 @@ mod real_apps;
 mod remedies;
 mod router_forwards;
 mod search;
+mod server_trust;
 mod shrinking_home;
 mod shutdowns;
 mod spread_backup;

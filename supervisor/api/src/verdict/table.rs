@@ -245,7 +245,7 @@ table! {
     // Backups and friends
     BackupAtRisk: "Backups need attention: {}", "Sauvegardes à vérifier : {}", "Backups müssen geprüft werden: {}",
         "You can't rely on these backups until this is fixed.",
-        "fix the cause in the details, then run `thermidor backup run`";
+        "`thermidor status` names the step for the cause, and `thermidor backup run` tries again";
     BackupUntested: "Backups can't be tested", "Les sauvegardes ne peuvent pas être testées", "Backups können nicht getestet werden",
         "Backups are still made and verified, but no restore of them is tried.",
         "fix the cause in the details, then run `thermidor backup check --drill`";
