@@ -1,5 +1,6 @@
 //! What is in a backup: the names in a folder, how large a path is, and how much space its restore needs.
 
+use super::backed_up_databases::NamedDatabase;
 use super::maildir::KEYWORDS;
 use super::selection::{Child, Selection, Visitor, children, narrow, parts, walk};
 use crate::restic::reader::{Entry, EntryKind, ReadSession};
@@ -52,7 +53,7 @@ impl ListedSize {
 pub struct NeededSpace {
     /// Inodes and bytes: a file with several names counts once, and holes do not count.
     pub size: ContentSize,
-    /// Names of files and links that the restore is about.
+    /// Names of files and links that the restore is about, and databases that a merge will report instead.
     pub names: u64,
     /// Whether a folder can't be read, or the index lacks a piece of a file. These do not count.
     pub is_damaged: bool,
@@ -204,6 +205,10 @@ impl Visitor for SpaceCounter {
 
     fn damaged_folder(&mut self, _: &Path, _: String) {
         self.needed.is_damaged = true;
+    }
+
+    fn left_alone(&mut self, _: NamedDatabase) {
+        self.needed.names += 1;
     }
 
     fn visit(&mut self, _: &Path, entry: Entry) -> Result<(), ResticError> {

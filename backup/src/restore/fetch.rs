@@ -1,6 +1,7 @@
 //! Makes a folder equal to a selection of a backup, whatever an earlier attempt has left in it. Nothing about that
 //! attempt is recorded or believed: each piece of each file is compared with its hash, and fetched if it differs.
 
+use super::backed_up_databases::{NamedDatabase, record_left_alone};
 use super::claim::FolderClaim;
 use super::contents::{Contents, ZEROS, ZEROS_LENGTH, hard_link_key, is_hole};
 use super::damage::{Damage, DamagedFiles};
@@ -13,7 +14,7 @@ use crate::restic::ResticError;
 use crate::restic::reader::{Entry, EntryKind, ReadSession};
 use crate::vault::BlobName;
 use rustix::fs::{CWD, Mode};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File, Permissions};
 use std::io;
@@ -52,6 +53,7 @@ impl Contents {
                 Fetch::new(session.another(), open_target(&target).map_err(failed)?, &progress, batch);
             walk(session, &selection, &mut fetch)?;
             fetch.finish_batch()?;
+            record_left_alone(&fetch.target, &fetch.left_alone).map_err(failed)?;
             let Fetch { mut damage, target, other_names, .. } = fetch;
             for (first, other) in other_names {
                 if damage.files.contains(&first) {
@@ -106,6 +108,7 @@ struct Fetch<'a> {
     /// Inodes with several names that an earlier attempt has left and this one uses.
     reused: HashSet<u64>,
     damage: Damage,
+    left_alone: BTreeSet<NamedDatabase>,
 }
 
 impl Visitor for Fetch<'_> {
@@ -126,6 +129,10 @@ impl Visitor for Fetch<'_> {
 
     fn damaged_folder(&mut self, path: &Path, why: String) {
         self.damage.add_folder(path, &why);
+    }
+
+    fn left_alone(&mut self, database: NamedDatabase) {
+        self.left_alone.insert(database);
     }
 
     fn leave(&mut self, path: &Path, folder: Entry) -> Result<(), ResticError> {
@@ -166,6 +173,7 @@ impl<'a> Fetch<'a> {
             other_names: Vec::new(),
             reused: HashSet::new(),
             damage: Damage::default(),
+            left_alone: BTreeSet::new(),
         }
     }
 

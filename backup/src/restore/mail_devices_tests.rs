@@ -172,7 +172,7 @@ impl Stage {
             }
             let mut steps = 0..allowed;
             let mut step = || steps.next().map(drop).ok_or_else(|| io::ErrorKind::Interrupted.into());
-            match exchange_in_steps(&root, number, turn, here, &mut step) {
+            match exchange_in_steps(&root, number, turn, here, None, &mut step) {
                 Err(e) => assert_eq!(e.kind(), io::ErrorKind::Interrupted, "{e}"),
                 Ok(_) => break,
             }
@@ -246,6 +246,35 @@ fn a_device_follows_restores_of_the_same_backup_and_an_undo_without_a_new_downlo
     assert_eq!(stage.sync("INBOX"), "deleted kept new written");
     assert_eq!(stage.file_on_device("kept"), kept, "it was downloaded again");
     assert!(stage.numbers("INBOX").next_uid < 20, "no UIDs are spent on gaps");
+}
+
+#[test]
+fn a_device_follows_when_one_folder_is_replaced_and_the_others_stay() {
+    for (folder, other, name, staged) in
+        [("Work", "INBOX", ".Work", ".Work"), ("INBOX", "Work", "cur", "{cur,new,tmp}")]
+    {
+        let stage = Stage::new();
+        stage.imap(&["CREATE Work"]);
+        stage.deliver(folder, &["deleted", "kept"]);
+        stage.back_up();
+        stage.imap(&[&format!("SELECT {folder}"), "STORE 1 +FLAGS (\\Deleted)", "EXPUNGE"]);
+        stage.deliver(folder, &["newer"]);
+        stage.deliver(other, &["stays"]);
+        stage.sync(folder);
+
+        let (root, here, maildir) = (stage.root(), Path::new(""), format!("{ACCOUNT}/Maildir"));
+        let staging = new_staging(&root).unwrap();
+        stage.shell(&format!("cd backup; cp -a --parents {maildir}/{staged} {}", staging.display()));
+        for (turn, subjects) in [(0, "deleted kept"), (1, "kept newer")] {
+            let before = stage.numbers(folder);
+            let next = OpenFolder::open(&next_files(&root, 1, turn, here).unwrap().unwrap()).unwrap();
+            let present = OpenFolder::open(&root).unwrap();
+            prepare_mailboxes(&next, BOXES.as_ref(), PresentMail::PartlyReplaced(&present), now_s()).unwrap();
+            exchange_part(&root, 1, turn, here, &Path::new(&maildir).join(name)).unwrap();
+            assert_eq!([stage.sync(folder), stage.sync(other)], [subjects, "stays"]);
+            assert_goes_on(before, stage.numbers(folder));
+        }
+    }
 }
 
 #[test]

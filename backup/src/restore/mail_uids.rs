@@ -36,6 +36,8 @@ const READ_MAX: u64 = 64 << 10;
 pub enum PresentMail<'a> {
     /// The older ones will take their place. The mail server is stopped.
     Replaced(&'a OpenFolder),
+    /// Some folders of an account will be replaced, and the rest of it stays. The mail server is stopped.
+    PartlyReplaced(&'a OpenFolder),
     /// The older ones will be merged into them. The mail server may run.
     MergedInto(&'a OpenFolder),
     Lost,
@@ -53,12 +55,13 @@ pub fn prepare_mailboxes(
     for account in accounts.names()? {
         let path = boxes.join(account).join(MAILDIR);
         let Some(mailbox) = older.folder(&path)? else { continue };
-        let (in_use, is_merged) = match present {
-            PresentMail::Replaced(root) => (root.folder(&path)?, false),
-            PresentMail::MergedInto(root) => (root.folder(&path)?, true),
-            PresentMail::Lost => (None, false),
+        let in_use = match present {
+            PresentMail::Replaced(root)
+            | PresentMail::PartlyReplaced(root)
+            | PresentMail::MergedInto(root) => root.folder(&path)?,
+            PresentMail::Lost => None,
         };
-        prepare_account(&mailbox, in_use.as_ref(), is_merged, now_s).map_err(|e| {
+        prepare_account(&mailbox, in_use.as_ref(), present, now_s).map_err(|e| {
             io::Error::new(e.kind(), format!("can't prepare the UIDs of {}: {e}", path.display()))
         })?;
     }
@@ -82,9 +85,11 @@ pub fn renew_mailboxes(root: &Path, boxes: &Path, mark: u64, now_s: u64) -> io::
 fn prepare_account(
     mailbox: &OpenFolder,
     in_use: Option<&OpenFolder>,
-    is_merged: bool,
+    present: PresentMail<'_>,
     now_s: u64,
 ) -> io::Result<()> {
+    let is_merged = matches!(present, PresentMail::MergedInto(_));
+    let account_stays = is_merged || matches!(present, PresentMail::PartlyReplaced(_));
     let counted = counter(mailbox)?.max(in_use.map_or(Ok(0), counter)?);
     let first = next_uid_validity(counted, changed_s(mailbox)?, now_s, rand::random());
     let mut renewed = 0;
@@ -108,7 +113,7 @@ fn prepare_account(
     }
     remove_all(mailbox, &named(mailbox, OVERVIEW)?)?;
     let last = if renewed > 0 { first + renewed - 1 } else { counted };
-    match in_use.filter(|_| is_merged) {
+    match in_use.filter(|_| account_stays) {
         Some(in_use) => {
             if renewed > 0 {
                 set_counter(in_use, last)?;

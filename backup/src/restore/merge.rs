@@ -1,20 +1,27 @@
 //! Merges restored files into the present ones: missing files are added, and existing ones stay unchanged. In a Maildir
 //! the unique part of a file's name identifies a message, whatever its flags are now, so no message appears twice.
+//! A database's files are left alone, unless all of them are missing.
 
+use super::backed_up_databases::{NamedDatabase, may_come_back};
+use super::databases::{Database, Side, databases_among};
 use super::mail_lists::{KeywordLetters, SUBSCRIPTIONS, subscribe_missing};
 use super::maildir;
 use super::open_folder::OpenFolder;
 use super::staging::MERGING;
 use super::volume_root::is_not_service_data;
+use rustix::fs::{RenameFlags, renameat_with};
+use rustix::io::Errno;
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 /// The longest name of a file, in bytes.
 const NAME_MAX: usize = 255;
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MergeResult {
     pub added: u64,
     /// Those of the added files that are messages.
@@ -23,6 +30,8 @@ pub struct MergeResult {
     pub there: u64,
     /// Files that existed with other content. The restored ones were stored beside them.
     pub beside: u64,
+    /// Databases that were not touched, by their paths from the merged folder.
+    pub left_alone: BTreeSet<NamedDatabase>,
 }
 
 impl MergeResult {
@@ -50,6 +59,7 @@ impl MergeResult {
 
 impl std::ops::AddAssign for MergeResult {
     fn add_assign(&mut self, other: Self) {
+        self.left_alone.extend(other.left_alone);
         self.added += other.added;
         self.messages += other.messages;
         self.there += other.there;
@@ -87,8 +97,22 @@ fn merge_folder(
         // Before the folders move: a repeated merge would no longer see which were missing.
         subscribe_missing(from, into)?;
     }
+    let mut names = from.names()?;
+    names.retain(|name| !is_not_service_data(name));
+
+    // The service may have created a database since the files were chosen.
     let mut changed = false;
-    for name in from.names()?.iter().filter(|name| !is_not_service_data(name)) {
+    for database in databases_of(from, into, &names)? {
+        names.retain(|name| !database.has(name));
+        if may_come_back(&database) && add_database(&database, from, into)? {
+            done.added += database.sides[1].members.len() as u64;
+            changed = true;
+        } else {
+            done.left_alone.insert(NamedDatabase::of(&database, at));
+        }
+    }
+
+    for name in &names {
         let (new, old) = ((from, name.as_os_str()), (into, name.as_os_str()));
         let folder = from.folder(name)?;
         if mail
@@ -118,6 +142,42 @@ fn merge_folder(
         into.as_file().sync_all()?;
     }
     Ok(())
+}
+
+fn databases_of(
+    mut from: &OpenFolder,
+    mut into: &OpenFolder,
+    names: &[OsString],
+) -> io::Result<Vec<Database>> {
+    let mut sides = [Side::read(&mut into, Path::new(""))?, Side::read(&mut from, Path::new(""))?];
+    databases_among(&mut sides, names.iter().map(OsString::as_os_str))
+}
+
+/// Moves a database of one file in. Its logs go first, so that no program opens it without them. Returns `false` if the
+/// service has been quicker with a database of that name.
+fn add_database(database: &Database, from: &OpenFolder, into: &OpenFolder) -> io::Result<bool> {
+    let restored = &database.sides[1];
+    let logs = restored.members.iter().filter(|name| !database.is_anchor(name));
+    let mut moved: Vec<(&OsString, u64)> = Vec::new();
+    for name in logs.chain(&restored.anchor) {
+        if database.is_anchor(name) && !moved.is_empty() {
+            into.as_file().sync_all()?;
+        }
+        let inode = from.hold(name)?.about.ino();
+        match renameat_with(from.as_file(), name, into.as_file(), name, RenameFlags::NOREPLACE) {
+            Ok(()) => moved.push((name, inode)),
+            Err(Errno::EXIST) => {
+                for (name, inode) in moved {
+                    if into.about(name)?.is_some_and(|about| about.ino() == inode) {
+                        rename((into, name), (from, name))?;
+                    }
+                }
+                return Ok(false);
+            }
+            Err(e) => return Err(e.into()),
+        }
+    }
+    Ok(true)
 }
 
 fn rename((from, name): Named<'_>, (into, new_name): Named<'_>) -> io::Result<()> {

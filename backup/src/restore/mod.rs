@@ -2,9 +2,11 @@
 //! Restored files are first collected beside the data. Nothing is changed before they are complete, and the present
 //! files are kept.
 
+mod backed_up_databases;
 mod claim;
 mod contents;
 mod damage;
+pub mod databases;
 mod fetch;
 mod free_space;
 mod mail_lists;
@@ -14,6 +16,7 @@ mod merge;
 mod metadata;
 mod open_folder;
 mod pieces;
+mod replaced_part;
 mod selection;
 mod set_aside;
 mod staging;
@@ -21,6 +24,7 @@ mod swap;
 mod unchanged;
 mod volume_root;
 
+pub use backed_up_databases::{DatabaseAtPath, NamedDatabase, database_owning, left_alone};
 pub use claim::FolderClaim;
 pub use contents::{Contents, ListedSize, NeededSpace};
 pub use damage::{Damage, DamagedFiles};
@@ -33,11 +37,13 @@ pub use pieces::FetchProgress;
 pub use selection::{PresentFiles, Selection};
 pub use set_aside::{carry_set_aside, keep_only_changes};
 pub use staging::{delete_kept_files, discard_restored, new_staging, staging, sync_staging};
-pub use swap::{ExchangeResult, exchange, finish, has_restored, next_files, source};
+pub use swap::{ExchangeResult, exchange, exchange_part, finish, has_restored, next_files, source};
 pub use unchanged::link_unchanged;
 pub use volume_root::{BEFORE, STAGING, is_not_service_data, remove};
 pub(crate) use volume_root::{RESTORE_ENTRIES, is_there, metadata_if_there};
 
+#[cfg(test)]
+mod database_tests;
 #[cfg(test)]
 mod mail_devices_tests;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Which entries of a backup a restore needs, and a walk through them.
 
+use super::backed_up_databases::{NamedDatabase, RestoredFolder};
 use super::maildir::{self, KEYWORDS, MessageIds};
 use super::open_folder::OpenFolder;
 use crate::restic::ResticError;
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 pub struct Selection {
     /// The root folders of snapshots, the newest first. Each file is taken from the newest one that has it.
     pub trees: Vec<BlobName>,
-    /// A file or folder, as a path from the root; empty for everything.
+    /// A file or folder, as a path from the root; empty for everything. A file of a database stands for all of them.
     pub path: String,
     /// The files with which the restored ones will be merged. What the merge would drop is left out.
     pub present: Option<PresentFiles>,
@@ -43,6 +44,9 @@ pub(super) trait Visitor {
     /// The list of a folder's entries is damaged in a snapshot. The walk goes on with what the others have.
     fn damaged_folder(&mut self, path: &Path, why: String);
 
+    /// A database is left out, because a merge must not touch it. Its path is one from the volume's root.
+    fn left_alone(&mut self, database: NamedDatabase);
+
     fn leave(&mut self, _path: &Path, _folder: Entry) -> Result<(), ResticError> {
         Ok(())
     }
@@ -52,6 +56,7 @@ pub(super) trait Visitor {
 }
 
 /// An entry of a folder in one or more snapshots.
+#[derive(Clone)]
 pub(super) struct Child {
     /// As it is in the newest snapshot that has it.
     pub entry: Entry,
@@ -112,7 +117,15 @@ pub(super) fn walk(
     selection: &Selection,
     visitor: &mut impl Visitor,
 ) -> Result<(), ResticError> {
-    let root = Level { path: Path::new(""), wanted: &parts(&selection.path), present: None, kept: None };
+    let wanted = &parts(&selection.path);
+    let root = Level {
+        path: Path::new(""),
+        trees: &selection.trees,
+        wanted,
+        present: None,
+        kept: None,
+        has_messages: false,
+    };
     let mut walk = Walk { session, merged: selection.present.as_ref(), visitor };
     let entries = walk.children(root.path, &selection.trees, false)?;
     walk.folder(root, entries)
@@ -127,12 +140,16 @@ struct Walk<'a, V> {
 /// A folder on the walk.
 struct Level<'a> {
     path: &'a Path,
+    /// Its versions, the newest first.
+    trees: &'a [BlobName],
     /// The rest of the selected path.
     wanted: &'a [&'a OsStr],
     /// The folder into which it will be merged, if that exists.
     present: Option<OpenFolder>,
     /// Inside a mailbox of which only deleted messages are wanted: those that are not deleted.
     kept: Option<&'a MessageIds>,
+    /// Whether its entries are messages.
+    has_messages: bool,
 }
 
 impl<V: Visitor> Walk<'_, V> {
@@ -150,15 +167,47 @@ impl<V: Visitor> Walk<'_, V> {
         Ok(entries)
     }
 
-    fn folder(&mut self, level: Level<'_>, mut entries: Vec<Child>) -> Result<(), ResticError> {
-        let Level { path, wanted, mut present, kept } = level;
+    /// Keeps the entries of a folder that are wanted, and of a database either all or none. Returns the rest of the
+    /// selected path.
+    fn select<'w>(
+        &mut self,
+        level: &Level<'w>,
+        entries: &mut Vec<Child>,
+    ) -> Result<&'w [&'w OsStr], ResticError> {
+        let Level { path, trees, wanted, ref present, .. } = *level;
+        let mut folder = RestoredFolder { session: self.session, path, trees };
+        let next = wanted.first().copied();
+        match (self.merged, next) {
+            // These are no database, and may be a million files.
+            _ if level.has_messages => {}
+            (Some(merged), _) => {
+                let in_volume = path.strip_prefix(&merged.in_snapshot).unwrap_or(path);
+                for database in folder.prepare_merge(entries, next, present.as_ref())? {
+                    self.visitor.left_alone(NamedDatabase::of(&database, in_volume));
+                }
+            }
+            (None, Some(next)) => {
+                if let Some(database) = folder.database_with(entries, next)? {
+                    entries.retain(|child| database.has(&child.entry.name));
+                    return Ok(&[]);
+                }
+            }
+            (None, None) => {}
+        }
+        narrow(entries, wanted);
+        Ok(wanted)
+    }
+
+    fn folder(&mut self, mut level: Level<'_>, mut entries: Vec<Child>) -> Result<(), ResticError> {
+        let path = level.path;
         let failed = |e| ResticError::of_file(path, e);
         if let Some(merged) = self.merged.filter(|merged| merged.in_snapshot == path) {
-            present = Some(OpenFolder::open(&merged.root).map_err(failed)?);
+            level.present = Some(OpenFolder::open(&merged.root).map_err(failed)?);
         }
         let only_deleted = self.merged.is_some_and(|merged| merged.only_deleted);
         let is_mail = self.merged.is_some() && is_maildir(&entries);
-        narrow(&mut entries, wanted);
+        let wanted = self.select(&level, &mut entries)?;
+        let Level { present, kept, .. } = level;
         // Messages that need not be restored into this Maildir.
         let (mut known, mut undeleted) = (MessageIds::new(), None);
         if let Some(present) = &present {
@@ -196,7 +245,7 @@ impl<V: Visitor> Walk<'_, V> {
             let present = present.as_ref().map(|present| present.folder(&entry.name));
             let present = present.transpose().map_err(failed)?.flatten();
             self.visitor.enter(&path)?;
-            self.folder(Level { path: &path, wanted, present, kept }, inside)?;
+            self.folder(Level { path: &path, trees, wanted, present, kept, has_messages }, inside)?;
             self.visitor.leave(&path, entry)?;
         }
         Ok(())

@@ -2,8 +2,8 @@
 //! root only.
 
 use super::claim::FolderClaim;
-use super::swap::ensure_no_interrupted_exchange;
-use super::volume_root::{BEFORE, JOURNAL, JOURNAL_NEW, STAGING, is_folder, is_there, remove};
+use super::swap::{delete_set_aside, ensure_no_interrupted_exchange};
+use super::volume_root::{JOURNAL, JOURNAL_NEW, STAGING, is_folder, is_there, remove};
 use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -62,7 +62,7 @@ pub fn delete_kept_files(root: &Path) -> io::Result<()> {
     remove_staging(root)?;
     // Without a journal these files are not a restore's: an update has set them aside.
     if is_there(&root.join(JOURNAL))? {
-        remove(&root.join(BEFORE))?;
+        delete_set_aside(root)?;
     }
     // The journal goes last, since it describes the other two.
     sync_dir(root)?;

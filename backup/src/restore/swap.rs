@@ -1,9 +1,11 @@
-//! Exchanges a volume's files with restored ones by renaming the entries of its root. A journal records the progress.
-//! Each phase is durable before the next one starts, and can be repeated after an interruption at any point.
+//! Exchanges a volume's files with restored ones by renaming the entries of its root, or those of one path. A journal
+//! records the progress. Each phase is durable before the next one starts, and can be repeated after an interruption at
+//! any point.
 
+use super::replaced_part::ReplacedPart;
 use super::staging::ensure_staging;
 use super::volume_root::{
-    BEFORE, JOURNAL, JOURNAL_NEW, STAGING, is_folder, is_not_service_data, is_there, remove,
+    BEFORE, JOURNAL, JOURNAL_NEW, REPLACED, STAGING, is_folder, is_not_service_data, is_there, remove,
 };
 use serde::{Deserialize, Serialize};
 use std::ffi::{OsStr, OsString};
@@ -14,7 +16,7 @@ use std::path::{Path, PathBuf};
 use thermidor_host::durable_file::{read_if_there, sync_dir, write_atomic};
 
 /// Called before each step that changes something. Tests use it to stop there, like a crash.
-type Step<'a> = &'a mut dyn FnMut() -> io::Result<()>;
+pub(super) type Step<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExchangeResult {
@@ -33,17 +35,35 @@ enum Phase {
     Done,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Journal {
+    /// 2 if it has a `part`, which a reader must not overlook; otherwise 1.
     version: u32,
     /// Number of the restore. Early versions did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restore: Option<u64>,
     turn: u32,
     phase: Phase,
+    /// `None`: all files are exchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    part: Option<ReplacedPart>,
 }
 
 impl Journal {
+    /// The folder with the files that are set aside, as a path from the root.
+    fn aside(&self) -> PathBuf {
+        match self.part {
+            Some(_) => Path::new(BEFORE).join(REPLACED),
+            None => BEFORE.into(),
+        }
+    }
+
+    /// The same as a whole path, if that folder exists.
+    fn aside_in(&self, root: &Path) -> io::Result<Option<PathBuf>> {
+        let aside = root.join(self.aside());
+        Ok((is_folder(&root.join(BEFORE))? && is_folder(&aside)?).then_some(aside))
+    }
+
     fn is_over(&self) -> bool {
         self.phase == Phase::Done
     }
@@ -76,20 +96,44 @@ pub fn has_restored(root: &Path, restore: u64, restored: &Path) -> io::Result<bo
 /// and keeps the present ones; each later turn brings back the files that the previous turn has kept. A finished turn
 /// is not repeated, and an interrupted one is completed. Nothing else may use the volume meanwhile.
 pub fn exchange(root: &Path, restore: u64, turn: u32, restored: &Path) -> io::Result<ExchangeResult> {
-    exchange_in_steps(root, restore, turn, restored, &mut || Ok(()))
+    exchange_in_steps(root, restore, turn, restored, None, &mut || Ok(()))
+}
+
+/// The same for the file or folder at one `path` from the root, with all other files of its database. The rest of the
+/// volume stays.
+pub fn exchange_part(
+    root: &Path,
+    restore: u64,
+    turn: u32,
+    restored: &Path,
+    path: &Path,
+) -> io::Result<ExchangeResult> {
+    exchange_in_steps(root, restore, turn, restored, Some(path), &mut || Ok(()))
+}
+
+/// Deletes the files that a finished exchange has set aside.
+pub(super) fn delete_set_aside(root: &Path) -> io::Result<()> {
+    let before = root.join(BEFORE);
+    if read(root)?.is_some_and(|journal| journal.part.is_some()) && is_folder(&before)? {
+        remove(&before.join(REPLACED))?;
+        if !data_in(&before)?.is_empty() {
+            return sync_dir(&before);
+        }
+    }
+    remove(&before)
 }
 
 /// The folder with the files that a turn of [`exchange`] will put in use; `None` if that turn has begun or can't begin.
 /// Until then both they and the present files are complete.
 pub fn next_files(root: &Path, restore: u64, turn: u32, restored: &Path) -> io::Result<Option<PathBuf>> {
-    let last_turn = match read(root)? {
+    let last = match read(root)? {
         Some(journal) if !journal.is_over() => return Ok(None),
-        Some(journal) if journal.is_of(restore, root, restored)? => Some(journal.turn),
+        Some(journal) if journal.is_of(restore, root, restored)? => Some(journal),
         _ => None,
     };
-    match last_turn {
+    match last {
         None if turn == 0 => source(root, restored).map(Some),
-        Some(last) if last < turn && is_folder(&root.join(BEFORE))? => Ok(Some(root.join(BEFORE))),
+        Some(last) if last.turn < turn => last.aside_in(root),
         _ => Ok(None),
     }
 }
@@ -119,6 +163,7 @@ pub(super) fn exchange_in_steps(
     restore: u64,
     turn: u32,
     restored: &Path,
+    path: Option<&Path>,
     step: Step<'_>,
 ) -> io::Result<ExchangeResult> {
     let known = read(root)?;
@@ -138,22 +183,41 @@ pub(super) fn exchange_in_steps(
         _ if turn > 0 && !is_own => {
             return Err(io::Error::other("there are no earlier files to put back"));
         }
-        _ => {
-            let phase = if turn == 0 { Phase::Out } else { Phase::Turn };
-            if turn == 0 {
-                // Nothing is moved aside if there are no restored files.
-                source(root, restored)?;
-                remove(&root.join(BEFORE))?;
-                // The restored files must be durable before the present ones are moved.
-                rustix::fs::syncfs(File::open(root)?)?;
-            }
-            let journal = Journal { version: 1, restore: Some(restore), turn, phase };
+        last => {
+            let (phase, part) = match last {
+                Some(last) if turn > 0 => (Phase::Turn, part_to_turn_back(root, &last)?),
+                _ => (Phase::Out, prepare_first_turn(root, restored, path)?),
+            };
+            let version = if part.is_some() { 2 } else { 1 };
+            let journal = Journal { version, restore: Some(restore), turn, phase, part };
             step()?;
             write(root, &journal)?;
             journal
         }
     };
     continue_exchange(root, journal, restored, step)
+}
+
+/// Makes room for the files that will be set aside, and returns what a `path` stands for.
+fn prepare_first_turn(root: &Path, restored: &Path, path: Option<&Path>) -> io::Result<Option<ReplacedPart>> {
+    // Nothing is moved aside if there are no restored files.
+    let next = source(root, restored)?;
+    let before = root.join(BEFORE);
+    match path {
+        Some(_) if is_folder(&before)? => remove(&before.join(REPLACED))?,
+        _ => remove(&before)?,
+    }
+    // The restored files must be durable before the present ones are moved.
+    rustix::fs::syncfs(File::open(root)?)?;
+    path.map(|path| ReplacedPart::plan(root, &next, path)).transpose()
+}
+
+/// The service has run since the last turn, so a database may have another log by now.
+fn part_to_turn_back(root: &Path, last: &Journal) -> io::Result<Option<ReplacedPart>> {
+    let Some(part) = &last.part else { return Ok(None) };
+    let aside =
+        last.aside_in(root)?.ok_or_else(|| io::Error::other("there are no earlier files to put back"))?;
+    ReplacedPart::plan(root, &aside, &part.path).map(Some)
 }
 
 fn continue_exchange(
@@ -166,15 +230,22 @@ fn continue_exchange(
     while journal.phase != Phase::Done {
         journal.phase = match journal.phase {
             Phase::Turn => {
-                turn_back(root, step)?;
+                turn_back(root, &journal, step)?;
                 Phase::Out
             }
             Phase::Out => {
-                move_out(root, step)?;
+                match &journal.part {
+                    Some(part) => part.move_out(root, &journal.aside(), step)?,
+                    None => move_out(root, step)?,
+                }
                 Phase::In
             }
             Phase::In => {
-                move_in(root, &source(root, restored)?, step)?;
+                let source = source(root, restored)?;
+                match &journal.part {
+                    Some(part) => part.move_in(root, &source, step)?,
+                    None => move_in(root, &source, step)?,
+                }
                 Phase::Done
             }
             Phase::Done => Phase::Done,
@@ -185,7 +256,11 @@ fn continue_exchange(
     step()?;
     remove(&root.join(STAGING))?;
     sync_dir(root)?;
-    let earlier = std::fs::read_dir(root.join(BEFORE))?.next().is_some();
+    let aside = root.join(journal.aside());
+    let earlier = match &journal.part {
+        Some(part) => part.is_in(&aside)?,
+        None => std::fs::read_dir(aside)?.next().is_some(),
+    };
     Ok(ExchangeResult { earlier })
 }
 
@@ -207,13 +282,13 @@ pub fn source(root: &Path, restored: &Path) -> io::Result<PathBuf> {
     }
 }
 
-fn turn_back(root: &Path, step: Step<'_>) -> io::Result<()> {
-    let (staging_dir, before) = (root.join(STAGING), root.join(BEFORE));
-    if is_there(&before)? {
+fn turn_back(root: &Path, journal: &Journal, step: Step<'_>) -> io::Result<()> {
+    let staging_dir = root.join(STAGING);
+    if let Some(aside) = journal.aside_in(root)? {
         step()?;
         remove(&staging_dir)?;
         step()?;
-        std::fs::rename(&before, &staging_dir)?;
+        std::fs::rename(&aside, &staging_dir)?;
     } else {
         ensure_staging(root)?;
     }
@@ -250,7 +325,7 @@ fn move_in(root: &Path, source: &Path, step: Step<'_>) -> io::Result<()> {
 
 /// A container that was created while the exchange was interrupted may have left empty folders for its mounts. They must not
 /// take the name: the service would start without its files.
-fn put_in_place(entry: &Path, root: &Path, name: &OsStr) -> io::Result<()> {
+pub(super) fn put_in_place(entry: &Path, root: &Path, name: &OsStr) -> io::Result<()> {
     let place = root.join(name);
     if !has_files(&place)? {
         remove(&place)?;
@@ -294,7 +369,7 @@ pub(super) fn free_place(dir: &Path, name: &OsStr) -> io::Result<PathBuf> {
 }
 
 /// The root of a volume gets the owner and permissions that belong to its files.
-fn copy_owner(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn copy_owner(from: &Path, to: &Path) -> io::Result<()> {
     let about = from.metadata()?;
     chown(to, Some(about.uid()), Some(about.gid()))?;
     std::fs::set_permissions(to, Permissions::from_mode(about.mode() & 0o7777))
@@ -306,7 +381,7 @@ fn read(root: &Path) -> io::Result<Option<Journal>> {
     let journal: Journal = serde_json::from_slice(&bytes)
         .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {e}", path.display())))?;
     match journal.version {
-        1 => Ok(Some(journal)),
+        1 | 2 => Ok(Some(journal)),
         newer => Err(io::Error::other(format!(
             "{} has version {newer}: install the newer thermidor",
             path.display()

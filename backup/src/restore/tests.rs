@@ -17,7 +17,7 @@ use thermidor_host::disk_space::DiskSpace;
 const DAY: &str = "2026-11-26";
 
 /// Everything below a folder that is data: files with their content, folders with nothing.
-fn below(root: &Path) -> BTreeMap<String, String> {
+pub(super) fn below(root: &Path) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -41,7 +41,7 @@ fn below(root: &Path) -> BTreeMap<String, String> {
     all
 }
 
-fn put(root: &Path, files: &[(&str, &str)]) {
+pub(super) fn put(root: &Path, files: &[(&str, &str)]) {
     for (name, content) in files {
         let path = root.join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -130,7 +130,7 @@ fn an_interrupted_exchange_continues_from_any_step() {
                     Ok(())
                 }
             };
-            let ended = exchange_in_steps(root, 1, turns - 1, from(), &mut crash);
+            let ended = exchange_in_steps(root, 1, turns - 1, from(), None, &mut crash);
             if ended.is_ok() {
                 assert!(end > 5, "{end} steps in all");
                 break;
@@ -192,7 +192,7 @@ fn an_exchange_on_an_empty_volume_keeps_no_earlier_files() {
 fn an_early_turn_and_a_journal_of_a_later_version_are_refused() {
     let dir = volume();
     let root = dir.path();
-    exchange_in_steps(root, 1, 0, from(), &mut {
+    exchange_in_steps(root, 1, 0, from(), None, &mut {
         let mut left = 3;
         move || {
             left -= 1;
@@ -270,7 +270,7 @@ fn an_abandoned_exchange_is_finished_without_removing_files() {
         let root = dir.path();
         assert!(!finish(root, from()).unwrap(), "there is no exchange");
         let mut left = end;
-        exchange_in_steps(root, 1, 0, from(), &mut || {
+        exchange_in_steps(root, 1, 0, from(), None, &mut || {
             left -= 1;
             if left == 0 { Err(io::Error::other("ended")) } else { Ok(()) }
         })
@@ -300,7 +300,8 @@ fn an_abandoned_exchange_is_finished_without_removing_files() {
 fn folders_that_are_made_for_mounts_meanwhile_do_not_displace_restored_files() {
     let dir = volume();
     let root = dir.path();
-    exchange_in_steps(root, 1, 0, from(), &mut || std::fs::create_dir_all(root.join("marie/cur"))).unwrap();
+    exchange_in_steps(root, 1, 0, from(), None, &mut || std::fs::create_dir_all(root.join("marie/cur")))
+        .unwrap();
     assert_eq!((below(root), below(&root.join(BEFORE))), (alone(&NEW), alone(&OLD)));
 }
 
@@ -340,7 +341,7 @@ fn a_merge_adds_missing_files_and_replaces_none() {
     expected.insert("notes/link".into(), "-> a".into());
     expected.insert("trap".into(), "-> /etc/passwd".into());
     assert_eq!(below(&into), expected);
-    assert_eq!(done, MergeResult { added: 3, messages: 0, there: 1, beside: 3 });
+    assert_eq!(done, MergeResult { added: 3, messages: 0, there: 1, beside: 3, ..MergeResult::default() });
     // Repeated, as after a crash that lost the result of the first run.
     put(&from, &[("notes/a", "a"), ("notes/b", "b"), ("notes/deep/c", "c"), ("new", "n")]);
     let again = merge(&from, &into, DAY).unwrap();
@@ -397,7 +398,7 @@ fn a_merge_duplicates_no_maildir_message() {
         expected.insert(format!("marie/.{empty}/"), String::new());
     }
     assert_eq!(below(&into), expected);
-    assert_eq!(done, MergeResult { added: 5, messages: 4, there: 3, beside: 0 });
+    assert_eq!(done, MergeResult { added: 5, messages: 4, there: 3, ..MergeResult::default() });
     let again = merge(&from, &into, DAY).unwrap();
     assert_eq!(again.added, 0);
     assert_eq!(below(&into), expected);

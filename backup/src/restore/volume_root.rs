@@ -9,6 +9,9 @@ use std::path::Path;
 pub const STAGING: &str = ".thermidor-restore";
 /// Holds the files that were there before a restore.
 pub const BEFORE: &str = ".thermidor-before";
+/// Inside [`BEFORE`]: holds the files that were there before one path was replaced. What an update has set aside stays
+/// beside it.
+pub(super) const REPLACED: &str = ".thermidor-replaced";
 /// Records the progress of an exchange.
 pub(super) const JOURNAL: &str = ".thermidor-swap";
 pub(super) const JOURNAL_NEW: &str = ".thermidor-swap.new";

@@ -1,0 +1,229 @@
+//! The databases in a backup: which of their files a restore takes, and which it leaves alone.
+
+use super::contents::Contents;
+use super::databases::{Database, FileTree, HEAD_BYTES, Listing, Side, TreeEntry};
+use super::databases::{database_around, database_filling, database_with, databases_among};
+use super::open_folder::OpenFolder;
+use super::selection::{Child, children, parts};
+use crate::restic::ResticError;
+use crate::restic::reader::{EntryKind, ReadSession};
+use crate::vault::BlobName;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// In a staging folder: the databases that were not fetched for a merge.
+const LEFT_ALONE: &str = "left-alone.json";
+
+/// A database as people know it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NamedDatabase {
+    /// Its main file, or its folder.
+    pub path: String,
+    pub engine: String,
+}
+
+impl NamedDatabase {
+    pub(super) fn of(database: &Database, folder: &Path) -> Self {
+        Self {
+            path: database.path_in(folder).to_string_lossy().into_owned(),
+            engine: database.engine().into(),
+        }
+    }
+}
+
+/// A database to which a path leads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DatabaseAtPath {
+    pub database: NamedDatabase,
+    /// The path is only a part of it, such as a log or a table.
+    pub is_part: bool,
+}
+
+/// The database of which a path is a file, or a folder.
+pub fn database_owning(tree: &mut dyn FileTree, path: &Path) -> io::Result<Option<DatabaseAtPath>> {
+    let Some((folder, database)) = database_around(tree, Path::new(""), path)? else { return Ok(None) };
+    let below = path.strip_prefix(&folder).map_err(io::Error::other)?;
+    let is_part = below.iter().count() > 1 || !database.is_anchor(below.as_os_str());
+    Ok(Some(DatabaseAtPath { database: NamedDatabase::of(&database, &folder), is_part }))
+}
+
+/// The same, or the database whose own folder the path is.
+fn database_at(tree: &mut dyn FileTree, path: &Path) -> io::Result<Option<DatabaseAtPath>> {
+    if let Some(found) = database_owning(tree, path)? {
+        return Ok(Some(found));
+    }
+    let own = database_filling(Side::read(tree, path)?)?;
+    Ok(own.map(|database| DatabaseAtPath { database: NamedDatabase::of(&database, path), is_part: false }))
+}
+
+impl Contents {
+    /// The database that is at a path of these snapshots, or around it.
+    pub async fn database_at(
+        &self,
+        trees: &[BlobName],
+        path: &str,
+    ) -> Result<Option<DatabaseAtPath>, ResticError> {
+        let (trees, path) = (trees.to_vec(), PathBuf::from_iter(parts(path)));
+        let work = move |session: &mut ReadSession| {
+            let entries = children(session, &trees, false, &mut None)?;
+            let mut tree = SnapshotFolder { session, entries: &entries, reads_single_files: true };
+            database_at(&mut tree, &path).map_err(|e| restic_error(&path, e))
+        };
+        self.reader.on_own_thread(work).await
+    }
+}
+
+/// A folder in one or more snapshots. Damaged parts count as empty here; the restore itself reports them.
+struct SnapshotFolder<'a> {
+    session: &'a mut ReadSession,
+    entries: &'a [Child],
+    reads_single_files: bool,
+}
+
+impl<'a> SnapshotFolder<'a> {
+    fn entries_of(&mut self, folder: &Path) -> io::Result<Cow<'a, [Child]>> {
+        let mut entries = Cow::Borrowed(self.entries);
+        for name in folder {
+            let trees = entries.iter().find(|child| child.entry.name == name).map(|child| &child.trees[..]);
+            let inside = children(self.session, trees.unwrap_or_default(), false, &mut None);
+            entries = Cow::Owned(inside.map_err(io::Error::other)?);
+        }
+        Ok(entries)
+    }
+}
+
+impl FileTree for SnapshotFolder<'_> {
+    fn list(&mut self, folder: &Path) -> io::Result<Listing> {
+        let listed = |Child { entry, .. }: &Child| {
+            let kind = match entry.kind {
+                EntryKind::Dir => TreeEntry::Folder,
+                EntryKind::File => TreeEntry::File { size: entry.size, inode: entry.inode, modified: (0, 0) },
+                _ => TreeEntry::Other,
+            };
+            (entry.name.clone(), kind)
+        };
+        Ok(self.entries_of(folder)?.iter().map(listed).collect())
+    }
+
+    fn head(&mut self, file: &Path) -> io::Result<Vec<u8>> {
+        let entries = self.entries_of(file.parent().unwrap_or(file))?;
+        let found = entries.iter().find(|child| Some(child.entry.name.as_os_str()) == file.file_name());
+        let Some(first) = found.and_then(|child| child.entry.content.first()) else { return Ok(Vec::new()) };
+        match self.session.blob(*first) {
+            Ok(blob) => Ok(blob[..blob.len().min(HEAD_BYTES)].to_vec()),
+            Err(ResticError::Damaged(_)) => Ok(Vec::new()),
+            Err(e) => Err(io::Error::other(e)),
+        }
+    }
+
+    fn reads_single_files(&self) -> bool {
+        self.reads_single_files
+    }
+}
+
+fn restic_error(path: &Path, error: io::Error) -> ResticError {
+    error.downcast().unwrap_or_else(|error| ResticError::of_file(path, error))
+}
+
+/// A folder that a restore passes.
+pub(super) struct RestoredFolder<'a> {
+    pub session: &'a mut ReadSession,
+    pub path: &'a Path,
+    /// Its versions, the newest first.
+    pub trees: &'a [BlobName],
+}
+
+impl RestoredFolder<'_> {
+    /// The database to which one of its `entries` belongs.
+    pub fn database_with(
+        &mut self,
+        entries: &[Child],
+        name: &OsStr,
+    ) -> Result<Option<Database>, ResticError> {
+        let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
+        let found = Side::read(&mut backup, Path::new("")).and_then(|side| database_with(&mut [side], name));
+        found.map_err(|e| restic_error(self.path, e))
+    }
+
+    /// Takes the databases that a merge must leave alone out of the entries, and returns them. Those that may come back
+    /// keep the files of one snapshot. `wanted`: the only entry that the restore is about.
+    pub fn prepare_merge(
+        &mut self,
+        entries: &mut Vec<Child>,
+        wanted: Option<&OsStr>,
+        present: Option<&OpenFolder>,
+    ) -> Result<Vec<Database>, ResticError> {
+        let databases = self.databases(entries, wanted, present).map_err(|e| restic_error(self.path, e))?;
+        let mut left_alone = Vec::new();
+        for database in databases {
+            // A folder that is missing comes back in one step, with all that it has.
+            let comes_back = wanted.is_none() && (present.is_none() || may_come_back(&database));
+            if comes_back && self.trees.len() == 1 {
+                continue;
+            }
+            entries.retain(|child| !database.has(&child.entry.name));
+            match comes_back {
+                true => entries.extend(self.newest_files(&database)?),
+                false => left_alone.push(database),
+            }
+        }
+        Ok(left_alone)
+    }
+
+    fn databases(
+        &mut self,
+        entries: &[Child],
+        wanted: Option<&OsStr>,
+        mut present: Option<&OpenFolder>,
+    ) -> io::Result<Vec<Database>> {
+        let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
+        let mut sides = Vec::new();
+        if let Some(present) = &mut present {
+            sides.push(Side::read(present, Path::new(""))?);
+        }
+        sides.push(Side::read(&mut backup, Path::new(""))?);
+        let names = entries.iter().map(|child| child.entry.name.as_os_str());
+        databases_among(&mut sides, names.filter(|name| wanted.is_none_or(|wanted| wanted == *name)))
+    }
+
+    /// The files of a database in the newest snapshot that has it.
+    fn newest_files(&mut self, database: &Database) -> Result<Vec<Child>, ResticError> {
+        for tree in self.trees {
+            let mut entries = children(self.session, &[*tree], false, &mut None)?;
+            entries.retain(|child| database.has(&child.entry.name));
+            if entries.iter().any(|child| database.is_anchor(&child.entry.name)) {
+                return Ok(entries);
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+/// Whether a merge may add a database to a folder that exists. Its sides are the present files and the restored ones.
+///
+/// Nothing of it may be left. And since the service runs, it must appear in one step: a main file does, after its logs,
+/// but a server could start on half of its many files.
+pub(super) fn may_come_back(database: &Database) -> bool {
+    let [present, restored] = &database.sides[..] else { return false };
+    database.is_file() && present.members.is_empty() && restored.anchor.is_some()
+}
+
+pub(super) fn record_left_alone(staging: &OpenFolder, databases: &BTreeSet<NamedDatabase>) -> io::Result<()> {
+    if databases.is_empty() {
+        return Ok(());
+    }
+    let record = std::fs::File::create_new(staging.entry(LEFT_ALONE))?;
+    Ok(serde_json::to_writer(record, databases)?)
+}
+
+/// The databases that were not fetched into a staging folder, because the merge would leave them alone.
+pub fn left_alone(staging: &OpenFolder) -> io::Result<BTreeSet<NamedDatabase>> {
+    match staging.file(LEFT_ALONE, false) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
+        record => Ok(serde_json::from_reader(io::BufReader::new(record?))?),
+    }
+}
