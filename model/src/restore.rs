@@ -31,6 +31,9 @@ pub struct RestoreOptions {
     /// Finish without the files that are damaged in the backup. Only with feature level `Feature::DamagedRestores`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_damaged: bool,
+    /// Swap the files at `path` with the restored ones, instead of merging them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
 }
 
 /// The backup that a restore uses.
@@ -168,6 +171,11 @@ impl RestoreStage {
 }
 
 impl RestoreOptions {
+    /// Whether the restored files are added to the present ones, and not swapped with them.
+    pub fn merges(&self) -> bool {
+        self.path.is_some() && !self.replace
+    }
+
     /// Whether the newest backup of any friend may be used.
     pub fn is_open(&self) -> bool {
         self.from.is_none() && self.snapshot.is_none() && self.as_of_s.is_none()
@@ -265,12 +273,12 @@ impl State {
     pub(crate) fn restores_everything(&self, service: &ServiceName) -> bool {
         self.restores.get(service).is_some_and(|restore| {
             let brings_all = match &restore.wish.path {
-                None => !restore.stage.is_before_the_swap() && !restore.is_undone(),
+                None => !restore.stage.is_before_the_swap(),
                 Some(path) => {
                     restore.stage == RestoreStage::Cleaning && self.mailboxes(service).as_ref() == Some(path)
                 }
             };
-            brings_all && !restore.is_since && restore.wish.deleted_since_s.is_none()
+            brings_all && !restore.is_undone() && !restore.is_since && restore.wish.deleted_since_s.is_none()
         })
     }
 
@@ -327,7 +335,7 @@ impl State {
             RestoreStage::Swapped => false,
             // The restore would take such a backup for the newest.
             _ if !self.has(Feature::OrderedBackups) => true,
-            RestoreStage::Filling { held: false } if restore.wish.path.is_none() => {
+            RestoreStage::Filling { held: false } if !restore.wish.merges() => {
                 self.volumes_of(service).any(|(_, volume)| volume.driver.is_folder())
             }
             stage => stage.holds(),
@@ -338,7 +346,7 @@ impl State {
     pub fn has_swapped_since(&self, earlier: &State, service: &ServiceName) -> bool {
         let swap = |state: &State| {
             let restore = state.restores.get(service)?;
-            let has_begun = restore.wish.path.is_none() && !restore.stage.is_before_the_swap();
+            let has_begun = !restore.wish.merges() && !restore.stage.is_before_the_swap();
             has_begun.then_some((restore.number, restore.turn))
         };
         swap(self).is_some_and(|now| Some(now) != swap(earlier)) || self.has_gone_back_since(earlier, service)

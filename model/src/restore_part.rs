@@ -2,7 +2,7 @@
 //! container. A restore has it as `VOLUME/PATH`.
 
 use crate::name::ServiceName;
-use crate::spec::MountSpec;
+use crate::spec::{MountSource, MountSpec};
 use crate::state::State;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
@@ -85,6 +85,28 @@ impl State {
             Some(format!("/{}", [&names(&mount.path), below].concat().join("/")))
         });
         in_container.unwrap_or_else(|| path.to_owned())
+    }
+
+    /// The same, but for an app as one of its containers sees it, if a declared mount has it.
+    pub fn part_in_container(&self, service: &ServiceName, path: &str) -> String {
+        let all = names(path);
+        let in_volume = all.get(1..).unwrap_or_default();
+        let parts = self.declared_app(service).filter(|app| !app.is_folder).map(|app| &app.parts);
+        let mut seen = Vec::new();
+        for (name, part) in parts.into_iter().flatten() {
+            for mount in &part.mounts {
+                if let MountSource::Volume { at, .. } = &mount.source
+                    && let Some(below) = in_volume.strip_prefix(names(at).as_slice())
+                {
+                    seen.push((below.len(), name, [&names(&mount.path), below].concat().join("/")));
+                }
+            }
+        }
+        match seen.into_iter().min() {
+            Some((_, _, path)) if parts.is_some_and(|parts| parts.len() == 1) => format!("/{path}"),
+            Some((_, part, path)) => format!("{part}:/{path}"),
+            None => self.part_at(service, path),
+        }
     }
 
     /// The mail folder for which an entry of an account's Maildir stands, as a mail program shows it.
@@ -174,7 +196,8 @@ pub fn decode(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::RecipeSpec;
+    use crate::spec::{Arrival, RecipeSpec};
+    use crate::testing::{app_with_contents, declare, done, home_with_app, joined};
     use crate::testing::{box_volume, mail, mail_on, serving_home};
 
     #[test]
@@ -214,6 +237,21 @@ mod tests {
             assert_eq!(state.part_at(&mail(), &path), typed);
             assert_eq!(state.path_of_part(&mail(), typed), Ok(path));
         }
+    }
+
+    #[test]
+    fn a_path_of_an_app_is_shown_as_its_container_sees_it() {
+        let wiki = ServiceName::new("wiki").unwrap();
+        let shown = |app, path| {
+            let mut state = joined(1);
+            let command = declare(&state, home_with_app("wiki", app));
+            done(&mut state, command);
+            state.part_in_container(&wiki, path)
+        };
+        let mut app = app_with_contents(&[("folder/data", Arrival::Empty)]);
+        assert_eq!(shown(app.clone(), "wiki/folder/data/db"), "/mnt/0/db");
+        app.parts.insert("db".into(), app.parts["web"].clone());
+        assert_eq!(shown(app, "wiki/folder/data/"), "db:/mnt/0");
     }
 
     #[test]

@@ -41,6 +41,15 @@ pub struct DatabaseAtPath {
     pub database: NamedDatabase,
     /// The path is only a part of it, such as a log or a table.
     pub is_part: bool,
+    /// Its log is kept in another place than the rest.
+    pub is_split: bool,
+}
+
+impl DatabaseAtPath {
+    fn new(tree: &mut dyn FileTree, folder: &Path, database: &Database, is_part: bool) -> io::Result<Self> {
+        let is_split = database.is_split(tree, folder)?;
+        Ok(Self { database: NamedDatabase::of(database, folder), is_part, is_split })
+    }
 }
 
 /// The database of which a path is a file, or a folder.
@@ -48,7 +57,7 @@ pub fn database_owning(tree: &mut dyn FileTree, path: &Path) -> io::Result<Optio
     let Some((folder, database)) = database_around(tree, Path::new(""), path)? else { return Ok(None) };
     let below = path.strip_prefix(&folder).map_err(io::Error::other)?;
     let is_part = below.iter().count() > 1 || !database.is_anchor(below.as_os_str());
-    Ok(Some(DatabaseAtPath { database: NamedDatabase::of(&database, &folder), is_part }))
+    DatabaseAtPath::new(tree, &folder, &database, is_part).map(Some)
 }
 
 /// The same, or the database whose own folder the path is.
@@ -57,7 +66,7 @@ fn database_at(tree: &mut dyn FileTree, path: &Path) -> io::Result<Option<Databa
         return Ok(Some(found));
     }
     let own = database_filling(Side::read(tree, path)?)?;
-    Ok(own.map(|database| DatabaseAtPath { database: NamedDatabase::of(&database, path), is_part: false }))
+    own.map(|database| DatabaseAtPath::new(tree, path, &database, false)).transpose()
 }
 
 impl Contents {

@@ -204,7 +204,7 @@ fn an_early_turn_and_a_journal_of_a_later_version_are_refused() {
     exchange(root, 1, 0, from()).unwrap();
     exchange(root, 1, 1, from()).unwrap();
     assert!(exchange(root, 1, 0, from()).is_err(), "that turn is over");
-    std::fs::write(root.join(JOURNAL), "{\"version\":2,\"turn\":1,\"phase\":\"Done\"}").unwrap();
+    std::fs::write(root.join(JOURNAL), "{\"version\":3,\"turn\":1,\"phase\":\"Done\"}").unwrap();
     assert!(exchange(root, 1, 1, from()).unwrap_err().to_string().contains("newer thermidor"));
 }
 

@@ -185,7 +185,7 @@ impl State {
             self.record_event(at, Weight::Mail, &key, text);
             return Ok(Outcome::Done);
         }
-        let merges = restore.wish.path.is_some();
+        let merges = restore.wish.merges();
         let source = restore.source.as_ref().filter(|_| stage != RestoreStage::Undoing);
         let remarks = source.iter().flat_map(|source| &source.remarks);
         let remarks = remarks.fold(String::new(), |all, remark| all + ". " + remark);

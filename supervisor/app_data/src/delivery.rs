@@ -14,6 +14,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use thermidor_backup::restore::databases::has_companions;
 use thermidor_backup::restore::{OpenFolder, remove};
 use thermidor_model::apply::CONTEXT_MAX_BYTES;
 use thermidor_model::spec::{APP_RECORDS, AppSpec, Arrival};
@@ -215,7 +216,8 @@ impl EntryDelivery<'_> {
             Some(_) if delivered.is_none() || folder.folder(name)?.is_some() => is_vacant(&folder, name)?,
             Some(present) => Some(present) == delivered,
         };
-        if is_unused {
+        // A database looks unchanged while the app's latest changes are in its log.
+        if is_unused && !has_companions(&folder, name)? {
             return self.replace(&folder, name, records).map(|()| true);
         }
         // Before the first start it has come with a copy, which is newer than the archive.

@@ -41,6 +41,10 @@ pub enum LiveOrder {
         from: u64,
     },
     Read(Vec<WantedPiece>),
+    /// The first bytes of a file, which tell whether it is a database.
+    Head(RawPath),
+    /// Whether a person has stopped the app, and nothing of it runs any more.
+    IsStopped,
     /// Writes the bytes that follow to numbered files which no part sees, and makes them durable. Steps count from 1.
     Stage {
         upload: u64,
@@ -52,6 +56,12 @@ pub enum LiveOrder {
         upload: u64,
         step: u64,
         entries: Vec<Placement>,
+    },
+    /// Puts a database that was placed in the upload's own folder into the volume, as a whole.
+    PlaceDatabase {
+        upload: u64,
+        step: u64,
+        placement: DatabasePlacement,
     },
     Discard {
         upload: u64,
@@ -79,6 +89,8 @@ pub enum LiveAnswer {
     },
     /// `None`: the file has changed since it was listed.
     Pieces(Vec<Option<SharedBytes>>),
+    Head(Vec<u8>),
+    IsStopped(bool),
     /// For each entry; `false`: what is there is not what was expected, and stays.
     Placed(Vec<bool>),
 }
@@ -117,6 +129,15 @@ pub struct StagedPiece {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct DatabasePlacement {
+    /// What the volume may have of the database, the anchor first.
+    pub replaced: Vec<RawPath>,
+    /// Where the uploaded entries go, the anchor last.
+    pub places: Vec<RawPath>,
+    pub keeps_owners: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Placement {
     pub path: RawPath,
     pub body: PlacedBody,
@@ -147,6 +168,9 @@ pub struct PlacingTerms {
 
 impl LiveOrder {
     pub fn writes(&self) -> bool {
-        matches!(self, Self::Stage { .. } | Self::Place { .. } | Self::Resolve { .. })
+        matches!(
+            self,
+            Self::Stage { .. } | Self::Place { .. } | Self::PlaceDatabase { .. } | Self::Resolve { .. }
+        )
     }
 }

@@ -6,8 +6,10 @@ use super::volume_files::{is_vacant, parent_of, read_record, records, write_reco
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::io;
 use std::path::Path;
+use thermidor_backup::restore::databases::{Side, databases_among};
 use thermidor_backup::restore::{OpenFolder, remove};
 use thermidor_model::spec::APP_RECORDS;
 
@@ -92,6 +94,32 @@ fn place_all(root: &OpenFolder, record: &mut CopyRecord) -> anyhow::Result<Vec<S
     Ok(kept)
 }
 
+/// Leaves out the entries of a folder that belong to a database of which the volume has files already.
+fn without_present_databases(
+    mut root: &OpenFolder,
+    mut staging: &OpenFolder,
+    folder: &Path,
+    mut names: Vec<OsString>,
+    settled: &BTreeSet<String>,
+    kept: &mut Vec<String>,
+) -> io::Result<Vec<OsString>> {
+    let present = root.existing_folder(folder)?;
+    let is_settled = |path: &Path| settled.iter().any(|below| Path::new(below).starts_with(path));
+    let mut sides = [Side::read(&mut root, folder)?, Side::read(&mut staging, folder)?];
+    for database in databases_among(&mut sides, names.clone().iter().map(OsString::as_os_str))? {
+        // Only what was settled counts: the rest may have been moved by an attempt that was interrupted.
+        let mut has_data = false;
+        for name in database.sides[0].members.iter().filter(|name| is_settled(&folder.join(name))) {
+            has_data |= !is_vacant(&present, name)?;
+        }
+        if has_data {
+            names.retain(|name| !database.has(name));
+            kept.push(database.path_in(folder).display().to_string());
+        }
+    }
+    Ok(names)
+}
+
 fn place(
     root: &OpenFolder,
     staging: &OpenFolder,
@@ -108,7 +136,7 @@ fn place(
     match (from.folder(name)?, to.folder(name)?) {
         (Some(staged), Some(_)) if leads_to_settled => {
             let attributes = FileAttributes::of(&from.hold(name)?)?;
-            for below in staged.names()? {
+            for below in without_present_databases(root, staging, path, staged.names()?, settled, kept)? {
                 place(root, staging, &path.join(below), settled, kept)?;
             }
             attributes.give_to(&to.hold(name)?, attributes.modified)

@@ -20,6 +20,12 @@ impl SomePaths {
         }
     }
 
+    pub fn extend(&mut self, more: Self) {
+        self.count += more.count;
+        self.first.extend(more.first);
+        self.first.truncate(NAMED_MAX);
+    }
+
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }

@@ -135,6 +135,28 @@ impl OpenSource<'_> {
         self.parent_path.join(&entry.below)
     }
 
+    /// The folder that has the source.
+    pub fn parent(&self) -> &OpenFolder {
+        &self.parent
+    }
+
+    pub fn parent_path(&self) -> &Path {
+        &self.parent_path
+    }
+
+    /// The path from that folder of the entry with this path in the volume.
+    pub fn below_parent(&self, at: &Path) -> anyhow::Result<PathBuf> {
+        Ok(self.name.iter().chain(at.strip_prefix(&self.source.at)?).collect())
+    }
+
+    /// Visits what is at a path from that folder, with paths in the volume that begin there.
+    pub fn walk_sibling(&self, below: &Path, visit: &mut WalkVisitor<'_>) -> anyhow::Result<()> {
+        match self.entry_below(below.into(), PathBuf::new())? {
+            Some(entry) => self.walk_from(&entry, visit),
+            None => Ok(()),
+        }
+    }
+
     pub fn unreadable(&self, entry: &SourceEntry) -> String {
         format!("can't read {}", self.shown(entry).display())
     }
@@ -168,9 +190,12 @@ impl OpenSource<'_> {
 
     /// The entry with this path in the volume; `None`: it is gone.
     pub fn entry(&self, at: &Path) -> anyhow::Result<Option<SourceEntry>> {
-        let below: PathBuf = self.name.iter().chain(at.strip_prefix(&self.source.at)?).collect();
+        self.entry_below(self.below_parent(at)?, at.into())
+    }
+
+    fn entry_below(&self, below: PathBuf, at: PathBuf) -> anyhow::Result<Option<SourceEntry>> {
         match self.parent.hold(&below) {
-            Ok(held) => Ok(Some(SourceEntry { at: at.into(), below, about: held.about })),
+            Ok(held) => Ok(Some(SourceEntry { at, below, about: held.about })),
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
             Err(e) => {
                 Err(e).with_context(|| format!("can't read {}", self.parent_path.join(below).display()))

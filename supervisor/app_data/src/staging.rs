@@ -33,7 +33,10 @@ pub fn answer(
 ) -> anyhow::Result<CopyAnswer> {
     let staging = || anyhow::Ok(make_folder(&records(root)?, Path::new(placing::STAGING))?);
     match order {
-        CopyOrder::Live(order) => crate::live::volume_end::answer(root, order, bytes).map(CopyAnswer::Live),
+        CopyOrder::Live(order) => {
+            // An app that waits for its data does not run.
+            crate::live::volume_end::answer(root, order, bytes, true).map(CopyAnswer::Live)
+        }
         CopyOrder::Begin => {
             let arrived = placing::arrived(root)?;
             Ok(CopyAnswer::Awaited(app.awaited.difference(&arrived).cloned().collect()))

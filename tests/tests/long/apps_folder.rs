@@ -159,7 +159,7 @@ fn a_restore_takes_the_containers_path(homes: &FriendHomes) -> Result<()> {
     for (typed, words) in [
         ("papers:/config", "restore papers /config"),
         ("papers/web", "restore papers web:/PATH"),
-        ("papers", "nothing was missing"),
+        ("papers", "nothing in that backup was missing"),
     ] {
         let said = homes.home.lab.radiators()[0].thermidor(&["restore", typed, "/config"], APP_PATIENCE_S)?;
         let said = String::from_utf8(said.stderr)?;

@@ -74,7 +74,7 @@ fn with_disk(file_system: &str) -> Result<()> {
     expect(
         typed(salon, &["restore", "mail", "marie"], "")?,
         true,
-        "nothing was missing; `--deleted-since 7d`",
+        "was missing. If you miss more, `--deleted-since 7d`",
     )?;
     expect(
         typed(salon, &["restore", "mail", "marie", "--deleted-since", "7d"], "")?,

@@ -8,6 +8,7 @@ mod apps_uploads_long;
 mod apps_verdict;
 mod backup_places;
 mod damage;
+mod database_restores;
 mod database_under_load;
 mod fire_drill;
 mod friends_faults;

@@ -40,6 +40,8 @@ pub(super) struct FolderEngine {
     members: &'static str,
     /// A folder of any name belongs to it if it has one of these entries.
     pub in_subfolders: &'static str,
+    /// Unless this is empty, one of these folders has its log, or else the database lies in two places.
+    pub log_folders: &'static str,
 }
 
 const SQLITE_WAL_MAGIC: [&[u8]; 2] = [b"\x37\x7f\x06\x82", b"\x37\x7f\x06\x83"];
@@ -103,16 +105,29 @@ const fn engine(
     witnesses: &'static str,
     members: &'static str,
 ) -> FolderEngine {
-    FolderEngine { name, anchors, witnesses, members, in_subfolders: "" }
+    FolderEngine { name, anchors, witnesses, members, in_subfolders: "", log_folders: "" }
 }
 
-pub(super) static FOLDER_ENGINES: [FolderEngine; 20] = [
-    engine(
-        "PostgreSQL",
-        "PG_VERSION",
-        "global base",
-        "global base pg_* postmaster.* backup_label* backup_manifest tablespace_map* *.signal current_logfiles",
-    ),
+pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
+    FolderEngine {
+        log_folders: "pg_wal pg_xlog",
+        ..engine(
+            "PostgreSQL",
+            "PG_VERSION",
+            "global base",
+            "global base pg_* postmaster.* backup_label* backup_manifest tablespace_map* *.signal current_logfiles",
+        )
+    },
+    // Its log, where that is kept apart from the rest.
+    FolderEngine {
+        log_folders: "pg_wal",
+        ..engine(
+            "PostgreSQL",
+            "archive_status",
+            "0???????????????????????",
+            "0???????????????????????* *.history summaries",
+        )
+    },
     FolderEngine {
         in_subfolders: "db.opt *.frm *.ibd *.sdi *.MYD *.MAD",
         ..engine(

@@ -40,15 +40,18 @@ impl FileTree for &OpenFolder {
     fn list(&mut self, folder: &Path) -> io::Result<Listing> {
         let mut listing = Listing::new();
         let Some(folder) = self.folder(folder)? else { return Ok(listing) };
-        for name in folder.names()? {
-            let entry = match folder.about(&name)? {
-                None => continue,
-                Some(about) if about.is_dir() => TreeEntry::Folder,
-                Some(about) if about.is_file() => {
-                    let modified = (about.mtime(), about.mtime_nsec());
-                    TreeEntry::File { size: about.len(), inode: about.ino(), modified }
-                }
-                Some(_) => TreeEntry::Other,
+        for found in std::fs::read_dir(folder.entry(""))? {
+            let found = found?;
+            let (name, kind) = (found.file_name(), found.file_type()?);
+            // A folder is not looked at more closely: it may be a mount that hangs, or that refuses root.
+            let entry = if kind.is_dir() {
+                TreeEntry::Folder
+            } else if kind.is_file() {
+                let Some(about) = folder.about(&name)? else { continue };
+                let modified = (about.mtime(), about.mtime_nsec());
+                TreeEntry::File { size: about.len(), inode: about.ino(), modified }
+            } else {
+                TreeEntry::Other
             };
             listing.insert(name, entry);
         }

@@ -79,6 +79,17 @@ impl Database {
         !self.is_file() && self.sides.iter().all(|side| side.fills_folder)
     }
 
+    /// Whether a part of it is not in its folder, because a link or a mount leads elsewhere.
+    pub(super) fn is_split(&self, tree: &mut dyn FileTree, folder: &Path) -> io::Result<bool> {
+        let Layout::Folder(engine) = self.layout else { return Ok(false) };
+        for name in engine.log_folders.split_ascii_whitespace() {
+            if !tree.list(&folder.join(name))?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(!engine.log_folders.is_empty())
+    }
+
     /// The path by which people know it, if it is in this folder.
     pub fn path_in(&self, folder: &Path) -> PathBuf {
         let anchor = match &self.layout {

@@ -30,6 +30,18 @@ pub fn entry_at(line: &mut dyn Destination, path: &std::path::Path) -> anyhow::R
     }
 }
 
+/// Some entries of a folder, from a position or 0, and the position of the next ones.
+pub fn list_folder(
+    line: &mut dyn Destination,
+    folder: &std::path::Path,
+    from: u64,
+) -> anyhow::Result<(Vec<ListedEntry>, Option<u64>)> {
+    match (LiveOrder::List { path: RawPath::of(folder), from }).ask(line, &[])? {
+        LiveAnswer::Listed { entries, next } => Ok((entries, next)),
+        _ => Err(UnexpectedAnswer.into()),
+    }
+}
+
 /// [`LiveAnswer::Facts`]
 pub fn volume_facts(line: &mut dyn Destination) -> anyhow::Result<(u64, Option<FileTime>)> {
     match LiveOrder::Facts.ask(line, &[])? {

@@ -1,7 +1,9 @@
 //! `thermidor cp` into an app, and the emptying of an inbox.
 
+use super::app_tree::AppTree;
 use super::asking::{entry_at, volume_facts};
 use super::container_paths::{PartView, joined};
+use super::database_copy::{CopyEnd, DatabaseCopies};
 use super::upload::{Upload, UploadOutcome};
 use super::writers::open_for_writing;
 use crate::entry_version::EntryVersion;
@@ -30,6 +32,8 @@ pub struct CopyTally {
     pub changing: SomePaths,
     /// Not moved, because the app still has files of these names.
     pub in_the_way: SomePaths,
+    /// Not moved, because an inbox delivers file by file.
+    pub databases: SomePaths,
     /// Sockets, pipes, devices, links that lead out of a copy, and mounts that are not in the volume.
     pub skipped: SomePaths,
 }
@@ -125,6 +129,19 @@ impl Outgoing {
             bytes(free_bytes)
         );
         let (open, mut tally) = (self.source.open()?, CopyTally::default());
+
+        let source = CopyEnd { tree: &mut open.parent(), path: &open.below_parent(Path::new(""))? };
+        let destination = CopyEnd { tree: &mut AppTree { line, view: Some(view) }, path: &target };
+        let databases = DatabaseCopies::plan(source, ends.from.is_dir(), destination, Path::new(""))?;
+        let is_inbox = self.inbox.is_some();
+        if !is_inbox {
+            databases.iter().try_for_each(|database| database.ensure_unused(line))?;
+        }
+        let is_in_database = |entry: &SourceEntry| {
+            let database = databases.around(&open.below_parent(&entry.at)?);
+            anyhow::Ok(database.is_some_and(|database| !(is_inbox && database.is_plain_file())))
+        };
+
         let mut count = |entry: &SourceEntry, outcome| {
             match outcome {
                 UploadOutcome::Placed if entry.about.is_dir() => {}
@@ -144,7 +161,9 @@ impl Outgoing {
         };
         Upload::run(line, &open, &mut count, |upload| {
             open.walk(&mut |step| match step {
-                WalkStep::Enter(entry, _) | WalkStep::Other(entry) if self.takes(&open, entry) => {
+                WalkStep::Enter(entry, _) | WalkStep::Other(entry)
+                    if self.takes(&open, entry) && !is_in_database(entry)? =>
+                {
                     let path = joined(&target, &entry.at);
                     let place = view.place(&path)?;
                     let terms = PlacingTerms {
@@ -158,6 +177,14 @@ impl Outgoing {
                 _ => Ok(()),
             })
         })?;
+
+        for database in databases.iter() {
+            if !is_inbox {
+                database.upload(line, view, &open, ends.keeps_owners, &mut tally)?;
+            } else if !database.is_plain_file() {
+                tally.databases.add(&open.parent_path().join(database.source_path()));
+            }
+        }
         Ok(tally)
     }
 

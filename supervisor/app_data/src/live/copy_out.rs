@@ -1,13 +1,14 @@
 //! `thermidor cp` out of an app. Root writes what the app has made, so no link is followed below the destination, and
 //! none is created that leads out of the copy.
 
-use super::asking::{UnexpectedAnswer, entry_at, read_pieces};
+use super::app_tree::AppTree;
+use super::asking::{entry_at, list_folder, read_pieces};
 use super::container_paths::{PartView, joined, rooted};
 use super::copy_in::{CopyEnds, CopyTally};
+use super::database_copy::{CopyEnd, DatabaseCopies, DatabaseCopy, DatabaseRefusal, put_in_place};
+use super::writers::open_for_writing;
 use crate::attributes::{FileAttributes, RawPath};
-use crate::live_orders::{
-    BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, LiveAnswer, LiveOrder, WantedPiece,
-};
+use crate::live_orders::{BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, WantedPiece};
 use crate::sender::Destination;
 use crate::volume_files::{make_folder, parent_of, write_sparsely};
 use anyhow::{Context as _, bail, ensure};
@@ -20,7 +21,7 @@ use tempfile::NamedTempFile;
 use thermidor_backup::restore::OpenFolder;
 
 /// Most levels of folders.
-const DEPTH_MAX: usize = 200;
+pub(super) const DEPTH_MAX: usize = 200;
 
 /// How often a file is read that the app is changing.
 const ATTEMPTS: usize = 3;
@@ -56,19 +57,78 @@ pub fn fetch(
     };
     let root = OpenFolder::open(folder).with_context(|| format!("can't open {}", folder.display()))?;
     let owner = (!ends.keeps_owners).then_some(owner);
-    let (small, small_bytes, tally) = Default::default();
-    let mut download = Download { line, view, from: &from, root, name, owner, small, small_bytes, tally };
-    download.take(&from, top)?;
-    for point in view.mounts_below(&from) {
-        match view.place(point) {
-            Ok(place) => {
-                entry_at(download.line, &place)?.map_or(Ok(()), |entry| download.take(point, entry))?
-            }
-            Err(_) => download.tally.skipped.add(point),
+
+    // The destination may be inside a database's folder, so it is looked at from the top.
+    let (machine, folder) = (OpenFolder::open(Path::new("/"))?, folder.canonicalize()?);
+    let source = CopyEnd { tree: &mut AppTree { line, view: Some(view) }, path: &from };
+    let destination = CopyEnd { tree: &mut &machine, path: &joined(folder.strip_prefix("/")?, name) };
+    let databases =
+        DatabaseCopies::plan(source, top.kind == ListedKind::Folder, destination, Path::new("/"))?;
+    ensure_closed(&databases, &folder)?;
+
+    let mut tally = Download::new(line, view, &from, (root, name), owner, &databases).run(top)?;
+    for database in databases.iter() {
+        fetch_database(&mut AppTree { line, view: Some(view) }, view, database, &machine, owner, &mut tally)?;
+    }
+    Ok(tally)
+}
+
+/// Fails if a program on this machine writes to a database that the copy would replace below a folder.
+fn ensure_closed(databases: &DatabaseCopies, folder: &Path) -> anyhow::Result<()> {
+    if !databases.iter().any(|database| database.is_there) {
+        return Ok(());
+    }
+    for path in open_for_writing(folder)? {
+        let below = path.strip_prefix("/")?;
+        if let Some(database) = databases.iter().find(|it| it.replaced.iter().any(|it| below.starts_with(it)))
+        {
+            bail!(DatabaseRefusal::OpenHere { engine: database.engine(), path });
         }
     }
-    download.flush()?;
-    Ok(download.tally)
+    Ok(())
+}
+
+/// Copies a database that the app leaves at rest for long enough. Its paths here are those from `machine`.
+fn fetch_database(
+    app: &mut AppTree<'_>,
+    view: &PartView,
+    database: &DatabaseCopy,
+    machine: &OpenFolder,
+    owner: Option<(u32, u32)>,
+    tally: &mut CopyTally,
+) -> anyhow::Result<()> {
+    let unwritable = || unwritable(&database.source_path());
+    let folder = make_folder(machine, &database.to).with_context(unwritable)?;
+    for _ in 0..ATTEMPTS {
+        let scratch = tempfile::tempdir_in(folder.entry("")).with_context(unwritable)?;
+        let hidden = folder.existing_folder(scratch.path().file_name().unwrap_or_default())?;
+        let (mut files, mut bytes) = (0, 0);
+        let read = database.read_at_rest(app, |app, state| {
+            for (number, (member, _)) in state.members.iter().enumerate() {
+                let Some(entry) = entry_at(app.line, &view.place(member)?)? else { return Ok(false) };
+                let (name, none) = (PathBuf::from(number.to_string()), DatabaseCopies::default());
+                let into = (hidden.existing_folder("")?, name.as_path());
+                let done = Download::new(app.line, view, member, into, owner, &none).run(entry)?;
+                if !done.changing.is_empty() {
+                    return Ok(false);
+                }
+                files += done.files;
+                bytes += done.bytes;
+                tally.skipped.extend(done.skipped);
+            }
+            Ok(true)
+        })?;
+
+        if let Some(state) = read {
+            let places: Vec<PathBuf> = state.members.into_iter().map(|(_, place)| place).collect();
+            put_in_place(machine, &hidden, &database.replaced, &places).with_context(unwritable)?;
+            tally.files += files;
+            tally.bytes += bytes;
+            return Ok(());
+        }
+    }
+    tally.changing.add(&database.source_path());
+    Ok(())
 }
 
 /// Reads a file of the volume into an empty one. Returns `false` if it is not as it was listed.
@@ -114,18 +174,48 @@ struct Download<'a> {
     root: OpenFolder,
     name: &'a Path,
     owner: Option<(u32, u32)>,
+    /// Their files are left out.
+    databases: &'a DatabaseCopies,
     /// Files that will be read together.
     small: Vec<((PathBuf, FileAttributes), WantedPiece)>,
     small_bytes: u64,
     tally: CopyTally,
 }
 
-impl Download<'_> {
+impl<'a> Download<'a> {
+    fn new(
+        line: &'a mut dyn Destination,
+        view: &'a PartView,
+        from: &'a Path,
+        (root, name): (OpenFolder, &'a Path),
+        owner: Option<(u32, u32)>,
+        databases: &'a DatabaseCopies,
+    ) -> Self {
+        let tally = CopyTally::default();
+        Self { line, view, from, root, name, owner, databases, small: Vec::new(), small_bytes: 0, tally }
+    }
+
+    /// `top` is the entry at `from`.
+    fn run(mut self, top: ListedEntry) -> anyhow::Result<CopyTally> {
+        self.take(self.from, top)?;
+        for point in self.view.mounts_below(self.from) {
+            match self.view.place(point) {
+                Ok(place) => entry_at(self.line, &place)?.map_or(Ok(()), |entry| self.take(point, entry))?,
+                Err(_) => self.tally.skipped.add(point),
+            }
+        }
+        self.flush()?;
+        Ok(self.tally)
+    }
+
     fn local(&self, path: &Path) -> anyhow::Result<PathBuf> {
         Ok(joined(self.name, path.strip_prefix(self.from)?))
     }
 
     fn take(&mut self, path: &Path, entry: ListedEntry) -> anyhow::Result<()> {
+        if self.databases.around(path).is_some() {
+            return Ok(());
+        }
         let depth = path.strip_prefix(self.from)?.iter().count();
         ensure!(depth <= DEPTH_MAX, "{} has more than {DEPTH_MAX} levels of folders", self.from.display());
         let place = self.view.place(path)?;
@@ -154,8 +244,7 @@ impl Download<'_> {
     fn take_entries(&mut self, folder: &Path, place: &Path) -> anyhow::Result<()> {
         let mut position = Some(0);
         while let Some(from) = position {
-            let answer = LiveOrder::List { path: RawPath::of(place), from }.ask(self.line, &[])?;
-            let LiveAnswer::Listed { entries, next } = answer else { bail!(UnexpectedAnswer) };
+            let (entries, next) = list_folder(self.line, place, from)?;
             for entry in entries {
                 let path = folder.join(entry.name.as_path());
                 if !self.view.is_mount_point(&path) {

@@ -4,6 +4,7 @@
 
 use super::asking::{UnexpectedAnswer, entry_at, volume_facts};
 use super::copy_out::read_file;
+use super::edited_databases::{EditedDatabase, EditedDatabases};
 use super::followed::{FolderBeginning, FollowedFolder};
 use super::upload::{Upload, UploadOutcome};
 use super::writers::WrittenFiles;
@@ -60,6 +61,8 @@ pub struct EditSummary {
     pub conflicts: SomePaths,
     /// One of those is not text. Then a program has used the folder, and its files only make sense together.
     pub has_diverged: bool,
+    /// Edited here, and not sent: the app uses them, or they have several files. `cp` copies one as a whole.
+    pub databases: SomePaths,
     /// Deleted here. They stay in the app.
     pub deleted: SomePaths,
     /// Open for writing here, and left for the next time.
@@ -79,6 +82,9 @@ pub struct FolderEdits {
     is_record_stale: bool,
     /// For a settings file in conflict: the hash by which deliveries know this machine's version.
     settings_hash: Option<String>,
+    databases: EditedDatabases,
+    /// The paths of those that are not sent.
+    withheld: HashSet<PathBuf>,
 }
 
 fn record_place(folder: &FollowedFolder) -> PathBuf {
@@ -136,6 +142,8 @@ impl FolderEdits {
             scratch: scratch.into(),
             is_record_stale: sent_until.is_some(),
             settings_hash: None,
+            databases: EditedDatabases::default(),
+            withheld: HashSet::new(),
         };
         let open = source.open()?;
         if edits.folder.beginning == FolderBeginning::Delivered {
@@ -237,10 +245,13 @@ impl FolderEdits {
                 Some(_) => bail!(UnexpectedAnswer),
                 None => Vec::new().into_iter(),
             };
-        let mut text = Vec::new();
+        let source = self.folder.source.clone();
+        let (open, mut text) = (source.open()?, Vec::new());
         for (mut sent, here) in batch.drain(..) {
             let edit = match here {
-                Some(here) => self.decide(line, &mut sent, here, in_app.next().ok_or(UnexpectedAnswer)?)?,
+                Some(here) => {
+                    self.decide(line, &open, &mut sent, here, in_app.next().ok_or(UnexpectedAnswer)?)?
+                }
                 None => None,
             };
             write_line(&mut text, &PlannedEntry { sent, edit })?;
@@ -251,6 +262,7 @@ impl FolderEdits {
     fn decide(
         &mut self,
         line: &mut dyn Destination,
+        open: &OpenSource<'_>,
         sent: &mut SentEntry,
         here: EntryVersion,
         in_app: EntryVersion,
@@ -270,11 +282,20 @@ impl FolderEdits {
             (sent.version, self.is_record_stale) = (here, true);
             return Ok(None);
         }
-        let is_conflict = !is_new
-            && (!in_app.is_same(&sent.version)
-                || here.is_older_than(&sent.version)
-                || (in_app.is_binary() && has_sqlite_log(line, sent.path.as_path())?));
-        let is_conflict = is_conflict || (here.is_binary() && is_sqlite_log(line, sent.path.as_path())?);
+        let is_conflict = !is_new && (!in_app.is_same(&sent.version) || here.is_older_than(&sent.version));
+
+        // The app runs, so the only database that an edit can replace is a single file that it never writes to.
+        let top = Path::new(&self.folder.source.at);
+        if let Some(EditedDatabase { path, is_single_file }) =
+            self.databases.around(line, open, top, sent.path.as_path())?
+            && (is_conflict || !is_single_file)
+        {
+            if self.withheld.insert(path.clone()) {
+                summary.databases.add(&self.folder.shown(&path));
+            }
+            return Ok(None);
+        }
+
         match (is_conflict, is_new) {
             (true, _) => summary.conflicts.add(&shown),
             (false, true) => summary.added.add(&shown),
@@ -375,20 +396,4 @@ impl FolderEdits {
             upload.add(&entry, &record_place(&self.folder), PlacingTerms::default())
         })
     }
-}
-
-/// SQLite keeps the app's latest changes beside the database, which then looks untouched.
-fn has_sqlite_log(line: &mut dyn Destination, database: &Path) -> anyhow::Result<bool> {
-    const NAME_MAX: usize = 255;
-    let mut name = database.file_name().unwrap_or_default().to_owned();
-    name.push("-wal");
-    Ok(name.len() <= NAME_MAX && entry_at(line, &database.with_file_name(name))?.is_some())
-}
-
-/// Whether it is the log of a database that the app has. SQLite would replay it into any version of that.
-fn is_sqlite_log(line: &mut dyn Destination, path: &Path) -> anyhow::Result<bool> {
-    let Some((database, "wal" | "journal")) = path.to_str().and_then(|path| path.rsplit_once('-')) else {
-        return Ok(false);
-    };
-    Ok(entry_at(line, Path::new(database))?.is_some())
 }

@@ -1,10 +1,12 @@
 //! Sends entries to a volume in batches. The app sees a file only when it is whole and durable.
 
 use super::asking::UnexpectedAnswer;
+use super::volume_end::uploads;
 use crate::attributes::{FileAttributes, RawPath};
 use crate::entry_version::EntryVersion;
 use crate::live_orders::{
-    BYTES_MAX, ENTRIES_MAX, LiveAnswer, LiveOrder, PlacedBody, Placement, PlacingTerms, StagedPiece,
+    BYTES_MAX, DatabasePlacement, ENTRIES_MAX, LiveAnswer, LiveOrder, PlacedBody, Placement, PlacingTerms,
+    StagedPiece,
 };
 use crate::protocol::{CopyOrder, PIECE_MAX};
 use crate::sender::Destination;
@@ -13,7 +15,7 @@ use crate::volume_files::{open_file, read_piece};
 use anyhow::{Context as _, bail};
 use std::hash::{BuildHasher, RandomState};
 use std::mem::take;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Names are spread over a folder's blocks by their hashes, so each sync rewrites most of a large folder. To keep that cost
 /// linear, a batch grows by one entry for this many that were sent before. Starting large would overfill small volumes.
@@ -134,7 +136,22 @@ impl<'a> Upload<'a> {
         Ok(Some(PlacedBody::Staged(self.files)))
     }
 
-    fn flush(&mut self) -> anyhow::Result<()> {
+    /// Its own folder in the volume, which no part sees.
+    pub fn folder(&self) -> PathBuf {
+        uploads().join(self.id.to_string())
+    }
+
+    /// Returns whether the database was placed.
+    pub fn place_database(&mut self, placement: DatabasePlacement) -> anyhow::Result<bool> {
+        match (LiveOrder::PlaceDatabase { upload: self.id, step: self.step, placement })
+            .ask(self.line, &[])?
+        {
+            LiveAnswer::Placed(placed) => Ok(placed == [true]),
+            _ => bail!(UnexpectedAnswer),
+        }
+    }
+
+    pub fn flush(&mut self) -> anyhow::Result<()> {
         if self.pieces.is_empty() && self.complete.is_empty() {
             return Ok(());
         }

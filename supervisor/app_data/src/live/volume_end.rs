@@ -1,5 +1,6 @@
 //! Carries out a [`LiveOrder`] in a volume. The app may change anything there at any moment, so no link is followed.
 
+use super::database_upload::place_database;
 use crate::attributes::{FileAttributes, FileTime, RawPath};
 use crate::entry_version::{EntryVersion, link_target, modified};
 use crate::live_orders::{
@@ -20,6 +21,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
+use thermidor_backup::restore::databases::{FileTree, has_companions};
 use thermidor_backup::restore::{OpenFolder, remove};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::APP_RECORDS;
@@ -36,7 +38,13 @@ const ABANDONED: Duration = Duration::from_secs(900);
 /// So many files are requested from the disk at once. A large folder is not in the page cache.
 const READ_AHEAD_FILES: usize = 64;
 
-pub fn answer(root: &OpenFolder, order: LiveOrder, bytes: &[u8]) -> anyhow::Result<LiveAnswer> {
+/// `is_stopped`: nothing of the app runs, or will start by itself.
+pub fn answer(
+    mut root: &OpenFolder,
+    order: LiveOrder,
+    bytes: &[u8],
+    is_stopped: bool,
+) -> anyhow::Result<LiveAnswer> {
     Ok(match order {
         LiveOrder::ImageVolumes => bail!("only the container engine knows the volumes of images"),
         LiveOrder::Facts => {
@@ -62,6 +70,8 @@ pub fn answer(root: &OpenFolder, order: LiveOrder, bytes: &[u8]) -> anyhow::Resu
             ensure!(total <= BYTES_MAX, "{total} bytes are too many for one answer");
             LiveAnswer::Pieces(read_all(root, &pieces)?)
         }
+        LiveOrder::Head(path) => LiveAnswer::Head(root.head(path.as_path())?),
+        LiveOrder::IsStopped => LiveAnswer::IsStopped(is_stopped),
         LiveOrder::Stage { upload, step, pieces } => {
             let staging = staging(root, upload, step.saturating_sub(1))?;
             stage(&staging, &pieces, bytes)?;
@@ -79,6 +89,11 @@ pub fn answer(root: &OpenFolder, order: LiveOrder, bytes: &[u8]) -> anyhow::Resu
             sync_volume(root)?;
             LiveAnswer::Placed(placed)
         }
+        LiveOrder::PlaceDatabase { upload, step, placement } => {
+            let is_placed = place_database(root, &staging(root, upload, step)?, &placement, is_stopped)?;
+            sync_volume(root)?;
+            LiveAnswer::Placed(vec![is_placed])
+        }
         LiveOrder::Discard { upload } => {
             if let Some(all) = root.folder(uploads())? {
                 remove(&all.entry(upload.to_string()))?;
@@ -88,7 +103,7 @@ pub fn answer(root: &OpenFolder, order: LiveOrder, bytes: &[u8]) -> anyhow::Resu
     })
 }
 
-fn uploads() -> PathBuf {
+pub(super) fn uploads() -> PathBuf {
     Path::new(APP_RECORDS).join(UPLOADS)
 }
 
@@ -207,7 +222,7 @@ fn stage(staging: &OpenFolder, pieces: &[StagedPiece], mut bytes: &[u8]) -> anyh
 }
 
 /// Opens a folder. One that is missing is created with the owner and mode of the one above it.
-fn folder_like_parent(root: &OpenFolder, path: &Path) -> anyhow::Result<OpenFolder> {
+pub(super) fn folder_like_parent(root: &OpenFolder, path: &Path) -> anyhow::Result<OpenFolder> {
     if let Some(folder) = root.folder(path)? {
         return Ok(folder);
     }
@@ -252,6 +267,10 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
     if let Some(present) = &present {
         ensure!(!present.is_dir(), "the app has a folder there");
         ensure!(!matches!(it.body, PlacedBody::Folder), "the app has a file or a link there");
+        // The app may have begun a log since the sender has looked.
+        if has_companions(&folder, name)? {
+            return Ok(false);
+        }
     }
     let model = present.clone().or(Some(folder.as_file().metadata()?).filter(|about| about.uid() != 0));
     let owner =

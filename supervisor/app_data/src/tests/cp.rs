@@ -18,11 +18,16 @@ fn app() -> (AppSpec, ImageVolumes) {
     (app_with_contents(&[(DATA, Arrival::Empty), ("folder/a.conf", Arrival::File)]), images)
 }
 
-fn view() -> PartView {
+pub(super) fn view() -> PartView {
     PartView::containing(&app().0, &app().1, None, Path::new("/mnt/0")).unwrap()
 }
 
-fn send(line: &mut TestLine, from: &Path, to: &str, quiet_since: Option<i64>) -> anyhow::Result<CopyTally> {
+pub(super) fn send(
+    line: &mut TestLine,
+    from: &Path,
+    to: &str,
+    quiet_since: Option<i64>,
+) -> anyhow::Result<CopyTally> {
     Outgoing::of(from, quiet_since)?.send(
         line,
         &view(),
@@ -30,11 +35,11 @@ fn send(line: &mut TestLine, from: &Path, to: &str, quiet_since: Option<i64>) ->
     )
 }
 
-fn copy_in(ends: &TwoEnds, from: &str, to: &str) -> anyhow::Result<CopyTally> {
+pub(super) fn copy_in(ends: &TwoEnds, from: &str, to: &str) -> anyhow::Result<CopyTally> {
     send(&mut ends.line(&[]), &ends.here.join(from), to, None)
 }
 
-fn copy_out(ends: &TwoEnds, from: &str, to: &str) -> anyhow::Result<CopyTally> {
+pub(super) fn copy_out(ends: &TwoEnds, from: &str, to: &str) -> anyhow::Result<CopyTally> {
     let both = CopyEnds { from: Path::new(from), to: &ends.here.join(to), keeps_owners: true };
     fetch(&mut ends.line(&[]), &view(), &both, (0, 0))
 }

@@ -1,5 +1,6 @@
 //! Files that travel with `apply`, between their source and an app that changes them.
 
+use super::databases::{add_rows, rows};
 use super::fixture::{TwoEnds, put, text};
 use crate::archive::FileArchive;
 use crate::delivery::{Delivery, kept_files};
@@ -81,6 +82,18 @@ fn a_file_that_the_app_has_changed_never_goes_back() {
     fs::remove_file(ends.volume.join("folder/acme.json")).unwrap();
     assert!(start(&ends).1.is_empty(), "the other");
     assert_eq!(text(&ends.volume, "folder/acme.json"), "333");
+}
+
+#[test]
+fn a_database_whose_changes_are_in_its_log_counts_as_changed_by_the_app() {
+    let ends = prepared();
+    let (mine, apps) = (ends.here.join("conf/db"), ends.volume.join("folder/conf/db"));
+    add_rows(&mine, 10, false);
+    start(&ends);
+    add_rows(&apps, 1, true);
+    add_rows(&mine, 100, false);
+    assert_eq!(start(&ends).1, ["folder/conf/db"]);
+    assert_eq!(rows(&apps), 11);
 }
 
 #[test]

@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use thermidor_model::spec::Origin;
 
-fn find(ends: &TwoEnds, beginning: FolderBeginning) -> FolderEdits {
+pub(super) fn find(ends: &TwoEnds, beginning: FolderBeginning) -> FolderEdits {
     let folder = FollowedFolder { name: "./data".into(), source: ends.copy().sources.remove(0), beginning };
     FolderEdits::find(&mut ends.line(&[]), folder, &ends.here, &Default::default()).unwrap()
 }
 
-fn apply(ends: &TwoEnds, overwrites: bool) -> EditSummary {
+pub(super) fn apply(ends: &TwoEnds, overwrites: bool) -> EditSummary {
     let edits = find(ends, FolderBeginning::Empty);
     assert!(edits.send(&mut ends.line(&[]), overwrites).unwrap().is_empty());
     edits.summary
 }
 
 /// Also returns the folder here and the app's.
-fn applied(files: &[&str]) -> (TwoEnds, PathBuf, PathBuf) {
+pub(super) fn applied(files: &[&str]) -> (TwoEnds, PathBuf, PathBuf) {
     let ends = TwoEnds::new();
     let (here, there) = (ends.here.join("data"), ends.volume.join(DATA));
     files.iter().for_each(|name| put(&here, name, "1"));
@@ -84,15 +84,6 @@ fn two_versions_of_a_database_are_not_mixed() {
     put(&there, "control", "\0theirs");
     assert!(apply(&ends, false).has_diverged);
     assert!(text(&there, "table") == "1" && !there.join("log").exists());
-}
-
-#[test]
-fn the_log_of_a_database_here_is_not_put_beside_the_apps_database() {
-    let (ends, here, there) = applied(&["app.db"]);
-    put(&there, "app.db", "\0theirs");
-    put(&here, "app.db-wal", "\0mine");
-    assert!(apply(&ends, false).has_diverged);
-    assert!(!there.join("app.db-wal").exists());
 }
 
 #[test]

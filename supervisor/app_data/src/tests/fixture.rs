@@ -1,6 +1,7 @@
 //! A machine with folders, a volume, and a line between them that can break.
 
 use crate::copy::DataCopy;
+use crate::live::volume_end;
 use crate::protocol::{CopyAnswer, CopyOrder, CopyRequest};
 use crate::sender::{CopyInterrupted, Destination};
 use crate::source::DataSource;
@@ -56,6 +57,7 @@ impl TwoEnds {
             progress: Vec::new(),
             breaks: None,
             is_patient: false,
+            is_stopped: false,
             before: Box::new(|_| {}),
         }
     }
@@ -70,6 +72,8 @@ pub struct TestLine {
     /// The number of the request that gets no answer, and whether it arrives.
     pub breaks: Option<(usize, bool)>,
     pub is_patient: bool,
+    /// Whether a person has stopped the app.
+    pub is_stopped: bool,
     pub before: Box<dyn FnMut(&CopyOrder)>,
 }
 
@@ -85,7 +89,12 @@ impl Destination for TestLine {
         let message = CopyRequest { app: "wiki".parse().unwrap(), session: 1, order }.encode(bytes)?;
         let (request, from) = CopyRequest::decode(&message)?;
         self.written_bytes += bytes.len();
-        let answered = answer(&self.root, &self.app, request.order, &message[from..])?;
+        let answered = match request.order {
+            CopyOrder::Live(order) => {
+                CopyAnswer::Live(volume_end::answer(&self.root, order, &message[from..], self.is_stopped)?)
+            }
+            order => answer(&self.root, &self.app, order, &message[from..])?,
+        };
         if arrives.is_some() { Err(broken()) } else { Ok(answered) }
     }
 

@@ -3,6 +3,7 @@
 mod arrivals;
 mod copies;
 mod cp;
+mod databases;
 mod deliveries;
 mod edits;
 mod fixture;

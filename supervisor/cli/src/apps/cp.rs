@@ -15,6 +15,7 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::live::container_paths::rooted;
 use thermidor_app_data::live::copy_in::{CopyEnds, CopyTally, Outgoing, QUIET_S};
 use thermidor_app_data::live::copy_out::fetch;
+use thermidor_app_data::live::database_copy::DatabaseRefusal;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::AppSpec;
@@ -91,7 +92,10 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let view = part_view(paths, &name, declared(&state, &name)?, side.part, &rooted(side.path))
         .map_err(|e| unplaced(e, &name, &format!("{name}/PART:PATH")))?;
     let name = view.shared_folder.clone().unwrap_or(name);
-    let failed = |e: anyhow::Error| refused(format!("{name}: {e:#}"));
+    let failed = |e: anyhow::Error| CommandError {
+        hint: e.downcast_ref().map(|refusal| database_hint(refusal, &name)),
+        ..refused(format!("{name}: {e:#}"))
+    };
     if !is_inward {
         let ends = CopyEnds { from: side.path, to: &args.destination, keeps_owners: args.archive };
         let mut line = CopyConnection::waiting(paths, &name, 0, PATIENCE);
@@ -117,6 +121,18 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     );
     line.end_stage();
     report(&sent.map_err(failed)?, args)
+}
+
+fn database_hint(refusal: &DatabaseRefusal, app: &ServiceName) -> String {
+    match refusal {
+        DatabaseRefusal::Mixed { .. } => {
+            "copy the whole database, by naming its main file or its folder; or copy to another place".into()
+        }
+        DatabaseRefusal::AppRuns { .. } => {
+            format!("run `thermidor stop {app}`, copy it, and then run `thermidor start {app}`")
+        }
+        DatabaseRefusal::OpenHere { .. } => "close that program, or copy to another place".into(),
+    }
 }
 
 /// Two commands would each deliver a file.
@@ -154,6 +170,12 @@ fn report(tally: &CopyTally, args: &CpArgs) -> Result<(), CommandError> {
         eprintln!(
             "Left for the next time, because the app still has files of these names: {}",
             tally.in_the_way
+        );
+    }
+    if !tally.databases.is_empty() {
+        eprintln!(
+            "warning: not moved, because only a plain `cp` copies a database as a whole: {}",
+            tally.databases
         );
     }
     match tally.changing.is_empty() {

@@ -119,7 +119,7 @@ impl Restores {
             };
             let present =
                 PresentFiles { root: place.root.clone(), in_snapshot: place.in_snapshot(), only_deleted };
-            let present = wish.path.is_some().then_some(present);
+            let present = wish.merges().then_some(present);
             let selection = Selection { trees: plan.trees.clone(), path: path.clone(), present };
             let needed = offer.backups.contents().await?.needed_space(&selection).await;
             let needed = needed.map_err(|e| offer.explain(service, e)).context(place.volume.clone())?;

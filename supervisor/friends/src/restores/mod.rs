@@ -5,6 +5,7 @@ mod commands;
 pub(crate) mod counters;
 mod covers;
 mod damaged_names;
+mod databases;
 mod fill;
 mod find_snapshot;
 mod friend_backups;
@@ -193,6 +194,8 @@ pub struct Restores {
 
 #[cfg(test)]
 mod damage_tests;
+#[cfg(test)]
+mod database_tests;
 #[cfg(test)]
 mod order_tests;
 #[cfg(test)]

@@ -59,11 +59,11 @@ impl MailHome {
         all
     }
 
-    fn part(&self, part: &str) -> RestoreOptions {
+    pub(super) fn part(&self, part: &str) -> RestoreOptions {
         RestoreOptions { path: Some(self.state().path_of_part(&mail(), part).unwrap()), ..Default::default() }
     }
 
-    async fn restore(&self, wish: RestoreOptions) -> String {
+    pub(super) async fn restore(&self, wish: RestoreOptions) -> String {
         self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish }).unwrap()).await;
         self.until_stage(None).await;
         self.state().last_restore_event(&mail()).unwrap().text.clone()
@@ -89,7 +89,7 @@ impl MailHome {
         client.await.unwrap().announce(&connection.kit.signer().unwrap().sign(&list).unwrap()).await.unwrap();
     }
 
-    async fn refusal(&self, wish: RestoreOptions) -> String {
+    pub(super) async fn refusal(&self, wish: RestoreOptions) -> String {
         self.restores.preview(&self.state(), &mail(), wish).await.unwrap_err().text
     }
 }

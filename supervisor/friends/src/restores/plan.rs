@@ -126,6 +126,7 @@ impl Restores {
             }
         }
         if !paths.is_empty() {
+            self.ensure_databases_stay_whole(state, service, wish, &offer, &trees).await?;
             return Ok(RestorePlan { offer, trees, paths });
         }
         if let Some(path) = &wish.path {

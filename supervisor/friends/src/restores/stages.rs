@@ -1,6 +1,7 @@
 //! What each stage does to a service's volumes, on the radiator where they are attached.
 
 use super::Restores;
+use super::databases::left_alone_text;
 use super::find_snapshot::ALL_VOLUMES;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
@@ -11,6 +12,7 @@ use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::reconcile::Device;
 use thermidor_model::restore::{Restore, RestoreStage};
+use thermidor_model::restore_part::MAILDIR;
 use thermidor_model::{ServiceName, State, VolumeName};
 use thermidor_radiator::apps::app_files::tell_restored;
 
@@ -101,6 +103,7 @@ impl Restores {
         let (number, turn, mut earlier) = (wanted.number, wanted.turn, false);
         for place in places(&self.paths, state, service) {
             let (restored, boxes) = (place.in_snapshot(), place.mailboxes(state, service));
+            let part = wanted.wish.path.as_deref().and_then(path_in_volume);
             let swap = move |root: &Path| {
                 if !restore::has_restored(root, number, &restored)? {
                     return Ok(false);
@@ -109,7 +112,16 @@ impl Restores {
                     && let Some(next) = restore::next_files(root, number, turn, &restored)?
                 {
                     let (next, present) = (OpenFolder::open(&next)?, OpenFolder::open(root)?);
-                    restore::prepare_mailboxes(&next, &boxes, PresentMail::Replaced(&present), now_s())?;
+                    let present = match &part {
+                        Some(part) if is_inside_maildir(part, &boxes) => {
+                            PresentMail::PartlyReplaced(&present)
+                        }
+                        _ => PresentMail::Replaced(&present),
+                    };
+                    restore::prepare_mailboxes(&next, &boxes, present, now_s())?;
+                }
+                if let Some(part) = part {
+                    return Ok(restore::exchange_part(root, number, turn, &restored, &part)?.earlier);
                 }
                 restore::carry_set_aside(root)?;
                 Ok(restore::exchange(root, number, turn, &restored)?.earlier)
@@ -129,36 +141,37 @@ impl Restores {
         let mut all = restore::MergeResult::default();
         let label = timestamp(wanted.begun_ms).unwrap_or_default().strftime("%Y-%m-%d").to_string();
         for place in places(&self.paths, state, service) {
-            let (restored, label) = (Path::new(restore::STAGING).join(place.in_snapshot()), label.clone());
+            let (restored, label) = (place.in_snapshot(), label.clone());
             // Under a cover there would seem to be nothing to merge. A folder that is open is not affected.
             let no_start = self.no_start(state, service).await?;
-            let from = place.run(move |root| OpenFolder::open(root)?.folder(restored)).await?;
+            let staging = place.run(|root| OpenFolder::open(root)?.folder(restore::STAGING)).await?;
             drop(no_start);
             // The restore concerns one of several volumes.
-            let Some(from) = from else { continue };
+            let Some(staging) = staging else { continue };
             let boxes = place.mailboxes(state, service);
             let merge = move |root: &Path| {
+                let Some(from) = staging.folder(restored)? else { return Ok(Default::default()) };
                 let present = OpenFolder::open(root)?;
                 if let Some(boxes) = boxes {
                     restore::prepare_mailboxes(&from, &boxes, PresentMail::MergedInto(&present), now_s())?;
                 }
-                restore::merge(&from, &present, &label)
+                let mut merged = restore::merge(&from, &present, &label)?;
+                merged.left_alone.extend(restore::left_alone(&staging)?);
+                Ok(merged)
             };
             let merged = place.run(merge).await?;
             tracing::info!(%service, volume = %place.volume, ?merged, "merged the restored files into the volume");
             all += merged;
         }
-        Ok(match all.summary() {
+        let summary = match all.summary() {
             // An earlier attempt has merged an unknown number.
             _ if !wanted.trouble.is_empty() => "the restored files are merged in".into(),
             Some(summary) => summary,
-            None if wanted.wish.deleted_since_s.is_some() => {
-                "nothing was missing; an earlier `--deleted-since` looks further back".into()
-            }
-            None => {
-                "nothing was missing; `--deleted-since 7d` also looks in the backups before that one".into()
-            }
-        })
+            None if !all.left_alone.is_empty() => "no file has come back".into(),
+            None if wanted.wish.deleted_since_s.is_some() => "nothing in those backups was missing".into(),
+            None => "nothing in that backup was missing".into(),
+        };
+        Ok(summary + &left_alone_text(state, service, wanted, &all.left_alone))
     }
 
     /// Deletes what a restore keeps beside the data: everything, or only the restored files.
@@ -209,6 +222,18 @@ pub(super) async fn renew_rewound_mail(
         tracing::warn!(%service, %volume, "its folders have a new UIDVALIDITY, since later writes may be lost");
     }
     Ok(())
+}
+
+/// The path from its volume's root of a `VOLUME/PATH`; `None` for the root itself.
+pub(super) fn path_in_volume(path: &str) -> Option<PathBuf> {
+    let below: PathBuf = Path::new(path).components().skip(1).collect();
+    below.file_name().is_some().then_some(below)
+}
+
+/// Whether a path is less than an account's whole Maildir. `boxes` is the folder of the accounts.
+fn is_inside_maildir(path: &Path, boxes: &Path) -> bool {
+    let below = Vec::from_iter(path.strip_prefix(boxes).into_iter().flatten());
+    matches!(below[..], [_account, maildir, _, ..] if maildir == MAILDIR)
 }
 
 fn now_s() -> u64 {

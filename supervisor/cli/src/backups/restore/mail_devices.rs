@@ -1,16 +1,22 @@
 //! What a person must know before mail goes back in time: mail programs follow the server, and drop what it has lost.
 
 use crate::console::output::ensure_confirmed;
+use std::path::Path;
 use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
 use thermidor_model::{ServiceName, State};
 
-/// For a request that replaces all mailboxes. `None` if it only adds messages, or is not about mail.
+/// For a request that replaces mailboxes. `None` if it only adds messages, or is not about mail.
 pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
     let boxes = state.mailboxes(service)?;
     let restore = state.restores.get(service);
     let replaces_all = |wish: &RestoreOptions| {
         wish.path.is_none() && wish.deleted_since_s.is_none() && !state.adds_to_new_data(service, wish)
+    };
+    let has_mail = |wish: &RestoreOptions| {
+        wish.path
+            .as_ref()
+            .is_none_or(|path| Path::new(path).starts_with(&boxes) || Path::new(&boxes).starts_with(path))
     };
     match (ask, restore.map(|restore| restore.stage)) {
         (RestoreRequest::Begin { .. }, Some(RestoreStage::Filling { held: true })) => {
@@ -23,7 +29,15 @@ pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest
                  add the messages that are missing, restore with `--path {boxes}` instead."
             ))
         }
-        (RestoreRequest::Undo, Some(RestoreStage::Swapped)) => Some(format!(
+        (RestoreRequest::Begin { wish }, None | Some(RestoreStage::Filling { .. }))
+            if wish.replace && has_mail(wish) =>
+        {
+            Some(format!(
+                "Phones and mail programs will drop the mail there that is newer than this backup. The home sets it \
+                 aside, and `thermidor restore {service} --undo` brings it back. To keep it, leave out `--replace`."
+            ))
+        }
+        (RestoreRequest::Undo, Some(RestoreStage::Swapped)) if has_mail(&restore?.wish) => Some(format!(
             "Phones and mail programs will drop the mail, events and contacts that are only in {}. The home sets them \
              aside, and another `--undo` brings them back. To keep a message in both, copy it to a local folder of a mail \
              program first.",
@@ -65,6 +79,10 @@ mod tests {
         assert_eq!(said(&state, RestoreOptions { path: Some("box/boxes".into()), ..all() }), None);
         assert_eq!(said(&state, RestoreOptions { deleted_since_s: Some(1), ..all() }), None);
         assert_eq!(before_restore(&state, &mail(), &RestoreRequest::Undo), None, "it is refused");
+        let replace = |path: &str| RestoreOptions { path: Some(path.into()), replace: true, ..all() };
+        assert!(said(&state, replace("box/boxes/marie")).unwrap().contains("leave out `--replace`"));
+        assert!(said(&state, replace("box/.")).is_some());
+        assert_eq!(said(&state, replace("box/webmail/roundcube.db")), None);
 
         let mut started_empty = state.clone();
         started_empty.unrestored.insert(mail(), 5000);

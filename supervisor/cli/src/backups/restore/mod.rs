@@ -33,7 +33,7 @@ pub struct RestoreArgs {
     ///
     /// For mail an account or a folder of it, such as marie or marie/Archive/2024. For any service a file or folder as
     /// the program in the container sees it, such as /data/photos; web:/data/photos names the container of an app too.
-    #[arg(conflicts_with_all = ["path", "keep", "undo", "cancel"])]
+    #[arg(group = "one_part", conflicts_with_all = ["path", "keep", "undo", "cancel"])]
     part: Option<String>,
     /// Name of the place or friend; the one with the newest backup if omitted.
     #[arg(long, value_name = "NAME")]
@@ -48,8 +48,13 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "TIME", conflicts_with_all = ["snapshot", "as_of", "to", "keep", "undo", "cancel"])]
     deleted_since: Option<String>,
     /// Like PART, with a path in a volume.
-    #[arg(long, value_name = "VOLUME/PATH")]
+    #[arg(long, group = "one_part", value_name = "VOLUME/PATH")]
     path: Option<String>,
+    /// Replace PART as a whole instead of merging it; a database with its log.
+    ///
+    /// The service stops meanwhile, and its other data stays. The replaced files are set aside until --keep or --undo.
+    #[arg(long, requires = "one_part", conflicts_with_all = ["deleted_since", "to", "keep", "undo", "cancel"])]
+    replace: bool,
     /// Restore into this folder, and leave the service as it is.
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
@@ -106,6 +111,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         path,
         deleted_since_s,
         accept_damaged: args.accept_damaged,
+        replace: args.replace,
     };
     if let Some(dir) = args.to {
         let dir =
@@ -126,6 +132,15 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     let is_asked = !args.yes && std::io::stdin().is_terminal();
     if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
         mail_devices::warn(&warning, is_asked)?;
+    } else if is_asked && replaces_everything(&before, &service, &ask) {
+        eprintln!(
+            "This takes all data of {service} back to the backup, and restarts it. Everything newer is set aside, and \
+             `thermidor restore {service} --undo` brings it back."
+        );
+        let hint = format!(
+            "`thermidor restore {service} PATH` adds only missing files; with `--replace` it replaces only that path"
+        );
+        ensure_confirmed(&format!("Restore all of {service}?"), Some(&hint))?;
     }
     if args.keep && is_asked {
         confirm_keep(&before, &service)?;
@@ -160,6 +175,16 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     }
     wait_until_heard(paths, &service, &ask, &before)?;
     follow(paths, &service, &ask, &before)
+}
+
+/// Whether a request begins a restore that takes away all data that a service is using. The home refuses one while
+/// another restore is beyond fetching its files.
+fn replaces_everything(state: &State, service: &ServiceName, ask: &RestoreRequest) -> bool {
+    let RestoreRequest::Begin { wish } = ask else { return false };
+    let stage = state.restores.get(service).map(|restore| restore.stage);
+    let may_begin = stage.is_none_or(|stage| stage == RestoreStage::Filling { held: false });
+    let merges_mailboxes = state.mailboxes(service).is_some() && state.adds_to_new_data(service, wish);
+    may_begin && wish.path.is_none() && wish.deleted_since_s.is_none() && !merges_mailboxes
 }
 
 /// Says which files `--keep` deletes, and asks. If none are set aside, the home refuses the request.
@@ -207,10 +232,12 @@ fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &S
 }
 
 /// The last line of a restore that waits for `--keep` or `--undo`.
-fn swapped_text(service: &ServiceName, restore: &Restore) -> String {
+fn swapped_text(state: &State, service: &ServiceName, restore: &Restore) -> String {
+    let part =
+        restore.wish.path.as_ref().map(|path| format!(" at {}", state.part_in_container(service, path)));
+    let (used, part) = (restore.files_used_and_aside().0, part.unwrap_or_default());
     // It may not answer yet.
-    let choice =
-        format!("{service} now has {}. {}", restore.files_used_and_aside().0, restore.aside_text(service));
+    let choice = format!("{service} now has {used}{part}. {}", restore.aside_text(service));
     match &restore.source {
         Some(source) => format!("{choice}. The restored files are from {source}"),
         None => choice,
@@ -226,12 +253,22 @@ fn end_text(
 ) -> Result<String, CommandError> {
     let earlier = before.restores.get(service);
     Ok(match (ask, earlier) {
-        (RestoreRequest::Begin { .. }, _) => {
+        (RestoreRequest::Begin { wish }, _) => {
             if let Some(why) = now.impossible_restore(service) {
                 return Err(CommandError::new(why));
             }
             let event = now.last_restore_event(service);
-            event.map_or_else(|| format!("The restore of {service} has ended"), |event| event.text.clone())
+            let end =
+                event.map_or_else(|| format!("The restore of {service} has ended"), |it| it.text.clone());
+            match wish.deleted_since_s {
+                Some(_) => {
+                    format!("{end}. If you miss more, an earlier `--deleted-since` looks further back")
+                }
+                None if wish.merges() => {
+                    format!("{end}. If you miss more, `--deleted-since 7d` also looks in earlier backups")
+                }
+                None => end,
+            }
         }
         (RestoreRequest::Cancel, Some(restore)) if restore.stage.holds() => {
             format!("The restore of {service} is cancelled, and {service} starts with empty volumes")
@@ -331,7 +368,7 @@ fn follow(
         if line.waits_for_a_person {
             let now: State = client::ask(paths, request::State)?;
             if let Some(restore) = now.restores.get(service) {
-                eprintln!("{}.", swapped_text(service, restore));
+                eprintln!("{}.", swapped_text(&now, service, restore));
             }
             let source = line.source.as_ref().filter(|_| matches!(ask, RestoreRequest::Begin { .. }));
             source.iter().flat_map(|source| &source.remarks).for_each(|remark| eprintln!("{remark}."));
@@ -452,9 +489,22 @@ mod tests {
         };
         let restore =
             Restore { source: Some(source), ..Restore::new(1, RestoreOptions::default(), false, 0) };
-        let said = swapped_text(&mail(), &restore);
+        let said = swapped_text(&State::default(), &mail(), &restore);
         assert!(said.starts_with("mail now has the restored files"), "{said}");
         assert!(said.contains("from alpes's backup 2db4be9b of 2026-06-15"), "{said}");
+    }
+
+    #[test]
+    fn only_a_restore_of_everything_needs_a_yes() {
+        let asks = |state: &State, wish| replaces_everything(state, &mail(), &RestoreRequest::Begin { wish });
+        let all = RestoreOptions::default;
+        assert!(asks(&State::default(), all()) && asks(&state_with(1, FILLING, 0), all()));
+        assert!(!asks(&State::default(), RestoreOptions { path: Some("box/a".into()), ..all() }));
+        assert!(
+            !asks(&state_with(1, RestoreStage::Filling { held: true }, 0), all()),
+            "it has no data to lose"
+        );
+        assert!(!asks(&state_with(1, RestoreStage::Swapped, 0), all()), "the home refuses it");
     }
 
     #[test]

@@ -127,6 +127,13 @@ impl EditedFolders {
                     summary.busy
                 );
             }
+            if !summary.databases.is_empty() {
+                eprintln!(
+                    "warning: {app}: not sent, because a database is only replaced as a whole: {}. To use yours, run \
+                     `thermidor stop {app}`, copy it with `thermidor cp`, and run `thermidor start {app}`",
+                    summary.databases
+                );
+            }
             if summary.conflicts.is_empty() || *overwrites {
                 continue;
             }

@@ -187,16 +187,27 @@ async fn answer_in_use(
         Ok(epoch) => epoch,
         Err(why) => return CopyAnswer::Again(why.to_string()),
     };
+    // `thermidor stop` does not wait, and a database is still written while its server ends.
+    let is_stopped = stays_stopped(&node.state().borrow(), app);
+    if is_stopped && shared.lock().is_in_use(app) {
+        return CopyAnswer::Again(VolumeClosed::Stopping(app.clone()).to_string());
+    }
     let working = in_volume(paths, app, move |root| {
         // The lock goes with the work, which goes on if the caller gives up.
         let _alone = session;
-        volume_end::answer(root, order, &bytes)
+        volume_end::answer(root, order, &bytes, is_stopped)
     });
     match (working.await, epoch_now() == Ok(epoch)) {
         (Ok(answer), true) => CopyAnswer::Live(answer),
         (Ok(_), false) => CopyAnswer::Again(format!("{app} is moving")),
         (Err(e), is_still_open) => failed(app, &e, is_still_open),
     }
+}
+
+/// Whether a person has stopped an app, and no `thermidor run` needs any of its parts meanwhile.
+fn stays_stopped(state: &State, app: &ServiceName) -> bool {
+    let mut parts = state.declared_app(app).into_iter().flat_map(|spec| spec.parts.keys());
+    state.overrides.stopped.contains(app) && !parts.any(|part| state.may_start_part(app, part))
 }
 
 async fn image_volumes(containers: &Containers, app: &ServiceName) -> CopyAnswer {

@@ -1,0 +1,89 @@
+//! An app's files as the rule about databases reads them, across the line.
+
+use super::asking::{UnexpectedAnswer, entry_at, list_folder};
+use super::container_paths::PartView;
+use crate::attributes::RawPath;
+use crate::entry_version::EntryVersion;
+use crate::live_orders::{ListedEntry, ListedKind, LiveAnswer, LiveOrder};
+use crate::sender::Destination;
+use std::io;
+use std::path::{Path, PathBuf};
+use thermidor_backup::restore::databases::{FileTree, Listing, TreeEntry};
+
+pub(super) struct AppTree<'a> {
+    pub line: &'a mut dyn Destination,
+    /// With it, paths are those in a container; without, those in the volume.
+    pub view: Option<&'a PartView>,
+}
+
+impl AppTree<'_> {
+    /// `None` if the path is not in the volume.
+    fn place(&self, path: &Path) -> Option<PathBuf> {
+        self.view.map_or(Some(path.to_owned()), |view| view.place(path).ok())
+    }
+
+    fn entry(&mut self, path: &Path) -> anyhow::Result<Option<ListedEntry>> {
+        self.place(path).map_or(Ok(None), |place| entry_at(self.line, &place))
+    }
+
+    /// It is none if a link or a file is on the way to it.
+    fn is_folder(&mut self, place: &Path) -> anyhow::Result<bool> {
+        match LiveOrder::Versions(vec![RawPath::of(place)]).ask(self.line, &[])? {
+            LiveAnswer::Versions(versions) => Ok(versions == [EntryVersion::Folder]),
+            _ => Err(UnexpectedAnswer.into()),
+        }
+    }
+
+    fn entries(&mut self, folder: &Path) -> anyhow::Result<Listing> {
+        let mut listing = Listing::new();
+        if let Some(place) = self.place(folder)
+            && self.is_folder(&place)?
+        {
+            let mut position = Some(0);
+            while let Some(from) = position {
+                let (entries, next) = list_folder(self.line, &place, from)?;
+                listing.extend(entries.iter().map(|entry| (entry.name.as_path().into(), tree_entry(entry))));
+                position = next;
+            }
+        }
+
+        // A mount hides what the folder itself has under that name.
+        let points = self.view.into_iter().flat_map(|view| view.mounts_below(folder));
+        for point in points.filter(|point| point.parent() == Some(folder)) {
+            let name = point.file_name().unwrap_or_default();
+            match self.entry(point)? {
+                Some(entry) => listing.insert(name.to_owned(), tree_entry(&entry)),
+                None => listing.remove(name),
+            };
+        }
+        Ok(listing)
+    }
+
+    fn first_bytes(&mut self, file: &Path) -> anyhow::Result<Vec<u8>> {
+        let Some(place) = self.place(file) else { return Ok(Vec::new()) };
+        match LiveOrder::Head(RawPath::of(place)).ask(self.line, &[])? {
+            LiveAnswer::Head(bytes) => Ok(bytes),
+            _ => Err(UnexpectedAnswer.into()),
+        }
+    }
+}
+
+impl FileTree for AppTree<'_> {
+    fn list(&mut self, folder: &Path) -> io::Result<Listing> {
+        self.entries(folder).map_err(io::Error::other)
+    }
+
+    fn head(&mut self, file: &Path) -> io::Result<Vec<u8>> {
+        self.first_bytes(file).map_err(io::Error::other)
+    }
+}
+
+fn tree_entry(entry: &ListedEntry) -> TreeEntry {
+    match entry.kind {
+        ListedKind::Folder => TreeEntry::Folder,
+        ListedKind::File { size, inode } => {
+            TreeEntry::File { size, inode, modified: entry.attributes.modified }
+        }
+        ListedKind::Link(_) | ListedKind::Special => TreeEntry::Other,
+    }
+}

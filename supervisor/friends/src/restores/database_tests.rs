@@ -1,0 +1,145 @@
+//! Restores of paths with real SQLite databases, and with the files of a server's.
+
+use super::tests::MailHome;
+use super::*;
+use std::path::Path;
+use thermidor_host::clock::unix_ms;
+use thermidor_model::restore::RestoreOptions;
+use thermidor_model::testing::mail;
+
+/// Runs statements on a database. In WAL mode they stay in its log, as while a server has it open.
+fn sql(file: &Path, statements: &str) -> String {
+    let mut sqlite = std::process::Command::new("sqlite3");
+    let ran = sqlite.arg(file).args([".dbconfig no_ckpt_on_close on", statements]).output().unwrap();
+    assert!(ran.status.success(), "{statements}: {ran:?}");
+    String::from_utf8(ran.stdout).unwrap().lines().last().unwrap().to_owned()
+}
+
+fn create(file: &Path) {
+    std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+    sql(file, "PRAGMA journal_mode = WAL; CREATE TABLE t (n)");
+    add(file, 50);
+}
+
+fn add(file: &Path, rows: u32) {
+    sql(file, &format!("INSERT INTO t SELECT value FROM generate_series(1, {rows})"));
+}
+
+fn rows(file: &Path) -> String {
+    sql(file, "SELECT count(*) FROM t")
+}
+
+/// Writes the log into the database and deletes it, as the last connection does.
+fn close(file: &Path) {
+    assert!(std::process::Command::new("sqlite3").arg(file).arg("VACUUM").status().unwrap().success());
+}
+
+impl MailHome {
+    fn replacing(&self, part: &str) -> RestoreOptions {
+        RestoreOptions { replace: true, ..self.part(part) }
+    }
+
+    fn names(&self, folder: &str) -> Vec<std::ffi::OsString> {
+        restore::OpenFolder::open(&self.root().join(folder)).unwrap().names().unwrap()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
+    let home = MailHome::new().await;
+    let (alice, db) = (home.add_friend("alice").await, home.root().join("data/my notes"));
+    create(&db);
+    home.put("data/attachment", "old");
+    home.back_up(&alice).await;
+    add(&db, 2000);
+
+    let advice = "`thermidor restore mail '/srv/data/my notes' --replace`";
+    for deleted_since_s in [None, Some(unix_ms() / 1000 - 3600)] {
+        close(&db);
+        std::fs::remove_file(home.root().join("data/attachment")).unwrap();
+        let said = home.restore(RestoreOptions { deleted_since_s, ..home.part("/srv/data") }).await;
+        assert!(said.contains("1 file is back. The SQLite database") && said.contains(advice), "{said}");
+        assert_eq!(home.names("data"), ["attachment", "my notes"]);
+        assert_eq!(rows(&db), "2050");
+    }
+    for wish in [home.part("/srv/data/my notes"), home.replacing("/srv/data/my notes-wal")] {
+        let refused = home.refusal(wish).await;
+        assert!(refused.contains(advice), "{refused}");
+    }
+
+    let saved = home.dir.path().join("saved");
+    home.restores
+        .restore_into(&mail(), &home.part("/srv/data/my notes"), &saved, &Default::default())
+        .await
+        .unwrap();
+    assert_eq!(rows(&saved.join("box/data/my notes")), "50");
+    assert!(!saved.join("box/data/attachment").exists());
+
+    add(&db, 1);
+    home.put("data/attachment", "new");
+    let replace = RestoreOrder::Begin { wish: home.replacing("/srv/data/my notes") };
+    for (order, expected) in [(replace, "50"), (RestoreOrder::Undo, "2051")] {
+        home.order(order).await;
+        home.until_stage(Some(RestoreStage::Swapped)).await;
+        assert_eq!((rows(&db).as_str(), home.read("data/attachment").as_deref()), (expected, Some("new")));
+    }
+    home.order(RestoreOrder::Keep).await;
+    home.until_stage(None).await;
+    assert_eq!(home.names(""), ["data"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_database_comes_back_from_one_backup_of_several() {
+    let home = MailHome::new().await;
+    let alice = home.add_friend("alice").await;
+    let databases = ["db", "gone/db"].map(|path| home.root().join(path));
+    databases.iter().for_each(|db| create(db));
+    home.back_up(&alice).await;
+    for db in &databases {
+        add(db, 2000);
+        close(db);
+    }
+    home.back_up(&alice).await;
+    std::fs::remove_file(&databases[0]).unwrap();
+    std::fs::remove_dir_all(home.root().join("gone")).unwrap();
+
+    let said = home.restore(RestoreOptions { deleted_since_s: Some(1), ..home.part("/srv") }).await;
+    assert!(said.ends_with("2 files are back"), "{said}");
+    assert_eq!(databases.map(|db| rows(&db)), ["2050", "2050"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_servers_folder_is_only_replaced_as_a_whole() {
+    let home = MailHome::new().await;
+    let alice = home.add_friend("alice").await;
+    for file in ["pg/PG_VERSION", "pg/base/1/1259", "pg/pg_wal/1", "pg/postgresql.conf", "photo"] {
+        home.put(file, "old");
+    }
+    for file in
+        ["split/PG_VERSION", "split/base/1/1259", "wal/archive_status/a", "wal/000000010000000000000001"]
+    {
+        home.put(file, "old");
+    }
+    std::os::unix::fs::symlink("/srv/wal", home.root().join("split/pg_wal")).unwrap();
+    home.back_up(&alice).await;
+    std::fs::rename(home.root().join("pg/pg_wal/1"), home.root().join("pg/pg_wal/2")).unwrap();
+    home.put("photo", "new");
+
+    let advice = "`thermidor restore mail /srv/pg --replace`";
+    for wish in [home.part("/srv/pg"), home.part("/srv/pg/pg_wal/1"), home.replacing("/srv/pg/base")] {
+        let refused = home.refusal(wish).await;
+        assert!(refused.contains(advice), "{refused}");
+    }
+    for half in ["/srv/split", "/srv/wal"] {
+        let refused = home.refusal(home.replacing(half)).await;
+        assert!(refused.contains("`thermidor restore mail` takes both back"), "{refused}");
+    }
+    let said = home.restore(home.part("/srv")).await;
+    assert!(said.contains(advice), "{said}");
+    assert_eq!(home.names("pg/pg_wal"), ["2"]);
+
+    home.order(RestoreOrder::Begin { wish: home.replacing("/srv/pg") }).await;
+    home.until_stage(Some(RestoreStage::Swapped)).await;
+    assert_eq!(home.names("pg/pg_wal"), ["1"]);
+    assert_eq!(home.read("photo").as_deref(), Some("new"));
+}
