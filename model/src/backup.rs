@@ -299,6 +299,9 @@ pub struct BackupRecord {
     /// The place of the last snapshot among those at all friends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<BackupOrder>,
+    /// Where its replicated volumes were.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub positions: Vec<crate::volume_history::VolumePosition>,
     /// The friends of a spread backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<Box<SpreadRecord>>,

@@ -314,6 +314,10 @@ pub enum Command {
         /// The set version it was computed from.
         set_was: u64,
         node: NodeId,
+        /// Where that radiator's replicas of the service's volumes are, for the comparison with the backups. Old logs
+        /// have none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        positions: Option<BTreeMap<VolumeName, Position>>,
     },
     /// From the active: these contents of an app's volume are copied, and durable. From feature level 9 on.
     DataArrived {

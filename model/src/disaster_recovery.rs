@@ -4,9 +4,11 @@
 use crate::Feature;
 use crate::backup::HOME_EVERY_MS;
 use crate::name::{NodeId, RadiatorName, ServiceName, UnixMs};
+use crate::replica::Position;
 use crate::restore::{Restore, RestoreOptions};
 use crate::spec::VolumeDriver;
 use crate::state::{FEATURE_LEVEL, Member, Phase, Role, State, Weight};
+use crate::volume_history::Branch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
@@ -14,8 +16,8 @@ use std::net::SocketAddr;
 /// know a number only by its owner's key, so a number above all of theirs lets them learn that the home was recovered.
 const NUMBERS_APART: NodeId = 1000;
 
-/// Numbers left out for restores that began after the export. Backups and the journals in shared folders name them.
-const RESTORES_APART: u64 = 1000;
+/// Numbers left out for restores that began after the state was exported, or left behind. Backups and the journals in shared folders name them.
+pub(crate) const RESTORES_APART: u64 = 1000;
 
 /// The first member of a recovered home.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,15 +58,11 @@ impl State {
             // The radiator that made the backup is gone, and the old failure says nothing about the new home.
             record.by = None;
             record.failure = None;
-            // The vault may have newer backups than the export knows of, so what it shows now is taken as it is.
-            record.head = None;
-            record.snapshot = None;
-            record.content = None;
-            record.asked = None;
             for holder in record.spread.iter_mut().flat_map(|spread| spread.holders.values_mut()) {
                 holder.trouble = None;
             }
         }
+        state.forget_last_backups();
         if let Some(kit) = &mut state.kit {
             kit.rehearsed_ms = Some(at);
         }
@@ -72,6 +70,10 @@ impl State {
         state.spare_images.clear();
         state.former_replicas.clear();
         state.rewound.clear();
+        state.backup_checks.clear();
+        for volume in self.volumes.keys() {
+            state.begin_branch(volume, Branch { id: at, from: Position::default(), is_restored: true });
+        }
         // After such a loss nobody needs mails about older events.
         state.notified = state.next_event - 1;
         state.address.epoch += 1;
@@ -113,6 +115,16 @@ impl State {
         let text = format!("{name} was recovered by {radiator}");
         state.record_event(at, Weight::Mail, "home", text);
         (node, state)
+    }
+
+    /// The places may have newer backups than this state knows of, so what they show next is taken as it is.
+    pub(crate) fn forget_last_backups(&mut self) {
+        for record in self.backups.values_mut().flat_map(|of| of.values_mut()) {
+            record.head = None;
+            record.snapshot = None;
+            record.content = None;
+            record.asked = None;
+        }
     }
 
     /// Until when the lost home made backups, given when it was recovered by the clock of the new machine. That clock

@@ -11,6 +11,7 @@ pub mod apply;
 pub mod auto_update;
 mod backoff;
 pub mod backup;
+pub mod backup_check;
 pub mod backup_days;
 pub mod backup_order;
 mod backup_places;
@@ -63,6 +64,7 @@ pub mod timing;
 mod unknown_names;
 pub mod update;
 mod url;
+pub mod volume_history;
 
 pub use backoff::Backoff;
 pub use command::{Command, Outcome, Proposal, Refusal};

@@ -2,6 +2,7 @@
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
 use crate::Feature;
+use crate::backup_check::Verdict;
 use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
 use crate::spec::RecipeSpec;
 use crate::state::{Event, State};
@@ -66,6 +67,9 @@ pub struct Restore {
     pub begun_ms: UnixMs,
     /// Why the restore makes no progress; empty if it does.
     pub trouble: String,
+    /// The kind of that trouble, if it is a usual one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Obstacle>,
     /// Whether no friend has ever had a backup of the service: there is nothing to wait for.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub never_kept: bool,
@@ -80,6 +84,20 @@ pub struct Restore {
     /// `Feature::OrderedBackups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u64>,
+}
+
+/// What a restore waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    /// These places or friends can't be asked.
+    Places(Vec<HomeName>),
+    /// A volume has no room for the restored files.
+    Room,
+    /// A person has to choose a backup.
+    Choice,
+    /// The backup is damaged.
+    Damage,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,7 +129,8 @@ pub enum RestoreOrder {
     /// `thermidor restore --keep`: deletes the files that are set aside.
     Keep,
     /// `thermidor restore --cancel`: gives up a restore that has changed nothing yet. A service that waited for it
-    /// starts with empty volumes, and [`State::unrestored`] remembers that its earlier data is missing.
+    /// starts with empty volumes, and [`State::unrestored`] remembers that its earlier data is missing. One that is held
+    /// after a rescue or a promotion starts on its replica.
     Cancel,
     /// From the active: it fetches the files from this backup. Only with feature level `Feature::RestoreSources`.
     Chosen {
@@ -145,6 +164,21 @@ pub enum RestoreOrder {
         /// Whether all friends answer and none has ever had a backup of the service.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         never_kept: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        obstacle: Option<Obstacle>,
+    },
+    /// From the active: all backups were searched, and they have nothing that is missing here.
+    NothingMissing {
+        /// The restore's number.
+        number: u64,
+        /// What was compared, for people.
+        summary: String,
+    },
+    /// From the active: what the places' answers mean for a service that is held after a rescue or a promotion.
+    Checked {
+        /// The check's number.
+        number: u64,
+        verdict: Verdict,
     },
     /// From the active: what a person asked for does not exist, so the restore ends before it has changed anything. Only
     /// with feature level `Feature::RestoresEnd`.
@@ -189,6 +223,7 @@ impl Restore {
             turn: 0,
             begun_ms,
             trouble: String::new(),
+            obstacle: None,
             never_kept: false,
             is_since: false,
             source: None,
@@ -310,7 +345,7 @@ impl State {
     }
 
     /// The restore that fetches files, or waits to, while its service goes on.
-    pub(crate) fn fetching_restore(&self, service: &ServiceName) -> Option<&Restore> {
+    pub fn fetching_restore(&self, service: &ServiceName) -> Option<&Restore> {
         self.restores.get(service).filter(|restore| restore.stage == RestoreStage::Filling { held: false })
     }
 
@@ -319,9 +354,22 @@ impl State {
         self.fetching_restore(service).filter(|restore| restore.wish.path == wish.path)
     }
 
+    /// What a restore is about, as a person would say it: a mailbox, a path in the container, or all files.
+    pub fn restored_part(&self, service: &ServiceName, wish: &RestoreOptions) -> String {
+        match &wish.path {
+            None => "all files".into(),
+            Some(_) if wish.path == self.mailboxes(service) => "all mailboxes".into(),
+            Some(path) => self.part_at(service, path),
+        }
+    }
+
     /// Whether a restore or an update keeps a service from being backed up: its files are missing, or could be exchanged
     /// while they are read.
     pub fn pauses_backups(&self, service: &ServiceName) -> bool {
+        // A backup of the replica would pass for newer than those that it has to be compared with.
+        if self.backup_check(service).is_some() {
+            return true;
+        }
         let Some(restore) = self.restores.get(service) else { return self.is_between_versions(service) };
         match restore.stage {
             RestoreStage::Swapped => false,
@@ -348,10 +396,17 @@ impl State {
     /// meanwhile.
     pub fn is_restoring(&self, service: &ServiceName) -> bool {
         self.restores.get(service).is_some_and(|restore| restore.stage != RestoreStage::Swapped)
+            || self.backup_check(service).is_some()
     }
 
     /// Why a restore keeps a service from running: its volumes are attached, but no container runs.
     pub fn blocked_by_restore(&self, service: &ServiceName) -> Option<&'static str> {
+        if self.backup_check(service).is_some() {
+            return Some(match self.fetching_restore(service) {
+                Some(_) => "waits until a backup has replaced the files of its replica",
+                None => "waits until it is known that no backup is newer than its replica",
+            });
+        }
         let restore = self.restores.get(service)?;
         match restore.stage {
             RestoreStage::Filling { held: true } => Some("waits until its data is restored from a friend"),

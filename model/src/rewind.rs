@@ -114,7 +114,7 @@ mod tests {
 
     fn promote(state: &mut State, node: u64) {
         let (epoch, set_was) = (state.volumes[&box_volume()].epoch, state.volumes[&box_volume()].set_version);
-        done(state, Command::Promote { volume: box_volume(), epoch, set_was, node });
+        done(state, Command::Promote { volume: box_volume(), epoch, set_was, node, positions: None });
     }
 
     #[test]

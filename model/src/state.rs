@@ -112,6 +112,12 @@ pub struct State {
     /// When each volume last went on from a replica that may lack acknowledged writes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rewound: BTreeMap<VolumeName, UnixMs>,
+    /// Where each volume's history has left an earlier one, oldest first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_branches: BTreeMap<VolumeName, Vec<crate::volume_history::Branch>>,
+    /// Replicas whose services are held until it is known that no backup is newer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backup_checks: Vec<crate::backup_check::BackupCheck>,
     /// Restores from friends that are under way, or whose replaced files are still kept. The restore of a service that
     /// left home.yaml waits with its volumes.
     #[serde(default)]
@@ -213,6 +219,8 @@ impl Default for State {
             spare_images: Vec::new(),
             former_replicas: BTreeMap::new(),
             rewound: BTreeMap::new(),
+            volume_branches: BTreeMap::new(),
+            backup_checks: Vec::new(),
             restores: BTreeMap::new(),
             restores_begun: 0,
             unrestored: BTreeMap::new(),

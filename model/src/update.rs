@@ -415,7 +415,7 @@ impl State {
         if self.is_update_in_the_way(service) || self.awaits_snapshot(service) {
             return Some(format!("an update of {service} is under way: see `thermidor status`"));
         }
-        if self.restores.contains_key(service) {
+        if self.restores.contains_key(service) || self.backup_check(service).is_some() {
             return Some(format!(
                 "a restore of {service} is under way, or waits for `--keep` or `--undo`: see `thermidor status`"
             ));

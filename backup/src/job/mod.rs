@@ -33,6 +33,7 @@ use std::time::Duration;
 use thermidor_model::backup::{BackupFailure, BackupRecord, BackupSize, FailureEnds, Subject};
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, NodeId, UnixMs};
+use thermidor_model::volume_history::VolumePosition;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
@@ -77,6 +78,8 @@ pub struct FrozenFiles<'a> {
     /// False if a person has asked for the backup.
     pub is_scheduled: bool,
     pub progress: &'a watch::Sender<Progress>,
+    /// Where the replicated volumes among them were.
+    pub positions: &'a [VolumePosition],
 }
 
 /// What a repair has deleted.
@@ -322,6 +325,7 @@ impl VaultJob<'_> {
             tag: self.folder_name.clone(),
             parent,
             order,
+            positions: files.positions.to_vec(),
         };
         let made = match self.snapshot(seen, &source, read, progress).await {
             Err(ResticError::Missing) if record.head.is_none() => {
@@ -351,6 +355,7 @@ impl VaultJob<'_> {
         };
         record.made = Some(taken);
         record.order = order;
+        record.positions = files.positions.to_vec();
         record.snapshot = Some(made.snapshot.to_string());
         record.size = Some(BackupSize { files: made.files, bytes: made.bytes });
         let mark = self.sign_head(&folder, record, &known, &[], None, now).await?;

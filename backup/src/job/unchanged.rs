@@ -73,8 +73,15 @@ mod tests {
             BackupRecord { made, proven: made, by: Some(1), ..BackupRecord::default() }
         };
         let (dir, progress) = (Path::new(""), &watch::Sender::default());
-        let files =
-            |hour| FrozenFiles { dir, taken: at(hour), order: None, by: 1, is_scheduled: true, progress };
+        let files = |hour| FrozenFiles {
+            dir,
+            taken: at(hour),
+            order: None,
+            by: 1,
+            is_scheduled: true,
+            progress,
+            positions: &[],
+        };
         let sampled: Vec<u64> =
             (1..=72).filter(|&hour| !may_skip_sample(&proved(hour - 1), &files(hour))).collect();
         assert_eq!(sampled, [24, 48, 72]);

@@ -8,6 +8,7 @@ mod keys;
 mod line_reader;
 mod output;
 mod partial_restore;
+mod positions;
 mod process;
 mod proxy;
 mod prune;
@@ -35,6 +36,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::HomeName;
+use thermidor_model::volume_history::VolumePosition;
 use tokio::sync::{RwLock, watch};
 use tokio::time::timeout;
 
@@ -95,6 +97,8 @@ pub struct Source {
     pub parent: Option<SnapshotId>,
     /// Stored in the snapshot.
     pub order: Option<BackupOrder>,
+    /// Stored in the snapshot too.
+    pub positions: Vec<VolumePosition>,
 }
 
 /// Which files a backup reads. Only data that the repository lacks is sent in either case.
@@ -194,6 +198,7 @@ impl Restic {
             source_files::exclusions(&source.dir).map_err(|e| ResticError::Io(source.dir.clone(), e))?,
         );
         arguments.extend(source.order.map(output::order_argument).map(OsString::from));
+        arguments.extend(source.positions.iter().map(positions::argument).map(OsString::from));
         arguments.push(".".into());
         let (mut made, mut unread, mut first, mut last) = (None, 0, None, Progress::default());
         let mut has_vanished = false;

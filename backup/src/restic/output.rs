@@ -77,7 +77,7 @@ pub struct Snapshot {
     #[serde(default)]
     pub paths: Vec<String>,
     #[serde(default)]
-    excludes: Vec<String>,
+    pub(super) excludes: Vec<String>,
     /// The latest snapshot when this one was made, if it was known.
     #[serde(default)]
     pub parent: Option<SnapshotId>,

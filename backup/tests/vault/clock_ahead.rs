@@ -58,8 +58,15 @@ async fn a_head_signed_in_the_future_does_not_stop_other_services() {
     let notes = notes(&bob);
     let round = VaultJob { subject: service("notes"), folder_name: "notes".into(), ..bob.round() };
     let progress = watch::Sender::new(Progress::default());
-    let files =
-        FrozenFiles { dir: &notes, taken: NOW, order: None, by: 2, is_scheduled: false, progress: &progress };
+    let files = FrozenFiles {
+        dir: &notes,
+        taken: NOW,
+        order: None,
+        by: 2,
+        is_scheduled: false,
+        progress: &progress,
+        positions: &[],
+    };
     let after = round.back_up_files(&files, &BackupRecord::default(), || NOW).await;
     assert_eq!(after.failure.map(|failure| failure.why), None, "the clock is right again");
 }
@@ -72,8 +79,15 @@ async fn deletions_are_announced_although_another_service_sent_a_future_number()
     let round = VaultJob { subject: service("notes"), folder_name: "notes".into(), ..bob.round() };
     let progress = watch::Sender::new(Progress::default());
     let (taken, now) = (clock() + YEAR, || clock() + YEAR);
-    let files =
-        FrozenFiles { dir: &notes, taken, order: None, by: 2, is_scheduled: false, progress: &progress };
+    let files = FrozenFiles {
+        dir: &notes,
+        taken,
+        order: None,
+        by: 2,
+        is_scheduled: false,
+        progress: &progress,
+        positions: &[],
+    };
     let ahead = round.back_up_files(&files, &BackupRecord::default(), now).await;
     assert_eq!(ahead.failure, None);
     let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
@@ -115,6 +129,7 @@ async fn a_backup_follows_those_in_the_vault_although_the_record_has_lost_them()
             by: 2,
             is_scheduled: false,
             progress: &progress,
+            positions: &[],
         };
         let record = bob.round().back_up_files(&files, was, || NOW).await;
         assert_eq!(record.failure, None);

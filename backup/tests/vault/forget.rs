@@ -38,6 +38,7 @@ impl Bob {
             by: 2,
             is_scheduled: false,
             progress,
+            positions: &[],
         };
         self.round().back_up_and_tidy(&files, keep, was, clock).await
     }

@@ -87,6 +87,7 @@ impl Bob {
             by: 2,
             is_scheduled: false,
             progress: &progress,
+            positions: &[],
         };
         self.round().back_up_files(&files, was, || now).await
     }

@@ -56,6 +56,7 @@ impl BobsDisk {
             by: 2,
             is_scheduled: false,
             progress: &self.progress,
+            positions: &[],
         }
     }
 

@@ -16,6 +16,7 @@ pub async fn repair(bob: &Bob, was: &BackupRecord) -> (BackupRecord, Repaired) {
         by: 2,
         is_scheduled: false,
         progress: &watch::Sender::default(),
+        positions: &[],
     };
     bob.round().repair(&files, was, clock).await
 }

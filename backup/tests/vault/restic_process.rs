@@ -51,7 +51,14 @@ pub async fn restic(dir: &Path) -> Restic {
 }
 
 pub fn source(dir: &Path) -> Source {
-    Source { dir: dir.to_owned(), home: home("bob"), tag: "mail".into(), parent: None, order: None }
+    Source {
+        dir: dir.to_owned(),
+        home: home("bob"),
+        tag: "mail".into(),
+        parent: None,
+        order: None,
+        positions: Vec::new(),
+    }
 }
 
 pub async fn backup(restic: &Restic, repository: &Repository, dir: &Path) -> Result<Backup, ResticError> {

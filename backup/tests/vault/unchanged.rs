@@ -17,7 +17,15 @@ async fn scheduled(bob: &Bob, was: &BackupRecord, hour: u64) -> BackupRecord {
     std::fs::create_dir(&mount_point).unwrap();
     std::fs::remove_dir(&mount_point).unwrap();
     let (taken, progress) = (MIDNIGHT + hour * HOUR, &watch::Sender::default());
-    let files = FrozenFiles { dir: &bob.mail, taken, order: None, by: 2, is_scheduled: true, progress };
+    let files = FrozenFiles {
+        dir: &bob.mail,
+        taken,
+        order: None,
+        by: 2,
+        is_scheduled: true,
+        progress,
+        positions: &[],
+    };
     bob.round().back_up_and_tidy(&files, &ONE_A_DAY, was, || taken).await
 }
 

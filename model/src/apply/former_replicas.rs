@@ -68,7 +68,7 @@ mod tests {
     fn promote(state: &mut State, node: NodeId) {
         let (volume, record) = (box_volume(), &state.volumes[&box_volume()]);
         let (epoch, set_was) = (record.epoch, record.set_version);
-        done(state, Command::Promote { volume, epoch, set_was, node });
+        done(state, Command::Promote { volume, epoch, set_was, node, positions: None });
     }
 
     fn stop(state: &mut State) {

@@ -4,6 +4,7 @@
 mod app_data;
 mod app_hold;
 mod auto_update;
+mod backup_check;
 mod backup_folders;
 mod context_pieces;
 mod declare;
@@ -35,6 +36,7 @@ mod superseded;
 mod update;
 mod volume_deletion;
 
+pub use backup_check::Survivor;
 pub use context_pieces::context_pieces;
 pub use declare::{CONTEXT_MAX_BYTES, VOLUME_PORT_FIRST};
 
@@ -184,8 +186,8 @@ impl State {
             Command::DropFromSet { volume, epoch, set_was, node, passed_over_at } => {
                 self.drop_from_set(at, volume, *epoch, *set_was, *node, *passed_over_at)
             }
-            Command::Promote { volume, epoch, set_was, node } => {
-                self.promote(at, volume, *epoch, *set_was, *node)
+            Command::Promote { volume, epoch, set_was, node, positions } => {
+                self.promote(at, volume, *epoch, *set_was, *node, positions.as_ref())
             }
             Command::RemoveVolume { volume } => self.remove_volume(at, volume),
             Command::ImageRemoved { volume, node, id } => self.image_removed(at, volume, *node, *id),

@@ -6,6 +6,7 @@ use crate::command::{Outcome, Refusal};
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replica::Position;
 use crate::state::{PassedOver, RemovedImage, Role, State, Turn, Volume, Weight};
+use std::collections::BTreeMap;
 
 impl State {
     fn volume_at(&self, name: &VolumeName, epoch: Option<u64>, set_was: u64) -> Result<&Volume, Refusal> {
@@ -264,6 +265,7 @@ impl State {
         epoch: u64,
         set_was: u64,
         node: NodeId,
+        positions: Option<&BTreeMap<VolumeName, Position>>,
     ) -> Applied {
         let volume = self.volume_at(name, Some(epoch), set_was)?;
         if !volume.replicas.contains_key(&node) {
@@ -291,6 +293,9 @@ impl State {
         self.list_spare_images(others);
         self.note_rewind(at, name);
         self.former_replicas.remove(name);
+        if let Some(positions) = positions {
+            self.check_backups_for_promotion(at, name, node, positions);
+        }
         // The other replicas may hold newer writes and no longer belong to this history, so they are removed. When they
         // are created again, each finds a foreign image on its disk and sets that aside.
         let only = |volume: &mut Volume| {

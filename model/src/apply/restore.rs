@@ -25,14 +25,17 @@ impl State {
             RestoreOrder::Merged { number, summary } => {
                 self.restore_stage_done(at, service, *number, RestoreStage::Merging, false, summary)
             }
-            RestoreOrder::Trouble { number, why, never_kept } => match self.restores.get_mut(service) {
-                Some(restore) if restore.number == *number => {
-                    restore.trouble.clone_from(why);
-                    restore.never_kept = *never_kept;
-                    Ok(Outcome::Done)
+            RestoreOrder::Trouble { number, why, never_kept, obstacle } => {
+                match self.restores.get_mut(service) {
+                    Some(restore) if restore.number == *number => {
+                        restore.trouble.clone_from(why);
+                        restore.never_kept = *never_kept;
+                        restore.obstacle.clone_from(obstacle);
+                        Ok(Outcome::Done)
+                    }
+                    _ => stale(format!("that restore of {service} is over")),
                 }
-                _ => stale(format!("that restore of {service} is over")),
-            },
+            }
             RestoreOrder::Chosen { number, source } => match self.restores.get_mut(service) {
                 Some(restore) if restore.number == *number && restore.stage.is_before_the_swap() => {
                     restore.source = Some(source.clone());
@@ -41,12 +44,28 @@ impl State {
                 _ => stale(format!("that restore of {service} is over, or at another stage")),
             },
             RestoreOrder::Impossible { number, why } => {
-                self.end_impossible_restore(at, service, *number, why)
+                self.end_fetching_restore(service, *number)?;
+                let text = format!("the restore of {service} ended and has changed nothing: {why}");
+                self.record_event(at, Weight::Mail, &impossible_event_key(service), text);
+                Ok(Outcome::Done)
+            }
+            RestoreOrder::NothingMissing { number, summary } => {
+                self.end_fetching_restore(service, *number)?;
+                self.record_event(at, Weight::Mail, &event_key(service), format!("{service}: {summary}"));
+                Ok(Outcome::Done)
+            }
+            RestoreOrder::Checked { number, verdict } => {
+                self.apply_backup_verdict(at, service, *number, verdict)
             }
         }
     }
 
-    fn begin_restore(&mut self, at: UnixMs, service: &ServiceName, wish: &RestoreOptions) -> Applied {
+    pub(super) fn begin_restore(
+        &mut self,
+        at: UnixMs,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+    ) -> Applied {
         if !self.spec().is_some_and(|s| s.services.contains_key(service)) {
             return refuse(self.unknown_service(service));
         }
@@ -77,6 +96,16 @@ impl State {
         if held && wish.path.is_some() {
             return invalid(format!("{service} has no data yet to merge with: restore all of it first"));
         }
+        if let Some(index) = self.backup_check_index(service) {
+            if wish.path.is_some() {
+                return advise(
+                    format!("{service} is held, because a backup may be newer than its replica"),
+                    ": ",
+                    "decide that first, as `thermidor status` says",
+                );
+            }
+            self.backup_checks[index].question = None;
+        }
         // For a service that waits for its data this is the time since when it has had nothing that could be backed up.
         let begun_ms = known.filter(|_| held).map_or(at, |r| r.begun_ms);
         self.restores_begun += 1;
@@ -92,6 +121,9 @@ impl State {
     }
 
     fn cancel_restore(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
+        if self.backup_check(service).is_some() {
+            return self.waive_backup_check(at, service);
+        }
         match self.restores.get(service).map(|r| (r.stage, (r.begun_ms, r.never_kept))) {
             Some((RestoreStage::Filling { held: true }, (lost_ms, never_kept))) => {
                 self.restores.remove(service);
@@ -129,20 +161,12 @@ impl State {
     }
 
     /// A service that waits for its data goes on waiting: only a person may start it without.
-    fn end_impossible_restore(
-        &mut self,
-        at: UnixMs,
-        service: &ServiceName,
-        number: u64,
-        why: &str,
-    ) -> Applied {
+    fn end_fetching_restore(&mut self, service: &ServiceName, number: u64) -> Applied {
         let stage = self.restores.get(service).filter(|restore| restore.number == number).map(|r| r.stage);
         if stage != Some(RestoreStage::Filling { held: false }) {
             return stale(format!("that restore of {service} is over, or at another stage"));
         }
         self.restores.remove(service);
-        let text = format!("the restore of {service} ended and has changed nothing: {why}");
-        self.record_event(at, Weight::Mail, &impossible_event_key(service), text);
         Ok(Outcome::Done)
     }
 
@@ -191,6 +215,7 @@ impl State {
         let remarks = remarks.fold(String::new(), |all, remark| all + ". " + remark);
         let source = source.map(|source| format!(" (from {source})")).unwrap_or_default();
         restore.trouble.clear();
+        restore.obstacle = None;
         restore.is_since |= stage.is_before_the_swap() && earlier;
         let (next, words) = match stage {
             RestoreStage::Filling { .. } if merges => (Some(RestoreStage::Merging), None),
@@ -216,6 +241,10 @@ impl State {
                     self.unrestored.remove(service);
                 }
             }
+        }
+        // The swap holds the service from here on.
+        if next == Some(RestoreStage::Swapping) {
+            self.end_backup_check(at, service, true);
         }
         if let Some(words) = words {
             self.record_event(

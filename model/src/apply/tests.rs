@@ -338,7 +338,7 @@ fn a_rescue_raises_the_generation_and_keeps_members_with_the_only_data() {
     home.refuses(Command::RaiseGeneration { generation_was: 1, remain: vec![2] }, "generation is 2");
     let (epoch, set_was) = (home.0.volumes[&box_volume()].epoch, home.set());
     assert!(matches!(
-        home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2 }),
+        home.apply(Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: None }),
         Outcome::Set(_)
     ));
     let replicas = &home.0.volumes[&box_volume()].replicas;
@@ -434,8 +434,13 @@ fn a_shared_folder_stays_in_sync_on_all_radiators_after_a_failover() {
     let other = declare(&home.0, spec(VolumeDriver::Local));
     home.refuses(other, "can't become on one radiator only");
     let volume = &home.0.volumes[&box_volume()];
-    let promote =
-        Command::Promote { volume: box_volume(), epoch: volume.epoch, set_was: volume.set_version, node: 3 };
+    let promote = Command::Promote {
+        volume: box_volume(),
+        epoch: volume.epoch,
+        set_was: volume.set_version,
+        node: 3,
+        positions: None,
+    };
     home.refuses(promote, "no older replica");
 }
 
@@ -460,8 +465,13 @@ fn a_replica_with_later_writes_is_kept_until_a_person_decides() {
     home.apply(passed_over(&home));
     home.apply(passed_over(&home));
     assert_eq!((mails(&home), home.set()), (1, set), "told once, and the set is as it was");
-    let promote =
-        |home: &TestHome, node| Command::Promote { volume: box_volume(), epoch, set_was: home.set(), node };
+    let promote = |home: &TestHome, node| Command::Promote {
+        volume: box_volume(),
+        epoch,
+        set_was: home.set(),
+        node,
+        positions: None,
+    };
     home.refuses(promote(&home, 2), "is active");
     assert!(matches!(home.apply(promote(&home, 1)), Outcome::Set(_)), "a person goes on without it");
     assert_eq!(
@@ -480,7 +490,13 @@ fn a_promotion_reports_where_the_later_writes_are() {
     home.activate(0, 1, ActivationReason::Start);
     home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: "so".into() });
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
-    home.apply(Command::Promote { volume: box_volume(), epoch: 1, set_was: home.set(), node: 2 });
+    home.apply(Command::Promote {
+        volume: box_volume(),
+        epoch: 1,
+        set_was: home.set(),
+        node: 2,
+        positions: None,
+    });
     let said = &home.0.events.back().unwrap().text;
     let words = "later writes are lost; a later copy stays in the data folder of salon \
                  (`volumes/box/image.0000000000000001.aside`), ";
@@ -546,7 +562,13 @@ fn deleting_a_volume_also_deletes_images_left_by_a_promotion() {
         home.activate(0, 1, ActivationReason::Start);
         home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: "so".into() });
         home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
-        home.apply(Command::Promote { volume: box_volume(), epoch: 1, set_was: home.set(), node: 2 });
+        home.apply(Command::Promote {
+            volume: box_volume(),
+            epoch: 1,
+            set_was: home.set(),
+            node: 2,
+            positions: None,
+        });
         home.0.spare_images.iter().map(|r| r.node).collect::<Vec<_>>()
     };
     assert_eq!(promoted(2), [1, 3]);

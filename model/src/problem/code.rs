@@ -110,6 +110,8 @@ crate::open_enum! {
         FriendUnreachable = "friend-unreachable",
         NotifyFails = "notify-fails",
         RestoreStuck = "restore-stuck",
+        /// After a rescue or a promotion, a person has to choose between a replica and a backup.
+        BackupMayBeNewer = "backup-may-be-newer",
         /// `place:` allows fewer radiators than a volume has `replicas`.
         CopiesWithoutPlace = "copies-without-place",
         /// YaCy's crawler can't be steered, can't go on, or has found nothing at a site.
@@ -169,6 +171,7 @@ impl ProblemCode {
             | SiteFailing
             | ServiceEnded
             | VolumeDamaged
+            | BackupMayBeNewer
             | PartUnwell
             | DeviceMissing
             | AddressMissing

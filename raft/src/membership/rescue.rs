@@ -20,15 +20,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file;
+use thermidor_model::apply::Survivor;
+use thermidor_model::replica::Position;
 use thermidor_model::state::FEATURE_LEVEL;
-use thermidor_model::{Command, NodeId, Outcome, Proposal};
+use thermidor_model::{Command, NodeId, Outcome, Proposal, VolumeName};
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct RescueOptions {
     /// The data folder of the radiator that continues the home; its daemon must not run.
     pub data: PathBuf,
     /// A person has confirmed that every other member is unplugged for good.
     pub confirmed: bool,
+    /// Where its replicas are.
+    pub positions: BTreeMap<VolumeName, Position>,
+    /// Whether the leader has confirmed its state moments ago.
+    pub heard_leader_lately: bool,
 }
 
 /// The result of a rescue.
@@ -45,6 +51,8 @@ pub struct RescueReport {
     pub uncertain: u64,
     /// Whether the home has a mail service whose replica may be behind.
     pub has_mail: bool,
+    /// The services that are held until it is known that no backup is newer.
+    pub held: Vec<String>,
     /// The friends, who must confirm the new generation, each with the home's name there.
     pub friends: Vec<(String, String)>,
 }
@@ -118,6 +126,13 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
     if let Outcome::Refused(why) = Arc::make_mut(&mut stored.state).apply(&proposal) {
         return Err(RescueError::Refused(why.to_string()));
     }
+    let survivor = Survivor {
+        node: me,
+        positions: options.positions.clone(),
+        heard_leader_lately: options.heard_leader_lately && !before.is_powered_off(me),
+        was_only_voter: stored.membership.voter_ids().eq([me]),
+    };
+    Arc::make_mut(&mut stored.state).check_backups_after_rescue(proposal.at_ms, &survivor);
     let generation = stored.state.generation;
     make_only_member(&mut stored, me, vote.map_or(0, |vote| vote.leader_id.term));
 
@@ -141,8 +156,10 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
     let after = &stored.state.members;
     let (kept, gone): (Vec<NodeId>, Vec<NodeId>) =
         before.members.keys().filter(|id| **id != me).partition(|id| after.contains_key(id));
+    let held = before.services.keys().filter(|service| stored.state.backup_check(service).is_some());
     Ok(RescueReport {
         generation,
+        held: held.map(ToString::to_string).collect(),
         later: gone.iter().filter_map(|id| before.may_have_later_writes(*id)).collect(),
         gone: gone.iter().map(name_of).collect(),
         kept: kept.iter().map(name_of).collect(),

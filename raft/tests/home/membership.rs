@@ -266,9 +266,12 @@ async fn after_a_rescue_the_other_members_learn_the_new_generation() {
         dirs
     };
     let data = dirs[2].path().join("data");
-    let unconfirmed = rescue(&RescueOptions { data: data.clone(), confirmed: false }).await.unwrap_err();
+    let unconfirmed = rescue(&RescueOptions { data: data.clone(), confirmed: false, ..Default::default() })
+        .await
+        .unwrap_err();
     assert!(matches!(&unconfirmed, RescueError::Unconfirmed(who) if who.contains("salon")), "{unconfirmed}");
-    let report = rescue(&RescueOptions { data: data.clone(), confirmed: true }).await.unwrap();
+    let report =
+        rescue(&RescueOptions { data: data.clone(), confirmed: true, ..Default::default() }).await.unwrap();
     assert_eq!(report.generation, 2);
     assert_eq!(report.gone, ["salon", "bureau"]);
 

@@ -14,6 +14,7 @@ pub mod format;
 pub mod friends;
 pub mod history;
 pub mod jobs;
+pub mod leader_contact;
 pub mod leader_view;
 pub mod mail;
 pub mod notify;

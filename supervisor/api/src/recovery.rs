@@ -182,7 +182,7 @@ pub fn restore_lines(state: &State) -> Vec<RestoreLine> {
         service: service.to_string(),
         from: restore.wish.from.as_ref().map(ToString::to_string),
         begun_ms: restore.begun_ms,
-        state: words_of(restore).into(),
+        state: words_of(restore, state.blocked_by_restore(service).is_some()).into(),
         held: restore.stage.holds(),
         waits_for_a_person: restore.stage == RestoreStage::Swapped,
         undone: restore.is_undone(),
@@ -197,10 +197,10 @@ pub fn restore_lines(state: &State) -> Vec<RestoreLine> {
     state.restores.iter().filter(|(service, _)| state.services.contains_key(*service)).map(line).collect()
 }
 
-fn words_of(restore: &Restore) -> &'static str {
+fn words_of(restore: &Restore, is_held: bool) -> &'static str {
     match restore.stage {
-        RestoreStage::Filling { held: true } => "copying files; the service starts when they are complete",
-        RestoreStage::Filling { held: false } => "copying files; the service keeps running",
+        RestoreStage::Filling { .. } if is_held => "copying files; the service starts when they are complete",
+        RestoreStage::Filling { .. } => "copying files; the service keeps running",
         RestoreStage::Merging => "merging the files with the current ones",
         RestoreStage::Swapping => "replacing the current files",
         RestoreStage::Swapped if restore.is_undone() => {

@@ -83,6 +83,8 @@ enum CliCommand {
         yes: bool,
     },
     /// Continue alone after most radiators are lost for good.
+    ///
+    /// If a backup is newer than this radiator's replica, it is restored before the service starts.
     Rescue {
         /// Confirm that the other members are unplugged and will not return as they were.
         #[arg(long)]

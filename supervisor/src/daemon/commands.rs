@@ -178,7 +178,10 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(repair::ask_active(node, &state, &volume, begin).await?)
         }
         Request::Promote { volume, radiator, reply } => {
-            let command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
+            let mut command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
+            if let Command::Promote { volume, node: holder, positions, .. } = &mut command {
+                *positions = Some(restores::positions_for_promotion(node, &state, volume, *holder).await?);
+            }
             reply.with(propose(command).await?)
         }
         Request::Apply { revision_was, mut text, mut spec, keep_overrides, mut contexts, sources, reply } => {
@@ -439,7 +442,7 @@ fn promote(
              complete replica is on {others}: turn that on again, or restore the service from its backup"
         )));
     }
-    Ok(Command::Promote { epoch: v.epoch, set_was: v.set_version, volume, node })
+    Ok(Command::Promote { epoch: v.epoch, set_was: v.set_version, volume, node, positions: None })
 }
 
 #[cfg(test)]

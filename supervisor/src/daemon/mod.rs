@@ -185,7 +185,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
 
 /// The requests that this member answers for others, besides consensus.
 fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handler> {
-    use thermidor_friends::restores::ShowProgress;
+    use thermidor_friends::restores::{ShowPositions, ShowProgress};
     use thermidor_heat::energy::ShowLedger;
     use thermidor_heat::sensor::trial::ShowSensors;
     use thermidor_radiator::leader::ShowView;
@@ -201,6 +201,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         .with(|c, _, ask| async move { thermidor_friends::places::answer(&c.node, ask).await })
         .with(|c, _, ask| async move { c.backups.holds.answer(ask).await })
         .with(|c, _, ask: ShowProgress| async move { unfailing(restores::answer(&c.restores, &ask)) })
+        .with(|c, _, ask: ShowPositions| async move { ask.answer(c.paths.clone()).await })
         .with(|c, _, ask| async move { friends::answer(&c.paths, ask).await })
         .with(|c, from, ask| async move { c.upgrades().answer(from, ask).await })
         .with(|c, _, ask| async move { c.build_contexts.answer_read(ask).await })

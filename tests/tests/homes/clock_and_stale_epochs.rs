@@ -142,7 +142,7 @@ fn orders(then: &State) -> Vec<Command> {
         Command::RemoveReplica { volume: volume.clone(), set_was, node: other },
         Command::JoinSet { volume: volume.clone(), epoch, set_was, node: other, id: v.replicas[&other] },
         Command::DropFromSet { volume: volume.clone(), epoch, set_was, node: other, passed_over_at: None },
-        Command::Promote { volume, epoch, set_was, node: other },
+        Command::Promote { volume, epoch, set_was, node: other, positions: None },
         Command::HoldAddress { epoch_was: then.address.epoch, to: Some(other) },
         Command::Declare {
             revision_was: then.declared.as_ref().map_or(0, |d| d.revision),

@@ -37,6 +37,7 @@ mod search;
 mod shrinking_home;
 mod spread_backup;
 mod summer;
+mod summer_rescue;
 mod superseded_home;
 mod taken_port;
 mod tutorial;

@@ -42,6 +42,8 @@ pub struct Reader {
     index: Arc<Index>,
     /// Folder for index files and for packs with folders, encrypted as they are in the vault.
     cache: PathBuf,
+    /// Further repositories, for the blobs that this one lacks.
+    others: Vec<Reader>,
 }
 
 impl Reader {
@@ -55,9 +57,21 @@ impl Reader {
         let key = MasterKey::parse(master_key);
         let key = Arc::new(key.ok_or_else(|| ResticError::Unreadable("it printed no master key".into()))?);
         let (repository, cache) = (repository.clone(), cache.to_owned());
-        let empty = Self { repository, patience, key, index: Arc::default(), cache };
+        let empty = Self { repository, patience, key, index: Arc::default(), cache, others: Vec::new() };
         let index = empty.on_own_thread(ReadSession::load_index).await?;
         Ok(Self { index: Arc::new(index), ..empty })
+    }
+
+    /// Reads several repositories as one. A blob has the same name in each of them.
+    pub fn joined(self, others: Vec<Self>) -> Self {
+        Self { others, ..self }
+    }
+
+    fn session(&self, wanted: &watch::Receiver<()>) -> ReadSession {
+        let (repository, patience) = (self.repository.clone(), self.patience);
+        let route = Route { repository, patience, runtime: Handle::current(), wanted: wanted.clone() };
+        let others = self.others.iter().map(|other| other.session(wanted)).collect();
+        ReadSession { reader: self.clone(), route, connection: Connection::default(), others }
     }
 
     /// Does work that blocks on a thread of normal priority. If the future is dropped, the work's next read fails.
@@ -66,9 +80,7 @@ impl Reader {
         work: impl FnOnce(&mut ReadSession) -> Result<T, ResticError> + Send + 'static,
     ) -> Result<T, ResticError> {
         let (_wanted_while_this_lives, wanted) = watch::channel(());
-        let (repository, patience) = (self.repository.clone(), self.patience);
-        let route = Route { repository, patience, runtime: Handle::current(), wanted };
-        let mut session = ReadSession { reader: self.clone(), route, connection: Connection::default() };
+        let mut session = self.session(&wanted);
         let (send, result) = oneshot::channel();
         let started = std::thread::Builder::new().name("restore".into()).spawn(move || {
             // On Linux this concerns the calling thread only, and those that it starts.
@@ -90,17 +102,26 @@ pub(crate) struct ReadSession {
     reader: Reader,
     route: Route,
     connection: Connection,
+    others: Vec<ReadSession>,
 }
 
 impl ReadSession {
     /// The same for another thread.
     pub fn another(&self) -> Self {
-        Self { reader: self.reader.clone(), route: self.route.clone(), connection: Connection::default() }
+        let others = self.others.iter().map(Self::another).collect();
+        Self {
+            reader: self.reader.clone(),
+            route: self.route.clone(),
+            connection: Connection::default(),
+            others,
+        }
     }
 
     /// How many downloads should run at the same time. Each needs memory for its largest blob.
     pub fn downloads_at_once(&self) -> usize {
-        if self.route.repository.folder.is_spread() { crate::spread::READS_AT_ONCE } else { CONNECTIONS }
+        let is_spread = self.route.repository.folder.is_spread();
+        let own = if is_spread { crate::spread::READS_AT_ONCE } else { CONNECTIONS };
+        self.others.iter().map(Self::downloads_at_once).fold(own, usize::min)
     }
 
     /// Fails once the result is no longer needed.
@@ -110,7 +131,9 @@ impl ReadSession {
 
     /// Where a blob is stored.
     pub fn locate(&self, id: BlobName) -> Result<Location, ResticError> {
-        self.reader.index.copies(id).first().copied().ok_or_else(|| not_indexed(id))
+        let mut all = std::iter::once(self).chain(&self.others);
+        all.find_map(|session| session.reader.index.copies(id).first().copied())
+            .ok_or_else(|| not_indexed(id))
     }
 
     /// The entries of a folder.
@@ -132,7 +155,7 @@ impl ReadSession {
     pub fn blob(&mut self, id: BlobName) -> Result<Vec<u8>, ResticError> {
         self.any_copy(id, |session, location| {
             let mut found = Vec::new();
-            session.blobs(&[*location], |_, content| {
+            session.own_blobs(&[*location], |_, content| {
                 found = content;
                 Ok(())
             })?;
@@ -143,6 +166,31 @@ impl ReadSession {
     /// Downloads blobs of one pack with one request, and passes on the position in `run` and the content of each. They
     /// must be in the order of their offsets and must not overlap.
     pub fn blobs(
+        &mut self,
+        run: &[Location],
+        mut each: impl FnMut(usize, Vec<u8>) -> Result<(), ResticError>,
+    ) -> Result<(), ResticError> {
+        // Each repository numbers its packs for itself, so a run may have blobs of several.
+        let has = |session: &Self, blob: &Location| session.reader.index.copies(blob.id).contains(blob);
+        let holder = |blob: &Location| {
+            if has(self, blob) { None } else { self.others.iter().position(|other| has(other, blob)) }
+        };
+        let parts = run.chunk_by(|one, next| holder(one) == holder(next));
+        let parts: Vec<_> = parts.map(|part| (holder(&part[0]), part)).collect();
+
+        let mut done = 0;
+        for (holder, part) in parts {
+            let session = match holder {
+                Some(other) => &mut self.others[other],
+                None => &mut *self,
+            };
+            session.own_blobs(part, |position, content| each(done + position, content))?;
+            done += part.len();
+        }
+        Ok(())
+    }
+
+    fn own_blobs(
         &mut self,
         run: &[Location],
         mut each: impl FnMut(usize, Vec<u8>) -> Result<(), ResticError>,
@@ -170,6 +218,14 @@ impl ReadSession {
             match read(self, location) {
                 Err(error @ ResticError::Damaged(_)) => damage = error,
                 done => return done,
+            }
+        }
+        for other in &mut self.others {
+            for location in other.reader.index.clone().copies(id) {
+                match read(other, location) {
+                    Err(error @ ResticError::Damaged(_)) => damage = error,
+                    done => return done,
+                }
             }
         }
         Err(damage)

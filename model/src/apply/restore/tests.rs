@@ -115,7 +115,12 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
     order(&mut state, RestoreOrder::Begin { wish: wish(None) });
     order(
         &mut state,
-        RestoreOrder::Trouble { number: 1, why: "alice does not answer".into(), never_kept: false },
+        RestoreOrder::Trouble {
+            number: 1,
+            why: "alice does not answer".into(),
+            never_kept: false,
+            obstacle: None,
+        },
     );
     assert_eq!(state.restores[&mail()].trouble, "alice does not answer");
     order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
@@ -124,7 +129,10 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
     let late = RestoreOrder::Done { number: 1, stage: RestoreStage::Filling { held: false }, earlier: false };
     refused(order(&mut state, late), "another stage");
     refused(
-        order(&mut state, RestoreOrder::Trouble { number: 1, why: "late".into(), never_kept: false }),
+        order(
+            &mut state,
+            RestoreOrder::Trouble { number: 1, why: "late".into(), never_kept: false, obstacle: None },
+        ),
         "over",
     );
     order(&mut state, RestoreOrder::Cancel);
@@ -322,7 +330,7 @@ fn a_backup_made_after_the_loss_does_not_count_as_earlier_data() {
 fn a_service_that_was_never_backed_up_does_not_wait_for_a_restore() {
     let mut state = held();
     let why = "nobody keeps it".to_owned();
-    order(&mut state, RestoreOrder::Trouble { number: 1, why, never_kept: true });
+    order(&mut state, RestoreOrder::Trouble { number: 1, why, never_kept: true, obstacle: None });
     order(&mut state, RestoreOrder::Cancel);
     assert!(state.unrestored.is_empty() && state.blocked_by_restore(&mail()).is_none());
     assert!(state.events.back().unwrap().text.contains("no friend has ever kept a backup of it"));

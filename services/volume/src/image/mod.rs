@@ -10,6 +10,7 @@ mod fill_ahead;
 pub mod header;
 mod length;
 pub(crate) mod open;
+pub mod position;
 pub mod queued_copies;
 pub mod reuse;
 mod unreadable;

@@ -83,6 +83,19 @@ pub enum Deed {
     UndoRestore {
         service: ServiceName,
     },
+    /// Deletes the files that a restore has set aside.
+    KeepRestore {
+        service: ServiceName,
+    },
+    /// A service that is held after a rescue or a promotion then starts on its replica.
+    CancelRestore {
+        service: ServiceName,
+    },
+    /// Replaces all files of a service with those of a backup.
+    RestoreSnapshot {
+        service: ServiceName,
+        snapshot: String,
+    },
     CheckMail {
         service: ServiceName,
     },
@@ -218,6 +231,12 @@ impl Deed {
                 format!("restore {service} --yes")
             }
             Self::UndoRestore { service } => format!("restore {service} --undo --yes"),
+            Self::KeepRestore { service } => format!("restore {service} --keep --yes"),
+            Self::CancelRestore { service } => format!("restore {service} --cancel --yes"),
+            Self::RestoreSnapshot { service, snapshot } => {
+                option = Some(("snapshot", snapshot));
+                format!("restore {service} --yes")
+            }
             Self::CheckMail { service } => format!("{} check", mail(service)),
             Self::RetryQueue { service } => format!("{} queue retry", mail(service)),
             Self::ShowImports { service, account } => {

@@ -6,8 +6,10 @@ use crate::status::{AccountLine, HomeStatus};
 use crate::verdict::{Condition, Level, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use thermidor_model::backup_check::Question;
 use thermidor_model::backup_days::DAYS_SHOWN;
 use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::restore::Obstacle;
 use thermidor_model::spec::web_types::published;
 use thermidor_model::spec::{ComfortSpec, HomeSpec, PageSpec, RecipeSpec, ServiceSpec, WEB_HTTPS};
 use thermidor_model::{ServiceName, State};
@@ -31,6 +33,10 @@ pub struct HomeView {
     /// The places and friends that take backups. Empty for the family.
     pub backup_places: Vec<HomeName>,
     pub services_with_data: Vec<ServiceName>,
+    /// The restores that can still be cancelled. Empty for the family.
+    pub pending_restores: BTreeMap<ServiceName, PendingRestore>,
+    /// Why services are held after a rescue or a promotion. Empty for the family.
+    pub backup_questions: BTreeMap<ServiceName, Question>,
     /// When the certificate of each mail service expires, unless the home signs it itself.
     pub certificates_end_ms: BTreeMap<String, UnixMs>,
     /// Whether somebody is told of problems.
@@ -74,6 +80,15 @@ pub struct BackupRow {
     pub line: BackupLine,
     /// Whether one was made on each of the last days; `None` before the first that the home has noted.
     pub days: [Option<bool>; DAYS_SHOWN],
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PendingRestore {
+    /// A mailbox, a path in the container, or all files.
+    pub part: String,
+    pub obstacle: Option<Obstacle>,
+    /// Whether its service is held on an older replica meanwhile.
+    pub replaces_replica: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -165,7 +180,10 @@ impl HomeView {
             Some((name.to_string(), thermidor_services::recipe::certificate::ends_ms(chain).ok()?))
         });
         let places = state.friends_and_places().filter(|name| state.takes_backups(name));
+        let may_inspect = viewer.has(super::Right::Inspect);
         Self {
+            pending_restores: if may_inspect { pending_restores(state) } else { BTreeMap::new() },
+            backup_questions: if may_inspect { backup_questions(state) } else { BTreeMap::new() },
             backup_places: places.filter(|_| viewer.has(super::Right::Inspect)).cloned().collect(),
             services_with_data: spec.into_iter().flat_map(|it| it.services_with_data()).cloned().collect(),
             backups: if viewer.has(super::Right::Inspect) { backup_rows(state, now_ms) } else { Vec::new() },
@@ -185,6 +203,25 @@ impl HomeView {
     pub fn glance(&self) -> HomeGlance {
         HomeGlance::of(&self.status, &self.apps, self.now_ms)
     }
+}
+
+fn pending_restores(state: &State) -> BTreeMap<ServiceName, PendingRestore> {
+    let pending = |service: &ServiceName| {
+        let restore = state.restores.get(service).filter(|restore| restore.stage.is_before_the_swap())?;
+        let pending = PendingRestore {
+            part: state.restored_part(service, &restore.wish),
+            obstacle: restore.obstacle.clone(),
+            replaces_replica: state.backup_check(service).is_some(),
+        };
+        Some((service.clone(), pending))
+    };
+    state.services.keys().filter_map(pending).collect()
+}
+
+fn backup_questions(state: &State) -> BTreeMap<ServiceName, Question> {
+    let question =
+        |service: &ServiceName| Some((service.clone(), state.backup_check(service)?.question.clone()?));
+    state.services.keys().filter_map(question).collect()
 }
 
 /// The backups that home.yaml asks for, and that of the home itself.

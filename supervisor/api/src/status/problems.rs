@@ -44,6 +44,7 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
     all.extend(state.volumes.iter().filter_map(|(name, volume)| behind::warning(state, name, volume)));
     all.extend(state.volumes.iter().filter_map(|(name, volume)| behind::without_place(state, name, volume)));
     all.extend(home.restores.iter().filter_map(stuck));
+    all.extend(state.backup_check_problems());
     let small_disks = leader.into_iter().flat_map(|leader| &leader.small_disks);
     all.extend(small_disks.map(|text| Problem::new(ProblemCode::DiskTooSmall, text)));
     all.extend(of_services(state, leader, &home.services));

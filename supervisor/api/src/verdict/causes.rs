@@ -60,6 +60,7 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
         | (PartUnwell | ServiceEnded, ClientsUnseen)
         | (DataAwaited, PortBlocked)
         | (PortBlocked, ServiceSick) => same_services(),
+        (BackupMayBeNewer, _) => rank(effect).is_some() && same_services(),
         (VolumeDamaged | VolumeFull | RestoreStuck | DataAwaited | FolderAwaited | DeviceMissing, _) => {
             rank(effect).is_some() && same_services()
         }

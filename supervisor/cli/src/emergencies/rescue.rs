@@ -2,13 +2,22 @@
 
 use crate::arguments::{refused, runtime};
 use crate::backups::restore::mail_devices::before_loss;
-use thermidor_api::{CommandError, client, refusal, request};
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use thermidor_api::{CommandError, client, leader_contact, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::VolumeName;
+use thermidor_model::replica::Position;
 use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::image::position::read_position;
 
 pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandError> {
-    let options = thermidor_raft::RescueOptions { data: paths.data.clone(), confirmed: others_are_unplugged };
+    let options = thermidor_raft::RescueOptions {
+        data: paths.data.clone(),
+        confirmed: others_are_unplugged,
+        positions: replica_positions(paths),
+        heard_leader_lately: leader_contact::is_recent(paths).map_err(refused)?,
+    };
     let runtime = runtime()?;
     let report = match runtime.block_on(thermidor_raft::rescue(&options)) {
         Err(thermidor_raft::RescueError::Unconfirmed(others)) if others.is_empty() => {
@@ -37,11 +46,14 @@ pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandEr
              `thermidor volume promote`."
         );
     }
+    if !report.held.is_empty() {
+        eprintln!("{}", held_text(&report.held.join(", ")));
+    }
     for later in &report.later {
         eprintln!("warning: {later}");
     }
     if report.has_mail {
-        eprintln!("warning: {}", before_loss("this radiator's replica"));
+        eprintln!("warning: {}", before_loss("this radiator's replica and the last backup"));
     }
     if report.uncertain > 0 {
         eprintln!(
@@ -58,10 +70,37 @@ pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandEr
     Ok(())
 }
 
+/// What happens next to services that go on from a replica which may be old.
+pub(crate) fn held_text(services: &str) -> String {
+    format!(
+        "Before it starts {services}, the home asks its places and friends, so connect your backup disks. A newer \
+         backup is restored, and the replica's files are set aside. `thermidor status` shows if you have to decide."
+    )
+}
+
+/// The volumes that have a folder here.
+fn volumes(paths: &Paths) -> impl Iterator<Item = VolumeName> {
+    let folders = std::fs::read_dir(paths.data.join("volumes")).into_iter().flatten().flatten();
+    folders.filter_map(|folder| VolumeName::new(folder.file_name().to_str()?).ok())
+}
+
+/// A replica that is left out counts as empty, so that any backup is newer.
+fn replica_positions(paths: &Paths) -> BTreeMap<VolumeName, Position> {
+    let mut positions = BTreeMap::new();
+    for volume in volumes(paths) {
+        match read_position(&paths.volume(volume.as_str())) {
+            Ok(position) => positions.extend([(volume, position)]),
+            // A plain folder has no image.
+            Err(e) if e.kind() == ErrorKind::NotFound => {}
+            Err(e) => eprintln!("warning: can't read the image of volume {volume}: {e}"),
+        }
+    }
+    positions
+}
+
 /// Stops the volume processes, which know only the old generation: the daemon starts them again.
 async fn end_volumes(paths: &Paths) {
-    let folders = std::fs::read_dir(paths.data.join("volumes")).into_iter().flatten().flatten();
-    for volume in folders.filter_map(|f| VolumeName::new(f.file_name().to_str()?).ok()) {
+    for volume in volumes(paths) {
         match VolumeControl::new(&paths.run, volume.clone()).quit().await {
             Ok(()) | Err(ControlError::Absent { .. }) => {}
             Err(e) => eprintln!("warning: can't stop the process of volume {volume}, stop it by hand: {e}"),

@@ -1,14 +1,16 @@
 //! `thermidor page-deed`: carries out what a button of the web page stands for.
 
 use crate::arguments::{refused, usage_error};
+use crate::backups::restore::from_page;
 use crate::change::add::{backup, store_page};
 use crate::change::{edit, notify};
 use crate::mail::accounts;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use thermidor_api::CommandError;
 use thermidor_api::page::deed::Deed;
+use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_host::paths::Paths;
+use thermidor_model::restore::RestoreOptions;
 
 /// Standard input is a socket, which brings the deed and takes the result. `run` runs a command line.
 pub fn main(
@@ -30,6 +32,16 @@ pub fn main(
         }
         Deed::AddBackup { service, place } => backup::from_page(paths, &service, &place),
         Deed::SetNtfy { url, token } => notify::set_ntfy(paths, url, token),
+        Deed::Restore { service, path, as_of, deleted_since } => {
+            from_page::restore_part(paths, &service, &path, as_of.as_deref(), deleted_since.as_deref())
+        }
+        Deed::RestoreSnapshot { service, snapshot } => {
+            let wish = RestoreOptions { snapshot: Some(snapshot), ..RestoreOptions::default() };
+            from_page::carry_out(paths, &service, RestoreRequest::Begin { wish })
+        }
+        Deed::UndoRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Undo),
+        Deed::KeepRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Keep),
+        Deed::CancelRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Cancel),
         deed => run(["thermidor".to_owned()].into_iter().chain(deed.arguments()).collect()),
     };
     serde_json::to_writer(&channel, &done).map_err(refused)
@@ -51,7 +63,7 @@ mod tests {
     #[test]
     fn every_deed_is_a_command() {
         let kinds = "target follow-schedule set-mode set-heat off on test-sensors start stop restart move check-update \
-                     add-mail-account add-backup set-ntfy \
+                     add-mail-account add-backup set-ntfy keep-restore cancel-restore restore-snapshot \
                      update undo-update back-up restore undo-restore check-mail retry-queue show-imports \
                      test-notifications doctor revoke edit search-stores show-offer add-app";
         for kind in kinds.split(' ') {
@@ -59,7 +71,7 @@ mod tests {
                 "do": kind, "radiator": "salon", "service": "post", "celsius": 20.5, "until": "2h", "mode": "away",
                 "password": "sesame", "place": "disk", "url": "sesame", "token": "sesame",
                 "on": true, "power_off": true, "path": "-a b", "as_of": "3d", "account": "marie", "who": "-7",
-                "revision": 1, "text": "", "apply": false, "id": "-a", "order": { "id": "notes", "name": "-b" },
+                "snapshot": "0123abcd", "revision": 1, "text": "", "apply": false, "id": "-a", "order": { "id": "notes", "name": "-b" },
             });
             let deed: Deed = serde_json::from_value(all).unwrap();
             assert!(!deed.command().contains("sesame"), "the events show this command");

@@ -72,12 +72,14 @@ pub enum VolumeCommand {
         accept_loss: bool,
     },
     /// Continue with an older replica of a volume after the newer ones are lost for good.
+    ///
+    /// If a backup is newer than that replica, it is restored before the service starts.
     Promote {
         /// Name of the volume.
         name: VolumeName,
         /// Radiator that holds the older replica.
         radiator: RadiatorName,
-        /// Confirm that everything written later is lost.
+        /// Confirm that later writes are lost, unless a backup has them.
         #[arg(long)]
         accept_loss: bool,
     },

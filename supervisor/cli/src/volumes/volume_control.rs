@@ -3,6 +3,7 @@
 use crate::arguments::refused;
 use crate::backups::restore::mail_devices::before_loss;
 use crate::console::output::ensure_confirmed;
+use crate::emergencies::rescue::held_text;
 use std::time::Duration;
 use thermidor_api::format::bytes;
 use thermidor_api::repair::{checked_text, damage_problem, snapshot_problem};
@@ -34,11 +35,11 @@ pub fn promote(
 ) -> Result<(), CommandError> {
     let before: Result<thermidor_model::State, _> = client::ask(paths, request::State);
     if before.as_ref().is_ok_and(|state| state.mail_volumes().any(|of_mail| *of_mail == volume)) {
-        eprintln!("warning: {}", before_loss(&format!("the replica on {radiator}")));
+        eprintln!("warning: {}", before_loss(&format!("the replica on {radiator} and the last backup")));
     }
     if !accept_loss {
         return Err(CommandError::new(format!(
-            "{radiator} holds an older replica of {volume}; everything written later would be lost"
+            "{radiator} holds an older replica of {volume}; later writes that no backup has would be lost"
         ))
         .with_hint(
             "`thermidor events` shows which radiator was in sync last: switch it on. If it is gone for good, add \
@@ -48,6 +49,11 @@ pub fn promote(
     let before = before?;
     client::ask(paths, request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
     eprintln!("{volume} continues with the replica of {radiator}.");
+    if let Some(service) = before.service_of_volume(&volume).filter(|it| before.may_have_backups(it))
+        && before.node(&radiator).is_some_and(|node| !before.volumes[&volume].in_sync.contains(&node))
+    {
+        eprintln!("{}", held_text(service.as_str()));
+    }
     if let Some(left) =
         before.node(&radiator).and_then(|node| before.images_with_missing_writes(&volume, node))
     {

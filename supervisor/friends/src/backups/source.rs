@@ -9,13 +9,16 @@ use futures::future::join_all;
 use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
 use thermidor_model::backup::{BackupMode, Subject};
 use thermidor_model::state::State;
+use thermidor_model::volume_history::VolumePosition;
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
 use thermidor_radiator::volumes::write_back;
 use thermidor_raft::StateWatch;
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::host_path::Folder;
+use thermidor_volume::image::position::read_position;
 
 /// Prefix of the snapshots that backups take: each backup removes those that no other one reads.
 const PREFIX: &str = "backup-";
@@ -28,6 +31,8 @@ pub struct BackupSource {
     pub taken: u64,
     /// Where each volume is read; empty for the home itself.
     pub volumes: Vec<(VolumeName, PathBuf)>,
+    /// Where the replicated ones were.
+    pub positions: Vec<VolumePosition>,
     /// Of its snapshots, and of the folder with its copies.
     name: SnapshotName,
     snapshots: Vec<(VolumeName, VolumeControl)>,
@@ -69,6 +74,7 @@ impl BackupSource {
         Ok(Self {
             taken,
             volumes: Vec::new(),
+            positions: Vec::new(),
             name,
             snapshots: Vec::new(),
             copies: None,
@@ -123,12 +129,15 @@ impl BackupSource {
             Ok(hold) => hold,
             Err(e) => tolerate(e).map(|()| None)?,
         };
+        // Read first, so that a backup never claims a write that it lacks.
+        let positions = self.read_positions(paths, state).await;
         let frozen = self.freeze().await;
         let released = match hold {
             Some(hold) => hold.release(&backups.node).await,
             None => Ok(()),
         };
         frozen?;
+        self.positions = positions?;
         let is_torn = backups.node.state().borrow().has_swapped_since(state, service);
         anyhow::ensure!(!is_torn, "a restore has exchanged the files of {service} meanwhile");
         released.or_else(tolerate)?;
@@ -139,6 +148,17 @@ impl BackupSource {
                 .push((name.clone(), at.with_context(|| format!("mounting the snapshot of {name}"))?));
         }
         Ok(())
+    }
+
+    async fn read_positions(&self, paths: &Paths, state: &State) -> anyhow::Result<Vec<VolumePosition>> {
+        let mut positions = Vec::new();
+        for (name, _) in &self.snapshots {
+            let dir = paths.volume(name.as_str());
+            let position = tokio::task::spawn_blocking(move || read_position(&dir)).await?;
+            let position = position.with_context(|| format!("reading the position of {name}"))?;
+            positions.push(state.volume_position(name, position));
+        }
+        Ok(positions)
     }
 
     /// Takes all snapshots at the same time, and copies the folders if there is a place for that.

@@ -342,6 +342,7 @@ impl JobContext<'_> {
             by: node.id(),
             is_scheduled: !pair.is_requested,
             progress: &pair.progress,
+            positions: &source.positions,
         };
         let mut record = if pair.task == Task::Repair {
             let (record, repaired) = round.repair(&files, was, unix_ms).await;

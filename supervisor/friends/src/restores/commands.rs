@@ -30,6 +30,45 @@ pub(super) fn resolve_options(
     service: &ServiceName,
     wish: RestoreOptions,
 ) -> Result<RestoreOptions, CommandError> {
+    let wish = with_implied_path(state, service, wish)?;
+    match state.fetching_restore(service) {
+        Some(waiting) => in_place_of(state, service, &waiting.wish, wish),
+        None => Ok(wish),
+    }
+}
+
+/// A service has one restore at a time. A waiting one gives way only to the same request, or to one that names a backup
+/// for the same files.
+fn in_place_of(
+    state: &State,
+    service: &ServiceName,
+    waiting: &RestoreOptions,
+    mut wish: RestoreOptions,
+) -> Result<RestoreOptions, CommandError> {
+    let is_same_kind = wish.deleted_since_s.is_some() == waiting.deleted_since_s.is_some();
+    let is_same_part = wish.path == waiting.path && (is_same_kind || !wish.is_open());
+    let replaces_all = wish.path.is_none() && wish.snapshot.is_some();
+    if !is_same_part && !replaces_all {
+        let part = state.restored_part(service, waiting);
+        return Err(CommandError::advised(
+            format!("an earlier restore of {service}, of {part}, has to end or be cancelled first"),
+            ": ",
+            format!("run `thermidor restore {service} --cancel` to give it up"),
+        ));
+    }
+
+    // The waiting one may look further back.
+    if let (Some(since_s), Some(waiting_s)) = (&mut wish.deleted_since_s, waiting.deleted_since_s) {
+        *since_s = waiting_s.min(*since_s);
+    }
+    Ok(wish)
+}
+
+fn with_implied_path(
+    state: &State,
+    service: &ServiceName,
+    wish: RestoreOptions,
+) -> Result<RestoreOptions, CommandError> {
     let mut wish = validate_request(state, service, wish)?;
     if wish.accept_damaged && !state.has(Feature::DamagedRestores) {
         return Err(older_member());

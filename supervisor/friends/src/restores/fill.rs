@@ -5,6 +5,7 @@ use super::Restores;
 use super::damaged_names::{damaged_names, first_names};
 use super::find_snapshot::{MissingPath, SnapshotOffer};
 use super::friend_backups::ReadPurpose;
+use super::obstacles::{NoRoom, NothingMissing};
 use super::plan::RestorePlan;
 use super::progress::report_progress_of;
 use super::stages::{Place, places};
@@ -47,8 +48,7 @@ impl Restores {
         let (offer, mut source) = (&plan.offer, plan.offer.source());
         let has_remarks = state.has(Feature::DamagedRestores);
         if has_remarks {
-            let remark = |friend| format!("The backups at {friend} were not available, and may be newer");
-            source.remarks = offer.absent.iter().map(remark).collect();
+            source.remarks = offer.absences();
         }
         tracing::info!(%service, "restoring from {source}{}", offer.remark());
         if state.has(Feature::RestoreSources) && wanted.source.as_ref() != Some(&source) {
@@ -58,7 +58,7 @@ impl Restores {
         if !wanted.trouble.is_empty() {
             self.tell_restore(
                 service,
-                RestoreOrder::Trouble { number, why: String::new(), never_kept: false },
+                RestoreOrder::Trouble { number, why: String::new(), never_kept: false, obstacle: None },
             )
             .await;
         }
@@ -124,18 +124,8 @@ impl Restores {
             let needed = offer.backups.contents().await?.needed_space(&selection).await;
             let needed = needed.map_err(|e| offer.explain(service, e)).context(place.volume.clone())?;
             if only_deleted && needed.names == 0 {
-                let part = match wish.path == state.mailboxes(service) {
-                    true => "the mailboxes".into(),
-                    false => state.part_at(service, wish.path.as_deref().unwrap_or_default()),
-                };
-                let damaged =
-                    if needed.is_damaged { " Some of them are damaged: try `--from OTHER`." } else { "" };
-                return Err(MissingPath(format!(
-                    "no file is missing from {part}, compared with {}'s backups since that time.{damaged} To look \
-                     further back, give an earlier time",
-                    offer.vault
-                ))
-                .into());
+                let part = state.restored_part(service, wish);
+                return Err(nothing_found(offer, &part, needed.is_damaged));
             }
             if needed.is_damaged && needed.names == 0 {
                 // Not even with --accept-damaged: that would put an empty volume in the place of the present one.
@@ -150,17 +140,41 @@ impl Restores {
             }
             let free = place.run(|root| restore::free_for_restore(root, restore::STAGING)).await?;
             if let Err(short) = restore::check_space(&needed.size, free) {
-                anyhow::bail!(
-                    "{} has no room for both its files and the restored ones: {short}. Raise its `size` in \
-                     home.yaml, or restore into a folder with --to",
-                    place.volume
-                );
+                let volume = &place.volume;
+                let otherwise = match state.backup_check(service) {
+                    Some(_) => format!(
+                        "start {service} on its older replica with `thermidor restore {service} --cancel`"
+                    ),
+                    None => "restore into a folder with --to".into(),
+                };
+                return Err(NoRoom(format!(
+                    "{volume} has no room for both its files and the restored ones: {short}. Raise its `size` in \
+                     home.yaml, or {otherwise}"
+                ))
+                .into());
             }
             self.hidden_staging(state, service, &place).await?;
             fetches.push(VolumeFetch { place, selection, bytes: needed.size.bytes });
         }
         Ok(fetches)
     }
+}
+
+/// The end of a search for deleted files that has found none. That shows that nothing is missing only if all backups could
+/// be read.
+fn nothing_found(offer: &SnapshotOffer, part: &str, is_damaged: bool) -> anyhow::Error {
+    let backups = offer.searched_text().unwrap_or_default();
+    let mut doubts = offer.absences();
+    doubts.extend(is_damaged.then(|| "Some of them are damaged".to_owned()));
+    if doubts.is_empty() {
+        return NothingMissing(format!(
+            "nothing was missing: no file is missing from {part}, compared with {backups} since that time. To look \
+             further back, give an earlier time"
+        ))
+        .into();
+    }
+    MissingPath(format!("{backups} since that time have nothing to add to {part}. {}", doubts.join(". ")))
+        .into()
 }
 
 /// One pass over all volumes. Returns the names of the damaged files that were left out; without `accepts_damage` such a
@@ -206,10 +220,11 @@ async fn not_brought(place: &Place, error: anyhow::Error) -> anyhow::Error {
         Ok(is_full)
     });
     match made_room.await.unwrap_or_else(|e| Err(std::io::Error::other(e))) {
-        Ok(true) => anyhow::anyhow!(
+        Ok(true) => NoRoom(format!(
             "{volume} became full during the restore: the restored files were deleted, and the volume is \
              as it was. Raise its `size` in home.yaml, or restore into a folder with --to"
-        ),
+        ))
+        .into(),
         Ok(false) => error.context(volume.to_string()),
         Err(e) => error.context(format!("{volume}, whose restored files can't be deleted either ({e})")),
     }

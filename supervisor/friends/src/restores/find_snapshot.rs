@@ -2,12 +2,14 @@
 
 mod emptied;
 mod missing_path;
+mod search;
 
 pub use emptied::ChoiceNeeded;
 pub use missing_path::MissingPath;
 
 use super::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
+use super::obstacles::PlacesAway;
 use crate::friends::spread_connection::{connect_to_place, places_of};
 use anyhow::{Context as _, bail};
 use jiff::{SignedDuration, Timestamp};
@@ -54,11 +56,18 @@ pub(super) struct SnapshotOffer {
     last_order: Option<BackupOrder>,
     /// Friends that should have backups too, and did not show them.
     pub absent: Vec<HomeName>,
+    /// The places all of whose backups were searched; none if the newest backup was enough.
+    searched: Vec<HomeName>,
+    /// Whether `backups` are those of all these places.
+    is_joined: bool,
+    /// Whether it was taken because the later backups lack the wanted path.
+    pub is_before_deletion: bool,
     pub backups: FriendBackups,
 }
 
 impl Restores {
-    /// Finds the wanted snapshot: at the friend that is named, else the newest one of all friends. If the home knows of
+    /// Finds the wanted snapshot: at the friend that is named, else the newest one of all friends that has the wanted
+    /// path. For deleted files the offer has the snapshots of all friends. If the home knows of
     /// a newer one that is not available, or cannot know, a person has to choose. While a service waits for what it had
     /// when the home was `lost`, later snapshots do not count: they would contain nothing. If the service started
     /// without that data, a person has to choose between the state before and the one since.
@@ -95,7 +104,7 @@ impl Restores {
             let made = known(friend).and_then(|record| record.made).and_then(timestamp);
             let shown = found.as_ref().map(|offer| offer.as_ref().map(|offer| offer.latest));
             let shown = shown.map_err(|e| format!("{e:#}"));
-            let is_meant = known(friend).is_some() || is_backed_up_to(state, service, friend);
+            let is_meant = state.is_backed_up_to(service, friend);
             let order = known(friend).and_then(|record| record.order);
             let shown_order = found.as_ref().ok().and_then(|offer| offer.as_ref()?.last_order);
             seen.push(FriendSnapshots { friend, made, order, is_meant, shown, shown_order });
@@ -108,17 +117,16 @@ impl Restores {
         });
         let since = since.max_by_key(|snapshot| snapshot.rank(now)).cloned();
         let is_announced = |snapshot: &Snapshot| is_announced(state, service, wish, purpose, snapshot);
-        let best = offers
-            .into_iter()
-            .max_by_key(|offer| (is_announced(&offer.snapshot), !offer.is_since, offer.snapshot.rank(now)));
-        let Some(mut best) = best else { return Err(nothing(service, wish, lost, &seen)) };
+        offers
+            .sort_by_key(|offer| (is_announced(&offer.snapshot), !offer.is_since, offer.snapshot.rank(now)));
+        let Some(mut best) = offers.pop() else { return Err(nothing(service, wish, lost, &seen)) };
         let absent =
             seen.iter().filter(|seen| seen.is_meant && seen.shown.is_err() && wish.snapshot.is_none());
         best.absent = absent.map(|seen| seen.friend.clone()).collect();
         // A restore that goes on is not held up by a friend that has got a backup since, and then went away.
         let goes_on = is_announced(&best.snapshot);
-        // Somebody who names a snapshot knows which one is wanted.
-        if wish.is_open() && !goes_on {
+        // Somebody who names a snapshot knows which one is wanted. Deleted files are only added, from whatever is there.
+        if wish.is_open() && !goes_on && wish.deleted_since_s.is_none() {
             let before = match lost {
                 Some(HomeLoss::Waits(at) | HomeLoss::Began(at)) if !best.is_since => timestamp(at),
                 _ => None,
@@ -128,15 +136,12 @@ impl Restores {
             if !newer.is_empty() {
                 let (newer, vault, time) = (newer.join("; "), &best.vault, seconds(best.snapshot.time));
                 let path = path_option(wish.path.as_ref());
-                let to = match (purpose, wish.deleted_since_s) {
-                    (ReadPurpose::Folder, _) => " --to FOLDER",
-                    (_, Some(_)) => " --deleted-since TIME",
-                    _ => "",
-                };
-                bail!(
+                let to = if purpose == ReadPurpose::Folder { " --to FOLDER" } else { "" };
+                let words = format!(
                     "{newer}. To restore the older backup of {vault}, of {time}, run \
                      `thermidor restore {service} --from {vault}{path}{to}`"
                 );
+                return Err(PlacesAway { places: best.absent, words }.into());
             }
         }
         let is_unsaid = wish.snapshot.is_none() && wish.as_of_s.is_none() && !best.is_since;
@@ -145,6 +150,12 @@ impl Restores {
             && let Some(question) = best.or_since(state, service, wish, since.as_ref(), purpose)
         {
             return Err(question.into());
+        }
+
+        if wish.deleted_since_s.is_some() {
+            best.join(offers);
+        } else if let (Some(path), None, None, None) = (&wish.path, &wish.snapshot, wish.as_of_s, lost) {
+            return best.newest_with(offers, path).await;
         }
         Ok(best)
     }
@@ -225,6 +236,9 @@ impl Restores {
             latest,
             last_order,
             absent: Vec::new(),
+            searched: Vec::new(),
+            is_joined: false,
+            is_before_deletion: false,
             backups,
         }))
     }
@@ -252,14 +266,6 @@ fn end_of_generations_before(state: &State, snapshots: &[Snapshot]) -> UnixMs {
     let earlier =
         snapshots.iter().filter(|s| s.order().is_some_and(|order| order.generation < state.generation));
     earlier.filter_map(|s| UnixMs::try_from(s.time.as_millisecond() + 1).ok()).max().unwrap_or_default()
-}
-
-/// Whether home.yaml declares a backup of the service to that friend.
-fn is_backed_up_to(state: &State, service: &ServiceName, friend: &HomeName) -> bool {
-    let declared = state.declared_service(service);
-    declared
-        .and_then(|spec| spec.backup.as_ref())
-        .is_some_and(|backup| backup.places().any(|place| place == *friend))
 }
 
 /// The error when there is nothing to restore. If no friend has a backup, waiting would never end, so a person is
@@ -319,7 +325,9 @@ fn nothing(
         Err(why) => Some(format!("{}: {why}", seen.friend)),
     });
     let troubles: Vec<String> = troubles.collect();
-    anyhow::anyhow!("no backup of {service} is available: {}", troubles.join("; "))
+    let places = seen.iter().filter(|seen| seen.shown.is_err()).map(|seen| seen.friend.clone()).collect();
+    PlacesAway { places, words: format!("no backup of {service} is available: {}", troubles.join("; ")) }
+        .into()
 }
 
 /// What a friend should have, and what it shows.
@@ -422,8 +430,18 @@ pub(super) fn short_id(snapshot: &Snapshot) -> &str {
     snapshot.id.as_str().get(..8).unwrap_or_default()
 }
 
+/// A backup as the home's state and commands name it.
+pub(super) fn source_of(place: &HomeName, snapshot: &Snapshot) -> RestoreSource {
+    RestoreSource {
+        friend: place.clone(),
+        snapshot: short_id(snapshot).to_owned(),
+        made_ms: snapshot.time.as_millisecond().try_into().unwrap_or_default(),
+        remarks: Vec::new(),
+    }
+}
+
 impl SnapshotOffer {
-    /// A remark for people if a later snapshot was skipped.
+    /// A remark for people if later snapshots were skipped, or could not be seen.
     pub fn remark(&self) -> String {
         let said = |partial: &Snapshot| {
             let (time, id) = (seconds(partial.time), short_id(partial));
@@ -432,7 +450,11 @@ impl SnapshotOffer {
                  `--snapshot {id}`"
             )
         };
-        self.partial.as_ref().map(said).unwrap_or_default()
+        let mut remark = self.partial.as_ref().map(said).unwrap_or_default();
+        if self.is_before_deletion {
+            remark += ", the last one that has it";
+        }
+        self.absences().iter().fold(remark, |remark, absence| remark + ". " + absence)
     }
 
     /// The question for a person whose service started without its earlier data: this snapshot is from before that
@@ -503,13 +525,7 @@ impl SnapshotOffer {
 
     /// The backup as the home's state and commands name it.
     pub fn source(&self) -> RestoreSource {
-        let made_ms = self.snapshot.time.as_millisecond().try_into().unwrap_or_default();
-        RestoreSource {
-            friend: self.vault.clone(),
-            snapshot: short_id(&self.snapshot).to_owned(),
-            made_ms,
-            remarks: Vec::new(),
-        }
+        source_of(&self.vault, &self.snapshot)
     }
 
     /// The size of a path in the snapshot, as far as it can be read: only fetching it fails because of damage.

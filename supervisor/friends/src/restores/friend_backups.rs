@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_backup::restic::{Repository, Restic, ResticError, ResticSettings, Snapshot};
+use thermidor_backup::restic::{Reader, Repository, Restic, ResticError, ResticSettings, Snapshot};
 use thermidor_backup::restore::{Contents, Selection};
 use thermidor_backup::schedule::{FailureEnds, passes};
 use thermidor_backup::vault::{BlobName, Folder, VaultClient};
@@ -56,6 +56,8 @@ pub(super) struct FriendBackups {
     connection: VaultConnection,
     restic: Restic,
     contents: OnceCell<Contents>,
+    /// The backups of other places that were joined to these.
+    others: Vec<FriendBackups>,
 }
 
 impl BackupPlace<'_> {
@@ -134,7 +136,17 @@ impl BackupPlace<'_> {
         // The friend's clock or this one may be behind, hardly both.
         let now = unix_ms().max(clock);
         let (cache, connection, contents) = (cache_for("contents"), connection.clone(), OnceCell::new());
-        Ok(FriendBackups { snapshots, partial, now, cache, repository, connection, restic, contents })
+        Ok(FriendBackups {
+            snapshots,
+            partial,
+            now,
+            cache,
+            repository,
+            connection,
+            restic,
+            contents,
+            others: Vec::new(),
+        })
     }
 
     /// The snapshots that the home has not signed as complete, and the friend's time.
@@ -167,8 +179,19 @@ impl FriendBackups {
         !BlobName::read(snapshot.id.as_str()).is_some_and(|name| self.partial.contains(&name))
     }
 
-    fn last_complete(&self) -> Option<&Snapshot> {
+    pub fn last_complete(&self) -> Option<&Snapshot> {
         self.snapshots.iter().rfind(|snapshot| self.is_complete(snapshot))
+    }
+
+    /// Adds the snapshots of other places, so that all are read as if one repository had them.
+    pub fn join(&mut self, others: Vec<Self>) {
+        for mut other in others {
+            self.snapshots.append(&mut other.snapshots);
+            self.partial.append(&mut other.partial);
+            self.snapshots.sort_by_key(|snapshot| snapshot.rank(self.now));
+            self.others.push(other);
+        }
+        self.contents = OnceCell::new();
     }
 
     /// The folders and files of the snapshots. The first call loads the repository's index.
@@ -178,7 +201,13 @@ impl FriendBackups {
 
     /// The same with the index loaded anew.
     pub async fn read_contents(&self) -> anyhow::Result<Contents> {
-        self.restic.open(&self.repository, &self.cache).await.map(Contents::new).map_err(|e| self.blame(e))
+        let others = futures::future::try_join_all(self.others.iter().map(Self::reader));
+        let (own, others) = tokio::try_join!(self.reader(), others)?;
+        Ok(Contents::new(own.joined(others)))
+    }
+
+    async fn reader(&self) -> anyhow::Result<Reader> {
+        self.restic.open(&self.repository, &self.cache).await.map_err(|e| self.blame(e))
     }
 
     /// An error of reading, with the connection's reason for it.

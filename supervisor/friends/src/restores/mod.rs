@@ -1,6 +1,7 @@
 //! Restores from friends. The applied state says what to do; the radiator on which the service is active does it stage
 //! by stage, and after a failover the next one continues.
 
+mod backup_check;
 mod commands;
 pub(crate) mod counters;
 mod covers;
@@ -10,11 +11,13 @@ mod find_snapshot;
 mod friend_backups;
 mod from_snapshot;
 mod history;
+mod obstacles;
 mod plan;
 mod progress;
 mod stages;
 mod to_folder;
 
+pub use backup_check::{ShowPositions, positions_for_promotion};
 pub use commands::{resolve_request, validate_request};
 pub use covers::{start_covered, uncover_volume};
 pub use progress::{ShowProgress, answer};
@@ -23,13 +26,13 @@ pub use to_folder::to_folder;
 use super::backups::retry_ms;
 use counters::RestoreProgress;
 use find_snapshot::{ChoiceNeeded, MissingPath};
+use obstacles::{NothingMissing, obstacle_of};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thermidor_backup::restic::ResticError;
 use thermidor_backup::restore;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
-use thermidor_model::restore::{Restore, RestoreOrder, RestoreStage};
+use thermidor_model::restore::{Obstacle, Restore, RestoreOrder, RestoreStage};
 use thermidor_model::state::{Phase, Weight};
 use thermidor_model::{Command, Feature, Outcome, ServiceName, State};
 use thermidor_radiator::command_support::tell;
@@ -58,10 +61,21 @@ struct Task {
 
 /// Restores for as long as the daemon lives.
 pub async fn run(restores: Restores) {
+    tokio::select! {
+        () = backup_check::run(restores.clone()) => {}
+        () = backup_check::record_leader_contacts(restores.clone()) => {}
+        () = work_on_stages(restores) => {}
+    }
+}
+
+async fn work_on_stages(restores: Restores) {
     let mut state = restores.node.state();
+    let mut earlier = state.borrow();
     let mut tasks: BTreeMap<ServiceName, Task> = BTreeMap::new();
     loop {
         let home = state.borrow_and_update();
+        restores.tell_dropped(&earlier, &home).await;
+        earlier = home.clone();
         let me = restores.node.id();
         let mine = |service: &ServiceName| home.is_active_on(service, me);
         // Fetching keeps files open, and a service that leaves must be able to detach its volumes.
@@ -135,6 +149,9 @@ impl Restores {
                 info!(%service, ?stage, "finished a stage of its restore");
                 order
             }
+            Err(e) if e.is::<NothingMissing>() => {
+                RestoreOrder::NothingMissing { number, summary: e.to_string() }
+            }
             Err(e) if e.is::<MissingPath>() && home.has(Feature::RestoresEnd) && !stage.holds() => {
                 let why = format!("{e:#}");
                 info!(%service, "its restore ends: {why}");
@@ -143,9 +160,10 @@ impl Restores {
             Err(e) => {
                 let why = format!("{e:#}");
                 warn!(%service, ?stage, "its restore can't continue: {why}");
-                let unsaid = e.downcast_ref::<ChoiceNeeded>();
-                let never_kept = unsaid.is_some_and(|unsaid| unsaid.never_backed_up);
-                if unsaid.is_some() || matches!(e.downcast_ref(), Some(ResticError::Damaged(_))) {
+                let never_kept =
+                    e.downcast_ref::<ChoiceNeeded>().is_some_and(|choice| choice.never_backed_up);
+                let obstacle = obstacle_of(&e);
+                if matches!(obstacle, Some(Obstacle::Choice | Obstacle::Damage)) {
                     rest = AGAIN_UNSAID;
                     if why != restore.trouble {
                         let text = format!("the restore of {service} waits for your decision: {why}");
@@ -155,7 +173,7 @@ impl Restores {
                         }
                     }
                 }
-                RestoreOrder::Trouble { number, why, never_kept }
+                RestoreOrder::Trouble { number, why, never_kept, obstacle }
             }
         };
         // The attempt may have cleared the trouble that was recorded before it.
@@ -166,6 +184,22 @@ impl Restores {
         }
         if !is_done {
             tokio::time::sleep(rest).await;
+        }
+    }
+
+    /// On the leader: reports the waiting restores that have ended because their services have left home.yaml.
+    async fn tell_dropped(&self, earlier: &State, now: &State) {
+        for (service, restore) in &earlier.restores {
+            let has_left =
+                earlier.declared_service(service).is_some() && now.declared_service(service).is_none();
+            let is_dropped = restore.stage.is_before_the_swap() && !now.restores.contains_key(service);
+            if has_left && is_dropped && self.node.leadership().borrow().is_me {
+                let part = earlier.restored_part(service, &restore.wish);
+                let text = format!(
+                    "the restore of {part} has ended unfinished, because {service} has left home.yaml"
+                );
+                tell(&self.node, Weight::Mail, format!("restore/{service}/dropped"), text).await;
+            }
         }
     }
 
@@ -197,6 +231,8 @@ mod damage_tests;
 mod order_tests;
 #[cfg(test)]
 mod part_tests;
+#[cfg(test)]
+mod search_tests;
 
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,7 @@ use thermidor_api::backups::FoundBackup;
 use thermidor_backup::restic::Snapshot;
 use thermidor_backup::vault::BlobName;
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
-use thermidor_model::{ServiceName, State, VolumeName};
+use thermidor_model::{Problem, ProblemCode, ServiceName, State, VolumeName};
 
 /// How long a command waits to learn which backup is used. The restore itself has no such limit.
 const PREVIEW_MAX: Duration = Duration::from_secs(45);
@@ -59,8 +59,9 @@ impl Restores {
         };
         match tokio::time::timeout(PREVIEW_MAX, find).await {
             Ok(Ok(found)) => Ok(Some(found)),
-            Ok(Err(e)) if e.is::<MissingPath>() || e.is::<ChoiceNeeded>() => {
-                Err(CommandError::new(format!("{e:#}")))
+            Ok(Err(e)) if e.is::<MissingPath>() => Err(CommandError::new(format!("{e:#}"))),
+            Ok(Err(e)) if e.is::<ChoiceNeeded>() => {
+                Err(Problem::new(ProblemCode::RestoreStuck, format!("{e:#}")).into())
             }
             // The restore tries again, and reports what stays in its way.
             Ok(Err(e)) => {
@@ -102,7 +103,7 @@ impl Restores {
         let volumes = state.volumes_of(service).map(|(volume, _)| volume).filter(|volume| is_wanted(volume));
         let wanted: Vec<(VolumeName, String)> =
             volumes.map(|volume| (volume.clone(), path_of(volume))).collect();
-        if wish.snapshot.is_none() && wish.deleted_since_s.is_none() {
+        if wish.snapshot.is_none() && wish.deleted_since_s.is_none() && !offer.is_before_deletion {
             // All volumes are compared together, because they may have had other names when they were backed up; and
             // each of several, because a small one may be the emptied one.
             let each = wanted.iter().map(|(_, path)| path.clone()).filter(|_| wanted.len() > 1);

@@ -142,8 +142,14 @@ impl MailHome {
         std::fs::create_dir(stage.join("volumes")).unwrap();
         let (from, to) = (self.root(), stage.join("volumes").join(volume));
         assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-        let source =
-            Source { dir: stage, home: connection.home.clone(), tag: "mail".into(), parent: None, order };
+        let source = Source {
+            dir: stage,
+            home: connection.home.clone(),
+            tag: "mail".into(),
+            parent: None,
+            order,
+            positions: Vec::new(),
+        };
         restic.backup(&repository, &source, &Default::default()).await.unwrap().snapshot.to_string()
     }
 

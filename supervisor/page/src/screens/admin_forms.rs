@@ -1,10 +1,9 @@
-//! The admin's forms for a new mail account, deleted mail, a place for backups, and notifications.
+//! The admin's forms for a new mail account, a place for backups, and notifications.
 
 use super::scene::Scene;
 use super::widgets::{action, action_with};
 use maud::{Markup, html};
 use thermidor_api::page::deed::Deed;
-use thermidor_api::page::view::MailboxView;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::people::PASSWORD_MIN;
 
@@ -20,31 +19,6 @@ pub(super) fn new_account(scene: &Scene<'_>, service: &ServiceName) -> Markup {
                 label { "Name before the @" input name="account" required autocomplete="off" spellcheck="false"; }
                 label { "First password" input name="password" required minlength=(PASSWORD_MIN) autocomplete="off" autocapitalize="none" autocorrect="off" spellcheck="false" data-secret; }
             }))
-        }
-    }
-}
-
-pub(super) fn deleted_mail(scene: &Scene<'_>, mailbox: &MailboxView) -> Markup {
-    let service = &mailbox.service;
-    let deed = Deed::Restore {
-        service: service.clone(),
-        path: "ACCOUNT".into(),
-        as_of: None,
-        deleted_since: Some("TIME".into()),
-    };
-    let is_backed_up = scene.view.apps.get(service.as_str()).is_some_and(|app| app.is_backed_up);
-    html! {
-        section.card #{ "deleted-" (service) } lang="en" {
-            h2 { "Get deleted mail back" }
-            @if is_backed_up {
-                p.soft { "Deleted messages come back from the backups into their folders. Nothing else changes." }
-                (action_with(scene, "Bring it back", &deed, &deed.command(), html! {
-                    label { "Mailbox" select name="path" required { @for account in &mailbox.accounts { option #{ "deleted-" (service) "-" (account.address) } { (account.address) } } } }
-                    label { "Deleted since" select name="deleted_since" { option { "yesterday" } option value="7d" { "a week ago" } option value="30d" { "a month ago" } } }
-                }))
-            } @else {
-                p.soft { "That takes a " a href="/backups" { "backup" } ", and this mail has none." }
-            }
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The screen Backups, and its summary on Home.
 
 use super::admin_forms::backup_place;
-use super::problems;
 use super::scene::Scene;
-use super::widgets::{action, action_with, facts, icon, no_changes, sentence};
+use super::widgets::{action, facts, icon, no_changes};
+use super::{problems, restores};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 use thermidor_api::page::deed::Deed;
@@ -67,8 +67,7 @@ pub(super) fn summary(scene: &Scene<'_>) -> Markup {
 
 pub(super) fn screen(scene: &Scene<'_>) -> Markup {
     let is_of_backups = |it: &thermidor_model::Problem| {
-        matches!(it.subject, ProblemSubject::Friend { .. })
-            || matches!(it.code, ProblemCode::BackupAtRisk | ProblemCode::RestoreStuck)
+        matches!(it.subject, ProblemSubject::Friend { .. }) || it.code == ProblemCode::BackupAtRisk
     };
     html! {
         h1 { "Backups" }
@@ -84,7 +83,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Markup {
                 }
             }
         }
-        #second .column { (backup_place(scene)) (restores(scene)) (kit(scene)) }
+        #second .column { (backup_place(scene)) (restores::cards(scene, |_| true)) (restores::file_or_folder(scene)) (kit(scene)) }
     }
 }
 
@@ -111,35 +110,6 @@ fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Markup {
                 }
             }
             (action(scene, "Back up now", &Deed::BackUp { service: name.parse().ok() }))
-        }
-    }
-}
-
-fn restores(scene: &Scene<'_>) -> Markup {
-    let saved =
-        Vec::from_iter(scene.view.apps.iter().filter(|(_, app)| app.is_backed_up).map(|(name, _)| name));
-    html! {
-        @for restore in &scene.home.restores {
-            section.card #{ "restore-" (restore.service) } {
-                h2 { "Restore of " (scene.title(&restore.service)) }
-                p { (sentence(&restore.state)) }
-                @if let (true, Ok(service)) = (restore.waits_for_a_person, restore.service.parse()) {
-                    (action(scene, if restore.undone { "Use the restored files again" } else { "Undo the restore" }, &Deed::UndoRestore { service }))
-                    p.soft { "To delete the files that are set aside, run " code { "thermidor restore " (restore.service) " --keep" } "." }
-                }
-            }
-        }
-        @if let Some(Ok(service)) = saved.first().map(|name| name.parse()) {
-            section #restore .card {
-                h2 { "Restore a file or folder" }
-                p.soft { "The service keeps running, and nothing is overwritten. What was deleted comes back. If you ask for an earlier time instead, a file that differs is put beside the present one, as " code { "NAME.restored-DATE" } "." }
-                (action_with(scene, "Restore", &Deed::Restore { service, path: String::new(), as_of: None, deleted_since: None }, "thermidor restore SERVICE PATH", html! {
-                    label { "Service" select name="service" { @for name in &saved { option value=(name) { (scene.title(name)) } } } }
-                    label { "Path, or mail account and folder" input name="path" required placeholder="/data/photos"; }
-                    label { "Deleted since" input name="deleted_since" value="7d"; }
-                    label { "Or as it was at (optional)" input name="as_of" placeholder="yesterday, 3d or 2026-11-25"; }
-                }))
-            }
         }
     }
 }

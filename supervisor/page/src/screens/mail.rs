@@ -1,7 +1,8 @@
 //! The screen Mail: one's own devices and passwords, and for an admin the accounts and the queue.
 
-use super::admin_forms::{deleted_mail, new_account};
+use super::admin_forms::new_account;
 use super::entry::without_https;
+use super::restores::deleted_mail;
 use super::scene::{Loaded, Scene};
 use super::translations::Word;
 use super::widgets::{action, action_with, copyable, facts, no_changes, qr_code, unavailable};

@@ -14,6 +14,7 @@ mod locale;
 mod mail;
 pub mod outcome;
 mod problems;
+mod restores;
 mod room;
 mod scene;
 pub mod schedule;

@@ -1,6 +1,7 @@
 //! The first sentence, and each problem with its remedy.
 
 use super::locale::{Language, Locale};
+use super::restores::waiting_text;
 use super::scene::{Scene, capitalized};
 use super::translations::Word;
 use super::widgets::{action, icon, marked, sentence};
@@ -148,6 +149,17 @@ pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&Problem) -> bool) -> M
 /// For an admin.
 pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Markup {
     let service = problem.service().filter(|name| scene.view.apps.contains_key(*name));
+    if matches!(problem.code, ProblemCode::RestoreStuck | ProblemCode::BackupMayBeNewer)
+        && let Some(waiting) = service.and_then(|name| waiting_text(scene, name))
+    {
+        return html! {
+            section.card.problem.warn lang="en" data-problem=(problem.id()) {
+                h2 { (icon("warn")) span { (title(scene, problem, Language::English)) } }
+                p.remedy { (sentence(&waiting)) }
+                .do { a.button.first href="/backups" { "Show the restore" } }
+            }
+        };
+    }
     let more = match (&problem.code, service) {
         (ProblemCode::BackupAtRisk, _) => ("/backups".to_owned(), "Show the backups"),
         (_, Some(name)) => (format!("/apps/{name}"), "Show its log"),

@@ -71,7 +71,9 @@ pub(super) fn action_with(
             | Deed::Off { .. }
             | Deed::Update { .. }
             | Deed::UndoUpdate { .. }
-            | Deed::Restore { .. }
+            | Deed::RestoreSnapshot { .. }
+            | Deed::KeepRestore { .. }
+            | Deed::CancelRestore { .. }
             | Deed::UndoRestore { .. }
             | Deed::Revoke { .. }
     );

@@ -3,12 +3,15 @@
 mod states;
 
 use states::{HOSTILE, StoredHome};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::LazyLock;
 use thermidor_api::page::Right;
 use thermidor_api::page::deed::Deed;
+use thermidor_api::page::view::PendingRestore;
+use thermidor_model::backup_check::Question;
 use thermidor_model::page::PageRole::{self, Admin, Family, Read};
+use thermidor_model::restore::{Obstacle, RestoreSource};
 use thermidor_model::{Problem, ProblemCode};
 use thermidor_page::screens::ASSETS;
 use thermidor_page::screens::Language::{self, English, French, German};
@@ -147,6 +150,10 @@ fn only_the_admin_has_the_admins_buttons_and_each_shows_its_command() {
     for page in pages(None, &ANYBODY, &[English]) {
         for (deed, form) in deeds(&page.html).filter(|(deed, _)| deed.needs() != Right::Heat) {
             assert_eq!(page.role, Some(Admin), "{page}: {form}");
+            if matches!(deed, Deed::Restore { .. }) {
+                assert!(!form.contains("thermidor"), "its command would have placeholders: {form}");
+                continue;
+            }
             let shown = unescaped(between(form, "<code>", "</code>").next().unwrap_or_default());
             let (command, has_fields) = (deed.command(), form.contains("<select"));
             let verb = |command: &str| command.split(' ').take(2).collect::<String>();
@@ -301,4 +308,48 @@ fn the_to_do_about_notifications_leads_to_their_form() {
         vec![Problem::new(ProblemCode::NobodyToNotify, "nobody")];
     let (_, html) = home.pages(Some(Admin), English).into_iter().find(|(path, _)| path == "/").unwrap();
     assert!(html.contains("href=\"/system#notifications\""), "{html}");
+}
+
+#[test]
+fn a_waiting_restore_names_its_mailbox_and_its_disk_and_can_be_cancelled() {
+    let mut home = states::all().into_iter().find(|home| home.name == "restore").unwrap();
+    let (mail, trouble) =
+        (thermidor_model::testing::mail(), "it is away: run `thermidor restore mail --from far`");
+    let line = &mut home.view.status.restores[0];
+    (line.waits_for_a_person, line.state, line.trouble) = (false, "copying files".into(), trouble.into());
+    let obstacle = Some(Obstacle::Places(vec!["usb".parse().unwrap()]));
+    let pending = PendingRestore { part: "marie".into(), obstacle, replaces_replica: false };
+    home.view.pending_restores.insert(mail.clone(), pending);
+    home.view.status.verdict.as_mut().unwrap().problems =
+        vec![Problem::new(ProblemCode::RestoreStuck, trouble).about(&mail)];
+
+    let pages = BTreeMap::from_iter(home.pages(Some(Admin), English));
+    for path in ["/", "/mail", "/backups"] {
+        let html = &pages[path];
+        assert!(html.contains("It waits for usb.") && !html.contains("--from"), "{path}: {html}");
+    }
+    for path in ["/mail", "/backups"] {
+        let card = between(&pages[path], "id=\"restore-mail\"", "</section>").next().unwrap();
+        assert!(card.contains(": marie</h2>") && !card.contains("Copying"), "{card}");
+        assert_eq!(deeds(card).next().unwrap().0, Deed::CancelRestore { service: mail.clone() });
+    }
+}
+
+#[test]
+fn the_admin_chooses_the_data_of_a_held_service() {
+    let mut home = states::all().into_iter().find(|home| home.name == "lived-in").unwrap();
+    let (service, snapshot) = (thermidor_model::testing::mail(), "0123abcd".to_owned());
+    let backup = RestoreSource {
+        friend: "usb".parse().unwrap(),
+        snapshot: snapshot.clone(),
+        made_ms: 1,
+        remarks: vec![],
+    };
+    home.view.backup_questions.insert(service.clone(), Question::BothHaveWrites(backup));
+
+    let pages = BTreeMap::from_iter(home.pages(Some(Admin), English));
+    let card = between(&pages["/backups"], "id=\"held-mail\"", "</section>").next().unwrap();
+    let choices =
+        [Deed::RestoreSnapshot { service: service.clone(), snapshot }, Deed::CancelRestore { service }];
+    assert_eq!(Vec::from_iter(deeds(card).map(|(deed, _)| deed)), choices);
 }

@@ -109,8 +109,15 @@ async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result
     };
     let now = || jiff::Timestamp::now().as_millisecond().unsigned_abs();
     let progress = watch::Sender::new(Progress::default());
-    let frozen =
-        FrozenFiles { dir: files, taken: now(), order: None, by: 1, is_scheduled: true, progress: &progress };
+    let frozen = FrozenFiles {
+        dir: files,
+        taken: now(),
+        order: None,
+        by: 1,
+        is_scheduled: true,
+        progress: &progress,
+        positions: &[],
+    };
     let record = job.back_up_files(&frozen, &was, now).await;
     if let Some(failure) = &record.failure {
         bail!("the backup failed: {}", failure.why);

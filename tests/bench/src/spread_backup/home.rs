@@ -122,6 +122,7 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
         by: 1,
         is_scheduled: true,
         progress: &progress,
+        positions: &[],
     };
     let backup = job.back_up_files(&frozen, &was, unix_ms);
     let record = match &server {

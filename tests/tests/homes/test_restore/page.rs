@@ -43,6 +43,13 @@ pub fn backs_up_restores_and_undoes(home: &Home) -> Result<()> {
     soon("the old file beside the new one", || {
         in_notes("cat /data/list /data/list.restored-*").is_ok_and(|both| both == "new\nold")
     })?;
+    // Until the merge has ended, the home refuses another restore.
+    let nothing_deleted =
+        json!({ "do": "restore", "service": "notes", "path": "/data", "deleted_since": "1d" });
+    soon("the end of the merge", || !shows("Restore of notes") && !shows("Restore of Notes"))?;
+    let said = press(nothing_deleted)?;
+    let is_a_success = said.contains("nothing was missing") || said.contains("still working on it");
+    ensure!(is_a_success && !said.contains("did not work") && !said.contains("Ctrl-C"), "{said}");
     soon("a whole restore to begin", || home.run_here(&["restore", "notes", "--yes", "--no-wait"]).is_ok())?;
     soon("the old file, and the button", || has("old") && shows("Undo the restore"))?;
     press(json!({ "do": "undo-restore", "service": "notes" }))?;

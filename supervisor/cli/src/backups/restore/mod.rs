@@ -1,5 +1,6 @@
 //! `restore`: restores a service's data from a backup, into the home or into a folder.
 
+pub(crate) mod from_page;
 pub(crate) mod mail_devices;
 pub(crate) mod progress_bar;
 

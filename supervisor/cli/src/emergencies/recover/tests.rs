@@ -74,8 +74,14 @@ async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: 
     home.write_into(&folder, sealed_by).unwrap();
     let is_ordered = home.state.backups.contains_key(&Subject::HomeItself);
     let order = home.state.next_backup_order(&Subject::HomeItself).filter(|_| is_ordered);
-    let source =
-        Source { dir: folder, home: repository.home.clone(), tag: FOLDER.into(), parent: None, order };
+    let source = Source {
+        dir: folder,
+        home: repository.home.clone(),
+        tag: FOLDER.into(),
+        parent: None,
+        order,
+        positions: Vec::new(),
+    };
     restic.backup(&repository, &source, &Default::default()).await.unwrap();
 }
 

@@ -60,6 +60,7 @@ impl KitHome {
             by: 1,
             is_scheduled: false,
             progress: &progress,
+            positions: &[],
         };
         let record = round.back_up_files(&files, &was, unix_ms).await;
         let (friend, was, noted) = (lender.name.clone(), Box::new(was), Box::new(record.clone()));

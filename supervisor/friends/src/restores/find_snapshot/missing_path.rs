@@ -33,13 +33,18 @@ impl SnapshotOffer {
                 break names;
             }
         };
-        Ok(MissingPath(format!(
-            "{} has nothing at {}. {}. If it was deleted earlier, give `--deleted-since` or `--as-of` a time when it \
-             was there",
-            self.source(),
-            state.part_at(service, path),
-            what_there_is(state, service, folder, names)
-        )))
+        let elsewhere = match self.searched_text() {
+            Some(backups) if self.is_joined => format!("None of {backups} since that time has it"),
+            Some(backups) => format!("None of {backups} has it"),
+            None => "If it was deleted earlier, give a time when it was there".into(),
+        };
+        let mut sentences = vec![
+            format!("{} has nothing at {}", self.source(), state.part_at(service, path)),
+            what_there_is(state, service, folder, names),
+            elsewhere,
+        ];
+        sentences.extend(self.absences());
+        Ok(MissingPath(sentences.join(". ")))
     }
 }
 

@@ -1,0 +1,183 @@
+//! The beginning and the end of a [`BackupCheck`].
+
+use super::{Applied, stale};
+use crate::backup::Subject;
+use crate::backup_check::{BackupCheck, Verdict};
+use crate::command::Outcome;
+use crate::disaster_recovery::RESTORES_APART;
+use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
+use crate::replica::Position;
+use crate::restore::{RestoreOptions, RestoreStage, event_key};
+use crate::state::{State, Weight};
+use crate::volume_history::Branch;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What `rescue` has found on the member that goes on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Survivor {
+    pub node: NodeId,
+    /// Of the images that it has.
+    pub positions: BTreeMap<VolumeName, Position>,
+    pub heard_leader_lately: bool,
+    /// Nobody could go on without it, unless the home has run twice.
+    pub was_only_voter: bool,
+}
+
+impl State {
+    /// Holds the services of a home that was just rescued, whose state may be months old.
+    pub fn check_backups_after_rescue(&mut self, at: UnixMs, survivor: &Survivor) {
+        self.restores_begun += RESTORES_APART;
+        self.forget_last_backups();
+
+        let services: BTreeSet<ServiceName> = self.volumes.values().map(|it| it.service.clone()).collect();
+        for service in &services {
+            let is_in_sync = self.members_with_data(service).contains(&survivor.node);
+            let records = self.backups.get(&Subject::Service(service.clone()));
+            let recorded = records.into_iter().flatten().filter_map(|(_, record)| record.order).max();
+            let check = BackupCheck {
+                replicas: self.replicas_at(service, survivor.node, &survivor.positions),
+                contained: if is_in_sync { recorded } else { None },
+                has_own_writes: survivor.was_only_voter && is_in_sync,
+                knows_all_backups: survivor.heard_leader_lately,
+                ..BackupCheck::default()
+            };
+            self.begin_backup_check(at, service, check);
+        }
+    }
+
+    /// Holds the service of a volume whose replica on `node` is about to be promoted.
+    pub(super) fn check_backups_for_promotion(
+        &mut self,
+        at: UnixMs,
+        volume: &VolumeName,
+        node: NodeId,
+        positions: &BTreeMap<VolumeName, Position>,
+    ) {
+        let Some(promoted) = self.volumes.get(volume) else { return };
+        let service = promoted.service.clone();
+        let passed_over = promoted.passed_over.get(&node).zip(positions.get(volume));
+        let earlier = self.backup_check(&service);
+        let check = BackupCheck {
+            replicas: self.replicas_at(&service, node, positions),
+            has_own_writes: passed_over.is_some_and(|(passed, position)| *position > passed.at),
+            knows_all_backups: earlier.is_some_and(|check| check.knows_all_backups),
+            ..BackupCheck::default()
+        };
+        self.begin_backup_check(at, &service, check);
+    }
+
+    /// The replicas that a member has of a service's volumes. One without a position counts as empty.
+    fn replicas_at(
+        &self,
+        service: &ServiceName,
+        node: NodeId,
+        positions: &BTreeMap<VolumeName, Position>,
+    ) -> BTreeMap<VolumeName, Position> {
+        self.volumes_of(service)
+            .filter(|(_, volume)| !volume.driver.is_folder() && volume.replicas.contains_key(&node))
+            .map(|(name, _)| (name.clone(), positions.get(name).copied().unwrap_or_default()))
+            .collect()
+    }
+
+    fn begin_backup_check(&mut self, at: UnixMs, service: &ServiceName, mut check: BackupCheck) {
+        let stage = self.restores.get(service).map(|restore| restore.stage);
+        // A service that waits for its data after a recovery gets the newest backup anyway.
+        if check.replicas.is_empty() || stage == Some(RestoreStage::Filling { held: true }) {
+            return;
+        }
+
+        // A replica that was held before has been attached since, which has raised its position but added no data.
+        if let Some(index) = self.backup_check_index(service) {
+            let earlier = self.backup_checks.remove(index);
+            check.has_own_writes |= earlier.has_own_writes;
+            for (volume, position) in earlier.replicas {
+                check.replicas.entry(volume).and_modify(|now| *now = position.min(*now)).or_insert(position);
+            }
+        }
+
+        self.restores_begun += 1;
+        self.backup_checks.push(BackupCheck { number: self.restores_begun, ..check });
+        if !self.may_have_backups(service) {
+            self.end_backup_check(at, service, false);
+        } else if stage.is_some_and(RestoreStage::is_before_the_swap) {
+            self.restores.remove(service);
+            let text = format!(
+                "the waiting restore of {service} has ended unfinished, because {service} goes on from another replica"
+            );
+            self.record_event(at, Weight::Mail, &event_key(service), text);
+        }
+    }
+
+    /// Whether a place may have backups of a service. Its `backup:` may have been added after this state was written.
+    pub fn may_have_backups(&self, service: &ServiceName) -> bool {
+        let has_place = self.friends_and_places().any(|place| self.takes_backups(place));
+        let has_data = self.spec().is_some_and(|spec| spec.services_with_data().any(|it| it == service));
+        has_place && (has_data || self.is_backed_up(service))
+    }
+
+    /// Lets the service go on, on a new branch of each volume. Does nothing if it is not held.
+    pub(super) fn end_backup_check(&mut self, at: UnixMs, service: &ServiceName, is_restored: bool) {
+        let Some(index) = self.backup_check_index(service) else { return };
+        for (volume, from) in self.backup_checks.remove(index).replicas {
+            self.begin_branch(&volume, Branch { id: at, from, is_restored });
+        }
+    }
+
+    pub(super) fn apply_backup_verdict(
+        &mut self,
+        at: UnixMs,
+        service: &ServiceName,
+        number: u64,
+        verdict: &Verdict,
+    ) -> Applied {
+        let index = self.backup_check_index(service).filter(|at| self.backup_checks[*at].number == number);
+        let Some(index) = index.filter(|_| self.fetching_restore(service).is_none()) else {
+            return stale(format!("it is decided already on which data {service} goes on"));
+        };
+
+        let (weight, text) = match verdict {
+            Verdict::Serve => {
+                self.end_backup_check(at, service, false);
+                (Weight::Note, format!("{service} goes on from its replica, because no backup is newer"))
+            }
+            Verdict::Restore(backup) => {
+                let wish = RestoreOptions { from: Some(backup.friend.clone()), ..RestoreOptions::default() };
+                self.begin_restore(at, service, &wish)?;
+                (
+                    Weight::Mail,
+                    format!("{backup} is newer than the replica of {service}, and is being restored"),
+                )
+            }
+            Verdict::Ask(question) => {
+                self.backup_checks[index].question = Some(question.clone());
+                (Weight::Mail, question.problem(service).to_string())
+            }
+        };
+        self.record_event(at, weight, &format!("{}/replica", event_key(service)), text);
+        Ok(Outcome::Done)
+    }
+
+    /// A person lets the service go on from its replica, whatever the backups have.
+    pub(super) fn waive_backup_check(&mut self, at: UnixMs, service: &ServiceName) -> Applied {
+        if self.fetching_restore(service).is_some() {
+            self.restores.remove(service);
+        }
+        self.end_backup_check(at, service, false);
+
+        let text = format!(
+            "{service} goes on from its replica by command, although a backup may be newer: \
+             `thermidor backup ls {service}` lists them"
+        );
+        self.record_event(at, Weight::Mail, &event_key(service), text);
+        Ok(Outcome::Done)
+    }
+
+    /// Forgets a volume that was deleted. Another one of that name begins with epoch 0.
+    pub(super) fn forget_history(&mut self, volume: &VolumeName) {
+        self.volume_branches.remove(volume);
+        self.backup_checks.retain_mut(|check| {
+            check.replicas.remove(volume);
+            !check.replicas.is_empty()
+        });
+    }
+}

@@ -1,0 +1,88 @@
+//! A restore that was asked for on the web page. Its reader has no options to give, so only the result is printed; the page
+//! itself shows what a restore waits for.
+
+use super::{LOOK_EVERY, moment_s, past_start_s, wait_until_heard};
+use crate::apps::container_path::for_restore;
+use crate::arguments::refused;
+use thermidor_api::{CommandError, RestoreRequest, client, request};
+use thermidor_host::paths::Paths;
+use thermidor_model::restore::{RestoreOptions, RestoreStage};
+use thermidor_model::{ProblemCode, ServiceName, State};
+
+/// Merges a mailbox, a folder or a file with the present ones. `deleted_since` counts only without `as_of`.
+pub fn restore_part(
+    paths: &Paths,
+    service: &ServiceName,
+    part: &str,
+    as_of: Option<&str>,
+    deleted_since: Option<&str>,
+) -> Result<(), CommandError> {
+    let state: State = client::ask(paths, request::State)?;
+    let part = for_restore(paths, &state, service, part)?;
+    let mut wish = RestoreOptions {
+        path: Some(state.path_of_part(service, &part).map_err(refused)?),
+        ..RestoreOptions::default()
+    };
+    match as_of {
+        Some(time) => wish.as_of_s = Some(moment_s(time)?),
+        None => wish.deleted_since_s = deleted_since.map(past_start_s).transpose()?,
+    }
+
+    let find = request::FindBackup { service: service.clone(), wish: wish.clone() };
+    client::wait_for(paths, find).map_err(without_commands)?;
+    carry_out(paths, service, RestoreRequest::Begin { wish })
+}
+
+/// Sends a request, and waits until the restore has ended or makes no progress.
+pub fn carry_out(paths: &Paths, service: &ServiceName, ask: RestoreRequest) -> Result<(), CommandError> {
+    let before: State = client::ask(paths, request::State)?;
+    let request = request::Restore { service: service.clone(), ask: ask.clone() };
+    client::ask(paths, request).map_err(without_commands)?;
+    wait_until_heard(paths, service, &ask, &before)?;
+
+    loop {
+        if let Some(result) = result(&client::ask(paths, request::State)?, service, &ask) {
+            println!("{}", result?);
+            return Ok(());
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
+/// `None` while the restore makes progress.
+fn result(
+    state: &State,
+    service: &ServiceName,
+    ask: &RestoreRequest,
+) -> Option<Result<String, CommandError>> {
+    if matches!(ask, RestoreRequest::Cancel) {
+        return Some(Ok(format!("Nothing more is restored, and {service} goes on with what it has.")));
+    }
+    let Some(restore) = state.restores.get(service) else {
+        if matches!(ask, RestoreRequest::Keep) {
+            return Some(Ok("The files that were set aside are deleted.".to_owned()));
+        }
+        return Some(match state.impossible_restore(service) {
+            Some(why) => Err(without_commands(CommandError::new(why))),
+            None => Ok(state.last_restore_event(service).map(|event| event.text.clone()).unwrap_or_default()),
+        });
+    };
+    if restore.stage == RestoreStage::Swapped {
+        let (used, aside) = restore.files_used_and_aside();
+        return Some(Ok(format!("{service} runs with {used}. Set aside are {aside}.")));
+    }
+    let waits = "The restore has to wait. Its card says for what, and lets you cancel it.";
+    (!restore.trouble.is_empty()).then(|| Ok(waits.to_owned()))
+}
+
+fn without_commands(error: CommandError) -> CommandError {
+    let problem = error.problem();
+    match problem.code {
+        ProblemCode::NoQuorum => error,
+        ProblemCode::RestoreStuck => {
+            CommandError::new("that backup may not be the one that you want, so nothing was restored")
+                .with_hint("ask for what was deleted, or for an earlier time")
+        }
+        _ => CommandError::new(problem.text),
+    }
+}

@@ -1,0 +1,173 @@
+//! Asks the places for a service that is held after a rescue or a promotion. `State::backup_verdict` decides what their
+//! answers mean.
+
+use super::find_snapshot::source_of;
+use super::friend_backups::{BackupPlace, ReadPurpose};
+use super::{AGAIN, AGAIN_UNSAID, Restores};
+use crate::backups::retry_ms;
+use crate::friends::spread_connection::{connect_to_place, places_of};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_api::{CommandError, leader_contact};
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::within;
+use thermidor_model::backup::Subject;
+use thermidor_model::backup_check::{BackupCheck, PlaceAnswer, Question, ShownBackup, Verdict};
+use thermidor_model::name::HomeName;
+use thermidor_model::replica::Position;
+use thermidor_model::restore::{RestoreOrder, RestoreStage};
+use thermidor_model::{NodeId, ServiceName, State, VolumeName};
+use thermidor_radiator::member_call::{MemberCall, call};
+use thermidor_raft::Node;
+use thermidor_volume::image::position::read_position;
+use tokio::task::JoinSet;
+
+/// How long a place may take to answer if nothing suggests that it has a newer backup.
+const UNSUSPECTED_TIMEOUT: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const LEADER_CONTACT_INTERVAL: Duration = Duration::from_secs(60);
+const LEADER_CONTACT_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// Carries out the checks of the services that are active here, for as long as the daemon lives.
+pub(super) async fn run(restores: Restores) {
+    let mut states = restores.node.state();
+    loop {
+        let due = due_checks(&states.borrow(), restores.node.id());
+        let mut tasks = JoinSet::new();
+        for (service, ..) in &due {
+            tasks.spawn(restores.clone().check_until_decided(service.clone()));
+        }
+        if states.wait_for(|state| due_checks(state, restores.node.id()) != due).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Each with its number, and whether an earlier restore has set files aside. A restore that is under way goes first.
+fn due_checks(state: &State, node: NodeId) -> Vec<(ServiceName, u64, bool)> {
+    let due = |service: &ServiceName| {
+        let check = state.backup_check(service)?;
+        let stage = state.restores.get(service).map(|restore| restore.stage);
+        matches!(stage, None | Some(RestoreStage::Swapped))
+            .then(|| (service.clone(), check.number, stage.is_some()))
+    };
+    state.services.keys().filter(|service| state.is_active_on(service, node)).filter_map(due).collect()
+}
+
+impl Restores {
+    async fn check_until_decided(self, service: ServiceName) {
+        loop {
+            let state = self.node.state().borrow();
+            let Some(check) = state.backup_check(&service) else { return };
+            let verdict = self.verdict(&state, &service, check).await;
+
+            // Only a place that is away may change the verdict.
+            let is_recorded = check.question.clone().map(Verdict::Ask).as_ref() == Some(&verdict);
+            let waits_for_a_person =
+                is_recorded && !matches!(verdict, Verdict::Ask(Question::Unasked { .. }));
+            if !is_recorded {
+                tracing::info!(%service, ?verdict, "compared its replica with its backups");
+                self.tell_restore(&service, RestoreOrder::Checked { number: check.number, verdict }).await;
+            }
+
+            let retry_delay = AGAIN.min(Duration::from_millis(retry_ms(&state)));
+            tokio::time::sleep(if waits_for_a_person { AGAIN_UNSAID } else { retry_delay }).await;
+        }
+    }
+
+    async fn verdict(&self, state: &State, service: &ServiceName, check: &BackupCheck) -> Verdict {
+        let ask = async |place: HomeName| {
+            let shown = self.last_backups(state, service, &place);
+            let shown = if state.may_have_newer_backup(service, check, &place, None) {
+                shown.await
+            } else {
+                tokio::time::timeout(UNSUSPECTED_TIMEOUT, shown).await.unwrap_or_else(|late| Err(late.into()))
+            };
+            let answer = shown.map(PlaceAnswer::Has).unwrap_or_else(|error| {
+                tracing::warn!(%service, %place, "can't ask for a backup that is newer than its replica: {error:#}");
+                PlaceAnswer::Silent
+            });
+            (place, answer)
+        };
+
+        let mut questions = Vec::new();
+        for place in places_of(state, &Subject::Service(service.clone())) {
+            questions.push(ask(place));
+        }
+        state.backup_verdict(service, check, &join_all(questions).await.into_iter().collect())
+    }
+
+    async fn last_backups(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        place: &HomeName,
+    ) -> anyhow::Result<Vec<ShownBackup>> {
+        let (subject, data) = (&Subject::Service(service.clone()), &self.paths.data);
+        let connection = &connect_to_place(&self.node, data, subject, place).await?;
+        let backups =
+            BackupPlace { state, subject, connection, purpose: ReadPurpose::Home, data }.present().await?;
+
+        let incomplete = backups.snapshots.last().filter(|last| !backups.is_complete(last));
+        let shown = backups.last_complete().into_iter().chain(incomplete).map(|snapshot| ShownBackup {
+            source: source_of(place, snapshot),
+            order: snapshot.order(),
+            positions: snapshot.positions(),
+            is_complete: backups.is_complete(snapshot),
+        });
+        Ok(shown.collect())
+    }
+}
+
+/// Keeps [`leader_contact`] up to date, for as long as the daemon lives.
+pub(super) async fn record_leader_contacts(restores: Restores) {
+    loop {
+        if restores.node.current_state(within(CALL_TIMEOUT)).await.is_err() {
+            tokio::time::sleep(LEADER_CONTACT_RETRY_DELAY).await;
+            continue;
+        }
+        if let Err(error) = leader_contact::record(&restores.paths) {
+            tracing::warn!(%error, "can't record the contact with the leader");
+        }
+        tokio::time::sleep(LEADER_CONTACT_INTERVAL).await;
+    }
+}
+
+/// Asks a radiator where its replicas of these volumes are.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShowPositions(Vec<VolumeName>);
+
+impl MemberCall for ShowPositions {
+    const NAME: &'static str = "replica-positions";
+    type Answer = BTreeMap<VolumeName, Position>;
+}
+
+impl ShowPositions {
+    pub async fn answer(self, paths: Paths) -> anyhow::Result<BTreeMap<VolumeName, Position>> {
+        let read = move |volume: VolumeName| match read_position(&paths.volume(volume.as_str())) {
+            Ok(position) => Ok((volume, position)),
+            Err(error) => Err(anyhow::anyhow!("can't read the image of {volume}: {error}")),
+        };
+        tokio::task::spawn_blocking(move || self.0.into_iter().map(read).collect()).await?
+    }
+}
+
+/// Where a radiator's replicas are, of a volume that is to be promoted and of the others of its service.
+pub async fn positions_for_promotion(
+    node: &Node,
+    state: &State,
+    volume: &VolumeName,
+    holder: NodeId,
+) -> Result<BTreeMap<VolumeName, Position>, CommandError> {
+    let of_service = state.volumes.get(volume).into_iter().flat_map(|it| state.volumes_of(&it.service));
+    let held = of_service.filter(|(_, it)| !it.driver.is_folder() && it.replicas.contains_key(&holder));
+    let request = ShowPositions(held.map(|(name, _)| name.clone()).collect());
+
+    call(node, holder, &request, CALL_TIMEOUT).await.map_err(|error| {
+        let radiator = state.name_of(holder);
+        CommandError::new(format!("{radiator} can't tell how old its replica of {volume} is: {error}"))
+            .with_hint(format!("check that {radiator} is on and has its disk, or choose another radiator"))
+    })
+}

@@ -1,0 +1,66 @@
+//! Looks beyond the newest backup. Places are no copies of one history: each has the backups of the times at which it was
+//! there.
+
+use super::{ALL_VOLUMES, SnapshotOffer};
+use crate::restores::friend_backups::tree_of;
+use thermidor_model::name::HomeName;
+
+impl SnapshotOffer {
+    /// Adds the backups of the other places to those of this one.
+    pub(super) fn join(&mut self, others: Vec<Self>) {
+        self.searched = self.places_with(&others);
+        self.is_joined = true;
+        self.backups.join(others.into_iter().map(|other| other.backups).collect());
+    }
+
+    /// The newest complete backup of all places that has something at a `VOLUME/PATH`; this one if none has.
+    pub(super) async fn newest_with(mut self, others: Vec<Self>, path: &str) -> anyhow::Result<Self> {
+        let path = format!("{ALL_VOLUMES}/{path}");
+        // Damage that hides the path is reported by the restore, and is no reason to take an older file.
+        if !matches!(self.backups.contents().await?.has(&[tree_of(&self.snapshot)?], &path).await, Ok(false))
+        {
+            return Ok(self);
+        }
+
+        self.searched = self.places_with(&others);
+        let mut all = vec![self];
+        all.extend(others);
+        let mut candidates = Vec::new();
+        for (index, offer) in all.iter().enumerate() {
+            let complete = offer.backups.snapshots.iter().filter(|it| offer.backups.is_complete(it));
+            candidates.extend(complete.map(|snapshot| (index, snapshot.clone())));
+        }
+        let now = all[0].backups.now;
+        candidates.sort_by_key(|(_, snapshot)| std::cmp::Reverse(snapshot.rank(now)));
+
+        for (index, snapshot) in candidates {
+            let backups = &all[index].backups;
+            let has = backups.contents().await?.has(&[tree_of(&snapshot)?], &path).await;
+            if has.map_err(|error| backups.blame(error))? {
+                let absent = all[0].absent.clone();
+                let found = all.swap_remove(index);
+                return Ok(Self { snapshot, absent, partial: None, is_before_deletion: true, ..found });
+            }
+        }
+        Ok(all.swap_remove(0))
+    }
+
+    fn places_with(&self, others: &[Self]) -> Vec<HomeName> {
+        let mut places = Vec::from_iter([self].into_iter().chain(others).map(|offer| offer.vault.clone()));
+        places.sort();
+        places
+    }
+
+    /// "alice's and disk's backups"; `None` if only the newest backup was looked at.
+    pub fn searched_text(&self) -> Option<String> {
+        let owners = Vec::from_iter(self.searched.iter().map(|place| format!("{place}'s")));
+        (!owners.is_empty()).then(|| format!("{} backups", owners.join(" and ")))
+    }
+
+    /// A sentence for each place that could not be asked, without its full stop.
+    pub fn absences(&self) -> Vec<String> {
+        let may = if self.searched.is_empty() { "be newer" } else { "have more" };
+        let sentence = |place| format!("The backups at {place} were not available, and may {may}");
+        self.absent.iter().map(sentence).collect()
+    }
+}
