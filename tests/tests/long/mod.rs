@@ -42,6 +42,7 @@ mod shutdowns;
 mod spread_backup;
 mod stalled_volume;
 mod summer;
+mod summer_rescue;
 mod superseded_home;
 mod taken_port;
 mod tutorial;

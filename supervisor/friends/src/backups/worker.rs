@@ -352,6 +352,7 @@ impl JobContext<'_> {
             by: node.id(),
             is_scheduled: !pair.is_requested,
             progress: &pair.progress,
+            positions: &source.positions,
         };
         let mut record = if pair.task == Task::Repair {
             repair(node, round, &files, was).await
