@@ -145,7 +145,9 @@ impl HomeClient {
         if first.is_none() {
             asked.extend(others.take().into_iter().flatten().map(ask));
         }
-        let widen = Instant::now() + slowness::stretched(LEADER_FIRST);
+        // However little time is left, the others are asked too: the known leader may be switched off.
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        let widen = Instant::now() + slowness::stretched(LEADER_FIRST).min(time_left / 2);
         let mut why = RequestError::NotSent("no member is known".into());
         loop {
             tokio::select! {

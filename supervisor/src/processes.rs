@@ -35,7 +35,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Time limit of a change of a volume's in-sync set.
-const PROPOSE_MAX: Duration = Duration::from_secs(5);
+const PROPOSE_MAX: Duration = Duration::from_secs(2);
 
 /// How often a volume frees the disk space that its file system does not use.
 const TRIM_EVERY: Duration = Duration::from_secs(24 * 3600);
@@ -286,7 +286,8 @@ fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
             let client = client.clone();
             async move {
                 // After any error the outcome is unknown, and a replica being added then counts as in the set.
-                let proposed = client.propose(command, Instant::now() + PROPOSE_MAX).await;
+                let proposed =
+                    client.propose(command, Instant::now() + slowness::stretched(PROPOSE_MAX)).await;
                 proposed.map_err(|e| {
                     tracing::warn!("no confirmed result for a change of the in-sync set: {e}");
                     thermidor_volume::Unknown

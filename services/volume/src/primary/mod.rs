@@ -53,6 +53,11 @@ pub enum PrimaryInput {
         /// `None`: unreadable.
         payload: Option<Bytes>,
     },
+    /// The outcome of the proposal with this number.
+    Answered {
+        proposal: u64,
+        result: replication::ProposalResult,
+    },
     /// Another event for the state machine.
     Event(PrimaryEvent),
     /// Fail every request from now on.
@@ -219,6 +224,7 @@ impl Primary {
             pace,
             node,
             requests: 0,
+            proposals: 0,
             unflushed: None,
             waiting: HashMap::new(),
             payloads: BTreeMap::new(),

@@ -28,8 +28,6 @@ const TICK: Duration = Duration::from_millis(20);
 /// Longest time before a change is flushed even if no program asks for it, as on an idle volume: a secondary's snapshot
 /// waits for that flush.
 const UNFLUSHED_MAX: Duration = Duration::from_secs(2);
-/// After this time without an answer, the outcome of a proposal counts as unknown.
-const PROPOSE_MAX: Duration = Duration::from_secs(2);
 /// How long the state machine may take to become idle when its role ends.
 const REST_MAX: Duration = Duration::from_secs(10);
 
@@ -55,6 +53,8 @@ pub(crate) struct PrimaryOwner {
     pub(crate) pace: Pace,
     pub(crate) node: NodeId,
     pub(crate) requests: u64,
+    /// The number of the latest proposal. The state machine has given up on all earlier ones.
+    pub(crate) proposals: u64,
     /// Since when a change has waited for a flush.
     pub(crate) unflushed: Option<Instant>,
     /// Requests not answered yet.
@@ -173,6 +173,11 @@ impl PrimaryOwner {
                 }
             }
             PrimaryInput::Fetched { from, extent, payload } => self.fetched(from, extent, payload),
+            PrimaryInput::Answered { proposal, result } => {
+                if proposal == self.proposals {
+                    self.handle([PrimaryEvent::Answered(result)]);
+                }
+            }
             PrimaryInput::Event(event) => {
                 if matches!(event, PrimaryEvent::Compared { .. }) {
                     // Before any of these extents is sent.
@@ -338,20 +343,20 @@ impl PrimaryOwner {
         }
     }
 
-    fn propose(&self, command: Command) {
-        let (answer, queue) = ((self.propose)(command), self.queue.clone());
+    /// A proposal is never cancelled, because it may still be looking for the new leader, which the next one needs.
+    fn propose(&mut self, command: Command) {
+        self.proposals += 1;
+        let (proposal, outcome, queue) = (self.proposals, (self.propose)(command), self.queue.clone());
         self.runtime.spawn(async move {
-            let answer = match tokio::time::timeout(PROPOSE_MAX, answer).await {
-                Ok(Ok(Outcome::Set(version))) => ProposalResult::Set(version),
-                Ok(Ok(Outcome::Refused(why))) => {
+            let result = match outcome.await {
+                Ok(Outcome::Set(version)) => ProposalResult::Set(version),
+                Ok(Outcome::Refused(why)) => {
                     tracing::info!(%why, "the home refused a change of the in-sync set");
                     ProposalResult::Refused
                 }
-                Ok(Ok(_)) | Ok(Err(Unknown)) | Err(_) => ProposalResult::Unknown,
+                Ok(_) | Err(Unknown) => ProposalResult::Unknown,
             };
-            tokio::task::block_in_place(|| {
-                enqueue(&queue, PrimaryInput::Event(PrimaryEvent::Answered(answer)))
-            });
+            tokio::task::block_in_place(|| enqueue(&queue, PrimaryInput::Answered { proposal, result }));
         });
     }
 
