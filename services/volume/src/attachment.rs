@@ -1,6 +1,7 @@
 //! An attached device: FUSE export, watchdog, loop device and mount, created and removed together, whether the device
 //! works or has failed. Everything here blocks.
 
+use super::activity::{Requests, TrackedDevice};
 use super::loop_device::{DeviceError, RELEASE_MAX, VolumePaths, is_formatted};
 use super::primary::Primary;
 use super::watchdog::{BEAT, Watch, Watchdog};
@@ -38,6 +39,8 @@ pub struct Attachment {
     pub service_epoch: u64,
     /// The watchdog's command; empty: no watchdog.
     pub watchdog: Vec<OsString>,
+    /// Where the device's requests are noted.
+    pub requests: Requests,
     /// Whether a file system may be created if there is none.
     pub may_format: bool,
 }
@@ -110,7 +113,8 @@ impl AttachedDevice {
     ) -> Result<(Self, T), AttachError> {
         let places = attachment.places.clone();
         let fuse = places.fuse();
-        let export = fuse_export::serve(primary.clone(), &fuse, attachment.volume.as_str())
+        let device = TrackedDevice { device: primary.clone(), requests: attachment.requests.clone() };
+        let export = fuse_export::serve(Arc::new(device), &fuse, attachment.volume.as_str())
             .map_err(AttachError::Export)?;
         let minor = mountinfo::mount_at(&fuse)
             .and_then(|m| m.map(|m| m.minor).ok_or_else(|| io::Error::other("the export is not mounted")))
@@ -234,8 +238,10 @@ impl AttachedDevice {
     /// Cuts off a failed device and removes everything.
     pub fn force_remove(&mut self, why: &str) -> Result<(), AttachError> {
         self.cut(why);
-        if let Some(root) = self.frozen.take() {
-            loop_device::thaw(&root);
+        match self.frozen.take() {
+            Some(root) => loop_device::thaw(&root),
+            // Another program may have frozen it.
+            None => self.places.thaw(),
         }
         let loops = self.places.detach_by_force();
         let export = self.end_export();

@@ -1,9 +1,11 @@
 //! The protocol between the daemon and a volume process: JSON lines over a Unix socket, one request per connection.
 //! The process outlives the daemon; the next daemon finds it through the socket.
 
+use super::activity::Activity;
 use super::health::{FullCheck, Health};
 use super::image_check::{CheckOptions, ImageCheck};
 use super::snapshot::SnapshotView;
+use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -50,6 +52,8 @@ pub enum Request {
         force: bool,
     },
     Status,
+    /// Return how long the device's requests wait; answered with [`Reply::Activity`].
+    Activity,
     /// Return the status once it differs from this one; after [`AWAIT_MAX`] at the latest. Each reply counts as the
     /// next such request, until the caller disconnects. A process of an earlier version disconnects after one.
     Await(Status),
@@ -94,6 +98,7 @@ pub enum Reply {
         mount: PathBuf,
     },
     Status(Status),
+    Activity(Activity),
     /// The file system was trimmed.
     Trimmed {
         /// Unused bytes, as `fstrim` counts them.
@@ -324,6 +329,20 @@ impl VolumeControl {
             Reply::Status(status) => Ok(status),
             other => Err(self.unexpected_reply(&other)),
         }
+    }
+
+    pub async fn activity(&self) -> Result<Activity, ControlError> {
+        match self.ask(&Request::Activity, slowness::stretched(QUICK)).await? {
+            Reply::Activity(activity) => Ok(activity),
+            other => Err(self.unexpected_reply(&other)),
+        }
+    }
+
+    /// Kills the process that listens on the socket. It need not answer for that.
+    pub async fn kill(&self) -> io::Result<()> {
+        let listener = UnixStream::connect(&self.socket).await?.peer_cred()?;
+        let pid = listener.pid().and_then(Pid::from_raw).ok_or(io::ErrorKind::NotFound)?;
+        Ok(kill_process(pid, Signal::KILL)?)
     }
 
     /// Waits until the status differs from `seen`, for up to [`AWAIT_MAX`]. A process of an earlier version refuses

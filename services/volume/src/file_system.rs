@@ -28,6 +28,15 @@ impl FileSystem {
         DiskSpace::of_file(&self.root)
     }
 
+    /// Blocks while the file system is frozen, as a write would. It removes an attribute that does not exist, and so changes
+    /// nothing.
+    pub fn wait_until_writable(&self) -> io::Result<()> {
+        match rustix::fs::fremovexattr(&self.root, "trusted.thermidor.absent") {
+            Err(rustix::io::Errno::NODATA) => Ok(()),
+            other => Ok(other?),
+        }
+    }
+
     /// Writes everything to the device, and returns once every in-sync replica has it on its disk. If nothing has changed,
     /// the device gets only a flush, which the primary answers without its disk or the network.
     pub fn write_back(&self) -> io::Result<()> {

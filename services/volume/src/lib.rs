@@ -9,6 +9,7 @@
 
 #![deny(unsafe_code)]
 
+pub mod activity;
 mod attachment;
 pub mod control;
 pub mod device;
@@ -50,5 +51,5 @@ use thermidor_model::{Command, Outcome};
 #[error("the outcome is unknown")]
 pub struct Unknown;
 
-/// Proposes a command to Raft and returns its outcome.
+/// Proposes a command to Raft and returns its outcome. It has a time limit of its own.
 pub type Propose = Arc<dyn Fn(Command) -> BoxFuture<'static, Result<Outcome, Unknown>> + Send + Sync>;

@@ -140,9 +140,7 @@ impl VolumePaths {
             && left.kind.starts_with("fuse")
         {
             abort(&fuse, left.minor).map_err(step("aborting the old connection", &fuse))?;
-            if let Ok(Some(root)) = self.mounted_root() {
-                thaw(&root);
-            }
+            self.thaw();
         }
         mountinfo::unmount_all(&mnt, true).map_err(step("unmounting", &mnt))?;
         // While the export is mounted, because its path identifies them.
@@ -259,6 +257,13 @@ impl VolumePaths {
             fsfreeze("--freeze", root)?;
         }
         Ok(root)
+    }
+
+    /// Calls [`thaw`] if the volume is mounted.
+    pub(super) fn thaw(&self) {
+        if let Ok(Some(root)) = self.mounted_root() {
+            thaw(&root);
+        }
     }
 
     /// The root of the volume's file system. `None`: nothing is mounted, so this is the machine's own file system,

@@ -1,5 +1,6 @@
 //! The roles of a volume process (idle, secondary, primary, ending) and the transitions between them, one at a time.
 
+use super::activity::Requests;
 use super::attachment::{AttachedDevice, Attachment};
 use super::control::{Configuration, Refused};
 use super::image::direct_read::finish_writes;
@@ -96,6 +97,7 @@ pub(super) struct Process {
     pub(super) repair: Watched<RepairState>,
     pub(super) trimming: Trimming,
     pub(super) last_check: Mutex<Option<LastCheck>>,
+    pub(super) requests: Requests,
 }
 
 impl Process {
@@ -114,6 +116,7 @@ impl Process {
             repair: Watched::new(&changes),
             trimming: Trimming::default(),
             last_check: Mutex::default(),
+            requests: Requests::default(),
             changes,
         }
     }
@@ -405,6 +408,7 @@ impl Process {
             service,
             service_epoch,
             watchdog: self.options.watchdog.clone(),
+            requests: self.requests.clone(),
             may_format: !disk.image().header().formatted,
         };
         let (process, image) = (self.clone(), disk.image().clone());

@@ -148,6 +148,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(image_age::run(containers.clone()));
     tasks.spawn(image_versions::run(containers.clone()));
     tasks.spawn(routes::run(node.clone(), paths.clone(), shared.clone(), guard));
+    tasks.spawn(volumes::stalls::run(containers.clone(), volumes.clone()));
     tasks.spawn(reconciler::run(containers, volumes));
     tasks.spawn(disk_space::run(node.clone(), paths.clone(), shared.clone()));
     let thermostat =

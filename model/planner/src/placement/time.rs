@@ -12,8 +12,9 @@ pub const START_GRACE_MS: u64 = 2_000;
 /// After so long an unreachable active is recorded as stopped if no other radiator can run the service, ms.
 pub const UNREACHABLE_MAX_MS: u64 = 10_000;
 
-/// An active that loses its lease again within this time is replaced by another radiator, ms.
-pub const REPEATED_LOSS_MS: u64 = 30_000;
+/// An active that loses its lease again within this time is replaced by another radiator, ms. It is long enough for a
+/// volume that stalls again after the restart.
+pub const REPEATED_LOSS_MS: u64 = 90_000;
 
 /// After so long a service, or the floating address, leaves a radiator on which a port is not open, ms. A restart of the
 /// ingress takes less, and must move nothing.

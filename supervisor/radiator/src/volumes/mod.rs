@@ -8,6 +8,7 @@ pub(crate) mod former_images;
 pub mod repair;
 pub mod scrub;
 pub mod snapshots;
+pub mod stalls;
 pub mod trim;
 pub mod write_back;
 
@@ -41,6 +42,10 @@ const START_MAX: Duration = Duration::from_secs(3);
 /// How long a process may be silent before it counts as gone. On a busy machine it may have to wait for the processor;
 /// its own watchdog looks after what it serves, and killing it here would only cause an outage.
 const SILENT_MAX: Duration = Duration::from_secs(10);
+
+/// A process that has left so many checks in a row unanswered hangs for good, and is replaced. They are counted and not
+/// timed, so that a pause of the whole machine kills nothing.
+const UNANSWERED_MAX: u32 = 10;
 
 /// How often a new daemon checks whether the processes have answered.
 const ASKED_EVERY: Duration = Duration::from_millis(10);
@@ -373,10 +378,20 @@ impl Volumes {
         let mut given: Option<Configuration> = None;
         let mut pid = None;
         let mut silent: Option<Instant> = None;
+        let mut unanswered = 0;
         loop {
             let mut known = configuration(&self.state.borrow(), self.node, &volume);
             let asked = Instant::now();
-            let mut seen = match self.check(&volume).await {
+            let answer = self.check(&volume).await;
+            unanswered = if matches!(answer, ProcessAnswer::Silent) { unanswered + 1 } else { 0 };
+            if unanswered == UNANSWERED_MAX {
+                warn!(%volume, "killing its volume process, which hangs");
+                if let Err(e) = self.control(&volume).kill().await {
+                    warn!(%volume, "can't kill its volume process: {e}");
+                }
+            }
+
+            let mut seen = match answer {
                 ProcessAnswer::Is(status) => {
                     silent = None;
                     Some(status)
