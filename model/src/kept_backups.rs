@@ -337,7 +337,7 @@ mod tests {
         let volume = state.volumes.get_mut(&box_volume()).unwrap();
         volume.in_sync = [1].into();
         let (epoch, set_was) = (volume.epoch, volume.set_version);
-        let promote = Command::Promote { volume: box_volume(), epoch, set_was, node: 2 };
+        let promote = Command::Promote { volume: box_volume(), epoch, set_was, node: 2, positions: None };
         assert!(state.keeping_before(&promote).is_none(), "it is refused while the volume is active");
 
         state.volumes.get_mut(&box_volume()).unwrap().active = None;

@@ -26,6 +26,7 @@ async fn kept_backups_outlast_retention_and_forget_until_they_are_released() {
             order: Some(BackupOrder { generation, number, restore: 0 }),
             by: 2,
             is_scheduled: false,
+            positions: Default::default(),
             progress: &watch::Sender::default(),
         };
         record = bob.round().back_up_files(&files, &record, clock).await;

@@ -156,7 +156,7 @@ fn the_backup_before_a_rescue_is_kept_and_named(home: &Home) -> Result<()> {
 
 #[test]
 fn the_last_backup_before_a_repair_a_shrinking_or_a_rescue_is_kept_until_it_is_released() -> Result<()> {
-    let mut home = Home::new(thermidor_tests::lab("kept", &[SALON], &home_images())?, SALON);
+    let home = Home::new(thermidor_tests::lab("kept", &[SALON], &home_images())?, SALON);
     home.init("maison", SALON, &["--slow=3"])?;
     home.apply(YAML)?;
     home.wait(120, "the notes to run", |status| status.runs_on("notes").is_some())?;

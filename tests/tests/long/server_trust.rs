@@ -76,7 +76,8 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
     )?;
     // A task that has begun before keeps its connection.
     thermidor_lab::command::until(std::time::Duration::from_secs(120), "the end of all connections", || {
-        Ok(shell(nas, "sleep 0.5; ss -Htn state established sport 8000")?.is_empty().then_some(()))
+        let connections = nas.run("sh", &["-c", "sleep 0.5; ss -Htn state established sport 8000"])?;
+        Ok(connections.trim().is_empty().then_some(()))
     })?;
     accept_change("box", "the server shows another key", &key)?;
     stop_server(nas)?;

@@ -67,6 +67,7 @@ impl Owner {
             order: None,
             by: 2,
             is_scheduled: false,
+            positions: Default::default(),
             progress: &progress,
         };
         let keep = RetentionPolicy { all_days: 0, ..RetentionPolicy::default() };
