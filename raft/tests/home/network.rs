@@ -259,6 +259,32 @@ async fn a_stuck_connection_is_replaced_by_another() {
     shut_all(machines).await;
 }
 
+/// A machine that is switched off does not refuse connections: it is silent.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_with_little_time_does_not_spend_all_of_it_on_a_silent_leader() {
+    let machines = three(None).await;
+    let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
+    let old = leader(&nodes).await.clone();
+    let local = machines.iter().find(|m| m.node.id() != old.id()).unwrap();
+    same_states(&nodes).await;
+    let relay = Relay::to(old.address()).await;
+    let client = client_asking(local, old.id(), relay.address);
+    client.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
+
+    let address = |node: &Node| if node.id() == old.id() { relay.address } else { node.address() };
+    client.set_members(nodes.iter().map(|node| (node.id(), address(node))).collect());
+    relay.stuck.send_replace(usize::MAX);
+    old.shutdown().await;
+
+    // This is less than the client usually gives the leader that it knows.
+    let ask = || client.call_leader("echo", Bytes::new(), Instant::now() + Duration::from_millis(80));
+    let until = deadline();
+    while ask().await.is_err() {
+        assert!(Instant::now() < until, "only the silent leader is asked");
+    }
+    shut_all(machines).await;
+}
+
 /// Or else a machine that is too slow gets several times the work, and never renews a lease again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_member_on_the_same_machine_is_asked_once_over_one_connection() {
