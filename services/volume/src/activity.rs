@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 pub struct Activity {
     /// How long the oldest unanswered request has waited; zero if there is none.
     pub longest_wait: Duration,
-    /// The number of writes and flushes that were answered since the process started.
-    pub changes_answered: u64,
+    /// The number of writes that were answered since the process started. Flushes do not count, because a frozen file
+    /// system still sends them.
+    pub writes_answered: u64,
 }
 
 /// The requests of one volume process. Cheap to clone.
@@ -26,7 +27,7 @@ struct RequestTable {
     next_number: u64,
     /// When each unanswered request arrived, by its number.
     unanswered: BTreeMap<u64, Instant>,
-    changes_answered: u64,
+    writes_answered: u64,
 }
 
 impl Requests {
@@ -35,25 +36,16 @@ impl Requests {
         let oldest = table.unanswered.values().next();
         Activity {
             longest_wait: oldest.map_or(Duration::ZERO, Instant::elapsed),
-            changes_answered: table.changes_answered,
+            writes_answered: table.writes_answered,
         }
     }
 
-    fn begin(&self, is_change: bool) -> OpenRequest {
+    fn begin(&self, is_write: bool) -> OpenRequest {
         let mut table = self.0.lock();
         let number = table.next_number;
         table.next_number += 1;
         table.unanswered.insert(number, Instant::now());
-        OpenRequest { requests: self.clone(), number, is_change }
-    }
-
-    /// Counts a write or a flush as unanswered until its outcome is known.
-    fn track(&self, done: Done) -> Done {
-        let request = self.begin(true);
-        Box::new(move |outcome| {
-            done(outcome);
-            drop(request);
-        })
+        OpenRequest { requests: self.clone(), number, is_write }
     }
 }
 
@@ -61,14 +53,24 @@ impl Requests {
 struct OpenRequest {
     requests: Requests,
     number: u64,
-    is_change: bool,
+    is_write: bool,
+}
+
+impl OpenRequest {
+    /// Keeps the request open until `done` is called.
+    fn until(self, done: Done) -> Done {
+        Box::new(move |outcome| {
+            done(outcome);
+            drop(self);
+        })
+    }
 }
 
 impl Drop for OpenRequest {
     fn drop(&mut self) {
         let mut table = self.requests.0.lock();
         table.unanswered.remove(&self.number);
-        table.changes_answered += u64::from(self.is_change);
+        table.writes_answered += u64::from(self.is_write);
     }
 }
 
@@ -89,15 +91,15 @@ impl Device for TrackedDevice {
     }
 
     fn write(&self, data: &[u8], offset: u64, done: Done) {
-        self.device.write(data, offset, self.requests.track(done));
+        self.device.write(data, offset, self.requests.begin(true).until(done));
     }
 
     fn punch(&self, offset: u64, length: u64, done: Done) {
-        self.device.punch(offset, length, self.requests.track(done));
+        self.device.punch(offset, length, self.requests.begin(true).until(done));
     }
 
     fn flush(&self, done: Done) {
-        self.device.flush(self.requests.track(done));
+        self.device.flush(self.requests.begin(false).until(done));
     }
 }
 
@@ -143,9 +145,9 @@ mod tests {
         device.write(&[1], 0, Box::new(drop));
         device.read(&mut [0], 0).unwrap();
         assert!(requests.activity().longest_wait >= pause);
-        assert_eq!(requests.activity().changes_answered, 1);
+        assert_eq!(requests.activity().writes_answered, 1);
 
         held.0.lock().pop().unwrap()(Ok(()));
-        assert_eq!(requests.activity(), Activity { longest_wait: Duration::ZERO, changes_answered: 2 });
+        assert_eq!(requests.activity(), Activity { longest_wait: Duration::ZERO, writes_answered: 1 });
     }
 }

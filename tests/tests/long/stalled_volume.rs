@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
+use std::time::Duration;
 use thermidor_lab::Radiator;
 use thermidor_lab::home::Status;
 use thermidor_tests::homes::three_radiators::{RecordHome, SERVICE};
@@ -37,6 +38,8 @@ fn active(home: &mut RecordHome) -> String {
 fn a_frozen_file_system_restarts_its_service_and_the_second_time_moves_it() {
     let mut home = RecordHome::form("frozen-volume").unwrap();
     let first = active(&mut home);
+    // A service that stalls soon after its start is moved at once.
+    std::thread::sleep(Duration::from_secs(60));
 
     let twice = |home: &RecordHome| {
         let freeze = |radiator: &Radiator| fsfreeze(radiator, "--freeze", MOUNT);
@@ -46,6 +49,7 @@ fn a_frozen_file_system_restarts_its_service_and_the_second_time_moves_it() {
 
         // On a busy machine, the first restart can lose its lease and move the service already.
         if home.active()? == first {
+            println!("the service has restarted on {first}");
             ensure!(stall(home, freeze)? != first, "the service has stayed");
         }
         Ok(())

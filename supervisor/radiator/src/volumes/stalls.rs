@@ -41,12 +41,12 @@ struct Progress {
     process_answered: Instant,
     /// When the file system last accepted writes, or the device answered one.
     wrote: Instant,
-    changes_answered: u64,
+    writes_answered: u64,
 }
 
 impl Progress {
     fn new(now: Instant) -> Self {
-        Self { process_answered: now, wrote: now, changes_answered: 0 }
+        Self { process_answered: now, wrote: now, writes_answered: 0 }
     }
 
     /// `activity` is the answer of the volume's process. `is_writable` is false while the last test of the file system
@@ -64,10 +64,10 @@ impl Progress {
         self.process_answered = now;
 
         // Writing much data back takes long, but the device answers all the while.
-        if is_writable || activity.changes_answered != self.changes_answered {
+        if is_writable || activity.writes_answered != self.writes_answered {
             self.wrote = now;
         }
-        self.changes_answered = activity.changes_answered;
+        self.writes_answered = activity.writes_answered;
 
         if activity.longest_wait >= limit {
             Some(Stall::Request)
@@ -202,8 +202,8 @@ mod tests {
         })
     }
 
-    fn activity(longest_wait_s: u64, changes_answered: u64) -> Option<Activity> {
-        Some(Activity { longest_wait: Duration::from_secs(longest_wait_s), changes_answered })
+    fn activity(longest_wait_s: u64, writes_answered: u64) -> Option<Activity> {
+        Some(Activity { longest_wait: Duration::from_secs(longest_wait_s), writes_answered })
     }
 
     #[test]
