@@ -28,11 +28,11 @@ impl FileSystem {
         DiskSpace::of_file(&self.root)
     }
 
-    /// Blocks while the file system is frozen, as a write would. It removes an attribute that does not exist, and so changes
-    /// nothing.
+    /// Blocks while the file system is frozen, as a write would. It removes an attribute of a namespace that does not exist,
+    /// which the kernel refuses after that wait, and before ext4 would begin a transaction.
     pub fn wait_until_writable(&self) -> io::Result<()> {
-        match rustix::fs::fremovexattr(&self.root, "trusted.thermidor.absent") {
-            Err(rustix::io::Errno::NODATA) => Ok(()),
+        match rustix::fs::fremovexattr(&self.root, "thermidor.absent") {
+            Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
             other => Ok(other?),
         }
     }

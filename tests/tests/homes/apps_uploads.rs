@@ -10,8 +10,8 @@ use thermidor_tests::homes::uploads::{
 
 /// Many times the promised second, for a busy machine; the kernel alone would keep an overwrite for 30 s.
 const WRITTEN_BACK: Duration = Duration::from_secs(8);
-/// Long enough for several write-backs.
-const IDLE: Duration = Duration::from_secs(2);
+/// Long enough for several write-backs, and for two tests of whether the volume has stalled.
+const IDLE: Duration = Duration::from_secs(7);
 
 #[test]
 fn what_an_app_has_not_fsynced_survives_a_power_cut_and_an_idle_volume_writes_nothing() -> Result<()> {

@@ -163,10 +163,11 @@ async fn wait_for_stall(containers: &Containers, volumes: &Volumes, served: &Ser
             }));
         }
 
-        let activity = match volumes.control(&served.volume).activity().await {
-            Ok(activity) => Some(activity),
-            Err(ControlError::Refused { .. }) => Some(Activity::default()),
-            Err(_) => None,
+        let (activity, is_writable) = match volumes.control(&served.volume).activity().await {
+            Ok(activity) => (Some(activity), is_writable),
+            // Without a count of its writes, a long write-back would pass for a stall.
+            Err(ControlError::Refused { .. }) => (Some(Activity::default()), true),
+            Err(_) => (None, is_writable),
         };
         let limit = slowness::stretched_less(STALL_LIMIT);
         if let Some(stall) = progress.check(activity, is_writable, Instant::now(), limit) {
