@@ -224,10 +224,26 @@ impl State {
     /// it can't name any.
     pub(crate) fn keep_backups_before_rescue(&mut self, at: UnixMs) {
         let before = Cutoff::generation(self.generation);
-        let services = Vec::from_iter(self.services.keys().filter(|name| self.is_backed_up(name)).cloned());
+        let services = Vec::from_iter(
+            self.services
+                .keys()
+                .filter(|name| self.is_backed_up(name) || self.may_have_backups(name))
+                .cloned(),
+        );
         for service in services {
             let kept = KeptBackup { reason: KeepReason::Rescue, since_ms: at, before, newest: None };
             self.kept_backups.entry(service).or_default().push(kept);
+        }
+    }
+
+    /// All backups of a service at a place were deleted, so no advice may name one of them.
+    pub(crate) fn forget_kept_backups_at(&mut self, service: &ServiceName, place: &HomeName) {
+        let is_declared = self.declared_service(service).is_some_and(|spec| spec.backup.is_some());
+        if !is_declared && self.backup_records(service).all(|(_, record)| record.made.is_none()) {
+            self.kept_backups.remove(service);
+        }
+        for kept in self.kept_backups.get_mut(service).into_iter().flatten() {
+            kept.newest.take_if(|newest| newest.place == *place);
         }
     }
 
@@ -328,6 +344,22 @@ mod tests {
         let [kept] = &state.kept_backups_of(&subject())[..] else { panic!("{:?}", state.kept_backups) };
         assert!(kept.before.is_after(unknown, UnixMs::MAX) && kept.newest.is_none());
         assert!(!kept.before.is_after_last(&back_up(&mut state, "disk", "bbbbbbbb")));
+    }
+
+    #[test]
+    fn a_kept_backup_that_a_person_has_deleted_is_no_longer_named() {
+        let mut state = home();
+        back_up(&mut state, "disk", "aaaaaaaa");
+        back_up(&mut state, "bucket", "bbbbbbbb");
+        change(&mut state, repair(2));
+        let mut left_without = |place: &str| {
+            let place = place.parse().unwrap();
+            state.backups.entry(subject()).or_default().remove(&place);
+            state.forget_kept_backups_at(&mail(), &place);
+            Vec::from_iter(state.releasable_backups(&mail()).iter().map(|kept| kept.newest.clone()))
+        };
+        assert_eq!(left_without("bucket"), [None]);
+        assert_eq!(left_without("disk"), []);
     }
 
     #[test]

@@ -158,9 +158,12 @@ impl VaultJob<'_> {
         }
         let mut record = complete_record(record, was, done, now());
         let may_have_jumped = was.made.is_some_and(|made| keep.is_pause(made.abs_diff(files.taken)));
+        // `keep` does not know of this shrinking yet.
+        let has_shrunk = record.shrinking_since(was).is_some();
         if record.failure.is_none()
             && !may_skip_sample
             && !may_have_jumped
+            && !has_shrunk
             && tidying::is_untidy(&record, now())
         {
             record = self.delete_old_snapshots(keep, &record, &now).await;

@@ -1,5 +1,6 @@
 //! Backups that are kept until a person releases them, with the real restic.
 
+use crate::fixture::random_bytes;
 use crate::job::{Bob, ONE_A_DAY, clock, keep_clear_of_midnight};
 use thermidor_backup::job::{Forget, FrozenFiles};
 use thermidor_backup::restic::RetentionPolicy;
@@ -43,4 +44,29 @@ async fn kept_backups_outlast_retention_and_forget_until_they_are_released() {
 
     record = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
     assert_eq!(orders_left(&bob).await, [(2, 2)], "{record:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_that_has_shrunk_deletes_nothing_before_the_home_knows_of_it() {
+    keep_clear_of_midnight().await;
+    let bob = Bob::new().await;
+    bob.agree(|terms| terms.share_percent = 100);
+    let film = bob.mail.join("volumes/mail/film");
+    std::fs::write(&film, random_bytes(70, 1 << 20)).unwrap();
+    let full = bob.back_up(&BackupRecord::default(), clock()).await;
+
+    std::fs::remove_dir_all(bob.mail.join("volumes/mail/marie")).unwrap();
+    std::fs::write(&film, "nothing").unwrap();
+    let files = FrozenFiles {
+        dir: &bob.mail,
+        taken: clock(),
+        order: None,
+        by: 2,
+        is_scheduled: false,
+        progress: &watch::Sender::default(),
+        positions: &[],
+    };
+    let shrunk = bob.round().back_up_and_tidy(&files, &ONE_A_DAY, &full, clock).await;
+    assert!(shrunk.shrinking_since(&full).is_some(), "{shrunk:?}");
+    assert_eq!(bob.snapshot_count().await, 2);
 }

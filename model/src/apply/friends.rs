@@ -356,6 +356,9 @@ impl State {
             self.backup_days.note(subject, friend, at);
         }
         self.backups.entry(subject.clone()).or_default().insert(friend.clone(), record.clone());
+        if let (Subject::Service(service), Some(_), None) = (subject, was.made, record.made) {
+            self.forget_kept_backups_at(service, friend);
+        }
         if is_spread {
             self.note_forgotten_spread(at, subject, was, record);
         }

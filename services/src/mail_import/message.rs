@@ -97,9 +97,10 @@ fn value_of<'a>(line: &'a [u8], name: &str) -> Option<&'a [u8]> {
     rest.strip_prefix(b":").filter(|_| start.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// Whether a text begins with a header field: a name of printable ASCII, a colon, and text.
+/// Whether a text begins with a header field, after any envelope lines that delivery programs have left.
 pub fn begins_with_field(text: &[u8]) -> bool {
-    lines(text).next().is_some_and(|line| field_name(line).is_some())
+    let is_envelope = |line: &&[u8]| line.starts_with(b"From ") || line.starts_with(b">From ");
+    lines(text).find(|line| !is_envelope(line)).is_some_and(|line| field_name(line).is_some())
 }
 
 /// Whether a text is a message: it begins with well-formed header fields, up to one that only mail has. What follows

@@ -9,7 +9,7 @@ use thermidor_lab::command::{output, until};
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::mail_with_friend::{PATIENCE, form, imap, said_by, yaml};
 use thermidor_tests::homes::output::await_output;
-use thermidor_tests::homes::places::typed;
+use thermidor_tests::homes::places::{expect, typed};
 use thermidor_tests::homes::recovery::wait_for_backup;
 
 const MIB: u64 = 1 << 20;
@@ -63,6 +63,18 @@ fn rotten_message(home: &Home) -> Result<()> {
     await_output(home, "salon", &["status"], &format!("the disk of {active} keeps damaging data")).map(drop)
 }
 
+/// Mail runs on the damaged volume meanwhile.
+fn export_saves_the_rest(home: &Home) -> Result<()> {
+    let salon = home.lab.radiator("salon")?;
+    let folder = salon.dir().join("exported");
+    let exported = typed(salon, &["export", "mail", &folder.display().to_string()], "")?;
+    expect(exported, false, "has all that is readable of mail")?;
+    let list = std::fs::read_to_string(folder.join("unreadable-files.txt"))?;
+    ensure!(list.starts_with("data/mail/boxes/marie/Maildir") && list.lines().count() == 1, "{list}");
+    ensure!(folder.join("data/mail/queue").is_dir());
+    Ok(())
+}
+
 fn damaged_inbox(home: &Home) -> Result<()> {
     let block = || -> Result<u64> {
         let image = format!("{}?offset={MIB}", image(home, "salon")?.display());
@@ -78,6 +90,7 @@ fn damaged_inbox(home: &Home) -> Result<()> {
 
     damage(home, &BOTH, block, &[7; 1024])?;
     await_output(home, "salon", &["status"], "`thermidor volume repair mail`")?;
+    export_saves_the_rest(home)?;
     let (is_done, said) = typed(home.lab.radiator("salon")?, &["volume", "repair", "mail"], "")?;
     ensure!(is_done && said.contains("is repaired now") && said.contains("mnt/lost+found on "), "{said}");
     ensure!(said.contains("boxes/marie/Maildir/ (may lack files)"), "{said}");

@@ -117,6 +117,8 @@ fn the_advice_after_a_repair_works_after_newer_backups(home: &Home, lost: &[Stri
     let restore = advised(&advice, "thermidor restore")?;
     await_output(home, SALON, &["status"], restore)?;
     await_output(home, SALON, &["events"], restore)?;
+    let id = restore.rsplit(' ').next().context("the snapshot")?;
+    ensure!(run(home, "restore notes --path notes/letters")?.contains(&format!("`--snapshot {id}`")));
     run(home, restore)?;
     ensure!(letters(home)? == FILES);
 

@@ -112,3 +112,17 @@ fn what_dovecot_has_encrypted_is_left_behind_with_a_hint_that_works() {
     server.run(&command.replace(" -u USER", "").replace("/tmp", "$HOME"));
     assert_is_long_message(&server.path("decrypted"));
 }
+
+#[test]
+fn dbox_is_left_behind_with_a_hint_that_works() {
+    let server = OldServer::new("", "");
+    fs::write(server.path("message"), long_message()).unwrap();
+    let doveadm = "doveadm -o mail_location=sdbox:$HOME/dbox";
+    server.run(&format!("{doveadm} save <message"));
+    let stored = fs::read(server.path("dbox/mailboxes/INBOX/dbox-Mails/u.1")).unwrap();
+
+    let advice = NotAMessage::of(&stored).to_string();
+    let command = advice.split('`').nth(1).unwrap().replace("doveadm", doveadm);
+    server.run(&command.replace(" -u USER", "").replace("/tmp", "$HOME"));
+    assert_is_long_message(&server.path("converted"));
+}

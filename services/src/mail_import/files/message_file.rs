@@ -20,6 +20,11 @@ pub enum NotAMessage {
     Unreadable(#[from] io::Error),
     #[error("Dovecot has encrypted it")]
     Encrypted,
+    #[error(
+        "it is in Dovecot's format dbox: import by IMAP, or convert it on the old server with \
+         `doveadm backup -u USER maildir:/tmp/converted`"
+    )]
+    Dbox,
     #[error("it is an archive: unpack it first")]
     Archive,
     #[error("it is in a format of Outlook: convert it to mbox or .eml first, a .pst with `readpst -r`")]
@@ -39,6 +44,8 @@ impl NotAMessage {
         let is_tar = text.get(257..263).is_some_and(|mark| mark == b"ustar\0" || mark == b"ustar ");
         if begins(&[ENCRYPTED]) {
             Self::Encrypted
+        } else if begins(&[b"2 M1e C"]) {
+            Self::Dbox
         } else if is_tar || begins(&[b"PK\x03\x04", b"7z\xbc\xaf", b"Rar!"]) {
             Self::Archive
         } else if begins(&[b"!BDN", b"\xd0\xcf\x11\xe0"]) {

@@ -362,8 +362,9 @@ fn only_what_is_a_message_is_imported_wherever_it_lies() {
             assert_eq!(count, 1 + usize::from(is_message), "{name}: {text:?}");
         }
     }
-    let mbox =
-        "From a@b Mon Mar  1 10:00:00 2021\n\x01\x02\n\nFrom a@b Mon Mar  1 10:00:00 2021\nSubject: 2\n";
-    let found = placed(tree(&[("Inbox", mbox)]).path());
-    assert_begin(&found, &["/Inbox, line 1: what follows is no message", "INBOX ("]);
+
+    let from = "From a@b Mon Mar  1 10:00:00 2021\n";
+    let mbox = format!("{from}\x01\x02\n\n{from}Subject: 2\n\n\n{from}>{from}Subject: 3\n");
+    let found = placed(tree(&[("Inbox", mbox.as_str())]).path());
+    assert_begin(&found, &["/Inbox, line 1: what follows is no message", "INBOX (", "INBOX ("]);
 }

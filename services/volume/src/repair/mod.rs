@@ -13,8 +13,8 @@ use crate::health::{Checked, Damage, FullCheck, Obstacle};
 use crate::image::Image;
 use crate::primary::Primary;
 use crate::role::{Process, Role};
-use crate::snapshot::Snapshot;
 use crate::snapshot::mount::MountedSnapshot;
+use crate::snapshot::{Origin, Snapshot};
 use crate::watched::{Watched, next_change};
 use std::io;
 use std::sync::Arc;
@@ -150,7 +150,9 @@ impl Repair<'_> {
         let copy = |path: &_| image.copy_to(path, &|| self.primary.serves());
         let seems_sound = differing.is_empty() && !is_found_here && ext4::recorded_damage(image).is_none();
         let earlier_attempt = self.snapshot_of_failed_attempt();
-        let snapshot = match image.snapshots().take_before_repair(&image.origin(dir), copy) {
+        // The image's own epoch is still the previous one, since nothing has been written yet.
+        let origin = Origin { epoch: self.with_state(|state| state.epoch), ..image.origin(dir) };
+        let snapshot = match image.snapshots().take_before_repair(&origin, copy) {
             Err(e) if !accept_loss => return Err(Obstacle::NoSnapshot(chain(&e))),
             taken => {
                 taken.inspect_err(|e| tracing::warn!(error = %chain(e), "repairing without a snapshot")).ok()

@@ -57,7 +57,10 @@ fn ask_for_full_check(home: &Home, node: NodeId, accept_loss: bool) {
 
 /// What the last repair on a radiator has lost.
 fn lost(home: &Home, node: NodeId) -> Vec<String> {
-    let snapshot = home.status(node).health.snapshots.pop().unwrap();
+    let mut status = home.status(node);
+    let snapshot = status.health.snapshots.pop().unwrap();
+    let taken_in = status.snapshots.iter().find(|it| it.name == snapshot).unwrap().epoch;
+    assert_eq!(taken_in, status.epoch, "by this the daemon tells it from an earlier repair");
     let list = lost_files::read(&home.radiators[&node].places, &snapshot).unwrap().unwrap();
     list.iter().map(ToString::to_string).collect()
 }

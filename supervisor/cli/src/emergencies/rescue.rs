@@ -48,6 +48,10 @@ pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandEr
     }
     if !report.held.is_empty() {
         eprintln!("{}", held_text(&report.held.join(", ")));
+        eprintln!(
+            "The last backups from before the rescue are kept until you release them: `thermidor backup ls SERVICE` \
+             marks them."
+        );
     }
     for later in &report.later {
         eprintln!("warning: {later}");

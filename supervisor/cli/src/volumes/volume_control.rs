@@ -58,6 +58,13 @@ pub fn promote(
     {
         eprintln!("{}", held_text(service.as_str()));
     }
+    if let Some(service) = before.service_of_volume(&volume) {
+        let now: State = client::ask(paths, request::State)?;
+        let reason = KeepReason::Promotion { volume: volume.clone() };
+        if let Some(kept) = now.releasable_backups(service).last().filter(|kept| kept.reason == reason) {
+            eprintln!("note: {}", kept.describe(service));
+        }
+    }
     if let Some(left) =
         before.node(&radiator).and_then(|node| before.images_with_missing_writes(&volume, node))
     {

@@ -170,7 +170,7 @@ fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
             let header = ["SERVICE", "AT", "LAST", "VERIFIED", "RESTORE TESTED", "SAMPLES", "STATE"];
             print_line(&table(header, list.items.iter().map(row)));
             list.items.iter().filter_map(spread_text).for_each(|text| print_line(&text));
-            list.kept.iter().for_each(|(_, text)| print_line(&format!("\nKept: {text}.")));
+            list.kept.iter().for_each(|(_, text)| print_line(&format!("\nNote: {text}.")));
             Ok(())
         }
         format => print_list(list.items, format),

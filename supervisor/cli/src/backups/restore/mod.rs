@@ -266,7 +266,15 @@ fn end_text(
                     format!("{end}. If you miss more, an earlier `--deleted-since` looks further back")
                 }
                 None if wish.merges() => {
-                    format!("{end}. If you miss more, `--deleted-since 7d` also looks in earlier backups")
+                    let kept = now.releasable_backups(service).last().filter(|_| wish.snapshot.is_none());
+                    let kept = kept.and_then(|kept| {
+                        let id = &kept.newest.as_ref()?.snapshot;
+                        Some(format!(", and `--snapshot {id}` in the last one from before {}", kept.reason))
+                    });
+                    let kept = kept.unwrap_or_default();
+                    format!(
+                        "{end}. If you miss more, `--deleted-since 7d` also looks in earlier backups{kept}"
+                    )
                 }
                 None => end,
             }

@@ -86,7 +86,7 @@ impl TestedApp<'_> {
         running.map(|(name, _)| name.clone()).filter(|name| !self.without_test.contains(name)).collect()
     }
 
-    /// Looks at the parts and does what is due. Fails if the engine does not answer.
+    /// Looks at the parts and does what is due. Fails if the engine does not answer, or refuses to start one.
     async fn advance(&mut self) -> Result<AppDecision, EngineError> {
         let (engine, plan, service) = (self.engine, self.plan, &self.plan.service);
         let found = engine.find(service).await?;
@@ -100,8 +100,7 @@ impl TestedApp<'_> {
             match engine.start_part(plan, part, EPOCH).await {
                 Ok(_) => {}
                 Err(e @ EngineError::Hook { .. }) => tracing::warn!(%service, "in its restore test: {e}"),
-                Err(e) if e.is_temporary() => return Err(e),
-                Err(e) => self.run.note_refusal(part, &e.to_string(), uptime_ms()),
+                Err(e) => return Err(e),
             }
         }
         for part in self.untested(&decided) {

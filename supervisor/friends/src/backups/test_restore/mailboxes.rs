@@ -122,7 +122,7 @@ mod tests {
         for n in 1 2; do printf 'Subject: %s\n\n' $n | doveadm -c ~/conf save; done
         doveadm -c ~/conf mailbox create Archive
         doveadm -c ~/conf flags add '\Seen' all
-        old=$(ls -d ~/Maildir/cur/* | head -1)
+        old=$(grep -rl 'Subject: 1' ~/Maildir/new ~/Maildir/cur)
         ! strace -o /dev/null -P "$old" -e trace=unlink,unlinkat -e inject=all:signal=KILL \
             doveadm -c ~/conf move Archive mailbox INBOX uid 1"#;
 
