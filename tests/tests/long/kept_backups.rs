@@ -140,6 +140,27 @@ fn the_backup_before_a_shrinking_is_kept(home: &Home) -> Result<()> {
     run(home, "backup release notes").map(drop)
 }
 
+fn a_kept_backup_with_a_rotten_file_keeps_the_rest(home: &Home) -> Result<()> {
+    in_notes(home, SALON, "head -c 300000 /dev/urandom >/data/film")?;
+    run(home, "backup run notes --to disk3")?;
+    in_notes(home, SALON, "rm /data/film")?;
+    run(home, "backup run notes --to disk3")?;
+    let salon = home.lab.radiator(SALON)?;
+    let rot = "echo rotten | dd of=$(find /run/usb3 -type f -size +200k) bs=1k seek=100 conv=notrunc";
+    salon.run("sh", &["-ec", rot])?;
+    run(home, "backup repair notes --at disk3 --yes")?;
+
+    let listed = run(home, "backup ls notes")?;
+    let line = listed.lines().find(|line| line.contains("damaged, kept")).context(listed.clone())?;
+    let id = line.split_whitespace().next().context("its id")?;
+    ensure!(run(home, "backup ls")?.contains(&format!("`thermidor backup release notes {id}`")));
+    let folder = salon.dir().join("salvaged");
+    let (_, said) =
+        typed(salon, &["restore", "notes", "--snapshot", id, "--to", &folder.display().to_string()], "")?;
+    ensure!(said.contains("film") && folder.join("notes/letters").read_dir()?.count() == FILES, "{said}");
+    run(home, &format!("backup release notes {id}")).map(drop)
+}
+
 fn the_backup_before_a_rescue_is_kept_and_named(home: &Home) -> Result<()> {
     let salon = home.lab.radiator(SALON)?;
     salon.unit("run", |unit| unit.down())??;
@@ -173,5 +194,6 @@ fn the_last_backup_before_a_repair_a_shrinking_or_a_rescue_is_kept_until_it_is_r
     let lost = export_saves_the_rest(&home)?;
     the_advice_after_a_repair_works_after_newer_backups(&home, &lost)?;
     the_backup_before_a_shrinking_is_kept(&home)?;
+    a_kept_backup_with_a_rotten_file_keeps_the_rest(&home)?;
     the_backup_before_a_rescue_is_kept_and_named(&home)
 }
