@@ -22,7 +22,7 @@ pub enum NotAMessage {
     Encrypted,
     #[error(
         "it is in Dovecot's format dbox: import by IMAP, or convert it on the old server with \
-         `doveadm backup -u USER maildir:/tmp/converted`"
+         `doveadm backup -u USER maildir:/tmp/converted:LAYOUT=fs`"
     )]
     Dbox,
     #[error("it is an archive: unpack it first")]
