@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use thermidor_model::{State, VolumeName};
-use thermidor_volume::repair::lost_files::{Loss, LostFile};
+use thermidor_volume::repair::lost_files::{LossKind, LostFile};
 
 /// So many names are sent to a command.
 const SENT_MAX: usize = 1000;
@@ -54,7 +54,7 @@ impl RepairLosses {
 /// The folder that lacks something, as far down as its names need no quotes in a command.
 fn folder_of(lost: &LostFile) -> Vec<String> {
     let mut parts = Vec::from_iter(lost.path.split('/').filter(|part| *part != "."));
-    if lost.loss != Loss::UnknownContent {
+    if lost.loss != LossKind::UnknownContent {
         parts.pop();
     }
     let is_plain = |part: &&str| part.chars().all(|sign| sign.is_alphanumeric() || "._-".contains(sign));
@@ -123,7 +123,7 @@ mod tests {
     use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
 
     fn losses(paths: &[&str]) -> RepairLosses {
-        let lost = paths.iter().map(|path| LostFile { path: (*path).into(), loss: Loss::Deleted });
+        let lost = paths.iter().map(|path| LostFile { path: (*path).into(), loss: LossKind::Deleted });
         RepairLosses::new(2, lost.collect(), "/list".into())
     }
 

@@ -117,11 +117,11 @@ impl TreeRewriter<'_> {
 
     fn rewrite(&mut self, id: BlobName) -> Result<SalvagedTree, ResticError> {
         #[derive(Deserialize)]
-        struct Tree {
+        struct RawTree {
             nodes: Option<Vec<Value>>,
         }
         let invalid = |e| ResticError::Damaged(format!("folder {} is invalid: {e}", id.short()));
-        let Tree { nodes } = serde_json::from_slice(&self.session.tree_json(id)?).map_err(invalid)?;
+        let RawTree { nodes } = serde_json::from_slice(&self.session.tree_json(id)?).map_err(invalid)?;
 
         // Sort the entries into those that stay and those that need a stand-in.
         let mut by_name = BTreeMap::new();

@@ -18,12 +18,12 @@ const FILE: &str = "lost-files";
 pub struct LostFile {
     /// From the root of the volume.
     pub path: String,
-    pub loss: Loss,
+    pub loss: LossKind,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Loss {
+pub enum LossKind {
     Deleted,
     /// It is there, but could not be read before, or has another size now.
     Changed,
@@ -36,9 +36,9 @@ impl std::fmt::Display for LostFile {
         // A name may contain what would steer a terminal.
         let path = self.path.replace(char::is_control, "?");
         match self.loss {
-            Loss::Deleted => write!(f, "{path}"),
-            Loss::Changed => write!(f, "{path} (may be damaged)"),
-            Loss::UnknownContent => write!(f, "{path}/ (may lack files)"),
+            LossKind::Deleted => write!(f, "{path}"),
+            LossKind::Changed => write!(f, "{path} (may be damaged)"),
+            LossKind::UnknownContent => write!(f, "{path}/ (may lack files)"),
         }
     }
 }
@@ -81,7 +81,7 @@ pub(super) fn compare(
         }
         let listing = FolderListing::read(&before.join(&folder));
         if listing.error.is_some() {
-            note(&folder, Loss::UnknownContent);
+            note(&folder, LossKind::UnknownContent);
         }
         for name in listing.names {
             let path = if folder == Path::new(".") { name.into() } else { folder.join(name) };
@@ -92,8 +92,8 @@ pub(super) fn compare(
                     folders.extend(seen_folders.insert(was.ino()).then_some(path))
                 }
                 (Ok(was), Ok(is)) if is_same(was, &is) => {}
-                (_, Ok(_)) => note(&path, Loss::Changed),
-                (_, Err(e)) if is_absent(&e) => note(&path, Loss::Deleted),
+                (_, Ok(_)) => note(&path, LossKind::Changed),
+                (_, Err(e)) if is_absent(&e) => note(&path, LossKind::Deleted),
                 // It is still damaged, and a later attempt decides about it.
                 (_, Err(_)) => {}
             }
