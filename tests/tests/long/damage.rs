@@ -100,7 +100,8 @@ fn damaged_inbox(home: &Home) -> Result<()> {
     said_by(home, &["backup", "run", "mail"])?;
     let hint = said.split('`').find(|it| it.starts_with("thermidor restore")).context(said.clone())?;
     said_by(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
-    await_inbox(home, "<pay1000")
+    await_inbox(home, "<pay1000")?;
+    said_by(home, &["backup", "run", "mail"]).map(drop)
 }
 
 fn destroyed_file_system(home: &Home) -> Result<()> {
