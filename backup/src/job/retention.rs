@@ -70,8 +70,15 @@ impl VaultJob<'_> {
             }
             going => going?,
         };
-        if !going.is_empty() && !keep.kept.is_empty() {
-            spare_kept(&mut going, &self.restic.snapshots(&repository).await?, &keep.kept, head.as_ref());
+        if !going.is_empty() && (!keep.kept.is_empty() || keep.all_before_generation.is_some()) {
+            let all = self.restic.snapshots(&repository).await?;
+            spare_kept(&mut going, &all, &keep.kept, head.as_ref());
+            if let Some(generation) = keep.all_before_generation {
+                let earlier = all.iter().filter(|snapshot| !snapshot.is_of_generation(generation));
+                for name in earlier.filter_map(|snapshot| BlobName::read(snapshot.id.as_str())) {
+                    going.remove(&name);
+                }
+            }
         }
         if going.is_empty() && !is_unfinished(record) {
             record.tidied = Some(now());

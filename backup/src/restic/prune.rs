@@ -26,6 +26,8 @@ pub struct RetentionPolicy {
     pub monthly_days: u32,
     /// Keep the last snapshot before each of these too, however old it is.
     pub kept: Vec<Cutoff>,
+    /// Keep all snapshots of the home's generations before this one.
+    pub all_before_generation: Option<u64>,
     /// For a place, where no second clock confirms the time. A longer pause between two snapshots, in ms, may be a jump
     /// of the clock, and makes none of them older.
     pub pause_max_ms: Option<u64>,
@@ -62,6 +64,7 @@ impl Default for RetentionPolicy {
             weekly_days: 92,
             monthly_days: 731,
             kept: Vec::new(),
+            all_before_generation: None,
             pause_max_ms: None,
             old_keys: false,
         }

@@ -125,6 +125,7 @@ pub const ONE_A_DAY: RetentionPolicy = RetentionPolicy {
     weekly_days: 0,
     monthly_days: 0,
     kept: Vec::new(),
+    all_before_generation: None,
     pause_max_ms: None,
     old_keys: false,
 };

@@ -35,6 +35,10 @@ async fn kept_backups_outlast_retention_and_forget_until_they_are_released() {
     let before_repair = Cutoff::Order(BackupOrder { generation: 1, number: 2, restore: 0 });
     let before_rescue = Cutoff::generation(2);
 
+    let rescued = RetentionPolicy { all_before_generation: Some(2), ..ONE_A_DAY };
+    record = bob.round().delete_old_snapshots(&rescued, &record, clock).await;
+    assert_eq!(orders_left(&bob).await, [(1, 1), (1, 2), (1, 3), (2, 2)], "{record:?}");
+
     let keep = RetentionPolicy { kept: vec![before_repair, before_rescue], ..ONE_A_DAY };
     record = bob.round().delete_old_snapshots(&keep, &record, clock).await;
     assert_eq!(orders_left(&bob).await, [(1, 1), (1, 3), (2, 2)], "{record:?}");

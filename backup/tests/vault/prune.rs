@@ -18,6 +18,7 @@ const KEEP: RetentionPolicy = RetentionPolicy {
     weekly_days: 0,
     monthly_days: 0,
     kept: Vec::new(),
+    all_before_generation: None,
     pause_max_ms: None,
     old_keys: false,
 };

@@ -60,11 +60,12 @@ impl ReadSession {
             let gap = u64::from(blob.offset).saturating_sub(offset) as usize;
             let stored = match download.take(gap).and_then(|_| download.take(blob.length as usize)) {
                 Ok(stored) => stored,
-                Err(ResticError::Damaged(_)) => return Ok(position + 1),
-                // A disk that hangs at this pack must not keep the repair from ever ending.
-                Err(error @ ResticError::Unreachable(_)) => {
-                    tracing::warn!(%pack, %error, "the rest of a damaged pack is given up");
-                    break;
+                Err(ResticError::Damaged(_)) if blobs.len() == 1 => break,
+                // A bad sector fails a whole piece of the download, and may lie in a later blob.
+                Err(ResticError::Damaged(_)) => {
+                    drop(download);
+                    self.copy_intact_blobs(pack, &blobs[position..=position], writer)?;
+                    return Ok(position + 1);
                 }
                 Err(error) => return Err(error),
             };

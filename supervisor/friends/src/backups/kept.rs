@@ -5,7 +5,8 @@ use thermidor_backup::job::{JobError, VaultJob};
 use thermidor_backup::restic::Snapshot;
 use thermidor_model::Command;
 use thermidor_model::backup::{BackupRecord, Subject};
-use thermidor_model::kept_backups::{Cutoff, KeepOrder, KeepReason, NamedBackup, event_key};
+use thermidor_model::backup_order::BackupOrder;
+use thermidor_model::kept_backups::{Cutoff, KeepOrder, KeepReason, KeptBackup, NamedBackup, event_key};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{State, Weight};
 use thermidor_radiator::command_support::{record, tell};
@@ -14,6 +15,16 @@ use thermidor_raft::Node;
 /// The last backup before each of these must not be deleted.
 pub(super) fn cutoffs(state: &State, subject: &Subject) -> Vec<Cutoff> {
     state.kept_backups_of(subject).iter().map(|kept| kept.before).collect()
+}
+
+/// The generation that the last unreleased rescue has begun. Its state may have been too old to know what was kept
+/// before, so no earlier backup expires.
+pub(super) fn rescued_generation(state: &State, subject: &Subject) -> Option<u64> {
+    let generation = |kept: KeptBackup| match (kept.reason, kept.before) {
+        (KeepReason::Rescue, Cutoff::Order(order)) => Some(order.generation),
+        _ => None,
+    };
+    state.kept_backups_of(subject).into_iter().filter_map(generation).max()
 }
 
 /// The command that must be applied before `record` replaces `was`, if its backup contains far less.
@@ -25,7 +36,9 @@ pub(super) fn before_shrinking(
 ) -> Option<Command> {
     let Subject::Service(service) = subject else { return None };
     record.shrinking_since(was)?;
-    let order = KeepOrder::Shrunk { place: place.clone(), order: record.order? };
+    // A shrunken backup whose record was lost may lie between the two.
+    let next = was.order.map(|order| BackupOrder { number: order.number + 1, ..order });
+    let order = KeepOrder::Shrunk { place: place.clone(), order: next.or(record.order)? };
     Some(Command::KeepBackups { service: service.clone(), order })
 }
 
@@ -96,7 +109,8 @@ mod tests {
                 made: Some(made),
                 size: Some(BackupSize { files, bytes: files << 20 }),
                 snapshot: Some(format!("{made:08}")),
-                order: state.next_backup_order(&subject),
+                // Each follows one that was never recorded.
+                order: Some(BackupOrder { generation: 1, number: 2 * made, restore: 0 }),
                 ..BackupRecord::default()
             };
             let was = Box::new(records[records.len() - 1].clone());
@@ -112,10 +126,15 @@ mod tests {
         }
 
         let [cutoff] = cutoffs(&state, &subject)[..] else { panic!("{:?}", state.kept_backups) };
-        assert!(cutoff.is_after_last(&records[2]) && !cutoff.is_after_last(&records[3]));
+        let unrecorded = BackupOrder { generation: 1, number: 5, restore: 0 };
+        assert!(cutoff.is_after_last(&records[2]) && !cutoff.is_after(Some(unrecorded), 0));
         let mailed = Vec::from_iter(state.events.iter().filter(|event| event.key == "shrunk/mail"));
         let words = "far less (12 files, 12 MiB) than the one before (900 files, 900 MiB). If nobody meant to delete \
                      that, `thermidor restore mail --snapshot 00000002` restores the fuller one";
         assert!(matches!(&mailed[..], [one] if one.text.contains(words)), "{mailed:?}");
+
+        assert_eq!(rescued_generation(&state, &subject), None);
+        done(&mut state, Command::RaiseGeneration { generation_was: 1, remain: vec![1] });
+        assert_eq!(rescued_generation(&state, &subject), Some(2));
     }
 }

@@ -529,6 +529,7 @@ fn retention_policy(state: &State, subject: &Subject, at: &HomeName) -> Retentio
         *subject != Subject::HomeItself && !state.backup_record(&Subject::HomeItself, at).old_keys.is_empty();
     RetentionPolicy {
         kept: kept::cutoffs(state, subject),
+        all_before_generation: kept::rescued_generation(state, subject),
         pause_max_ms: state.is_place(at).then(|| longest_pause_ms(state, subject)),
         old_keys: state.is_place(at) && (awaits_export || state.accepts_only_old_kit(at)),
         ..RetentionPolicy::default()

@@ -1,5 +1,6 @@
 //! `backup release`: lets kept backups expire like any other.
 
+use crate::console::output::ensure_confirmed;
 use clap::Args;
 use thermidor_api::{CommandError, client, request};
 use thermidor_backup::restic::SnapshotId;
@@ -16,11 +17,14 @@ pub struct ReleaseArgs {
     /// are released with it.
     #[arg(value_parser = |text: &str| SnapshotId::try_from(text.to_owned()))]
     snapshot: Option<SnapshotId>,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 pub(super) fn main(
     paths: &Paths,
-    ReleaseArgs { service, snapshot }: ReleaseArgs,
+    ReleaseArgs { service, snapshot, yes }: ReleaseArgs,
 ) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let mut kept = state.releasable_backups(&service).to_vec();
@@ -34,6 +38,15 @@ pub(super) fn main(
         let which = snapshot.map(|id| format!(" {id}")).unwrap_or_default();
         return Err(CommandError::new(format!("no backup{which} of {service} waits to be released"))
             .with_hint(format!("`thermidor backup ls {service}` marks those that are kept")));
+    }
+
+    if snapshot.is_none() && kept.len() > 1 && !yes {
+        for one in &kept {
+            eprintln!("This releases the last backup of {service} from before {}.", one.reason);
+        }
+        let hint =
+            "name one of them as `thermidor backup ls SERVICE` lists it, or add `--yes` to release all";
+        ensure_confirmed("Release all of them?", Some(hint))?;
     }
 
     client::ask(paths, request::ReleaseBackups { service: service.clone(), kept: kept.clone() })?;

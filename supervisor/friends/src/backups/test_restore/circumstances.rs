@@ -6,15 +6,15 @@ use thermidor_model::ServiceName;
 use thermidor_radiator::observed::seen_parts;
 use thermidor_services::docker::{Engine, EngineError};
 
-/// So many lines at the end of a container's output may say why it has failed.
-const LAST_LINES: usize = 5;
+/// So many lines at the end of a container's output may say why it has failed. A stack trace can follow the cause.
+const LAST_LINES: usize = 100;
 /// The exit code after SIGKILL. The kernel kills the containers of a test first when memory is short.
 const KILLED: i64 = 137;
 
 /// How the C library and the usual runtimes word these errors, in lower case.
 const NO_MEMORY: [&str; 3] = ["cannot allocate memory", "out of memory", "outofmemoryerror"];
 const NO_SPACE: [&str; 2] = ["no space left on device", "disk is full"];
-const NO_NETWORK: [&str; 9] = [
+const NO_NETWORK: [&str; 18] = [
     "network is unreachable",
     "network unreachable",
     "failure in name resolution",
@@ -24,6 +24,15 @@ const NO_NETWORK: [&str; 9] = [
     "unknownhostexception",
     "eai_again",
     "enetunreach",
+    "enotfound",
+    "getaddrinfo",
+    "try again",
+    "server misbehaving",
+    "name or service not known",
+    "name does not resolve",
+    "could not translate host name",
+    "failed to lookup address",
+    "no route to host",
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -100,6 +109,8 @@ mod tests {
             (ended(KILLED, ""), Some(Shortage::Memory)),
             (TestedContainer { oom: true, ..Default::default() }, Some(Shortage::Memory)),
             (ended(6, offline), Some(Shortage::Network)),
+            (ended(1, "socket.gaierror: [Errno -3] Try again"), Some(Shortage::Network)),
+            (ended(1, "lookup example.org on 127.0.0.11:53: server misbehaving"), Some(Shortage::Network)),
         ] {
             assert_eq!(container.shortage(false), shortage, "{container:?}");
         }
