@@ -238,7 +238,9 @@ impl Question {
 
         let mut choices = Vec::new();
         if let Self::Unasked { .. } = self {
-            choices.push("connect what is missing, and the home goes on by itself".to_owned());
+            choices.push(format!(
+                "connect what is missing, and the home goes on by itself (`thermidor backup ls {service}` says what is wrong)"
+            ));
         }
         choices.extend(self.backup().map(|backup| match self {
             Self::FilesSetAside(_) => {

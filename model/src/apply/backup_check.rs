@@ -90,6 +90,8 @@ impl State {
         if let Some(index) = self.backup_check_index(service) {
             let earlier = self.backup_checks.remove(index);
             check.has_own_writes |= earlier.has_own_writes;
+            // After one rescue a member hears from the leader all the time, but that is itself.
+            check.knows_all_backups &= earlier.knows_all_backups;
             for (volume, position) in earlier.replicas {
                 check.replicas.entry(volume).and_modify(|now| *now = position.min(*now)).or_insert(position);
             }

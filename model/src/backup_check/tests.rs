@@ -172,6 +172,23 @@ fn a_promotion_after_a_rescue_does_not_believe_the_old_records() {
 }
 
 #[test]
+fn a_second_rescue_does_not_end_the_wait_of_the_first() {
+    let again = Survivor { heard_leader_lately: true, was_only_voter: true, ..survivor() };
+    let state = rescued(rescued(home(), survivor()), again);
+    assert_eq!(verdict(&state, &[]), unasked(&["disk", "far"], None));
+}
+
+#[test]
+fn the_backup_that_a_replica_leaves_behind_stays_kept_after_a_person_has_chosen_the_replica() {
+    let mut state = rescued(home(), survivor());
+    send(&mut state, RestoreOrder::Cancel);
+
+    let [kept] = state.releasable_backups(&mail()) else { panic!("{:?}", state.kept_backups) };
+    assert!(kept.before.is_after(backup("disk", 800, SUMMER).order, 0));
+    assert!(!kept.before.is_after(state.next_backup_order(&Subject::Service(mail())), 0));
+}
+
+#[test]
 fn a_service_is_held_and_not_backed_up_until_the_newer_backup_is_in_place() {
     let mut state = rescued(home(), survivor());
     assert!(is_held(&state));

@@ -53,6 +53,8 @@ pub struct RescueReport {
     pub has_mail: bool,
     /// The services that are held until it is known that no backup is newer.
     pub held: Vec<String>,
+    /// Whether the home may have changed much since this member last heard from it.
+    pub may_be_stale: bool,
     /// The friends, who must confirm the new generation, each with the home's name there.
     pub friends: Vec<(String, String)>,
 }
@@ -160,6 +162,7 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
     Ok(RescueReport {
         generation,
         held: held.map(ToString::to_string).collect(),
+        may_be_stale: !survivor.heard_leader_lately,
         later: gone.iter().filter_map(|id| before.may_have_later_writes(*id)).collect(),
         gone: gone.iter().map(name_of).collect(),
         kept: kept.iter().map(name_of).collect(),

@@ -1,23 +1,18 @@
 //! A radiator misses the summer, and then has to go on alone. Its database must come back with every commit that was backed
 //! up, and must not run on the spring's data meanwhile.
 
+use super::database_restores::{IMAGE, options_with_databases};
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 use thermidor_lab::Lab;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
-use thermidor_lab::images::Image;
+use thermidor_tests::homes::apps::eventually;
 use thermidor_tests::homes::output::await_output;
 use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, shell, typed};
 
-const IMAGE: &str = "thermidor/commits:1";
-/// Each start is recorded with the number of commits that it has found.
-const PROGRAM: &str =
-    "sqlite3 /data/db 'PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS commits (n PRIMARY KEY)'
-echo \"found $(sqlite3 /data/db 'SELECT count(*) FROM commits')\"
-trap exit TERM
-sleep infinity & wait
-";
+/// Each start prints the season of the data that it finds.
+const COMMAND: &str = r#"[ sh, -c, 'printf "found "; cat /data/season; exec database serve' ]"#;
 const MOUNTED: &str = "/run/disk";
 const PATIENCE: Duration = Duration::from_secs(240);
 const IN_SPRING: u64 = 5;
@@ -35,18 +30,16 @@ struct Summer {
 
 impl Summer {
     /// The spring's commits are on two radiators, and in a backup on a disk at the active one.
-    fn begin(test: &str, names: &[&'static str]) -> Result<Self> {
-        let image =
-            Image::with_program(IMAGE, include_str!("database_under_load/ledger.dockerfile"), PROGRAM);
-        let lab =
-            Lab::new(&format!("{test}-{}", std::process::id()), names, thermidor_tests::options(&[image])?)?;
+    fn begin(test: &str, engine: &str, names: &[&'static str]) -> Result<Self> {
+        let lab = Lab::new(&format!("{test}-{}", std::process::id()), names, options_with_databases()?)?;
         let mut home = Home::new(lab, names[0]);
         home.form_with(&["--slow=3"])?;
         let radiators =
             String::from_iter(names.iter().map(|it| format!("  {it}: {{ heats: room, power: 250 }}\n")));
         home.apply(&format!(
-            "home: maison\nradiators:\n{radiators}services:\n  db:\n    image: {IMAGE}\n    volumes: [ \"rows:/data\" ]\n\
-             volumes:\n  rows: {{ size: 64m, replicas: 2 }}\n"
+            "home: maison\nradiators:\n{radiators}services:\n  db:\n    image: {IMAGE}\n    command: {COMMAND}\n    \
+             environment: {{ ENGINE: {engine}, DB: /data/db }}\n    volumes: [ \"rows:/data\" ]\n\
+             volumes:\n  rows: {{ size: 256m, replicas: 2 }}\n"
         ))?;
 
         let status = home.wait(180, "the database on a voter, with two replicas", |status| {
@@ -59,7 +52,7 @@ impl Summer {
 
         let disk = UsbDisk::formatted(&home, "usb", "ext4")?;
         let mut summer = Self { home, disk, active, standby, committed: 0 };
-        summer.commit(IN_SPRING)?;
+        summer.commit("spring", IN_SPRING)?;
         let active = summer.home.lab.radiator(&summer.active)?;
         summer.disk.plug(active, MOUNTED)?;
         expect(add_backup(active, &[MOUNTED], "")?, true, "db at disk: done")?;
@@ -70,27 +63,29 @@ impl Summer {
         typed(self.home.lab.radiator(self.home.current_radiator())?, args, "")
     }
 
-    fn sql(&self, on: &str, statements: &str) -> Result<String> {
-        let script = format!("docker exec thermidor.maison.db sqlite3 -bail /data/db '{statements}'");
-        shell(self.home.lab.radiator(on)?, &script)
+    fn in_db(&self, on: &str, script: &str) -> Result<String> {
+        shell(self.home.lab.radiator(on)?, &format!("docker exec thermidor.maison.db sh -ec '{script}'"))
     }
 
-    fn commit(&mut self, count: u64) -> Result<()> {
-        self.await_commits(&self.active, self.committed)?;
-        for _ in 0..count {
-            self.sql(&self.active, &format!("INSERT INTO commits VALUES ({})", self.committed + 1))?;
-            self.committed += 1;
-        }
+    fn commit(&mut self, season: &str, count: u64) -> Result<()> {
+        eventually("the database", || self.in_db(&self.active, "test -e $DB; database ledger"))?;
+        self.in_db(&self.active, &format!("echo {season} > /data/season; sync -f /data"))?;
+        self.in_db(
+            &self.active,
+            &format!("database commit {} {}", self.committed + 1, self.committed + count),
+        )?;
+        self.committed += count;
         Ok(())
     }
 
-    /// Waits until the database is sound, and has the commits 1 to `count` and no other.
-    fn await_commits(&self, on: &str, count: u64) -> Result<()> {
-        let query = "PRAGMA integrity_check; SELECT count(*), coalesce(max(n), 0) FROM commits";
-        Ok(until(PATIENCE, &format!("{count} commits on {on}"), || {
+    /// Waits until the standby's database answers. It must be sound, and have the commits 1 to `count` and no other.
+    fn expect_commits(&self, count: u64) -> Result<()> {
+        let found = until(PATIENCE, "the database", || {
             std::thread::sleep(Duration::from_millis(500));
-            Ok(self.sql(on, query).ok().filter(|found| *found == format!("ok\n{count}|{count}")).map(drop))
-        })?)
+            Ok(self.in_db(&self.standby, "database ledger").ok())
+        })?;
+        ensure!(found == format!("{count} 1 {count}"), "it has {found} instead of {count} commits");
+        Ok(())
     }
 
     /// The active radiator goes on alone and makes a backup. Then it dies, and the standby is switched on.
@@ -99,7 +94,7 @@ impl Summer {
         until(PATIENCE, "the standby to be left behind", || {
             Ok(in_sync(&self.home).ok().filter(|holders| !holders.contains(&self.standby)))
         })?;
-        self.commit(IN_SUMMER)?;
+        self.commit("summer", IN_SUMMER)?;
         expect(self.run(&["backup", "run", "db"])?, true, "done")?;
 
         self.home.lab.radiator(&self.active)?.power_off()?;
@@ -124,19 +119,20 @@ impl Summer {
     fn await_question(&self) -> Result<()> {
         let status = self.await_status("disk may have a newer backup")?;
         ensure!(status.contains("thermidor restore db --cancel"), "{status}");
-        ensure!(self.sql(&self.standby, "SELECT 1").is_err(), "it runs on the spring's data");
+        ensure!(self.in_db(&self.standby, "true").is_err(), "it runs on the spring's data");
         Ok(())
     }
 
-    /// Plugs the disk in, after which the home restores the summer's commits by itself.
-    fn plug_in_and_await_the_summer(&self) -> Result<()> {
-        let standby = self.home.lab.radiator(&self.standby)?;
-        self.disk.plug(standby, MOUNTED)?;
-        self.await_commits(&self.standby, self.committed)?;
+    fn plug_in(&self) -> Result<()> {
+        self.disk.plug(self.home.lab.radiator(&self.standby)?, MOUNTED)
+    }
 
-        let starts = shell(standby, "docker logs thermidor.maison.db")?;
-        let has_found = |count: u64| starts.lines().any(|line| line == format!("found {count}"));
-        ensure!(has_found(self.committed) && !has_found(IN_SPRING), "{starts}");
+    /// The home restores the summer's commits by itself, and has never started the database on those of the spring.
+    fn await_the_summer(&self) -> Result<()> {
+        self.expect_commits(self.committed)?;
+
+        let starts = shell(self.home.lab.radiator(&self.standby)?, "docker logs thermidor.maison.db")?;
+        ensure!(starts.contains("found summer") && !starts.contains("found spring"), "{starts}");
         self.await_status("restore --undo").map(drop)
     }
 }
@@ -152,62 +148,64 @@ fn in_sync(home: &Home) -> Result<Vec<String>> {
 
 #[test]
 fn a_rescue_after_the_summer_restores_the_newer_backup_and_sets_the_replica_aside() -> Result<()> {
-    let mut summer = Summer::begin("summer-rescue", &["salon", "bureau"])?;
+    let mut summer = Summer::begin("summer-rescue", "postgres", &["salon", "bureau"])?;
     summer.home.run_here(&["off", &summer.standby, "--power-off"])?;
     summer.pass()?;
+    summer.plug_in()?;
     summer.rescue()?;
-    summer.await_question()?;
-    summer.plug_in_and_await_the_summer()?;
+    summer.await_the_summer()?;
 
     // The rescued home can back up, although it knew neither the disk's head nor its backups.
     expect(summer.run(&["backup", "run"])?, true, "db at disk: done")?;
+    expect(summer.run(&["backup", "ls", "db"])?, true, "before the rescue")?;
     expect(summer.run(&["restore", "db", "--undo"])?, true, "the files from before the restore")?;
-    summer.await_commits(&summer.standby, IN_SPRING)?;
+    summer.expect_commits(IN_SPRING)?;
     expect(summer.run(&["restore", "db", "--undo"])?, true, "the restored files")?;
-    summer.await_commits(&summer.standby, summer.committed)
+    summer.expect_commits(summer.committed)
 }
 
 #[test]
 fn a_promotion_restores_the_newer_backup() -> Result<()> {
-    let mut summer = Summer::begin("summer-promote", &["salon", "bureau", "cave"])?;
+    let mut summer = Summer::begin("summer-promote", "mariadb", &["salon", "bureau", "cave"])?;
     summer.pass()?;
     until(PATIENCE, "the promotion", || {
         std::thread::sleep(Duration::from_secs(2));
         Ok(summer.home.run_here(&["volume", "promote", "rows", &summer.standby, "--accept-loss"]).ok())
     })?;
     summer.await_question()?;
-    summer.plug_in_and_await_the_summer()
+    summer.plug_in()?;
+    summer.await_the_summer()
 }
 
 #[test]
 fn a_person_chooses_between_a_replica_and_a_backup_that_both_have_commits_of_their_own() -> Result<()> {
-    let mut summer = Summer::begin("summer-both", &["salon", "bureau"])?;
+    let mut summer = Summer::begin("summer-both", "wal", &["salon", "bureau"])?;
     summer.pass()?;
     summer.rescue()?;
     summer.await_question()?;
-    expect(summer.run(&["restore", "db", "--cancel"])?, true, "its data is unchanged")?;
-    summer.await_commits(&summer.standby, IN_SPRING)?;
-    summer.sql(&summer.standby, &format!("INSERT INTO commits VALUES ({})", IN_SPRING + 1))?;
+    expect(summer.run(&["restore", "db", "--cancel"])?, true, "starts on its replica")?;
+    summer.expect_commits(IN_SPRING)?;
+    summer.in_db(&summer.standby, &format!("database commit {0} {0}", IN_SPRING + 1))?;
 
     // The daemon is stopped first, so that it makes no backup of the spring's line.
     let standby = summer.home.lab.radiator(&summer.standby)?;
     standby.unit("run", |unit| unit.down())??;
-    summer.disk.plug(standby, MOUNTED)?;
+    summer.plug_in()?;
     summer.rescue()?;
     let status = summer.await_status("both have writes of their own")?;
     let (_, rest) = status.split_once("thermidor restore db --snapshot ").context("the command")?;
     expect(summer.run(&["restore", "db", "--snapshot", &rest[..8]])?, true, "the restored files")?;
-    summer.await_commits(&summer.standby, summer.committed)?;
+    summer.expect_commits(summer.committed)?;
     expect(summer.run(&["restore", "db", "--undo"])?, true, "the files from before the restore")?;
-    summer.await_commits(&summer.standby, IN_SPRING + 1)
+    summer.expect_commits(IN_SPRING + 1)
 }
 
 #[test]
 fn a_replica_that_was_in_sync_moments_ago_does_not_wait_for_the_disk() -> Result<()> {
-    let mut summer = Summer::begin("summer-none", &["salon", "bureau"])?;
-    summer.commit(3)?;
+    let mut summer = Summer::begin("summer-none", "delete", &["salon", "bureau"])?;
+    summer.commit("spring", 3)?;
     summer.home.lab.radiator(&summer.active)?.power_off()?;
     summer.home.switch_to(&summer.standby);
     summer.rescue()?;
-    summer.await_commits(&summer.standby, summer.committed)
+    summer.expect_commits(summer.committed)
 }

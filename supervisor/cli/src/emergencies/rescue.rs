@@ -49,6 +49,12 @@ pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandEr
     if !report.held.is_empty() {
         eprintln!("{}", held_text(&report.held.join(", ")));
     }
+    if report.may_be_stale {
+        eprintln!(
+            "warning: this radiator knows home.yaml, the accounts and the places as they were when it last heard from \
+             the home. If backups have gone to a new place since, use `thermidor recover` on a bare machine instead."
+        );
+    }
     for later in &report.later {
         eprintln!("warning: {later}");
     }

@@ -168,8 +168,7 @@ fn nothing_found(offer: &SnapshotOffer, part: &str, is_damaged: bool) -> anyhow:
     doubts.extend(is_damaged.then(|| "Some of them are damaged".to_owned()));
     if doubts.is_empty() {
         return NothingMissing(format!(
-            "nothing was missing: no file is missing from {part}, compared with {backups} since that time. To look \
-             further back, give an earlier time"
+            "nothing was missing: no file is missing from {part}, compared with {backups} since that time"
         ))
         .into();
     }

@@ -75,14 +75,18 @@ async fn deleted_files_come_from_all_places_and_nothing_is_missing_only_if_all_w
     let said = home.outcome(deleted_since(24)).await.unwrap();
     assert!(said.contains("nothing was missing") && said.contains("bucket's and disk's backups"), "{said}");
 
+    // The disk alone can't tell when its oldest note was deleted.
     home.lose(&bucket).await;
+    let said = home.outcome(deleted_since(24)).await.unwrap();
+    assert!(said.contains("1 file is back") && said.contains("at bucket were not available"), "{said}");
+
     std::fs::remove_file(home.root().join("notes/in-bucket")).unwrap();
     let said = home.outcome(deleted_since(24)).await.unwrap_err();
     assert!(said.contains("at bucket were not available") && !said.contains("missing"), "{said}");
 
-    std::fs::remove_file(home.root().join("notes/on-disk")).unwrap();
-    let said = home.outcome(deleted_since(24)).await.unwrap();
-    assert!(said.contains("1 file is back") && said.contains("at bucket were not available"), "{said}");
+    let (folder, all) = (tempfile::tempdir().unwrap(), RestoreOptions::default());
+    let said = home.restores.restore_into(&mail(), &all, folder.path(), &Default::default()).await.unwrap();
+    assert!(said.contains("at bucket were not available"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -163,7 +163,8 @@ impl Restores {
             );
         }
         let unsaid = held_more.map(|unsaid| format!("{unsaid}.\n")).unwrap_or_default();
-        Ok(format!("{unsaid}{service} from {source} is in {}", dir.display()))
+        let absences = String::from_iter(offer.absences().iter().map(|absence| format!("{absence}.\n")));
+        Ok(format!("{unsaid}{absences}{service} from {source} is in {}", dir.display()))
     }
 }
 

@@ -10,7 +10,7 @@ use thermidor_tests::homes::apps::{declare_apps, eventually, in_part, radiator_o
 use thermidor_tests::homes::friends::{FriendHomes, MAISON, form_maison, wait_until_in_sync};
 use thermidor_tests::homes::recovery::wait_for_backup;
 
-const IMAGE: &str = "thermidor/databases:1";
+pub const IMAGE: &str = "thermidor/databases:1";
 const APP: &str = "bank";
 const DECLARED: &str = "bank: { compose: ./apps/bank, size: 512m, \
     backup: { every: 12h, to: [alpes], drill: never, retry: 5s } }";
@@ -33,12 +33,16 @@ const DATABASES: [(&str, &str); 4] = [
     ("mariadb", "/data/sql"),
 ];
 
-#[test]
-fn no_restore_or_copy_combines_a_databases_files_from_two_times() -> Result<()> {
+/// The options of a lab that has [`IMAGE`].
+pub fn options_with_databases() -> Result<Options> {
     let image = Image::with_program(IMAGE, include_str!("database.dockerfile"), include_str!("database.sh"));
     let options = Options::beside(&thermidor_tests::program("thermidor")?);
-    let options = options.with_images_apart("databases", &[image], &|text| eprintln!("{text}"))?;
-    let homes = FriendHomes::befriend(form_maison("databases", options)?)?;
+    Ok(options.with_images_apart("databases", &[image], &|text| eprintln!("{text}"))?)
+}
+
+#[test]
+fn no_restore_or_copy_combines_a_databases_files_from_two_times() -> Result<()> {
+    let homes = FriendHomes::befriend(form_maison("databases", options_with_databases()?)?)?;
     homes.set_terms("alpes", "lend: 160m")?;
     write_project_file(&homes.home, "bank/compose.yaml", &compose_file())?;
     declare_apps(&homes.home, &[DECLARED])?;

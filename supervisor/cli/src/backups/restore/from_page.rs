@@ -1,7 +1,7 @@
 //! A restore that was asked for on the web page. Its reader has no options to give, so only the result is printed; the page
 //! itself shows what a restore waits for.
 
-use super::{LOOK_EVERY, moment_s, past_start_s, wait_until_heard};
+use super::{LOOK_EVERY, moment_s, past_start_s, replaced_text, wait_until_heard};
 use crate::apps::container_path::for_restore;
 use crate::arguments::refused;
 use thermidor_api::{CommandError, RestoreRequest, client, request};
@@ -38,6 +38,9 @@ pub fn carry_out(paths: &Paths, service: &ServiceName, ask: RestoreRequest) -> R
     let before: State = client::ask(paths, request::State)?;
     let request = request::Restore { service: service.clone(), ask: ask.clone() };
     client::ask(paths, request).map_err(without_commands)?;
+    if let Some(replaced) = replaced_text(&before, service, &ask) {
+        println!("{replaced}");
+    }
     wait_until_heard(paths, service, &ask, &before)?;
 
     loop {

@@ -71,7 +71,8 @@ pub struct RestoreArgs {
     /// Stop a restore that has replaced nothing yet.
     ///
     /// In a recovered home, a service that waits for its data then starts EMPTY. On a terminal you are asked first; a
-    /// script is not. The backups stay, and a later restore brings the data back.
+    /// script is not. The backups stay, and a later restore brings the data back. After a rescue or a promotion, a
+    /// service that is held starts on its replica.
     #[arg(long, conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
     cancel: bool,
     /// Do not ask for confirmation.
@@ -158,6 +159,9 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         ensure_confirmed(&format!("Start {service} empty?"), Some(&hint))?;
     }
     client::ask(paths, request::Restore { service: service.clone(), ask: ask.clone() })?;
+    if let Some(replaced) = replaced_text(&before, &service, &ask) {
+        eprintln!("{replaced}");
+    }
     if is_source_unknown {
         eprintln!(
             "Can't tell yet which backup will be used. The restore has begun, and `thermidor status` names the backup \
@@ -186,6 +190,14 @@ fn replaces_everything(state: &State, service: &ServiceName, ask: &RestoreReques
     let may_begin = stage.is_none_or(|stage| stage == RestoreStage::Filling { held: false });
     let merges_mailboxes = state.mailboxes(service).is_some() && state.adds_to_new_data(service, wish);
     may_begin && wish.path.is_none() && wish.deleted_since_s.is_none() && !merges_mailboxes
+}
+
+/// What to say once the home has accepted a request in place of a restore that was still waiting.
+fn replaced_text(before: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
+    let RestoreRequest::Begin { wish } = ask else { return None };
+    let waiting = before.fetching_restore(service).filter(|waiting| waiting.wish != *wish)?;
+    let part = before.restored_part(service, &waiting.wish);
+    Some(format!("This takes the place of the earlier restore of {part}, which had not ended."))
 }
 
 /// Says which files `--keep` deletes, and asks. If none are set aside, the home refuses the request.
@@ -228,6 +240,9 @@ fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &S
         }
         RestoreRequest::Undo => has_changed,
         RestoreRequest::Keep => has_changed || stage != Some(RestoreStage::Swapped),
+        RestoreRequest::Cancel if before.backup_check(service).is_some() => {
+            now.backup_check(service).is_none()
+        }
         RestoreRequest::Cancel => has_changed || stage.is_none(),
     }
 }
@@ -271,6 +286,10 @@ fn end_text(
                 None => end,
             }
         }
+        (RestoreRequest::Cancel, _) if before.backup_check(service).is_some() => format!(
+            "{service} starts on its replica as it is. `thermidor backup ls {service}` lists the backups that may be \
+             newer"
+        ),
         (RestoreRequest::Cancel, Some(restore)) if restore.stage.holds() => {
             format!("The restore of {service} is cancelled, and {service} starts with empty volumes")
         }
@@ -306,7 +325,7 @@ fn announce(
         part.or(wish.path.as_deref()).map_or(service.to_string(), |part| format!("{part} of {service}"));
     match wish.deleted_since_s {
         Some(since_s) => eprintln!(
-            "Restoring what was deleted from {what} since {}, from {source} and those before it.",
+            "Restoring what was deleted from {what} since {}, from {source} and those before it{remark}.",
             local_time(since_s * 1000)
         ),
         None => {
