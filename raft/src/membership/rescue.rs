@@ -124,17 +124,21 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
         return Err(RescueError::Unconfirmed(others.join(", ")));
     }
     let raise = Command::RaiseGeneration { generation_was: before.generation, remain: vec![me] };
-    let proposal = Proposal { at_ms: unix_ms(), command: raise };
-    if let Outcome::Refused(why) = Arc::make_mut(&mut stored.state).apply(&proposal) {
-        return Err(RescueError::Refused(why.to_string()));
+    let at_ms = unix_ms();
+    // It may have been switched off for the summer, and nobody else is left to run the services.
+    for command in [raise, Command::On { node: me }] {
+        if let Outcome::Refused(why) = Arc::make_mut(&mut stored.state).apply(&Proposal { at_ms, command }) {
+            return Err(RescueError::Refused(why.to_string()));
+        }
     }
+
     let survivor = Survivor {
         node: me,
         positions: options.positions.clone(),
         heard_leader_lately: options.heard_leader_lately && !before.is_powered_off(me),
         was_only_voter: stored.membership.voter_ids().eq([me]),
     };
-    Arc::make_mut(&mut stored.state).check_backups_after_rescue(proposal.at_ms, &survivor);
+    Arc::make_mut(&mut stored.state).check_backups_after_rescue(at_ms, &survivor);
     let generation = stored.state.generation;
     make_only_member(&mut stored, me, vote.map_or(0, |vote| vote.leader_id.term));
 

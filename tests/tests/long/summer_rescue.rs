@@ -69,12 +69,14 @@ impl Summer {
 
     fn commit(&mut self, season: &str, count: u64) -> Result<()> {
         eventually("the database", || self.in_db(&self.active, "test -e $DB; database ledger"))?;
-        self.in_db(&self.active, &format!("echo {season} > /data/season; sync -f /data"))?;
         self.in_db(
             &self.active,
             &format!("database commit {} {}", self.committed + 1, self.committed + count),
         )?;
         self.committed += count;
+
+        // With a rollback journal, SQLite does not sync the deletion that ends its last commit.
+        self.in_db(&self.active, &format!("echo {season} > /data/season; sync -f /data"))?;
         Ok(())
     }
 

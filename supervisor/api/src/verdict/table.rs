@@ -252,7 +252,7 @@ table! {
     RestoreStuck: "The restore of {} is stuck", "La restauration de {} est bloquée", "Die Wiederherstellung von {} hängt",
         "The home keeps trying.",
         "fix the cause in the details, such as an unplugged disk or a volume that is too small";
-    BackupMayBeNewer: "A backup of {} may be newer", "Une sauvegarde de {} est peut-être plus récente", "Ein Backup von {} ist vielleicht neuer",
+    BackupMayBeNewer: "A backup of {} may be newer", "Sauvegarde de {} peut-être plus récente", "Ein Backup von {} ist vielleicht neuer",
         "The service stays stopped, so that it serves no old data.",
         "choose between the backup and the replica with the commands that `thermidor status` gives";
     FriendUnusable: "No backups can go to {}", "Aucune sauvegarde ne peut aller chez {}", "Backups zu {} sind nicht möglich",
