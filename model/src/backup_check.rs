@@ -142,7 +142,15 @@ impl State {
         let complete = shown.clone().filter(|backup| backup.is_complete).max_by_key(rank).filter(has_news);
         let last = shown.max_by_key(rank).filter(has_news);
 
-        let silent = answers.iter().filter(|(_, answer)| **answer == PlaceAnswer::Silent);
+        // A place that shows less than the home has stored there may be a NAS that was rolled back.
+        let subject = Subject::Service(service.clone());
+        let silent = answers.iter().filter(|(place, answer)| match answer {
+            PlaceAnswer::Silent => true,
+            PlaceAnswer::Has(backups) => {
+                let shown = backups.iter().filter_map(|backup| backup.order).max();
+                shown < self.backup_record(&subject, place).order
+            }
+        });
         let available = complete.and_then(|backup| backup.order);
         let places: Vec<HomeName> = silent
             .map(|(place, _)| place.clone())

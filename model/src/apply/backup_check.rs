@@ -174,9 +174,9 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Forgets a volume that was deleted. Another one of that name begins with epoch 0.
-    pub(super) fn forget_history(&mut self, volume: &VolumeName) {
-        self.volume_branches.remove(volume);
+    /// Another volume of this name begins with epoch 0, so it gets a branch of its own, which outdates the earlier backups.
+    pub(super) fn end_history(&mut self, at: UnixMs, volume: &VolumeName) {
+        self.begin_branch(volume, Branch { id: at, from: Position::default(), is_restored: true });
         self.backup_checks.retain_mut(|check| {
             check.replicas.remove(volume);
             !check.replicas.is_empty()

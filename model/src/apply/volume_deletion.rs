@@ -38,7 +38,7 @@ impl State {
         self.forget_left_accounts(&volume.service);
         self.former_replicas.remove(name);
         self.rewound.remove(name);
-        self.forget_history(name);
+        self.end_history(at, name);
         let spares = self.spare_images.extract_if(.., |image| image.volume == *name).collect::<Vec<_>>();
         let images: Vec<_> = volume.images(name).chain(spares).collect();
         let nodes: BTreeSet<NodeId> = images.iter().map(|image| image.node).collect();

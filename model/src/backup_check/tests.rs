@@ -145,6 +145,30 @@ fn a_rescued_service_gets_the_latest_position_or_a_person_is_asked() {
 }
 
 #[test]
+fn a_place_that_was_rolled_back_does_not_vouch_for_a_replica() {
+    let mut state = home();
+    record(&mut state, "disk", 8, SUMMER);
+    let shown = [backup("disk", 3, WINTER), backup("far", 3, WINTER)];
+    assert_eq!(verdict(&promoted(state, Some(SPRING)), &shown), unasked(&["disk"], None));
+}
+
+#[test]
+fn the_backup_of_a_volume_that_was_created_again_is_not_taken_for_an_older_one() {
+    let mut in_summer = home();
+    let spec = &mut in_summer.declared.as_mut().unwrap().spec;
+    spec.services.clear();
+    spec.volumes.clear();
+    in_summer.volumes.get_mut(&box_volume()).unwrap().active = None;
+    done(&mut in_summer, Command::RemoveVolume { volume: box_volume() });
+    let positions = vec![in_summer.volume_position(&box_volume(), WINTER)];
+    let of_new_volume = ShownBackup { positions, ..backup("disk", 8, WINTER) };
+
+    let shown = [of_new_volume.clone(), backup("far", 3, WINTER)];
+    let expected = Verdict::Ask(Question::BothHaveWrites(of_new_volume.source));
+    assert_eq!(verdict(&rescued(home(), survivor()), &shown), expected);
+}
+
+#[test]
 fn a_promotion_waits_only_for_a_place_whose_recorded_backup_is_newer_than_all_else() {
     let mut state = home();
     assert_eq!(verdict(&promoted(state.clone(), Some(SPRING)), &[]), Verdict::Serve);

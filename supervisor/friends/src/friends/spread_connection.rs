@@ -35,7 +35,8 @@ pub async fn connect_to_place(
     let state = node.state().borrow();
     let lacks_data =
         |service| state.blocked_by_restore(service).is_some() || state.unrestored_since(service).is_some();
-    if matches!(subject, Subject::Service(service) if lacks_data(service))
+    // A copy of a vault that an earlier recovery has used can't tell whether the friend has something newer.
+    if matches!(subject, Subject::Service(service) if lacks_data(service) && state.backup_check(service).is_none())
         && let Some(kit) = kit_for(node, &state, place)?
     {
         let link = vault_copy_link(data, place);
