@@ -41,7 +41,7 @@ pub struct DatabaseAtPath {
     pub database: NamedDatabase,
     /// The path is only a part of it, such as a log or a table.
     pub is_part: bool,
-    /// Its log is kept in another place than the rest.
+    /// Its log or some of its tables are kept in another place than the rest.
     pub is_split: bool,
 }
 

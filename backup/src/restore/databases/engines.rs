@@ -42,6 +42,8 @@ pub(super) struct FolderEngine {
     pub in_subfolders: &'static str,
     /// Unless this is empty, one of these folders has its log, or else the database lies in two places.
     pub log_folders: &'static str,
+    /// These folders have links to parts of it that are kept elsewhere.
+    pub link_folders: &'static str,
 }
 
 const SQLITE_WAL_MAGIC: [&[u8]; 2] = [b"\x37\x7f\x06\x82", b"\x37\x7f\x06\x83"];
@@ -105,12 +107,13 @@ const fn engine(
     witnesses: &'static str,
     members: &'static str,
 ) -> FolderEngine {
-    FolderEngine { name, anchors, witnesses, members, in_subfolders: "", log_folders: "" }
+    FolderEngine { name, anchors, witnesses, members, in_subfolders: "", log_folders: "", link_folders: "" }
 }
 
-pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
+pub(super) static FOLDER_ENGINES: [FolderEngine; 26] = [
     FolderEngine {
         log_folders: "pg_wal pg_xlog",
+        link_folders: "pg_tblspc",
         ..engine(
             "PostgreSQL",
             "PG_VERSION",
@@ -128,6 +131,8 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
             "0???????????????????????* *.history summaries",
         )
     },
+    // One of its tablespaces.
+    FolderEngine { log_folders: "pg_wal", ..engine("PostgreSQL", "PG_#_# PG_#.#_#", "", "") },
     FolderEngine {
         in_subfolders: "db.opt *.frm *.ibd *.sdi *.MYD *.MAD",
         ..engine(
@@ -135,7 +140,8 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
             "ibdata# aria_log_control mysql.ibd",
             "",
             "ib_* ibtmp# aria_log.# undo* *.ibu *.dblwr ?innodb_* ?rocksdb *.0# *.index *.info *.pid *upgrade_info \
-             *upgrade_history tc.log ddl*.log grastate.dat gvwstate.dat galera.cache mysql sys performance_schema",
+             *upgrade_history debian-*.flag tc.log ddl*.log grastate.dat gvwstate.dat galera.cache mysql sys \
+             performance_schema",
         )
     },
     FolderEngine {
@@ -166,6 +172,7 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
         "wbl chunks_head queries.active lock 0????????????????????????? 0?????????????????????????.tmp*",
     ),
     engine("InfluxDB", "influxd.bolt", "engine", "engine influxd.sqlite*"),
+    engine("InfluxDB", "meta", "wal", "data wal"),
     engine("VictoriaMetrics", "indexdb", "flock.lock", "data metadata cache flock.lock"),
     engine(
         "ClickHouse",
@@ -179,6 +186,14 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
     engine("Derby", "service.properties", "seg0", "seg0 log tmp db.lck dbex.lck"),
     engine("Bleve", "root.bolt", "*.zap", "*.zap"),
     engine("Whoosh", "_*_#.toc", "", "*.seg *_WRITELOCK"),
+    engine("Xapian", "iamglass iamchert iamhoney", "", "*.glass *.honey *.DB *.baseA *.baseB flintlock"),
+    engine(
+        "Tantivy",
+        "meta.json",
+        ".managed.json",
+        ".managed.json .tantivy-*.lock *.idx *.pos *.term *.store *.fast *.fieldnorm *.del",
+    ),
+    engine("sled", "db", "snap.0???????????????", "conf blobs snap.0???????????????*"),
 ];
 
 /// Settings and the like. They belong to no database, but do not keep a folder from being a database's own.

@@ -88,6 +88,10 @@ fn a_database_of_many_files_takes_its_own_and_no_other() {
         ("Lucene", "_0.cfs _0.si segments_2 write.lock"),
         ("Prometheus", "01HF7YAT00ABCDEFGHJKMNPQRS/meta.json chunks_head/000001 lock wal/00000000"),
         ("InfluxDB", "engine/wal/x influxd.bolt influxd.sqlite"),
+        ("InfluxDB", "data/home/1.tsm meta/meta.db wal/home/_00001.wal"),
+        ("Xapian", "flintlock iamglass postlist.glass termlist.glass"),
+        ("Tantivy", ".managed.json 7c1f.idx 7c1f.store meta.json"),
+        ("sled", "blobs/1 conf db snap.0000000000000060"),
         ("etcd", "snap/db wal/0-0.wal"),
     ] {
         let own = Vec::from_iter(files.split(' ').map(|name| (name, &b"x"[..])));

@@ -45,7 +45,8 @@ fn in_place_of(
     waiting: &RestoreOptions,
     mut wish: RestoreOptions,
 ) -> Result<RestoreOptions, CommandError> {
-    let is_same_kind = wish.deleted_since_s.is_some() == waiting.deleted_since_s.is_some();
+    let is_same_kind = wish.deleted_since_s.is_some() == waiting.deleted_since_s.is_some()
+        && wish.replace == waiting.replace;
     let is_same_part = wish.path == waiting.path && (is_same_kind || !wish.is_open());
     let replaces_all = wish.path.is_none() && wish.snapshot.is_some();
     if !is_same_part && !replaces_all {

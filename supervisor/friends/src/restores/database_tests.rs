@@ -3,6 +3,7 @@
 use super::tests::MailHome;
 use super::*;
 use std::path::Path;
+use thermidor_api::RestoreRequest;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::testing::mail;
@@ -32,6 +33,10 @@ fn rows(file: &Path) -> String {
 /// Writes the log into the database and deletes it, as the last connection does.
 fn close(file: &Path) {
     assert!(std::process::Command::new("sqlite3").arg(file).arg("VACUUM").status().unwrap().success());
+}
+
+fn hours_ago(hours: u64) -> u64 {
+    unix_ms() - hours * 3_600_000
 }
 
 impl MailHome {
@@ -89,12 +94,12 @@ async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_database_comes_back_from_one_backup_of_several() {
+async fn a_deleted_database_comes_back_from_one_backup_of_several_places() {
     let home = MailHome::new().await;
-    let alice = home.add_friend("alice").await;
+    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
     let databases = ["db", "gone/db"].map(|path| home.root().join(path));
     databases.iter().for_each(|db| create(db));
-    home.back_up(&alice).await;
+    home.back_up_at(&carol, hours_ago(1)).await;
     for db in &databases {
         add(db, 2000);
         close(db);
@@ -106,6 +111,70 @@ async fn a_deleted_database_comes_back_from_one_backup_of_several() {
     let said = home.restore(RestoreOptions { deleted_since_s: Some(1), ..home.part("/srv") }).await;
     assert!(said.ends_with("2 files are back"), "{said}");
     assert_eq!(databases.map(|db| rows(&db)), ["2050", "2050"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_is_replaced_from_the_last_backup_of_any_place_that_has_it() {
+    let home = MailHome::new().await;
+    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    let db = home.root().join("data/db");
+    home.put("data/attachment", "old");
+    create(&db);
+    home.back_up_at(&alice, hours_ago(3)).await;
+    add(&db, 2000);
+    close(&db);
+    home.back_up_at(&carol, hours_ago(2)).await;
+    std::fs::remove_file(&db).unwrap();
+    home.back_up_at(&alice, hours_ago(1)).await;
+
+    // The app has begun anew.
+    create(&db);
+    add(&db, 7);
+    let refused = home.refusal(home.part("/srv/data/db")).await;
+    assert!(refused.contains("`thermidor restore mail /srv/data/db --replace`"), "{refused}");
+    let replace = RestoreOrder::Begin { wish: home.replacing("/srv/data/db") };
+    for (order, expected) in [(replace, "2050"), (RestoreOrder::Undo, "57")] {
+        home.order(order).await;
+        home.until_stage(Some(RestoreStage::Swapped)).await;
+        assert_eq!(rows(&db), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_that_waits_for_a_choice_stays_a_replacement() {
+    let home = MailHome::new().await;
+    let alice = home.add_friend("alice").await;
+    (0..100).for_each(|number| home.put(&format!("photos/{number}"), "old"));
+    home.back_up_at(&alice, hours_ago(1)).await;
+    std::fs::remove_dir_all(home.root().join("photos")).unwrap();
+    home.put("photos/0", "new");
+    home.back_up(&alice).await;
+
+    let refused = home.refusal(home.replacing("/srv/photos")).await;
+    assert!(refused.contains("`thermidor restore mail --path box/photos --replace --snapshot "), "{refused}");
+
+    home.order(RestoreOrder::Begin { wish: home.replacing("/srv/photos") }).await;
+    let merge = RestoreRequest::Begin { wish: home.part("/srv/photos") };
+    let refused = resolve_request(&home.state(), &mail(), merge).unwrap_err().text;
+    assert!(refused.contains("has to end or be cancelled first"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn webmails_damaged_database_is_replaced_and_no_mailbox_changes() {
+    let home = MailHome::with_mail_recipe().await;
+    let (alice, db) = (home.add_friend("alice").await, home.root().join("webmail/roundcube.db"));
+    let uids = "boxes/marie/Maildir/dovecot-uidlist";
+    create(&db);
+    home.put(uids, "3 V1700000000 N1\n");
+    home.back_up(&alice).await;
+    add(&db, 2000);
+    home.put("webmail/roundcube.db", "damaged");
+    home.put(uids, "3 V1700000000 N2\n");
+
+    home.order(RestoreOrder::Begin { wish: home.replacing("/srv/mail/webmail/roundcube.db") }).await;
+    home.until_stage(Some(RestoreStage::Swapped)).await;
+    assert_eq!(rows(&db), "50");
+    assert_eq!(home.read(uids).as_deref(), Some("3 V1700000000 N2\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,6 +190,11 @@ async fn a_servers_folder_is_only_replaced_as_a_whole() {
         home.put(file, "old");
     }
     std::os::unix::fs::symlink("/srv/wal", home.root().join("split/pg_wal")).unwrap();
+    for file in ["main/PG_VERSION", "main/base/1/1259", "main/pg_wal/1", "tables/PG_17_202406281/5/16385"] {
+        home.put(file, "old");
+    }
+    std::fs::create_dir(home.root().join("main/pg_tblspc")).unwrap();
+    std::os::unix::fs::symlink("/srv/tables", home.root().join("main/pg_tblspc/16384")).unwrap();
     home.back_up(&alice).await;
     std::fs::rename(home.root().join("pg/pg_wal/1"), home.root().join("pg/pg_wal/2")).unwrap();
     home.put("photo", "new");
@@ -130,7 +204,7 @@ async fn a_servers_folder_is_only_replaced_as_a_whole() {
         let refused = home.refusal(wish).await;
         assert!(refused.contains(advice), "{refused}");
     }
-    for half in ["/srv/split", "/srv/wal"] {
+    for half in ["/srv/split", "/srv/wal", "/srv/main", "/srv/tables"] {
         let refused = home.refusal(home.replacing(half)).await;
         assert!(refused.contains("`thermidor restore mail` takes both back"), "{refused}");
     }

@@ -1,7 +1,7 @@
 //! What a person is told when a restore of one path meets a database.
 
 use super::Restores;
-use super::find_snapshot::{ALL_VOLUMES, MissingPath, SnapshotOffer, short_id};
+use super::find_snapshot::{ALL_VOLUMES, MissingPath, SnapshotOffer, shell_word, short_id};
 use super::stages::{path_in_volume, places};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,7 +38,7 @@ impl Restores {
         let named = state.part_in_container(service, path);
         if is_split {
             return Err(MissingPath(format!(
-                "{named} belongs to a {} database that keeps its log in another folder than the rest, so nothing was \
+                "{named} belongs to a {} database that keeps some of its files in another folder, so nothing was \
                  changed. `thermidor restore {service}` takes both back, with all other data of {service}",
                 database.engine
             ))
@@ -120,10 +120,7 @@ fn replace_command(
     wish: &RestoreOptions,
     snapshot: &str,
 ) -> String {
-    let mut part = state.part_in_container(service, path);
-    if !part.chars().all(|sign| sign.is_alphanumeric() || "/._-:".contains(sign)) {
-        part = format!("'{}'", part.replace('\'', r"'\''"));
-    }
+    let part = shell_word(&state.part_in_container(service, path));
     let mut command = format!("thermidor restore {service} {part} --replace");
     if let Some(from) = &wish.from {
         command += &format!(" --from {from}");

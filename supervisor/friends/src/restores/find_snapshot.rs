@@ -135,7 +135,7 @@ impl Restores {
             newer.extend(best.partial.as_ref().and_then(|partial| best.passed_over(partial)));
             if !newer.is_empty() {
                 let (newer, vault, time) = (newer.join("; "), &best.vault, seconds(best.snapshot.time));
-                let path = path_option(wish.path.as_ref());
+                let path = path_options(wish);
                 let to = if purpose == ReadPurpose::Folder { " --to FOLDER" } else { "" };
                 let words = format!(
                     "{newer}. To restore the older backup of {vault}, of {time}, run \
@@ -415,14 +415,19 @@ fn seconds(time: Timestamp) -> Timestamp {
     Timestamp::from_second(time.as_second()).unwrap_or(time)
 }
 
-/// The option for a path in a command that a person is to type.
-fn path_option(path: Option<&String>) -> String {
-    let is_plain = |path: &str| path.chars().all(|sign| sign.is_alphanumeric() || "/._-".contains(sign));
-    match path {
-        None => String::new(),
-        Some(path) if is_plain(path) => format!(" --path {path}"),
-        Some(path) => format!(" --path '{}'", path.replace('\'', r"'\''")),
+/// The options that ask for the same files again, in a command that a person is to type.
+fn path_options(wish: &RestoreOptions) -> String {
+    let Some(path) = &wish.path else { return String::new() };
+    let replace = if wish.replace { " --replace" } else { "" };
+    format!(" --path {}{replace}", shell_word(path))
+}
+
+/// A path as it is typed in a shell.
+pub(super) fn shell_word(path: &str) -> String {
+    if path.chars().all(|sign| sign.is_alphanumeric() || "/._-:".contains(sign)) {
+        return path.to_owned();
     }
+    format!("'{}'", path.replace('\'', r"'\''"))
 }
 
 /// The beginning of a snapshot's id, as people type it.
@@ -472,15 +477,15 @@ impl SnapshotOffer {
         if since.is_none() && (wish.path.is_some() || purpose == ReadPurpose::Folder) {
             return None;
         }
-        let command = |path: Option<&String>, snapshot: &Snapshot| {
-            let path = path_option(path);
+        let path = path_options(wish);
+        let command = |path: &str, snapshot: &Snapshot| {
             format!("`thermidor restore {service}{path}{to} --snapshot {}`", short_id(snapshot))
         };
-        let (before, time) = (command(wish.path.as_ref(), &self.snapshot), seconds(self.snapshot.time));
-        let brings = match (purpose, &wish.path) {
-            (ReadPurpose::Folder, _) => "restores what it had before",
-            (_, Some(_)) => "adds what it had before to what is there",
-            (_, None) => {
+        let (before, time) = (command(&path, &self.snapshot), seconds(self.snapshot.time));
+        let brings = match purpose {
+            ReadPurpose::Folder => "restores what it had before",
+            _ if wish.merges() => "adds what it had before to what is there",
+            _ => {
                 "puts what it had before in place of what is there, which is kept beside it until you decide"
             }
         };
@@ -489,14 +494,14 @@ impl SnapshotOffer {
             Some(since) if purpose != ReadPurpose::Folder && wish.path == state.mailboxes(service) => {
                 format!(
                     "{} puts everything back as it was at the last backup since then, of {}",
-                    command(None, since),
+                    command("", since),
                     seconds(since.time)
                 )
             }
             Some(since) => {
                 format!(
                     "{} restores the last backup since then, of {}",
-                    command(wish.path.as_ref(), since),
+                    command(&path, since),
                     seconds(since.time)
                 )
             }

@@ -18,7 +18,7 @@ async fn next_second() -> u64 {
 }
 
 impl MailHome {
-    async fn with_mail_recipe() -> Self {
+    pub(super) async fn with_mail_recipe() -> Self {
         let (home, mut spec) = (Self::new().await, home_spec(1));
         spec.services.insert(mail(), mail_on(box_volume()));
         home.apply(declare(&home.state(), spec)).await;

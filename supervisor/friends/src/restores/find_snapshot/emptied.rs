@@ -1,7 +1,7 @@
 //! Checks whether a snapshot contains far less than earlier ones: a volume that was emptied is backed up like any
 //! other, and that backup would be the newest.
 
-use super::{SnapshotOffer, path_option, short_id};
+use super::{SnapshotOffer, path_options, short_id};
 use jiff::SignedDuration;
 use std::collections::BTreeMap;
 use thermidor_backup::restic::Snapshot;
@@ -85,7 +85,7 @@ impl SnapshotOffer {
         };
         let when = |s: &Snapshot| s.time.strftime("%Y-%m-%d %H:%M UTC").to_string();
         // Without the path the command would replace all files of the service.
-        let path = path_option(wish.path.as_ref());
+        let path = path_options(wish);
         ChoiceNeeded::new(format!(
             "{}'s newest backup of {service}, of {}, contains far less ({}) than the one of {} ({}). \
              Choose one: `thermidor restore {service}{path} --snapshot {}` restores the fuller one, \
