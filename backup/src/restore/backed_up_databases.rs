@@ -2,7 +2,7 @@
 
 use super::contents::Contents;
 use super::databases::{Database, FileTree, HEAD_BYTES, Listing, Side, TreeEntry};
-use super::databases::{database_around, database_filling, database_with, databases_among};
+use super::databases::{database_around, database_filling, database_with, databases_among, folder_databases};
 use super::open_folder::OpenFolder;
 use super::selection::{Child, children, parts};
 use crate::restic::ResticError;
@@ -84,6 +84,48 @@ impl Contents {
         };
         self.reader.on_own_thread(work).await
     }
+
+    /// A database in or below a folder of these snapshots that keeps some of its files in a second folder.
+    pub async fn split_database_in(
+        &self,
+        trees: &[BlobName],
+        folder: &str,
+    ) -> Result<Option<NamedDatabase>, ResticError> {
+        let (trees, folder) = (trees.to_vec(), PathBuf::from_iter(parts(folder)));
+        let work = move |session: &mut ReadSession| {
+            let entries = children(session, &trees, false, &mut None)?;
+            let mut tree = SnapshotFolder { session, entries: &entries, reads_single_files: false };
+            let inside = tree.entries_of(&folder).map_err(|e| restic_error(&folder, e))?.into_owned();
+            split_database_among(session, &inside, &folder).map_err(|e| restic_error(&folder, e))
+        };
+        self.reader.on_own_thread(work).await
+    }
+}
+
+fn split_database_among(
+    session: &mut ReadSession,
+    entries: &[Child],
+    folder: &Path,
+) -> io::Result<Option<NamedDatabase>> {
+    session.ensure_wanted().map_err(io::Error::other)?;
+    let (mut tree, here) = (SnapshotFolder { session, entries, reads_single_files: false }, Path::new(""));
+    let databases = folder_databases(&mut [Side::read(&mut tree, here)?])?;
+    for database in &databases {
+        if database.is_split(&mut tree, here)? {
+            return Ok(Some(NamedDatabase::of(database, folder)));
+        }
+    }
+
+    // The log's folder inside a whole database would look like half of one.
+    for Child { entry, trees } in entries {
+        if entry.kind == EntryKind::Dir && !databases.iter().any(|database| database.has(&entry.name)) {
+            let inside = children(session, trees, false, &mut None).map_err(io::Error::other)?;
+            if let Some(found) = split_database_among(session, &inside, &folder.join(&entry.name))? {
+                return Ok(Some(found));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// A folder in one or more snapshots. Damaged parts count as empty here; the restore itself reports them.

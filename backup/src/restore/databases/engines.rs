@@ -40,8 +40,9 @@ pub(super) struct FolderEngine {
     members: &'static str,
     /// A folder of any name belongs to it if it has one of these entries.
     pub in_subfolders: &'static str,
-    /// Unless this is empty, one of these folders has its log, or else the database lies in two places.
-    pub log_folders: &'static str,
+    /// With an entry that matches the first, it needs one of the second, which is a file or a folder that is not empty.
+    /// Otherwise the database lies in two places.
+    pub needs: Option<(&'static str, &'static str)>,
     /// These folders have links to parts of it that are kept elsewhere.
     pub link_folders: &'static str,
 }
@@ -107,12 +108,12 @@ const fn engine(
     witnesses: &'static str,
     members: &'static str,
 ) -> FolderEngine {
-    FolderEngine { name, anchors, witnesses, members, in_subfolders: "", log_folders: "", link_folders: "" }
+    FolderEngine { name, anchors, witnesses, members, in_subfolders: "", needs: None, link_folders: "" }
 }
 
-pub(super) static FOLDER_ENGINES: [FolderEngine; 26] = [
+pub(super) static FOLDER_ENGINES: [FolderEngine; 27] = [
     FolderEngine {
-        log_folders: "pg_wal pg_xlog",
+        needs: Some(("PG_VERSION", "pg_wal pg_xlog")),
         link_folders: "pg_tblspc",
         ..engine(
             "PostgreSQL",
@@ -123,7 +124,7 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 26] = [
     },
     // Its log, where that is kept apart from the rest.
     FolderEngine {
-        log_folders: "pg_wal",
+        needs: Some(("*", "PG_VERSION")),
         ..engine(
             "PostgreSQL",
             "archive_status",
@@ -132,9 +133,10 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 26] = [
         )
     },
     // One of its tablespaces.
-    FolderEngine { log_folders: "pg_wal", ..engine("PostgreSQL", "PG_#_# PG_#.#_#", "", "") },
+    FolderEngine { needs: Some(("*", "PG_VERSION")), ..engine("PostgreSQL", "PG_#_# PG_#.#_#", "", "") },
     FolderEngine {
         in_subfolders: "db.opt *.frm *.ibd *.sdi *.MYD *.MAD",
+        needs: Some(("ibdata# mysql.ibd", "ib_logfile# ?innodb_redo")),
         ..engine(
             "MariaDB or MySQL",
             "ibdata# aria_log_control mysql.ibd",
@@ -143,6 +145,11 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 26] = [
              *upgrade_history debian-*.flag tc.log ddl*.log grastate.dat gvwstate.dat galera.cache mysql sys \
              performance_schema",
         )
+    },
+    // Its log, where that is kept apart from the rest.
+    FolderEngine {
+        needs: Some(("*", "ibdata# mysql.ibd")),
+        ..engine("MariaDB or MySQL", "ib_logfile0 ?innodb_redo", "", "ib_logfile#")
     },
     FolderEngine {
         in_subfolders: "*.wt",

@@ -11,7 +11,9 @@ pub use engines::HEAD_BYTES;
 pub use file_tree::{FileTree, Listing, TreeEntry};
 
 use super::open_folder::OpenFolder;
-use engines::{FILE_ENGINES, FOLDER_ENGINES, FileEngine, FolderEngine, is_incidental, may_be_database};
+use engines::{
+    FILE_ENGINES, FOLDER_ENGINES, FileEngine, FolderEngine, is_incidental, matches_any, may_be_database,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -87,12 +89,15 @@ impl Database {
                 return Ok(true);
             }
         }
-        for name in engine.log_folders.split_ascii_whitespace() {
-            if !tree.list(&folder.join(name))?.is_empty() {
+
+        let Some((needing, needed)) = engine.needs else { return Ok(false) };
+        let entries = tree.list(folder)?;
+        for (name, entry) in entries.iter().filter(|(name, _)| matches_any(needed, name)) {
+            if matches!(entry, TreeEntry::File { .. }) || !tree.list(&folder.join(name))?.is_empty() {
                 return Ok(false);
             }
         }
-        Ok(!engine.log_folders.is_empty())
+        Ok(entries.keys().any(|name| matches_any(needing, name)))
     }
 
     /// The path by which people know it, if it is in this folder.
@@ -151,7 +156,7 @@ impl<'a> Side<'a> {
             let may_be_schema = *entry == TreeEntry::Folder && !engine.in_subfolders.is_empty();
             if !is_member && may_be_schema && !is_incidental(name) {
                 let inside = self.tree.list(&self.folder.join(name))?;
-                is_member = inside.keys().any(|name| engines::matches_any(engine.in_subfolders, name));
+                is_member = inside.keys().any(|name| matches_any(engine.in_subfolders, name));
             }
             if is_member {
                 files.members.insert(name.clone());
@@ -226,7 +231,8 @@ pub fn has_companions(mut folder: &OpenFolder, name: &OsStr) -> io::Result<bool>
     Ok(database.is_some_and(|database| database.sides[0].members.len() > 1))
 }
 
-fn folder_databases(sides: &mut [Side<'_>]) -> io::Result<Vec<Database>> {
+/// The databases of many files that a folder has on any side.
+pub(super) fn folder_databases(sides: &mut [Side<'_>]) -> io::Result<Vec<Database>> {
     let mut all = Vec::new();
     for engine in &FOLDER_ENGINES {
         if sides.iter().any(|side| engine.anchor_among(side.entries.keys()).is_some()) {

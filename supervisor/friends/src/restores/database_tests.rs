@@ -195,6 +195,12 @@ async fn a_servers_folder_is_only_replaced_as_a_whole() {
     }
     std::fs::create_dir(home.root().join("main/pg_tblspc")).unwrap();
     std::os::unix::fs::symlink("/srv/tables", home.root().join("main/pg_tblspc/16384")).unwrap();
+    for file in ["deep/er/ibdata1", "redo/ib_logfile0", "whole/sql/ibdata1", "whole/sql/ib_logfile0"] {
+        home.put(file, "old");
+    }
+    for file in ["PG_VERSION", "base/1/1259", "pg_wal/archive_status/a", "pg_wal/000000010000000000000001"] {
+        home.put(&format!("whole/17/{file}"), "old");
+    }
     home.back_up(&alice).await;
     std::fs::rename(home.root().join("pg/pg_wal/1"), home.root().join("pg/pg_wal/2")).unwrap();
     home.put("photo", "new");
@@ -204,10 +210,11 @@ async fn a_servers_folder_is_only_replaced_as_a_whole() {
         let refused = home.refusal(wish).await;
         assert!(refused.contains(advice), "{refused}");
     }
-    for half in ["/srv/split", "/srv/wal", "/srv/main", "/srv/tables"] {
+    for half in ["/srv/split", "/srv/wal", "/srv/main", "/srv/tables", "/srv/deep", "/srv/redo"] {
         let refused = home.refusal(home.replacing(half)).await;
         assert!(refused.contains("`thermidor restore mail` takes both back"), "{refused}");
     }
+    home.restores.preview(&home.state(), &mail(), home.replacing("/srv/whole")).await.unwrap().unwrap();
     let said = home.restore(home.part("/srv")).await;
     assert!(said.contains(advice), "{said}");
     assert_eq!(home.names("pg/pg_wal"), ["2"]);

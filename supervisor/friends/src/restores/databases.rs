@@ -25,21 +25,27 @@ impl Restores {
     ) -> anyhow::Result<()> {
         let Some(path) = &wish.path else { return Ok(()) };
         let contents = offer.backups.contents().await?;
-        let found = contents.database_at(trees, &format!("{ALL_VOLUMES}/{path}")).await;
-        let found = match found.map_err(|e| offer.explain(service, e))? {
-            Some(mut found) => {
-                let in_snapshot = Path::new(&found.database.path);
-                found.database.path = in_snapshot.strip_prefix(ALL_VOLUMES)?.to_string_lossy().into_owned();
-                Some(found)
+        let in_snapshot = format!("{ALL_VOLUMES}/{path}");
+        let mut found =
+            contents.database_at(trees, &in_snapshot).await.map_err(|e| offer.explain(service, e))?;
+        if found.is_none() && wish.replace {
+            let below = contents.split_database_in(trees, &in_snapshot).await;
+            let below = below.map_err(|e| offer.explain(service, e))?;
+            found = below.map(|database| DatabaseAtPath { database, is_part: false, is_split: true });
+        }
+        match &mut found {
+            Some(DatabaseAtPath { database, .. }) => {
+                database.path = Path::new(&database.path).strip_prefix(ALL_VOLUMES)?.to_string_lossy().into();
             }
-            None => self.present_database_at(state, service, path).await?,
-        };
+            None => found = self.present_database_at(state, service, path).await?,
+        }
         let Some(DatabaseAtPath { database, is_part, is_split }) = found else { return Ok(()) };
-        let named = state.part_in_container(service, path);
+
         if is_split {
             return Err(MissingPath(format!(
-                "{named} belongs to a {} database that keeps some of its files in another folder, so nothing was \
-                 changed. `thermidor restore {service}` takes both back, with all other data of {service}",
+                "{} belongs to a {} database that keeps some of its files in another folder, so nothing was changed. \
+                 `thermidor restore {service}` takes both back, with all other data of {service}",
+                state.part_in_container(service, &database.path),
                 database.engine
             ))
             .into());
@@ -48,6 +54,7 @@ impl Restores {
             return Ok(());
         }
 
+        let named = state.part_in_container(service, path);
         let NamedDatabase { path: whole, engine } = &database;
         let what = match is_part {
             true => format!("part of the {engine} database {}", state.part_in_container(service, whole)),

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Keeps a table of numbered commits in the database DB, of the kind ENGINE: wal, delete (SQLite), postgres or mariadb.
+# Keeps a table of numbered commits in the database DB, of the kind ENGINE: wal, delete (SQLite), postgres, mariadb or redis.
 #   database serve
 #   database commit FIRST LAST   commits each number by itself
 #   database crash FIRST LAST    the same, but SQLite is then killed within a transaction, and leaves its log
@@ -41,6 +41,7 @@ serve() {
       fi
       exec mariadbd "${options[@]}"
       ;;
+    redis) exec redis-server --dir "$DB" --appendonly yes --appendfsync always ;;
     # Like an app that connects for each request.
     *)
       [ -e "$DB" ] || echo "PRAGMA journal_mode = $ENGINE; $table" | sql
@@ -61,6 +62,16 @@ case $1:$ENGINE in
       # shellcheck disable=SC2016
       echo '.system kill -9 $PPID'
     } | sql || [ -s "$DB-wal" ] || [ -s "$DB-journal" ]
+    ;;
+  commit:redis | crash:redis)
+    seq --format 'RPUSH commits %.0f' "$2" "$3" | redis-cli | tail -n 1 | grep -qx "$3"
+    # Its files get other names, unless the last rewrite is still running.
+    redis-cli BGREWRITEAOF
+    ;;
+  ledger:redis)
+    count=$(redis-cli -e LLEN commits)
+    [ "$(redis-cli -e LRANGE commits 0 -1)" = "$(seq "$count")" ]
+    echo "$count 1 $count"
     ;;
   commit:* | crash:*) inserts "$2" "$3" | sql ;;
   ledger:*)

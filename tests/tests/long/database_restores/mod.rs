@@ -2,6 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use std::io::Write;
+use std::ops::RangeInclusive;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use thermidor_lab::Options;
@@ -14,8 +16,8 @@ const IMAGE: &str = "thermidor/databases:1";
 const APP: &str = "bank";
 const DECLARED: &str = "bank: { compose: ./apps/bank, size: 512m, \
     backup: { every: 12h, to: [alpes], drill: never, retry: 5s } }";
-/// The commits that the backup has of each database.
-const BACKED_UP: u64 = 50;
+/// The commits of each database when the backup begins.
+const BEFORE_BACKUP: u64 = 50;
 
 /// A part of the app, and the number of commits that its database has acknowledged.
 struct Ledger<'a> {
@@ -23,14 +25,17 @@ struct Ledger<'a> {
     engine: &'static str,
     path: &'static str,
     commits: u64,
+    /// The numbers of commits that it had while the backup was made.
+    backed_up: RangeInclusive<u64>,
 }
 
-/// PostgreSQL has the root of its mount to itself. The others lie beside an attachment.
-const DATABASES: [(&str, &str); 4] = [
+/// PostgreSQL and Redis have the roots of their mounts to themselves. The others lie beside an attachment.
+const DATABASES: [(&str, &str); 5] = [
     ("wal", "/data/db.sqlite3"),
     ("delete", "/data/accounts"),
     ("postgres", "/data"),
     ("mariadb", "/data/sql"),
+    ("redis", "/data"),
 ];
 
 #[test]
@@ -45,15 +50,21 @@ fn no_restore_or_copy_combines_a_databases_files_from_two_times() -> Result<()> 
     // The first backup begins by itself, perhaps before the databases exist.
     wait_for_backup(&homes.home, homes.home.current_radiator(), APP)?;
 
-    let mut ledgers = DATABASES.map(|(engine, path)| Ledger { homes: &homes, engine, path, commits: 0 });
+    let mut ledgers =
+        DATABASES.map(|(engine, path)| Ledger { homes: &homes, engine, path, commits: 0, backed_up: 0..=0 });
     for ledger in &mut ledgers {
         ledger.commit("commit", 1)?;
-        ledger.commit("crash", BACKED_UP - 1)?;
+        ledger.commit("crash", BEFORE_BACKUP - 1)?;
         if ledger.has_attachment() {
             ledger.run("echo letter > /data/attachment; sync -f /data")?;
         }
     }
-    homes.run_ok(&["backup", "run", APP])?;
+    // The servers go on writing. SQLite does not, so that the backup has the logs of its crash.
+    let servers = ledgers.iter_mut().filter(|ledger| ledger.is_server());
+    under_commits(servers, || homes.run_ok(&["backup", "run", APP]))?;
+    for ledger in &mut ledgers {
+        ledger.backed_up = BEFORE_BACKUP..=ledger.commits;
+    }
 
     for ledger in &mut ledgers {
         ledger.commit("commit", 200)?;
@@ -62,13 +73,32 @@ fn no_restore_or_copy_combines_a_databases_files_from_two_times() -> Result<()> 
     }
     ledgers.iter().try_for_each(|ledger| ledger.expect(ledger.commits))?;
 
-    let [wal, delete, postgres, mariadb] = &mut ledgers;
-    wal.is_saved_with_its_log()?;
-    delete.is_saved_with_its_log()?;
-    copies_replace_whole_databases(&homes, [wal, delete, postgres, mariadb])?;
+    copies_replace_whole_databases(&homes, &ledgers)?;
+    let [_, _, postgres, ..] = &ledgers;
     a_power_cut_does_not_stop_a_replacement(postgres)?;
     a_whole_restore_asks_on_a_terminal(&homes)?;
-    wal.expect(wal.commits)
+    ledgers.iter().try_for_each(|ledger| ledger.expect(ledger.commits))?;
+    a_folder_gets_whole_databases(&homes, &ledgers)
+}
+
+/// Does something while these databases get commits.
+fn under_commits<'a, 'h: 'a, T>(
+    ledgers: impl IntoIterator<Item = &'a mut Ledger<'h>>,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    let is_done = &AtomicBool::new(false);
+    let write = |ledger: &mut Ledger<'_>| {
+        while !is_done.load(Ordering::Relaxed) {
+            ledger.commit("commit", 5)?;
+        }
+        anyhow::Ok(())
+    };
+    std::thread::scope(|scope| {
+        let writers = Vec::from_iter(ledgers.into_iter().map(|ledger| scope.spawn(move || write(ledger))));
+        let outcome = work();
+        is_done.store(true, Ordering::Relaxed);
+        writers.into_iter().try_for_each(|writer| writer.join().expect("a writer ends")).and(outcome)
+    })
 }
 
 /// The app's restore in `status`; `null` if there is none.
@@ -97,6 +127,10 @@ impl Ledger<'_> {
         self.path != "/data"
     }
 
+    fn is_server(&self) -> bool {
+        !matches!(self.engine, "wal" | "delete")
+    }
+
     /// The database as `restore` takes it.
     fn part(&self) -> String {
         format!("{}:{}", self.engine, self.path)
@@ -120,6 +154,14 @@ impl Ledger<'_> {
         Ok(())
     }
 
+    /// The same for the commits of a moment during the backup. Returns their number.
+    fn expect_the_backup(&self) -> Result<u64> {
+        let found = eventually("the ledger", || self.run("database ledger"))?;
+        let commits = self.backed_up.clone().find(|commits| found == format!("{commits} 1 {commits}"));
+        commits
+            .with_context(|| format!("{} has {found} instead of {:?} commits", self.engine, self.backed_up))
+    }
+
     /// Returns the command that they advise.
     fn merges_leave_it_alone(&mut self) -> Result<String> {
         let Self { homes, engine, .. } = *self;
@@ -141,18 +183,7 @@ impl Ledger<'_> {
         self.expect(self.commits)?;
         advises(homes.run_failing(&["restore", APP, &part])?)?;
 
-        let is_done = AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            let writer = scope.spawn(|| {
-                while !is_done.load(Ordering::Relaxed) {
-                    self.commit("commit", 5)?;
-                }
-                Ok(())
-            });
-            let merged = merge(&["--deleted-since", "yesterday"]);
-            is_done.store(true, Ordering::Relaxed);
-            writer.join().expect("the writer ends").and(merged)
-        })?;
+        under_commits([&mut *self], || merge(&["--deleted-since", "yesterday"]))?;
         self.expect(self.commits)?;
         ensure!(self.run("find /data -name '*.restored-*'")?.is_empty(), "files were put beside its own");
         ensure!(
@@ -169,57 +200,69 @@ impl Ledger<'_> {
             self.run("echo newer > /data/attachment")?;
         }
         self.homes.run_ok(&Vec::from_iter(advice.split(' ').skip(1)))?;
-        self.expect(BACKED_UP)?;
+        let restored = self.expect_the_backup()?;
         ensure!(
             !self.has_attachment() || self.run("cat /data/attachment")? == "newer",
             "other data went back"
         );
 
-        self.run(&format!("database crash {0} {0}", BACKED_UP + 1))?;
+        self.run(&format!("database crash {0} {0}", restored + 1))?;
         self.homes.run_ok(&["restore", APP, "--undo"])?;
         self.expect(self.commits)?;
         self.homes.run_ok(&["restore", APP, "--keep"]).map(drop)
     }
 
-    /// Without its log the backup's database would lack commits, or have half a transaction.
-    fn is_saved_with_its_log(&self) -> Result<()> {
-        let saved = self.homes.home.lab.radiator(MAISON[0])?.dir().join(format!("saved-{}", self.engine));
-        self.homes.run_ok(&["restore", APP, &self.part(), "--to", &saved.to_string_lossy()])?;
-        let file = saved.join(APP).join("volumes").join(self.engine).join(&self.path["/data/".len()..]);
-        self.homes.run_ok(&["cp", &file.to_string_lossy(), &format!("{APP}/{}:/data/saved", self.engine)])?;
-        let found = self.run("DB=/data/saved database ledger")?;
-        ensure!(found == format!("{BACKED_UP} 1 {BACKED_UP}"), "the saved {} has {found}", self.engine);
-        Ok(())
+    /// The arguments of a `cp` that puts a file or folder in the place of the database.
+    fn copy_in(&self, copy: &Path) -> [String; 2] {
+        let contents = if self.is_server() { "/." } else { "" };
+        [format!("{}{contents}", copy.display()), format!("{APP}/{}", self.part())]
     }
 }
 
-/// Each database is copied out, gets more commits, and is then copied in again.
-fn copies_replace_whole_databases(homes: &FriendHomes, mut ledgers: [&mut Ledger<'_>; 4]) -> Result<()> {
-    let folder = homes.home.lab.radiator(MAISON[0])?.dir().to_owned();
-    let ends = |ledger: &Ledger<'_>| {
-        let contents = if matches!(ledger.engine, "postgres" | "mariadb") { "/." } else { "" };
-        let here = folder.join(format!("copy-{}", ledger.engine)).to_string_lossy().into_owned();
-        (format!("{APP}/{}", ledger.part()), format!("{here}{contents}"), here)
-    };
-    let while_stopped = |copies: Vec<[String; 2]>| {
-        homes.run_ok(&["stop", APP])?;
-        for [from, to] in copies {
-            homes.run_ok(&["cp", &from, &to])?;
-        }
-        homes.run_ok(&["start", APP])
-    };
+fn copy_while_stopped(homes: &FriendHomes, copies: impl IntoIterator<Item = [String; 2]>) -> Result<()> {
+    homes.run_ok(&["stop", APP])?;
+    for [from, to] in copies {
+        homes.run_ok(&["cp", &from, &to])?;
+    }
+    homes.run_ok(&["start", APP]).map(drop)
+}
 
-    while_stopped(ledgers.iter().map(|it| ends(it)).map(|(in_app, _, here)| [in_app, here]).collect())?;
-    for ledger in &mut ledgers {
+/// Each database is copied out, gets more commits, and is then copied in again.
+fn copies_replace_whole_databases(homes: &FriendHomes, ledgers: &[Ledger<'_>]) -> Result<()> {
+    let folder = homes.home.lab.radiator(MAISON[0])?.dir();
+    let copy_of = |ledger: &Ledger<'_>| folder.join(format!("copy-{}", ledger.engine));
+    let copy_out = |it: &Ledger<'_>| [format!("{APP}/{}", it.part()), copy_of(it).display().to_string()];
+    copy_while_stopped(homes, ledgers.iter().map(copy_out))?;
+
+    for ledger in ledgers {
         ledger.expect(ledger.commits)?;
         ledger.run(&format!("database crash {} {}", ledger.commits + 1, ledger.commits + 300))?;
-        let (in_app, copy, _) = ends(ledger);
+        let [copy, in_app] = ledger.copy_in(&copy_of(ledger));
         let refused = homes.run_failing(&["cp", &copy, &in_app])?;
         ensure!(refused.contains(&format!("`thermidor stop {APP}`")), "{refused}");
     }
 
-    while_stopped(ledgers.iter().map(|it| ends(it)).map(|(in_app, copy, _)| [copy, in_app]).collect())?;
+    copy_while_stopped(homes, ledgers.iter().map(|ledger| ledger.copy_in(&copy_of(ledger))))?;
     ledgers.iter().try_for_each(|ledger| ledger.expect(ledger.commits))
+}
+
+/// `--to` gets the name of one file. Without its log the database would lack commits, or have half a transaction.
+fn a_folder_gets_whole_databases(homes: &FriendHomes, ledgers: &[Ledger<'_>]) -> Result<()> {
+    let mut copies = Vec::new();
+    for ledger in ledgers {
+        let file = match ledger.engine {
+            "postgres" => "/global/pg_control",
+            "mariadb" => "/bank/commits.ibd",
+            "redis" => "/appendonlydir/appendonly.aof.manifest",
+            _ => "",
+        };
+        let saved = homes.home.lab.radiator(MAISON[0])?.dir().join(format!("saved-{}", ledger.engine));
+        homes.run_ok(&["restore", APP, &(ledger.part() + file), "--to", &saved.to_string_lossy()])?;
+        let below = ledger.path.replacen("/data", ledger.engine, 1);
+        copies.push(ledger.copy_in(&saved.join(APP).join("volumes").join(below)));
+    }
+    copy_while_stopped(homes, copies)?;
+    ledgers.iter().try_for_each(|ledger| ledger.expect_the_backup().map(drop))
 }
 
 fn a_power_cut_does_not_stop_a_replacement(ledger: &Ledger<'_>) -> Result<()> {
@@ -231,7 +274,7 @@ fn a_power_cut_does_not_stop_a_replacement(ledger: &Ledger<'_>) -> Result<()> {
     active.power_off()?;
     active.power_on()?;
     homes.wait_for("the swap", || Ok((restore(homes)?["waits_for_a_person"] == true).then_some(())))?;
-    ledger.expect(BACKED_UP)?;
+    ledger.expect_the_backup()?;
     homes.run_ok(&["restore", APP, "--undo"])?;
     ledger.expect(ledger.commits)?;
     homes.run_ok(&["restore", APP, "--keep"]).map(drop)
