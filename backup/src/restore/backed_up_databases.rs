@@ -1,7 +1,7 @@
 //! The databases in a backup: which of their files a restore takes, and which it leaves alone.
 
 use super::contents::Contents;
-use super::databases::{Database, FileTree, HEAD_BYTES, Listing, Side, TreeEntry};
+use super::databases::{CopySide, Database, FileTree, HEAD_BYTES, TreeEntry, TreeListing};
 use super::databases::{database_around, database_filling, database_with, databases_among, folder_databases};
 use super::open_folder::OpenFolder;
 use super::selection::{Child, children, parts};
@@ -65,7 +65,7 @@ fn database_at(tree: &mut dyn FileTree, path: &Path) -> io::Result<Option<Databa
     if let Some(found) = database_owning(tree, path)? {
         return Ok(Some(found));
     }
-    let own = database_filling(Side::read(tree, path)?)?;
+    let own = database_filling(CopySide::read(tree, path)?)?;
     own.map(|database| DatabaseAtPath::new(tree, path, &database, false)).transpose()
 }
 
@@ -109,7 +109,7 @@ fn split_database_among(
 ) -> io::Result<Option<NamedDatabase>> {
     session.ensure_wanted().map_err(io::Error::other)?;
     let (mut tree, here) = (SnapshotFolder { session, entries, reads_single_files: false }, Path::new(""));
-    let databases = folder_databases(&mut [Side::read(&mut tree, here)?])?;
+    let databases = folder_databases(&mut [CopySide::read(&mut tree, here)?])?;
     for database in &databases {
         if database.is_split(&mut tree, here)? {
             return Ok(Some(NamedDatabase::of(database, folder)));
@@ -148,7 +148,7 @@ impl<'a> SnapshotFolder<'a> {
 }
 
 impl FileTree for SnapshotFolder<'_> {
-    fn list(&mut self, folder: &Path) -> io::Result<Listing> {
+    fn list(&mut self, folder: &Path) -> io::Result<TreeListing> {
         let listed = |Child { entry, .. }: &Child| {
             let kind = match entry.kind {
                 EntryKind::Dir => TreeEntry::Folder,
@@ -196,7 +196,8 @@ impl RestoredFolder<'_> {
         name: &OsStr,
     ) -> Result<Option<Database>, ResticError> {
         let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
-        let found = Side::read(&mut backup, Path::new("")).and_then(|side| database_with(&mut [side], name));
+        let found =
+            CopySide::read(&mut backup, Path::new("")).and_then(|side| database_with(&mut [side], name));
         found.map_err(|e| restic_error(self.path, e))
     }
 
@@ -234,9 +235,9 @@ impl RestoredFolder<'_> {
         let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
         let mut sides = Vec::new();
         if let Some(present) = &mut present {
-            sides.push(Side::read(present, Path::new(""))?);
+            sides.push(CopySide::read(present, Path::new(""))?);
         }
-        sides.push(Side::read(&mut backup, Path::new(""))?);
+        sides.push(CopySide::read(&mut backup, Path::new(""))?);
         let names = entries.iter().map(|child| child.entry.name.as_os_str());
         databases_among(&mut sides, names.filter(|name| wanted.is_none_or(|wanted| wanted == *name)))
     }

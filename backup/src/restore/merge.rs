@@ -3,7 +3,7 @@
 //! A database's files are left alone, unless all of them are missing.
 
 use super::backed_up_databases::{NamedDatabase, may_come_back};
-use super::databases::{Database, Side, databases_among};
+use super::databases::{CopySide, Database, databases_among};
 use super::mail_lists::{KeywordLetters, SUBSCRIPTIONS, subscribe_missing};
 use super::maildir;
 use super::open_folder::OpenFolder;
@@ -149,7 +149,7 @@ fn databases_of(
     mut into: &OpenFolder,
     names: &[OsString],
 ) -> io::Result<Vec<Database>> {
-    let mut sides = [Side::read(&mut into, Path::new(""))?, Side::read(&mut from, Path::new(""))?];
+    let mut sides = [CopySide::read(&mut into, Path::new(""))?, CopySide::read(&mut from, Path::new(""))?];
     databases_among(&mut sides, names.iter().map(OsString::as_os_str))
 }
 

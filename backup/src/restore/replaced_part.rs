@@ -1,6 +1,6 @@
 //! The renames of an exchange that concerns one file or folder of a volume, and not all of them.
 
-use super::databases::{Side, database_with};
+use super::databases::{CopySide, database_with};
 use super::maildir;
 use super::open_folder::OpenFolder;
 use super::swap::{Step, copy_owner, free_place, put_in_place};
@@ -36,7 +36,7 @@ impl ReplacedPart {
 
         let (folder, name) = split(path)?;
         let (mut present_tree, mut next_tree) = (&root, &next);
-        let mut sides = [Side::read(&mut present_tree, folder)?, Side::read(&mut next_tree, folder)?];
+        let mut sides = [CopySide::read(&mut present_tree, folder)?, CopySide::read(&mut next_tree, folder)?];
         let database = database_with(&mut sides, name)?;
         let is_mail = maildir::is_maildir(&root.existing_folder(folder)?)?;
         let goes_along = |other: &&OsString| {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::path::Path;
-use thermidor_backup::restore::databases::{Side, databases_among};
+use thermidor_backup::restore::databases::{CopySide, databases_among};
 use thermidor_backup::restore::{OpenFolder, remove};
 use thermidor_model::spec::APP_RECORDS;
 
@@ -105,7 +105,7 @@ fn without_present_databases(
 ) -> io::Result<Vec<OsString>> {
     let present = root.existing_folder(folder)?;
     let is_settled = |path: &Path| settled.iter().any(|below| Path::new(below).starts_with(path));
-    let mut sides = [Side::read(&mut root, folder)?, Side::read(&mut staging, folder)?];
+    let mut sides = [CopySide::read(&mut root, folder)?, CopySide::read(&mut staging, folder)?];
     for database in databases_among(&mut sides, names.clone().iter().map(OsString::as_os_str))? {
         // Only what was settled counts: the rest may have been moved by an attempt that was interrupted.
         let mut has_data = false;

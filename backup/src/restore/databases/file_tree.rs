@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The entries of a folder.
-pub type Listing = BTreeMap<OsString, TreeEntry>;
+pub type TreeListing = BTreeMap<OsString, TreeEntry>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TreeEntry {
@@ -25,7 +25,7 @@ pub enum TreeEntry {
 
 pub trait FileTree {
     /// Empty if there is no such folder.
-    fn list(&mut self, folder: &Path) -> io::Result<Listing>;
+    fn list(&mut self, folder: &Path) -> io::Result<TreeListing>;
 
     /// The first [`HEAD_BYTES`] of a file that was listed; none if it is gone.
     fn head(&mut self, file: &Path) -> io::Result<Vec<u8>>;
@@ -37,8 +37,8 @@ pub trait FileTree {
 }
 
 impl FileTree for &OpenFolder {
-    fn list(&mut self, folder: &Path) -> io::Result<Listing> {
-        let mut listing = Listing::new();
+    fn list(&mut self, folder: &Path) -> io::Result<TreeListing> {
+        let mut listing = TreeListing::new();
         let Some(folder) = self.folder(folder)? else { return Ok(listing) };
         for found in std::fs::read_dir(folder.entry(""))? {
             let found = found?;

@@ -8,7 +8,7 @@ mod engines;
 mod file_tree;
 
 pub use engines::HEAD_BYTES;
-pub use file_tree::{FileTree, Listing, TreeEntry};
+pub use file_tree::{FileTree, TreeEntry, TreeListing};
 
 use super::open_folder::OpenFolder;
 use engines::{
@@ -125,20 +125,20 @@ impl Database {
 }
 
 /// A folder on one side of a copy. It need not exist.
-pub struct Side<'a> {
+pub struct CopySide<'a> {
     tree: &'a mut dyn FileTree,
     folder: &'a Path,
-    pub entries: Listing,
+    pub entries: TreeListing,
 }
 
-impl<'a> Side<'a> {
+impl<'a> CopySide<'a> {
     pub fn read(tree: &'a mut dyn FileTree, folder: &'a Path) -> io::Result<Self> {
         Ok(Self { entries: tree.list(folder)?, tree, folder })
     }
 
     /// A folder that is known not to exist.
     pub fn missing(tree: &'a mut dyn FileTree, folder: &'a Path) -> Self {
-        Self { entries: Listing::new(), tree, folder }
+        Self { entries: TreeListing::new(), tree, folder }
     }
 
     fn head(&mut self, name: &OsStr) -> io::Result<Vec<u8>> {
@@ -170,7 +170,7 @@ impl<'a> Side<'a> {
 
 /// The databases of a folder to which any of the `wanted` names belongs. The side that is cheapest to read comes first.
 pub fn databases_among<'n>(
-    sides: &mut [Side<'_>],
+    sides: &mut [CopySide<'_>],
     wanted: impl IntoIterator<Item = &'n OsStr>,
 ) -> io::Result<Vec<Database>> {
     let mut known = folder_databases(sides)?;
@@ -192,12 +192,12 @@ pub fn databases_among<'n>(
 }
 
 /// The database to which one name belongs.
-pub fn database_with(sides: &mut [Side<'_>], name: &OsStr) -> io::Result<Option<Database>> {
+pub fn database_with(sides: &mut [CopySide<'_>], name: &OsStr) -> io::Result<Option<Database>> {
     Ok(databases_among(sides, [name])?.pop())
 }
 
 /// The database whose own folder this is.
-pub(super) fn database_filling(side: Side<'_>) -> io::Result<Option<Database>> {
+pub(super) fn database_filling(side: CopySide<'_>) -> io::Result<Option<Database>> {
     Ok(folder_databases(&mut [side])?.into_iter().find(Database::fills_folder))
 }
 
@@ -209,7 +209,7 @@ pub fn database_around(
 ) -> io::Result<Option<(PathBuf, Database)>> {
     let mut folder = top.to_owned();
     for name in path.strip_prefix(top).map_err(io::Error::other)? {
-        if let Some(database) = database_with(&mut [Side::read(tree, &folder)?], name)? {
+        if let Some(database) = database_with(&mut [CopySide::read(tree, &folder)?], name)? {
             return Ok(Some((folder, database)));
         }
         folder.push(name);
@@ -227,12 +227,12 @@ pub fn has_companions(mut folder: &OpenFolder, name: &OsStr) -> io::Result<bool>
     if !has_neighbour {
         return Ok(false);
     }
-    let database = database_with(&mut [Side::read(&mut folder, Path::new(""))?], name)?;
+    let database = database_with(&mut [CopySide::read(&mut folder, Path::new(""))?], name)?;
     Ok(database.is_some_and(|database| database.sides[0].members.len() > 1))
 }
 
 /// The databases of many files that a folder has on any side.
-pub(super) fn folder_databases(sides: &mut [Side<'_>]) -> io::Result<Vec<Database>> {
+pub(super) fn folder_databases(sides: &mut [CopySide<'_>]) -> io::Result<Vec<Database>> {
     let mut all = Vec::new();
     for engine in &FOLDER_ENGINES {
         if sides.iter().any(|side| engine.anchor_among(side.entries.keys()).is_some()) {
@@ -244,7 +244,7 @@ pub(super) fn folder_databases(sides: &mut [Side<'_>]) -> io::Result<Vec<Databas
 }
 
 /// The database of one file of which a name is the main file or a companion.
-fn file_database_with(sides: &mut [Side<'_>], name: &OsStr) -> io::Result<Option<Database>> {
+fn file_database_with(sides: &mut [CopySide<'_>], name: &OsStr) -> io::Result<Option<Database>> {
     // A log may begin like a database, so it is first taken for a companion.
     for engine in &FILE_ENGINES {
         for main in engine.companions.iter().filter_map(|companion| companion.main_of(name)) {
@@ -275,7 +275,7 @@ fn file_database_with(sides: &mut [Side<'_>], name: &OsStr) -> io::Result<Option
 }
 
 /// Whether the content of a main file or of its log is that of an engine, on any side.
-fn shows_engine(sides: &mut [Side<'_>], engine: &FileEngine, main: &OsStr) -> io::Result<bool> {
+fn shows_engine(sides: &mut [CopySide<'_>], engine: &FileEngine, main: &OsStr) -> io::Result<bool> {
     for side in sides {
         if engine.is_main_file(&side.head(main)?) {
             return Ok(true);
@@ -289,8 +289,8 @@ fn shows_engine(sides: &mut [Side<'_>], engine: &FileEngine, main: &OsStr) -> io
     Ok(false)
 }
 
-fn file_database(sides: &[Side<'_>], engine: &'static FileEngine, main: OsString) -> Database {
-    let files_of = |side: &Side<'_>| {
+fn file_database(sides: &[CopySide<'_>], engine: &'static FileEngine, main: OsString) -> Database {
+    let files_of = |side: &CopySide<'_>| {
         let names = engine.companions_of(&main).chain([main.clone()]);
         let members: BTreeSet<_> = names.filter(|name| side.entries.contains_key(name)).collect();
         DatabaseFiles { anchor: members.get(&main).cloned(), members, fills_folder: false }

@@ -23,8 +23,10 @@ fn found(one: &[(&str, &[u8])], other: &[(&str, &[u8])]) -> Vec<String> {
     put_pages(&dir.path().join("other"), other);
     let root = OpenFolder::open(dir.path()).unwrap();
     let (mut first, mut second) = (&root, &root);
-    let mut sides =
-        [Side::read(&mut first, "one".as_ref()).unwrap(), Side::read(&mut second, "other".as_ref()).unwrap()];
+    let mut sides = [
+        CopySide::read(&mut first, "one".as_ref()).unwrap(),
+        CopySide::read(&mut second, "other".as_ref()).unwrap(),
+    ];
     let names: BTreeSet<OsString> = sides.iter().flat_map(|side| side.entries.keys().cloned()).collect();
     let describe = |database: Database| {
         let members = names.iter().filter(|name| database.has(name)).map(|name| name.to_str().unwrap());

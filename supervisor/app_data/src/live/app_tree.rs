@@ -8,7 +8,7 @@ use crate::live_orders::{ListedEntry, ListedKind, LiveAnswer, LiveOrder};
 use crate::sender::Destination;
 use std::io;
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::databases::{FileTree, Listing, TreeEntry};
+use thermidor_backup::restore::databases::{FileTree, TreeEntry, TreeListing};
 
 pub(super) struct AppTree<'a> {
     pub line: &'a mut dyn Destination,
@@ -34,8 +34,8 @@ impl AppTree<'_> {
         }
     }
 
-    fn entries(&mut self, folder: &Path) -> anyhow::Result<Listing> {
-        let mut listing = Listing::new();
+    fn entries(&mut self, folder: &Path) -> anyhow::Result<TreeListing> {
+        let mut listing = TreeListing::new();
         if let Some(place) = self.place(folder)
             && self.is_folder(&place)?
         {
@@ -69,7 +69,7 @@ impl AppTree<'_> {
 }
 
 impl FileTree for AppTree<'_> {
-    fn list(&mut self, folder: &Path) -> io::Result<Listing> {
+    fn list(&mut self, folder: &Path) -> io::Result<TreeListing> {
         self.entries(folder).map_err(io::Error::other)
     }
 

@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_backup::restore::OpenFolder;
-use thermidor_backup::restore::databases::{Database, FileTree, Side, TreeEntry};
+use thermidor_backup::restore::databases::{CopySide, Database, FileTree, TreeEntry};
 use thermidor_backup::restore::databases::{database_around, database_with, databases_among};
 
 /// More than the step in which the kernel counts the times of files, so that a later write gets a later time.
@@ -129,13 +129,16 @@ impl Planner<'_, '_> {
             "{} has more than {DEPTH_MAX} levels of folders",
             from.display()
         );
-        let source = Side::read(self.source, from)?;
+        let source = CopySide::read(self.source, from)?;
         let mut entries = source.entries.clone();
-        let destination =
-            if may_exist { Side::read(self.destination, to)? } else { Side::missing(self.destination, to) };
+        let destination = if may_exist {
+            CopySide::read(self.destination, to)?
+        } else {
+            CopySide::missing(self.destination, to)
+        };
         let mut sides = [source, destination];
         let databases = databases_among(&mut sides, entries.keys().map(OsString::as_os_str))?;
-        let [_, Side { entries: present_entries, .. }] = sides;
+        let [_, CopySide { entries: present_entries, .. }] = sides;
 
         for database in databases {
             let (copied, present) = (&database.sides[0], &database.sides[1]);
@@ -162,7 +165,7 @@ impl Planner<'_, '_> {
     /// `present` is the database to which the file's new name belongs at the destination.
     fn plan_file(&mut self, from: &Path, to: &Path, present: Option<Database>) -> anyhow::Result<()> {
         let ((from_folder, name), (to_folder, new_name)) = (split(from), split(to));
-        let copied = database_with(&mut [Side::read(self.source, from_folder)?], name)?;
+        let copied = database_with(&mut [CopySide::read(self.source, from_folder)?], name)?;
         let listing = self.destination.list(to_folder)?;
         // The destination's other files may not show what they are, as with an encrypted database.
         if let Some(copied) = copied.as_ref().filter(|it| !it.is_anchor(name) && it.has(new_name))

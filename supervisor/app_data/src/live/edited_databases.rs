@@ -6,7 +6,7 @@ use crate::source::OpenSource;
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore::databases::{Database, Side, databases_among};
+use thermidor_backup::restore::databases::{CopySide, Database, databases_among};
 
 /// The databases in the folders that were asked about, by their paths in the volume.
 #[derive(Default)]
@@ -53,7 +53,10 @@ fn databases_in(
 ) -> anyhow::Result<Vec<Database>> {
     let (mut here, mut in_app) = (source.parent(), AppTree { line, view: None });
     let below = source.below_parent(folder)?;
-    let here = Side::read(&mut here, &below)?;
+    let here = CopySide::read(&mut here, &below)?;
     let names: Vec<OsString> = here.entries.keys().cloned().collect();
-    Ok(databases_among(&mut [here, Side::read(&mut in_app, folder)?], names.iter().map(OsString::as_os_str))?)
+    Ok(databases_among(
+        &mut [here, CopySide::read(&mut in_app, folder)?],
+        names.iter().map(OsString::as_os_str),
+    )?)
 }

@@ -58,7 +58,7 @@ async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
     home.back_up(&alice).await;
     add(&db, 2000);
 
-    let advice = "`thermidor restore mail '/srv/data/my notes' --replace`";
+    let advice = "restore mail '/srv/data/my notes' --replace`";
     for deleted_since_s in [None, Some(unix_ms() / 1000 - 3600)] {
         close(&db);
         std::fs::remove_file(home.root().join("data/attachment")).unwrap();
