@@ -180,6 +180,14 @@ fn restic_error(path: &Path, error: io::Error) -> ResticError {
     error.downcast().unwrap_or_else(|error| ResticError::of_file(path, error))
 }
 
+/// What a merge does with the databases of a folder.
+#[derive(Default)]
+pub(super) struct MergedDatabases {
+    pub left_alone: Vec<Database>,
+    /// These have the files of one snapshot.
+    pub coming_back: Vec<Database>,
+}
+
 /// A folder that a restore passes.
 pub(super) struct RestoredFolder<'a> {
     pub session: &'a mut ReadSession,
@@ -201,29 +209,39 @@ impl RestoredFolder<'_> {
         found.map_err(|e| restic_error(self.path, e))
     }
 
-    /// Takes the databases that a merge must leave alone out of the entries, and returns them. Those that may come back
-    /// keep the files of one snapshot. `wanted`: the only entry that the restore is about.
+    /// Takes the databases that a merge must leave alone out of the entries. `wanted`: the only entry that the restore
+    /// is about.
     pub fn prepare_merge(
         &mut self,
         entries: &mut Vec<Child>,
         wanted: Option<&OsStr>,
         present: Option<&OpenFolder>,
-    ) -> Result<Vec<Database>, ResticError> {
+    ) -> Result<MergedDatabases, ResticError> {
         let databases = self.databases(entries, wanted, present).map_err(|e| restic_error(self.path, e))?;
-        let mut left_alone = Vec::new();
+        let mut merged = MergedDatabases::default();
         for database in databases {
-            // A folder that is missing comes back in one step, with all that it has.
-            let comes_back = wanted.is_none() && (present.is_none() || may_come_back(&database));
-            if comes_back && self.trees.len() == 1 {
+            // A folder that is missing comes back in one step, with all that it has. Half a database would meet its
+            // other half, which may be newer.
+            let comes_back = wanted.is_none()
+                && (present.is_none() || may_come_back(&database))
+                && !self.is_split(entries, &database)?;
+            if !comes_back {
+                entries.retain(|child| !database.has(&child.entry.name));
+                merged.left_alone.push(database);
                 continue;
             }
-            entries.retain(|child| !database.has(&child.entry.name));
-            match comes_back {
-                true => entries.extend(self.newest_files(&database)?),
-                false => left_alone.push(database),
+            if self.trees.len() > 1 {
+                entries.retain(|child| !database.has(&child.entry.name));
+                entries.extend(self.newest_files(&database)?);
             }
+            merged.coming_back.push(database);
         }
-        Ok(left_alone)
+        Ok(merged)
+    }
+
+    fn is_split(&mut self, entries: &[Child], database: &Database) -> Result<bool, ResticError> {
+        let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
+        database.is_split(&mut backup, Path::new("")).map_err(|e| restic_error(self.path, e))
     }
 
     fn databases(

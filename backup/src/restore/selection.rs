@@ -1,6 +1,7 @@
 //! Which entries of a backup a restore needs, and a walk through them.
 
 use super::backed_up_databases::{NamedDatabase, RestoredFolder};
+use super::databases::Database;
 use super::maildir::{self, KEYWORDS, MessageIds};
 use super::open_folder::OpenFolder;
 use crate::restic::ResticError;
@@ -125,6 +126,7 @@ pub(super) fn walk(
         present: None,
         kept: None,
         has_messages: false,
+        is_in_database: false,
     };
     let mut walk = Walk { session, merged: selection.present.as_ref(), visitor };
     let entries = walk.children(root.path, &selection.trees, false)?;
@@ -150,6 +152,8 @@ struct Level<'a> {
     kept: Option<&'a MessageIds>,
     /// Whether its entries are messages.
     has_messages: bool,
+    /// Whether it is part of a database that comes back as a whole.
+    is_in_database: bool,
 }
 
 impl<V: Visitor> Walk<'_, V> {
@@ -168,34 +172,38 @@ impl<V: Visitor> Walk<'_, V> {
     }
 
     /// Keeps the entries of a folder that are wanted, and of a database either all or none. Returns the rest of the
-    /// selected path.
+    /// selected path, and the databases that a merge brings back.
     fn select<'w>(
         &mut self,
         level: &Level<'w>,
         entries: &mut Vec<Child>,
-    ) -> Result<&'w [&'w OsStr], ResticError> {
+    ) -> Result<(&'w [&'w OsStr], Vec<Database>), ResticError> {
         let Level { path, trees, wanted, ref present, .. } = *level;
         let mut folder = RestoredFolder { session: self.session, path, trees };
         let next = wanted.first().copied();
+        let mut coming_back = Vec::new();
         match (self.merged, next) {
+            _ if level.is_in_database => {}
             // These are no database, and may be a million files.
             _ if level.has_messages => {}
             (Some(merged), _) => {
                 let in_volume = path.strip_prefix(&merged.in_snapshot).unwrap_or(path);
-                for database in folder.prepare_merge(entries, next, present.as_ref())? {
+                let databases = folder.prepare_merge(entries, next, present.as_ref())?;
+                coming_back = databases.coming_back;
+                for database in databases.left_alone {
                     self.visitor.left_alone(NamedDatabase::of(&database, in_volume));
                 }
             }
             (None, Some(next)) => {
                 if let Some(database) = folder.database_with(entries, next)? {
                     entries.retain(|child| database.has(&child.entry.name));
-                    return Ok(&[]);
+                    return Ok((&[], coming_back));
                 }
             }
             (None, None) => {}
         }
         narrow(entries, wanted);
-        Ok(wanted)
+        Ok((wanted, coming_back))
     }
 
     fn folder(&mut self, mut level: Level<'_>, mut entries: Vec<Child>) -> Result<(), ResticError> {
@@ -206,8 +214,8 @@ impl<V: Visitor> Walk<'_, V> {
         }
         let only_deleted = self.merged.is_some_and(|merged| merged.only_deleted);
         let is_mail = self.merged.is_some() && is_maildir(&entries);
-        let wanted = self.select(&level, &mut entries)?;
-        let Level { present, kept, .. } = level;
+        let (wanted, databases) = self.select(&level, &mut entries)?;
+        let Level { present, kept, is_in_database, .. } = level;
         // Messages that need not be restored into this Maildir.
         let (mut known, mut undeleted) = (MessageIds::new(), None);
         if let Some(present) = &present {
@@ -245,7 +253,9 @@ impl<V: Visitor> Walk<'_, V> {
             let present = present.as_ref().map(|present| present.folder(&entry.name));
             let present = present.transpose().map_err(failed)?.flatten();
             self.visitor.enter(&path)?;
-            self.folder(Level { path: &path, trees, wanted, present, kept, has_messages }, inside)?;
+            let is_in_database = is_in_database || databases.iter().any(|it| it.has(&entry.name));
+            let level = Level { path: &path, trees, wanted, present, kept, has_messages, is_in_database };
+            self.folder(level, inside)?;
             self.visitor.leave(&path, entry)?;
         }
         Ok(())

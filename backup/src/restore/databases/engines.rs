@@ -119,7 +119,10 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 27] = [
             "PostgreSQL",
             "PG_VERSION",
             "global base",
-            "global base pg_* postmaster.* backup_label* backup_manifest tablespace_map* *.signal current_logfiles",
+            "global base pg_clog pg_commit_ts pg_dynshmem pg_logical pg_multixact pg_notify pg_replslot pg_serial \
+             pg_snapshots pg_stat pg_stat_tmp pg_subtrans pg_tblspc pg_tde pg_twophase pg_vectors pg_wal pg_xact pg_xlog \
+             postmaster.pid postmaster.opts backup_label backup_label.old backup_manifest tablespace_map \
+             tablespace_map.old recovery.signal standby.signal current_logfiles",
         )
     },
     // Its log, where that is kept apart from the rest.
@@ -141,7 +144,8 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 27] = [
             "MariaDB or MySQL",
             "ibdata# aria_log_control mysql.ibd",
             "",
-            "ib_* ibtmp# aria_log.# undo* *.ibu *.dblwr ?innodb_* ?rocksdb *.0# *.index *.info *.pid *upgrade_info \
+            "ib_logfile# ib_buffer_pool ib_doublewrite ibtmp# aria_log.# undo# undo_# undo_#_trunc.log *.ibu *.dblwr \
+             ?innodb_* ?rocksdb *.00???# *bin*.index *master*.info relay-log*.info *.pid *upgrade_info \
              *upgrade_history debian-*.flag tc.log ddl*.log grastate.dat gvwstate.dat galera.cache mysql sys \
              performance_schema",
         )
@@ -204,7 +208,7 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 27] = [
 ];
 
 /// Settings and the like. They belong to no database, but do not keep a folder from being a database's own.
-const INCIDENTAL: &str = "*.conf *.cnf *.pem *.crt *.key *.sock *.log *.err log .* lost+found";
+const INCIDENTAL: &str = "*.conf *.cnf *.pem *.crt *.key *.sock *.log *.err log pg_log .* lost+found";
 
 /// Files with these names may be databases although their size is not a number of pages.
 const USUAL_NAMES: &str = "*.db *.sqlite *.sqlite3 *.rdb *.aof";

@@ -82,7 +82,7 @@ impl Database {
     }
 
     /// Whether a part of it is not in its folder, because a link or a mount leads elsewhere.
-    pub(super) fn is_split(&self, tree: &mut dyn FileTree, folder: &Path) -> io::Result<bool> {
+    pub fn is_split(&self, tree: &mut dyn FileTree, folder: &Path) -> io::Result<bool> {
         let Layout::Folder(engine) = self.layout else { return Ok(false) };
         for name in engine.link_folders.split_ascii_whitespace() {
             if tree.list(&folder.join(name))?.values().any(|entry| *entry == TreeEntry::Other) {

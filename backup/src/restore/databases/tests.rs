@@ -97,8 +97,8 @@ fn a_database_of_many_files_takes_its_own_and_no_other() {
         ("etcd", "snap/db wal/0-0.wal"),
     ] {
         let own = Vec::from_iter(files.split(' ').map(|name| (name, &b"x"[..])));
-        let beside: [(&str, &[u8]); 4] =
-            [("dump.sql", b"x"), ("uploads/a.jpg", b"x"), ("pg_hba.conf", b"x"), ("2024.pdf", b"x")];
+        let beside = "pg_dump.sql uploads/a.jpg pg_hba.conf 2024.pdf undo.txt photos.7z.001 film.info";
+        let beside = Vec::from_iter(beside.split(' ').map(|name| (name, &b"x"[..])));
         let names = Vec::from_iter(files.split(' ').map(|file| file.split('/').next().unwrap()));
         assert_eq!(found(&own, &beside), [format!("{engine}: {}", names.join(" "))]);
     }

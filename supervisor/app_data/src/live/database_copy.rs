@@ -31,6 +31,8 @@ pub enum DatabaseRefusal {
     AppRuns { path: PathBuf, engine: &'static str },
     #[error("{} belongs to a database ({engine}) that a program here has open", .path.display())]
     OpenHere { path: PathBuf, engine: &'static str },
+    #[error("{} belongs to a database ({engine}) that keeps some of its files in another folder", .path.display())]
+    Split { path: PathBuf, engine: &'static str },
 }
 
 /// One end of a copy: the file or folder that is copied, or the path that it gets.
@@ -93,6 +95,7 @@ impl DatabaseCopies {
             _ if is_folder => planner.plan_folder(from, to, true)?,
             present => planner.plan_file(from, to, present.map(|(_, database)| database))?,
         }
+        planner.ensure_no_half()?;
         Ok(planner.copies)
     }
 
@@ -120,6 +123,24 @@ impl Planner<'_, '_> {
     fn mixed(&self, path: &Path, present: &Database, folder: &Path) -> DatabaseRefusal {
         let database = joined(self.shown_root, &present.path_in(folder));
         DatabaseRefusal::Mixed { path: joined(self.shown_root, path), engine: present.engine(), database }
+    }
+
+    /// A database that lies in two folders is only copied with both.
+    fn ensure_no_half(&mut self) -> anyhow::Result<()> {
+        let mut halves = Vec::new();
+        for copy in self.copies.iter() {
+            if copy.database.is_split(self.source, &copy.from)? {
+                halves.push(copy);
+            }
+        }
+        let is_alone =
+            |half: &DatabaseCopy| halves.iter().filter(|it| it.engine() == half.engine()).count() == 1;
+        match halves.iter().find(|half| is_alone(half)) {
+            Some(half) => {
+                Err(DatabaseRefusal::Split { path: half.source_path(), engine: half.engine() }.into())
+            }
+            None => Ok(()),
+        }
     }
 
     /// Unless it `may_exist`, the destination is not asked for the folder.
@@ -151,6 +172,17 @@ impl Planner<'_, '_> {
                     _ => continue,
                 }
             };
+
+            // What gives way is deleted. So it must be a database, and not only have such a name; and a dump of Redis
+            // does not stand for its log.
+            let is_one_file = copied.members.len() == 1 && entries.get(&anchor) != Some(&TreeEntry::Folder);
+            let is_kept = |name: &&OsString| present.anchor.is_none() || (is_one_file && **name != anchor);
+            if !database.is_file()
+                && let Some(name) = present.members.iter().find(is_kept)
+            {
+                return Err(self.mixed(&to.join(name), &database, to).into());
+            }
+
             entries.retain(|name, _| !database.has(name));
             let (renamed, present) = (database.names_if_called(&anchor), database.with_side(1));
             self.add(DatabaseCopy::new((from, to), database, anchor, renamed, Some(present)));
@@ -185,7 +217,7 @@ impl Planner<'_, '_> {
             (Some(copied), Some(present)) if !present.is_file() && copied.engine() != present.engine() => {
                 return Err(self.mixed(to, present, to_folder).into());
             }
-            (None, Some(present))
+            (_, Some(present))
                 if !present.is_file() && present.sides[0].members.iter().any(|it| it != new_name) =>
             {
                 return Err(self.mixed(to, present, to_folder).into());

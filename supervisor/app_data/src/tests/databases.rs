@@ -102,6 +102,36 @@ fn a_servers_files_replace_all_of_its_former_ones_and_a_part_of_them_is_refused(
 }
 
 #[test]
+fn a_copy_deletes_nothing_but_a_database_and_takes_no_half_of_one() {
+    let ends = TwoEnds::new();
+    let there = ends.volume.join(DATA);
+    let refusal = |from: &str, to: &str| {
+        let refused = send(&mut stopped(&ends), &ends.here.join(from), to, None).unwrap_err();
+        refused.downcast::<DatabaseRefusal>().unwrap()
+    };
+
+    ["pg/PG_VERSION", "pg/base/1", "pg/pg_wal/1"].iter().for_each(|name| put(&there, name, "theirs"));
+    ["notes/base/plan", "dumps/pg_dump.sql"].iter().for_each(|name| put(&ends.here, name, "mine"));
+    assert!(copy_out(&ends, "/mnt/0/pg/.", "notes").is_err());
+    copy_out(&ends, "/mnt/0/pg/.", "dumps").unwrap();
+    assert_eq!([text(&ends.here, "notes/base/plan"), text(&ends.here, "dumps/pg_dump.sql")], ["mine"; 2]);
+
+    put(&ends.here, "redis/dump.rdb", "REDIS0011");
+    ["redis/dump.rdb", "redis/appendonlydir/log"].iter().for_each(|name| put(&there, name, "theirs"));
+    for from in ["redis/dump.rdb", "redis/."] {
+        assert!(matches!(refusal(from, "/mnt/0/redis"), DatabaseRefusal::Mixed { .. }), "{from}");
+    }
+    assert_eq!(text(&there, "redis/appendonlydir/log"), "theirs");
+
+    ["sql/data/ibdata1", "sql/log/ib_logfile0"].iter().for_each(|name| put(&ends.here, name, "mine"));
+    for half in ["sql/data", "sql/log"] {
+        assert!(matches!(refusal(half, "/mnt/0"), DatabaseRefusal::Split { .. }), "{half}");
+    }
+    send(&mut stopped(&ends), &ends.here.join("sql"), "/mnt/0", None).unwrap();
+    assert_eq!(names(&there.join("sql")), ["data", "log"]);
+}
+
+#[test]
 fn a_database_that_is_written_between_two_of_its_files_is_not_copied() {
     let ends = TwoEnds::new();
     let (in_app, here) = (ends.volume.join(DATA).join("db"), ends.here.join("db"));

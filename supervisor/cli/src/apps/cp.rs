@@ -131,6 +131,9 @@ fn database_hint(refusal: &DatabaseRefusal, app: &ServiceName) -> String {
         DatabaseRefusal::AppRuns { .. } => {
             format!("run `thermidor stop {app}`, copy it, and then run `thermidor start {app}`")
         }
+        DatabaseRefusal::Split { .. } => {
+            "copy a folder that has both parts, or copy a dump that the database's own tools have made".into()
+        }
         DatabaseRefusal::OpenHere { .. } => "close that program, or copy to another place".into(),
     }
 }

@@ -178,6 +178,33 @@ async fn webmails_damaged_database_is_replaced_and_no_mailbox_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_vanished_folder_comes_back_with_a_whole_database_but_not_with_half_of_one() {
+    let home = MailHome::new().await;
+    let alice = home.add_friend("alice").await;
+    let segment = "pg/pg_wal/000000010000000000000001";
+    for file in [
+        "pg/PG_VERSION",
+        "pg/base/1",
+        "pg/pg_wal/archive_status/a",
+        segment,
+        "sql/ibdata1",
+        "log/ib_logfile0",
+    ] {
+        home.put(file, "old");
+    }
+    home.back_up(&alice).await;
+    ["pg", "sql"].iter().for_each(|folder| std::fs::remove_dir_all(home.root().join(folder)).unwrap());
+
+    let said = home.restore(home.part("/srv")).await;
+    assert!(said.contains("database /srv/sql was left alone") && !said.contains("PostgreSQL"), "{said}");
+    assert_eq!((home.read(segment).as_deref(), home.read("sql/ibdata1")), (Some("old"), None));
+
+    let (half, saved) = (home.part("/srv/sql"), home.dir.path().join("saved"));
+    let said = home.restores.restore_into(&mail(), &half, &saved, &Default::default()).await.unwrap();
+    assert!(said.contains("keeps some of its files in another folder"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_servers_folder_is_only_replaced_as_a_whole() {
     let home = MailHome::new().await;
     let alice = home.add_friend("alice").await;

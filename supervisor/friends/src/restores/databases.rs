@@ -92,6 +92,27 @@ impl Restores {
     }
 }
 
+/// What to say if a restore into a folder gets only half of a database.
+pub(super) async fn half_saved_text(
+    service: &ServiceName,
+    wish: &RestoreOptions,
+    offer: &SnapshotOffer,
+    trees: &[BlobName],
+) -> anyhow::Result<Option<String>> {
+    let Some(path) = &wish.path else { return Ok(None) };
+    let (contents, path) = (offer.backups.contents().await?, format!("{ALL_VOLUMES}/{path}"));
+    let split = match contents.database_at(trees, &path).await.map_err(|e| offer.explain(service, e))? {
+        Some(found) => found.is_split.then_some(found.database),
+        None => contents.split_database_in(trees, &path).await.map_err(|e| offer.explain(service, e))?,
+    };
+    Ok(split.map(|NamedDatabase { engine, .. }| {
+        format!(
+            "The {engine} database there keeps some of its files in another folder, and does not open without them. \
+             `thermidor restore {service} --to FOLDER` saves both"
+        )
+    }))
+}
+
 /// The sentences that follow the summary of a merge. The paths of the databases are those in their volume.
 pub(super) fn left_alone_text(
     state: &State,

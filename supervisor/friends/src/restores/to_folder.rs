@@ -2,6 +2,7 @@
 
 use super::Restores;
 use super::damaged_names::{damaged_names, first_names};
+use super::databases::half_saved_text;
 use super::find_snapshot::HomeLoss;
 use super::friend_backups::{ReadPurpose, tree_of};
 use super::plan::wanted_path;
@@ -100,6 +101,9 @@ impl Restores {
             None => offer.check_emptied(service, wish, &path).await?,
             Some(_) => None,
         };
+        let half_saved = half_saved_text(service, wish, &offer, &trees).await?;
+        let remarks = held_more.map(|question| question.to_string()).into_iter().chain(half_saved);
+        let held_more = remarks.reduce(|first, second| format!("{first}.\n{second}"));
         let (contents, selection) =
             (offer.backups.contents().await?, Selection { trees, path, present: None });
         let needed = contents.needed_space(&selection).await.map_err(|e| offer.explain(service, e))?.size;
