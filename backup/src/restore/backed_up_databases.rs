@@ -1,8 +1,8 @@
 //! The databases in a backup: which of their files a restore takes, and which it leaves alone.
 
 use super::contents::Contents;
-use super::databases::{Database, FileTree, HEAD_BYTES, Listing, Side, TreeEntry};
-use super::databases::{database_around, database_filling, database_with, databases_among};
+use super::databases::{CopySide, Database, FileTree, HEAD_BYTES, TreeEntry, TreeListing};
+use super::databases::{database_around, database_filling, database_with, databases_among, folder_databases};
 use super::open_folder::OpenFolder;
 use super::selection::{Child, children, parts};
 use crate::restic::ResticError;
@@ -41,7 +41,7 @@ pub struct DatabaseAtPath {
     pub database: NamedDatabase,
     /// The path is only a part of it, such as a log or a table.
     pub is_part: bool,
-    /// Its log is kept in another place than the rest.
+    /// Its log or some of its tables are kept in another place than the rest.
     pub is_split: bool,
 }
 
@@ -65,7 +65,7 @@ fn database_at(tree: &mut dyn FileTree, path: &Path) -> io::Result<Option<Databa
     if let Some(found) = database_owning(tree, path)? {
         return Ok(Some(found));
     }
-    let own = database_filling(Side::read(tree, path)?)?;
+    let own = database_filling(CopySide::read(tree, path)?)?;
     own.map(|database| DatabaseAtPath::new(tree, path, &database, false)).transpose()
 }
 
@@ -84,6 +84,48 @@ impl Contents {
         };
         self.reader.on_own_thread(work).await
     }
+
+    /// A database in or below a folder of these snapshots that keeps some of its files in a second folder.
+    pub async fn split_database_in(
+        &self,
+        trees: &[BlobName],
+        folder: &str,
+    ) -> Result<Option<NamedDatabase>, ResticError> {
+        let (trees, folder) = (trees.to_vec(), PathBuf::from_iter(parts(folder)));
+        let work = move |session: &mut ReadSession| {
+            let entries = children(session, &trees, false, &mut None)?;
+            let mut tree = SnapshotFolder { session, entries: &entries, reads_single_files: false };
+            let inside = tree.entries_of(&folder).map_err(|e| restic_error(&folder, e))?.into_owned();
+            split_database_among(session, &inside, &folder).map_err(|e| restic_error(&folder, e))
+        };
+        self.reader.on_own_thread(work).await
+    }
+}
+
+fn split_database_among(
+    session: &mut ReadSession,
+    entries: &[Child],
+    folder: &Path,
+) -> io::Result<Option<NamedDatabase>> {
+    session.ensure_wanted().map_err(io::Error::other)?;
+    let (mut tree, here) = (SnapshotFolder { session, entries, reads_single_files: false }, Path::new(""));
+    let databases = folder_databases(&mut [CopySide::read(&mut tree, here)?])?;
+    for database in &databases {
+        if database.is_split(&mut tree, here)? {
+            return Ok(Some(NamedDatabase::of(database, folder)));
+        }
+    }
+
+    // The log's folder inside a whole database would look like half of one.
+    for Child { entry, trees } in entries {
+        if entry.kind == EntryKind::Dir && !databases.iter().any(|database| database.has(&entry.name)) {
+            let inside = children(session, trees, false, &mut None).map_err(io::Error::other)?;
+            if let Some(found) = split_database_among(session, &inside, &folder.join(&entry.name))? {
+                return Ok(Some(found));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// A folder in one or more snapshots. Damaged parts count as empty here; the restore itself reports them.
@@ -106,7 +148,7 @@ impl<'a> SnapshotFolder<'a> {
 }
 
 impl FileTree for SnapshotFolder<'_> {
-    fn list(&mut self, folder: &Path) -> io::Result<Listing> {
+    fn list(&mut self, folder: &Path) -> io::Result<TreeListing> {
         let listed = |Child { entry, .. }: &Child| {
             let kind = match entry.kind {
                 EntryKind::Dir => TreeEntry::Folder,
@@ -138,6 +180,14 @@ fn restic_error(path: &Path, error: io::Error) -> ResticError {
     error.downcast().unwrap_or_else(|error| ResticError::of_file(path, error))
 }
 
+/// What a merge does with the databases of a folder.
+#[derive(Default)]
+pub(super) struct MergedDatabases {
+    pub left_alone: Vec<Database>,
+    /// These have the files of one snapshot.
+    pub coming_back: Vec<Database>,
+}
+
 /// A folder that a restore passes.
 pub(super) struct RestoredFolder<'a> {
     pub session: &'a mut ReadSession,
@@ -154,33 +204,44 @@ impl RestoredFolder<'_> {
         name: &OsStr,
     ) -> Result<Option<Database>, ResticError> {
         let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
-        let found = Side::read(&mut backup, Path::new("")).and_then(|side| database_with(&mut [side], name));
+        let found =
+            CopySide::read(&mut backup, Path::new("")).and_then(|side| database_with(&mut [side], name));
         found.map_err(|e| restic_error(self.path, e))
     }
 
-    /// Takes the databases that a merge must leave alone out of the entries, and returns them. Those that may come back
-    /// keep the files of one snapshot. `wanted`: the only entry that the restore is about.
+    /// Takes the databases that a merge must leave alone out of the entries. `wanted`: the only entry that the restore
+    /// is about.
     pub fn prepare_merge(
         &mut self,
         entries: &mut Vec<Child>,
         wanted: Option<&OsStr>,
         present: Option<&OpenFolder>,
-    ) -> Result<Vec<Database>, ResticError> {
+    ) -> Result<MergedDatabases, ResticError> {
         let databases = self.databases(entries, wanted, present).map_err(|e| restic_error(self.path, e))?;
-        let mut left_alone = Vec::new();
+        let mut merged = MergedDatabases::default();
         for database in databases {
-            // A folder that is missing comes back in one step, with all that it has.
-            let comes_back = wanted.is_none() && (present.is_none() || may_come_back(&database));
-            if comes_back && self.trees.len() == 1 {
+            // A folder that is missing comes back in one step, with all that it has. Half a database would meet its
+            // other half, which may be newer.
+            let comes_back = wanted.is_none()
+                && (present.is_none() || may_come_back(&database))
+                && !self.is_split(entries, &database)?;
+            if !comes_back {
+                entries.retain(|child| !database.has(&child.entry.name));
+                merged.left_alone.push(database);
                 continue;
             }
-            entries.retain(|child| !database.has(&child.entry.name));
-            match comes_back {
-                true => entries.extend(self.newest_files(&database)?),
-                false => left_alone.push(database),
+            if self.trees.len() > 1 {
+                entries.retain(|child| !database.has(&child.entry.name));
+                entries.extend(self.newest_files(&database)?);
             }
+            merged.coming_back.push(database);
         }
-        Ok(left_alone)
+        Ok(merged)
+    }
+
+    fn is_split(&mut self, entries: &[Child], database: &Database) -> Result<bool, ResticError> {
+        let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
+        database.is_split(&mut backup, Path::new("")).map_err(|e| restic_error(self.path, e))
     }
 
     fn databases(
@@ -192,9 +253,9 @@ impl RestoredFolder<'_> {
         let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
         let mut sides = Vec::new();
         if let Some(present) = &mut present {
-            sides.push(Side::read(present, Path::new(""))?);
+            sides.push(CopySide::read(present, Path::new(""))?);
         }
-        sides.push(Side::read(&mut backup, Path::new(""))?);
+        sides.push(CopySide::read(&mut backup, Path::new(""))?);
         let names = entries.iter().map(|child| child.entry.name.as_os_str());
         databases_among(&mut sides, names.filter(|name| wanted.is_none_or(|wanted| wanted == *name)))
     }

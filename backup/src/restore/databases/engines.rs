@@ -40,8 +40,11 @@ pub(super) struct FolderEngine {
     members: &'static str,
     /// A folder of any name belongs to it if it has one of these entries.
     pub in_subfolders: &'static str,
-    /// Unless this is empty, one of these folders has its log, or else the database lies in two places.
-    pub log_folders: &'static str,
+    /// With an entry that matches the first, it needs one of the second, which is a file or a folder that is not empty.
+    /// Otherwise the database lies in two places.
+    pub needs: Option<(&'static str, &'static str)>,
+    /// These folders have links to parts of it that are kept elsewhere.
+    pub link_folders: &'static str,
 }
 
 const SQLITE_WAL_MAGIC: [&[u8]; 2] = [b"\x37\x7f\x06\x82", b"\x37\x7f\x06\x83"];
@@ -105,22 +108,26 @@ const fn engine(
     witnesses: &'static str,
     members: &'static str,
 ) -> FolderEngine {
-    FolderEngine { name, anchors, witnesses, members, in_subfolders: "", log_folders: "" }
+    FolderEngine { name, anchors, witnesses, members, in_subfolders: "", needs: None, link_folders: "" }
 }
 
-pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
+pub(super) static FOLDER_ENGINES: [FolderEngine; 27] = [
     FolderEngine {
-        log_folders: "pg_wal pg_xlog",
+        needs: Some(("PG_VERSION", "pg_wal pg_xlog")),
+        link_folders: "pg_tblspc",
         ..engine(
             "PostgreSQL",
             "PG_VERSION",
             "global base",
-            "global base pg_* postmaster.* backup_label* backup_manifest tablespace_map* *.signal current_logfiles",
+            "global base pg_clog pg_commit_ts pg_dynshmem pg_logical pg_multixact pg_notify pg_replslot pg_serial \
+             pg_snapshots pg_stat pg_stat_tmp pg_subtrans pg_tblspc pg_tde pg_twophase pg_vectors pg_wal pg_xact pg_xlog \
+             postmaster.pid postmaster.opts backup_label backup_label.old backup_manifest tablespace_map \
+             tablespace_map.old recovery.signal standby.signal current_logfiles",
         )
     },
     // Its log, where that is kept apart from the rest.
     FolderEngine {
-        log_folders: "pg_wal",
+        needs: Some(("*", "PG_VERSION")),
         ..engine(
             "PostgreSQL",
             "archive_status",
@@ -128,15 +135,25 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
             "0???????????????????????* *.history summaries",
         )
     },
+    // One of its tablespaces.
+    FolderEngine { needs: Some(("*", "PG_VERSION")), ..engine("PostgreSQL", "PG_#_# PG_#.#_#", "", "") },
     FolderEngine {
         in_subfolders: "db.opt *.frm *.ibd *.sdi *.MYD *.MAD",
+        needs: Some(("ibdata# mysql.ibd", "ib_logfile# ?innodb_redo")),
         ..engine(
             "MariaDB or MySQL",
             "ibdata# aria_log_control mysql.ibd",
             "",
-            "ib_* ibtmp# aria_log.# undo* *.ibu *.dblwr ?innodb_* ?rocksdb *.0# *.index *.info *.pid *upgrade_info \
-             *upgrade_history tc.log ddl*.log grastate.dat gvwstate.dat galera.cache mysql sys performance_schema",
+            "ib_logfile# ib_buffer_pool ib_doublewrite ibtmp# aria_log.# undo# undo_# undo_#_trunc.log *.ibu *.dblwr \
+             ?innodb_* ?rocksdb *.00???# *bin*.index *master*.info relay-log*.info *.pid *upgrade_info \
+             *upgrade_history debian-*.flag tc.log ddl*.log grastate.dat gvwstate.dat galera.cache mysql sys \
+             performance_schema",
         )
+    },
+    // Its log, where that is kept apart from the rest.
+    FolderEngine {
+        needs: Some(("*", "ibdata# mysql.ibd")),
+        ..engine("MariaDB or MySQL", "ib_logfile0 ?innodb_redo", "", "ib_logfile#")
     },
     FolderEngine {
         in_subfolders: "*.wt",
@@ -166,6 +183,7 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
         "wbl chunks_head queries.active lock 0????????????????????????? 0?????????????????????????.tmp*",
     ),
     engine("InfluxDB", "influxd.bolt", "engine", "engine influxd.sqlite*"),
+    engine("InfluxDB", "meta", "wal", "data wal"),
     engine("VictoriaMetrics", "indexdb", "flock.lock", "data metadata cache flock.lock"),
     engine(
         "ClickHouse",
@@ -179,10 +197,18 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 21] = [
     engine("Derby", "service.properties", "seg0", "seg0 log tmp db.lck dbex.lck"),
     engine("Bleve", "root.bolt", "*.zap", "*.zap"),
     engine("Whoosh", "_*_#.toc", "", "*.seg *_WRITELOCK"),
+    engine("Xapian", "iamglass iamchert iamhoney", "", "*.glass *.honey *.DB *.baseA *.baseB flintlock"),
+    engine(
+        "Tantivy",
+        "meta.json",
+        ".managed.json",
+        ".managed.json .tantivy-*.lock *.idx *.pos *.term *.store *.fast *.fieldnorm *.del",
+    ),
+    engine("sled", "db", "snap.0???????????????", "conf blobs snap.0???????????????*"),
 ];
 
 /// Settings and the like. They belong to no database, but do not keep a folder from being a database's own.
-const INCIDENTAL: &str = "*.conf *.cnf *.pem *.crt *.key *.sock *.log *.err log .* lost+found";
+const INCIDENTAL: &str = "*.conf *.cnf *.pem *.crt *.key *.sock *.log *.err log pg_log .* lost+found";
 
 /// Files with these names may be databases although their size is not a number of pages.
 const USUAL_NAMES: &str = "*.db *.sqlite *.sqlite3 *.rdb *.aof";

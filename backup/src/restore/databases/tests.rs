@@ -23,8 +23,10 @@ fn found(one: &[(&str, &[u8])], other: &[(&str, &[u8])]) -> Vec<String> {
     put_pages(&dir.path().join("other"), other);
     let root = OpenFolder::open(dir.path()).unwrap();
     let (mut first, mut second) = (&root, &root);
-    let mut sides =
-        [Side::read(&mut first, "one".as_ref()).unwrap(), Side::read(&mut second, "other".as_ref()).unwrap()];
+    let mut sides = [
+        CopySide::read(&mut first, "one".as_ref()).unwrap(),
+        CopySide::read(&mut second, "other".as_ref()).unwrap(),
+    ];
     let names: BTreeSet<OsString> = sides.iter().flat_map(|side| side.entries.keys().cloned()).collect();
     let describe = |database: Database| {
         let members = names.iter().filter(|name| database.has(name)).map(|name| name.to_str().unwrap());
@@ -88,11 +90,15 @@ fn a_database_of_many_files_takes_its_own_and_no_other() {
         ("Lucene", "_0.cfs _0.si segments_2 write.lock"),
         ("Prometheus", "01HF7YAT00ABCDEFGHJKMNPQRS/meta.json chunks_head/000001 lock wal/00000000"),
         ("InfluxDB", "engine/wal/x influxd.bolt influxd.sqlite"),
+        ("InfluxDB", "data/home/1.tsm meta/meta.db wal/home/_00001.wal"),
+        ("Xapian", "flintlock iamglass postlist.glass termlist.glass"),
+        ("Tantivy", ".managed.json 7c1f.idx 7c1f.store meta.json"),
+        ("sled", "blobs/1 conf db snap.0000000000000060"),
         ("etcd", "snap/db wal/0-0.wal"),
     ] {
         let own = Vec::from_iter(files.split(' ').map(|name| (name, &b"x"[..])));
-        let beside: [(&str, &[u8]); 4] =
-            [("dump.sql", b"x"), ("uploads/a.jpg", b"x"), ("pg_hba.conf", b"x"), ("2024.pdf", b"x")];
+        let beside = "pg_dump.sql uploads/a.jpg pg_hba.conf 2024.pdf undo.txt photos.7z.001 film.info";
+        let beside = Vec::from_iter(beside.split(' ').map(|name| (name, &b"x"[..])));
         let names = Vec::from_iter(files.split(' ').map(|file| file.split('/').next().unwrap()));
         assert_eq!(found(&own, &beside), [format!("{engine}: {}", names.join(" "))]);
     }

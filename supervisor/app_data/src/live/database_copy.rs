@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_backup::restore::OpenFolder;
-use thermidor_backup::restore::databases::{Database, FileTree, Side, TreeEntry};
+use thermidor_backup::restore::databases::{CopySide, Database, FileTree, TreeEntry};
 use thermidor_backup::restore::databases::{database_around, database_with, databases_among};
 
 /// More than the step in which the kernel counts the times of files, so that a later write gets a later time.
@@ -31,6 +31,8 @@ pub enum DatabaseRefusal {
     AppRuns { path: PathBuf, engine: &'static str },
     #[error("{} belongs to a database ({engine}) that a program here has open", .path.display())]
     OpenHere { path: PathBuf, engine: &'static str },
+    #[error("{} belongs to a database ({engine}) that keeps some of its files in another folder", .path.display())]
+    Split { path: PathBuf, engine: &'static str },
 }
 
 /// One end of a copy: the file or folder that is copied, or the path that it gets.
@@ -93,6 +95,7 @@ impl DatabaseCopies {
             _ if is_folder => planner.plan_folder(from, to, true)?,
             present => planner.plan_file(from, to, present.map(|(_, database)| database))?,
         }
+        planner.ensure_no_half()?;
         Ok(planner.copies)
     }
 
@@ -122,6 +125,24 @@ impl Planner<'_, '_> {
         DatabaseRefusal::Mixed { path: joined(self.shown_root, path), engine: present.engine(), database }
     }
 
+    /// A database that lies in two folders is only copied with both.
+    fn ensure_no_half(&mut self) -> anyhow::Result<()> {
+        let mut halves = Vec::new();
+        for copy in self.copies.iter() {
+            if copy.database.is_split(self.source, &copy.from)? {
+                halves.push(copy);
+            }
+        }
+        let is_alone =
+            |half: &DatabaseCopy| halves.iter().filter(|it| it.engine() == half.engine()).count() == 1;
+        match halves.iter().find(|half| is_alone(half)) {
+            Some(half) => {
+                Err(DatabaseRefusal::Split { path: half.source_path(), engine: half.engine() }.into())
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Unless it `may_exist`, the destination is not asked for the folder.
     fn plan_folder(&mut self, from: &Path, to: &Path, may_exist: bool) -> anyhow::Result<()> {
         ensure!(
@@ -129,13 +150,16 @@ impl Planner<'_, '_> {
             "{} has more than {DEPTH_MAX} levels of folders",
             from.display()
         );
-        let source = Side::read(self.source, from)?;
+        let source = CopySide::read(self.source, from)?;
         let mut entries = source.entries.clone();
-        let destination =
-            if may_exist { Side::read(self.destination, to)? } else { Side::missing(self.destination, to) };
+        let destination = if may_exist {
+            CopySide::read(self.destination, to)?
+        } else {
+            CopySide::missing(self.destination, to)
+        };
         let mut sides = [source, destination];
         let databases = databases_among(&mut sides, entries.keys().map(OsString::as_os_str))?;
-        let [_, Side { entries: present_entries, .. }] = sides;
+        let [_, CopySide { entries: present_entries, .. }] = sides;
 
         for database in databases {
             let (copied, present) = (&database.sides[0], &database.sides[1]);
@@ -148,6 +172,17 @@ impl Planner<'_, '_> {
                     _ => continue,
                 }
             };
+
+            // What gives way is deleted. So it must be a database, and not only have such a name; and a dump of Redis
+            // does not stand for its log.
+            let is_one_file = copied.members.len() == 1 && entries.get(&anchor) != Some(&TreeEntry::Folder);
+            let is_kept = |name: &&OsString| present.anchor.is_none() || (is_one_file && **name != anchor);
+            if !database.is_file()
+                && let Some(name) = present.members.iter().find(is_kept)
+            {
+                return Err(self.mixed(&to.join(name), &database, to).into());
+            }
+
             entries.retain(|name, _| !database.has(name));
             let (renamed, present) = (database.names_if_called(&anchor), database.with_side(1));
             self.add(DatabaseCopy::new((from, to), database, anchor, renamed, Some(present)));
@@ -162,7 +197,7 @@ impl Planner<'_, '_> {
     /// `present` is the database to which the file's new name belongs at the destination.
     fn plan_file(&mut self, from: &Path, to: &Path, present: Option<Database>) -> anyhow::Result<()> {
         let ((from_folder, name), (to_folder, new_name)) = (split(from), split(to));
-        let copied = database_with(&mut [Side::read(self.source, from_folder)?], name)?;
+        let copied = database_with(&mut [CopySide::read(self.source, from_folder)?], name)?;
         let listing = self.destination.list(to_folder)?;
         // The destination's other files may not show what they are, as with an encrypted database.
         if let Some(copied) = copied.as_ref().filter(|it| !it.is_anchor(name) && it.has(new_name))
@@ -182,7 +217,7 @@ impl Planner<'_, '_> {
             (Some(copied), Some(present)) if !present.is_file() && copied.engine() != present.engine() => {
                 return Err(self.mixed(to, present, to_folder).into());
             }
-            (None, Some(present))
+            (_, Some(present))
                 if !present.is_file() && present.sides[0].members.iter().any(|it| it != new_name) =>
             {
                 return Err(self.mixed(to, present, to_folder).into());

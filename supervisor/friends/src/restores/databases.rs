@@ -1,7 +1,7 @@
 //! What a person is told when a restore of one path meets a database.
 
 use super::Restores;
-use super::find_snapshot::{ALL_VOLUMES, MissingPath, SnapshotOffer, short_id};
+use super::find_snapshot::{ALL_VOLUMES, MissingPath, SnapshotOffer, shell_word, short_id};
 use super::stages::{path_in_volume, places};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,21 +25,27 @@ impl Restores {
     ) -> anyhow::Result<()> {
         let Some(path) = &wish.path else { return Ok(()) };
         let contents = offer.backups.contents().await?;
-        let found = contents.database_at(trees, &format!("{ALL_VOLUMES}/{path}")).await;
-        let found = match found.map_err(|e| offer.explain(service, e))? {
-            Some(mut found) => {
-                let in_snapshot = Path::new(&found.database.path);
-                found.database.path = in_snapshot.strip_prefix(ALL_VOLUMES)?.to_string_lossy().into_owned();
-                Some(found)
+        let in_snapshot = format!("{ALL_VOLUMES}/{path}");
+        let mut found =
+            contents.database_at(trees, &in_snapshot).await.map_err(|e| offer.explain(service, e))?;
+        if found.is_none() && wish.replace {
+            let below = contents.split_database_in(trees, &in_snapshot).await;
+            let below = below.map_err(|e| offer.explain(service, e))?;
+            found = below.map(|database| DatabaseAtPath { database, is_part: false, is_split: true });
+        }
+        match &mut found {
+            Some(DatabaseAtPath { database, .. }) => {
+                database.path = Path::new(&database.path).strip_prefix(ALL_VOLUMES)?.to_string_lossy().into();
             }
-            None => self.present_database_at(state, service, path).await?,
-        };
+            None => found = self.present_database_at(state, service, path).await?,
+        }
         let Some(DatabaseAtPath { database, is_part, is_split }) = found else { return Ok(()) };
-        let named = state.part_in_container(service, path);
+
         if is_split {
             return Err(MissingPath(format!(
-                "{named} belongs to a {} database that keeps its log in another folder than the rest, so nothing was \
-                 changed. `thermidor restore {service}` takes both back, with all other data of {service}",
+                "{} belongs to a {} database that keeps some of its files in another folder, so nothing was changed. \
+                 `thermidor restore {service}` takes both back, with all other data of {service}",
+                state.part_in_container(service, &database.path),
                 database.engine
             ))
             .into());
@@ -48,6 +54,7 @@ impl Restores {
             return Ok(());
         }
 
+        let named = state.part_in_container(service, path);
         let NamedDatabase { path: whole, engine } = &database;
         let what = match is_part {
             true => format!("part of the {engine} database {}", state.part_in_container(service, whole)),
@@ -85,6 +92,27 @@ impl Restores {
     }
 }
 
+/// What to say if a restore into a folder gets only half of a database.
+pub(super) async fn half_saved_text(
+    service: &ServiceName,
+    wish: &RestoreOptions,
+    offer: &SnapshotOffer,
+    trees: &[BlobName],
+) -> anyhow::Result<Option<String>> {
+    let Some(path) = &wish.path else { return Ok(None) };
+    let (contents, path) = (offer.backups.contents().await?, format!("{ALL_VOLUMES}/{path}"));
+    let split = match contents.database_at(trees, &path).await.map_err(|e| offer.explain(service, e))? {
+        Some(found) => found.is_split.then_some(found.database),
+        None => contents.split_database_in(trees, &path).await.map_err(|e| offer.explain(service, e))?,
+    };
+    Ok(split.map(|NamedDatabase { engine, .. }| {
+        format!(
+            "The {engine} database there keeps some of its files in another folder, and does not open without them. \
+             `thermidor restore {service} --to FOLDER` saves both"
+        )
+    }))
+}
+
 /// The sentences that follow the summary of a merge. The paths of the databases are those in their volume.
 pub(super) fn left_alone_text(
     state: &State,
@@ -120,10 +148,7 @@ fn replace_command(
     wish: &RestoreOptions,
     snapshot: &str,
 ) -> String {
-    let mut part = state.part_in_container(service, path);
-    if !part.chars().all(|sign| sign.is_alphanumeric() || "/._-:".contains(sign)) {
-        part = format!("'{}'", part.replace('\'', r"'\''"));
-    }
+    let part = shell_word(&state.part_in_container(service, path));
     let mut command = format!("thermidor restore {service} {part} --replace");
     if let Some(from) = &wish.from {
         command += &format!(" --from {from}");
