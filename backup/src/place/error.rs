@@ -45,6 +45,11 @@ pub enum PlaceError {
     /// With the provider's words.
     #[error("a cap of your account there is reached ({0})")]
     CapReached(String),
+    #[error(
+        "it lists its files but refuses to send them ({0}): a daily cap of your account is probably reached, unless the \
+         key may not read"
+    )]
+    ReadsRefused(String),
     #[error("the bucket does not exist")]
     NoBucket,
     #[error("it can't be reached ({0})")]
@@ -53,6 +58,8 @@ pub enum PlaceError {
     Silent(u64),
     #[error("ssh is not installed; it is in the package openssh-client")]
     NoSsh,
+    #[error("the server does not support a request that backups need")]
+    Unsupported,
     #[error("a file is missing there")]
     NotFound,
     #[error("its disk can't read a file")]
@@ -77,10 +84,12 @@ impl PlaceError {
             Self::OtherHostKey | Self::OtherCertificate | Self::UntrustedCertificate(_) => {
                 PlaceFault::Untrusted
             }
-            Self::CapReached(_) => PlaceFault::CapReached,
+            Self::CapReached(_) | Self::ReadsRefused(_) => PlaceFault::CapReached,
             Self::Unreachable(_) | Self::Silent(_) => PlaceFault::Unreachable,
             Self::NoSsh => PlaceFault::NoSsh,
-            Self::NotFound | Self::Unreadable | Self::Failed(_) => PlaceFault::Malfunction,
+            Self::Unsupported | Self::NotFound | Self::Unreadable | Self::Failed(_) => {
+                PlaceFault::Malfunction
+            }
         })
     }
 

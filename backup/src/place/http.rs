@@ -12,7 +12,7 @@ use std::error::Error;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_model::place_address::{PlaceAddress, PlaceKind};
+use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::BackupPlaceSpec;
 use thermidor_tls::{CertificateCheck, Distrust, RefusedCertificate, ServerTrust};
 
@@ -65,12 +65,14 @@ impl HttpClient {
     }
 }
 
-/// The certificate of a place's server, unless an authority vouches for it. No login is sent.
-pub async fn untrusted_certificate(address: &PlaceAddress) -> Result<Option<RefusedCertificate>, PlaceError> {
-    let (PlaceKind::S3 { endpoint: url, .. } | PlaceKind::Rest { url, .. }) = address.kind() else {
+/// The certificate of a place's server, unless it is trusted. No login is sent.
+pub async fn untrusted_certificate(
+    place: &BackupPlaceSpec,
+) -> Result<Option<RefusedCertificate>, PlaceError> {
+    let (PlaceKind::S3 { endpoint: url, .. } | PlaceKind::Rest { url, .. }) = place.address.kind() else {
         return Ok(None);
     };
-    let client = HttpClient::to(&BackupPlaceSpec::at(address.clone())).await?;
+    let client = HttpClient::to(place).await?;
     let sent = within(2 * CONNECT_TIMEOUT, client.send(client.request(Method::OPTIONS, url))).await;
 
     match client.check.refused() {

@@ -75,7 +75,7 @@ impl Store {
         match self {
             Self::Folder(it) => Ok(it.ask(FolderAction::Size(file.clone())).await?.size),
             Self::Sftp(it) => within(SILENCE, it.size(file)).await,
-            Self::Bucket(it) => within(SILENCE, it.size(file)).await,
+            Self::Bucket(it) => within(LONG_TIMEOUT, it.size(file)).await,
             Self::Rest(it) => within(SILENCE, it.size(file)).await,
         }
     }
@@ -103,7 +103,7 @@ impl Store {
     ) -> Result<(), PlaceError> {
         match self {
             Self::Folder(it) => it.write(file, pieces).await,
-            Self::Sftp(it) => it.write(file, pieces).await,
+            Self::Sftp(it) => it.write(file, size, pieces).await,
             Self::Bucket(it) => it.write(file, size, pieces).await,
             Self::Rest(it) => it.write(file, size, pieces).await,
         }

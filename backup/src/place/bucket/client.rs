@@ -33,15 +33,15 @@ pub(super) struct S3Client {
     has_left_delete_marker: AtomicBool,
 }
 
-/// Up to a thousand objects, sorted by their keys.
+/// Up to a thousand objects. Most providers sort them by their keys.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Page {
     #[serde(default)]
     pub contents: Vec<Object>,
     /// A server that does not tell this has not answered with a list.
-    is_truncated: bool,
-    next_continuation_token: Option<String>,
+    pub is_truncated: bool,
+    next_marker: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -49,12 +49,6 @@ pub(super) struct Page {
 pub(super) struct Object {
     pub key: String,
     pub size: u64,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Versioning {
-    status: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -78,27 +72,33 @@ impl S3Client {
         }
     }
 
-    /// The first page of the objects whose keys have this prefix and sort after `after`.
-    pub async fn page(&self, prefix: &str, after: Option<&str>) -> Result<Page, PlaceError> {
-        self.list(prefix, after.map(|key| ("start-after", key))).await
+    /// The first few objects whose keys have this prefix.
+    pub async fn first_objects(&self, prefix: &str, count: usize) -> Result<Page, PlaceError> {
+        self.page(prefix, Some(("max-keys", &count.to_string()))).await
     }
 
-    /// The same for all pages.
-    pub async fn objects(&self, prefix: &str, after: Option<&str>) -> Result<Vec<Object>, PlaceError> {
-        let mut page = self.page(prefix, after).await?;
-        let mut objects = std::mem::take(&mut page.contents);
-        while page.is_truncated {
-            let token =
-                page.next_continuation_token.ok_or_else(|| PlaceError::failed("its list breaks off"))?;
-            page = self.list(prefix, Some(("continuation-token", &token))).await?;
-            objects.append(&mut page.contents);
+    /// All objects whose keys have this prefix, and follow `after` in the provider's order.
+    pub async fn objects(&self, prefix: &str, mut after: Option<String>) -> Result<Vec<Object>, PlaceError> {
+        let mut objects = Vec::new();
+        loop {
+            let page = self.page(prefix, after.as_deref().map(|key| ("marker", key))).await?;
+            let last_key = page.contents.last().map(|object| object.key.clone());
+            objects.extend(page.contents);
+            if !page.is_truncated {
+                return Ok(objects);
+            }
+
+            let next = page.next_marker.filter(|marker| !marker.is_empty()).or(last_key);
+            if next.is_none() || next == after {
+                return Err(PlaceError::failed("its list breaks off"));
+            }
+            after = next;
         }
-        Ok(objects)
     }
 
-    async fn list(&self, prefix: &str, start: Option<(&str, &str)>) -> Result<Page, PlaceError> {
-        let query = Vec::from_iter([("list-type", "2"), ("prefix", prefix)].into_iter().chain(start));
-        let url = self.url(None, &query)?;
+    /// This is the first version of the request, which every server knows.
+    async fn page(&self, prefix: &str, option: Option<(&str, &str)>) -> Result<Page, PlaceError> {
+        let url = self.url(None, &Vec::from_iter([("prefix", prefix)].into_iter().chain(option)))?;
         xml(accepted(self.send(Method::GET, &url, Headers::new(), Bytes::new()).await?).await?).await
     }
 
@@ -106,7 +106,11 @@ impl S3Client {
     pub async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Pieces, PlaceError> {
         let headers = Headers::from_iter(range.iter().map(|range| ("range", http::range_header(range))));
         let response = self.send(Method::GET, &self.url(Some(key), &[])?, headers, Bytes::new()).await?;
-        let response = accepted(response).await?;
+        // Every task has listed something before, so the login is right.
+        let response = accepted(response).await.map_err(|error| match error {
+            PlaceError::Denied(code) => PlaceError::ReadsRefused(code),
+            error => error,
+        })?;
 
         if response.status() != StatusCode::PARTIAL_CONTENT && range.is_some_and(|range| range.start > 0) {
             return Err(PlaceError::failed("it sends a whole file instead of a part"));
@@ -178,9 +182,10 @@ impl S3Client {
             return Ok(false);
         }
 
-        // Suspending keeps the versions that exist.
-        let versioning: Versioning = xml(accepted(response).await?).await?;
-        Ok(matches!(versioning.status.as_deref(), Some("Enabled" | "Suspended")))
+        // A server without versions may answer with nothing. Suspending keeps the versions that exist.
+        let text = http::whole(http::pieces(accepted(response).await?)).await?;
+        let text = String::from_utf8_lossy(&text);
+        Ok(text.contains("<Status>Enabled</Status>") || text.contains("<Status>Suspended</Status>"))
     }
 
     fn url(&self, key: Option<&str>, query: &[(&str, &str)]) -> Result<Url, PlaceError> {

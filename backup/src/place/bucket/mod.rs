@@ -25,13 +25,15 @@ const DEFAULT_REGION: &str = "us-east-1";
 const LIST_AGE_MAX: Duration = Duration::from_secs(300);
 /// A file of up to this many bytes is held in memory, so that its upload can be repeated.
 const SMALL_FILE_MAX: u64 = 1 << 20;
+/// So many objects show whether a provider sorts its lists.
+const ORDER_SAMPLE: usize = 40;
 
 pub struct Bucket {
     client: S3Client,
     /// How the keys of all our objects begin.
     top: String,
     /// Locked while a list is fetched, so that none from before a change is stored after it.
-    lists: tokio::sync::Mutex<HashMap<(String, Part), FetchedList>>,
+    lists: tokio::sync::Mutex<Lists>,
     /// By key. A file never changes under its name, so these and the next don't age.
     sizes: Mutex<HashMap<String, u64>>,
     /// The configs, keys, locks, claims and heads that were read.
@@ -44,6 +46,20 @@ enum Part {
     Packs,
     /// Indexes, keys, locks and snapshots.
     Others,
+}
+
+impl Part {
+    fn with(kind: BlobKind) -> Self {
+        if kind == BlobKind::Data { Self::Packs } else { Self::Others }
+    }
+}
+
+#[derive(Default)]
+struct Lists {
+    /// By repository.
+    fetched: HashMap<(String, Part), FetchedList>,
+    /// Only then can a list skip the packs. Storj, for one, has an order of its own.
+    are_sorted: Option<bool>,
 }
 
 struct FetchedList {
@@ -77,25 +93,48 @@ impl Bucket {
         let mut lists = self.lists.lock().await;
         // Locks, heads and claims show what others do, and what is listed after them must not be older.
         if kind == BlobKind::Locks || repository == CLAIMS {
-            lists.retain(|(listed, _), _| listed != repository);
+            lists.fetched.retain(|(listed, _), _| listed != repository);
         }
-        lists.retain(|_, list| list.at.elapsed() < LIST_AGE_MAX);
+        lists.fetched.retain(|_, list| list.at.elapsed() < LIST_AGE_MAX);
 
-        let part = if kind == BlobKind::Data { Part::Packs } else { Part::Others };
-        let wanted = (repository.to_owned(), part);
-        if !lists.contains_key(&wanted) {
-            let folder = format!("{}{repository}/", self.top);
-            let objects = match part {
-                Part::Packs => self.client.objects(&format!("{folder}data/"), None).await?,
-                // `0` is the character after `/`.
-                Part::Others => self.client.objects(&folder, Some(&format!("{folder}data0"))).await?,
-            };
-            let files = self.own_files(repository, objects);
-            lists.insert(wanted.clone(), FetchedList { at: Instant::now(), files });
+        let wanted = (repository.to_owned(), Part::with(kind));
+        if !lists.fetched.contains_key(&wanted) {
+            self.fetch(&mut lists, repository, Part::with(kind)).await?;
         }
-
-        let of_kind = lists[&wanted].files.iter().filter(|(of, ..)| *of == kind);
+        let of_kind = lists.fetched[&wanted].files.iter().filter(|(of, ..)| *of == kind);
         Ok(of_kind.map(|&(_, name, size)| (name, size)).collect())
+    }
+
+    /// Lists a part of a repository, or all of it if that takes no more requests.
+    async fn fetch(&self, lists: &mut Lists, repository: &str, part: Part) -> Result<(), PlaceError> {
+        const ALL: &[Part] = &[Part::Packs, Part::Others];
+        let folder = format!("{}{repository}/", self.top);
+        let mut whole = None;
+        if lists.are_sorted.is_none() {
+            let first = self.client.first_objects(&folder, ORDER_SAMPLE).await?;
+            if first.is_truncated {
+                lists.are_sorted = Some(first.contents.is_sorted_by_key(|object| &object.key));
+            } else {
+                whole = Some(first.contents);
+            }
+        }
+
+        let (objects, parts) = match (whole, part) {
+            (Some(objects), _) => (objects, ALL),
+            (None, Part::Packs) => (self.client.objects(&format!("{folder}data/"), None).await?, &[part][..]),
+            // `0` is the character after `/`.
+            (None, Part::Others) if lists.are_sorted == Some(true) => {
+                (self.client.objects(&folder, Some(format!("{folder}data0"))).await?, &[part][..])
+            }
+            (None, Part::Others) => (self.client.objects(&folder, None).await?, ALL),
+        };
+
+        let files = self.own_files(repository, objects);
+        for &part in parts {
+            let files = files.iter().copied().filter(|(kind, ..)| Part::with(*kind) == part).collect();
+            lists.fetched.insert((repository.to_owned(), part), FetchedList { at: Instant::now(), files });
+        }
+        Ok(())
     }
 
     /// Leaves out the objects that are no files of the repository, and remembers the sizes of the others.
@@ -116,12 +155,14 @@ impl Bucket {
     pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
         let Some((kind, _)) = file.blob else { return Ok(self.content(file).await?.len() as u64) };
         let key = self.key(file);
+        if let Some(size) = self.sizes.lock().get(&key) {
+            return Ok(*size);
+        }
 
-        // One page that begins with this file tells the sizes of the next thousand too.
+        // One list tells all sizes, also to those who have waited for it.
+        let mut lists = self.lists.lock().await;
         if !self.sizes.lock().contains_key(&key) {
-            let folder = format!("{}{}/{}/", self.top, file.repository, kind.as_str());
-            let page = self.client.page(&folder, Some(&key[..key.len() - 1])).await?;
-            self.own_files(&file.repository, page.contents);
+            self.fetch(&mut lists, &file.repository, Part::with(kind)).await?;
         }
         self.sizes.lock().get(&key).copied().ok_or(PlaceError::NotFound)
     }
@@ -173,7 +214,7 @@ impl Bucket {
     /// Forgets what a change of this file has outdated. A request that has failed may have changed it too.
     async fn forget(&self, file: &RepositoryFile) {
         let key = self.key(file);
-        self.lists.lock().await.retain(|(listed, _), _| *listed != file.repository);
+        self.lists.lock().await.fetched.retain(|(listed, _), _| *listed != file.repository);
         self.sizes.lock().remove(&key);
         self.contents.lock().remove(&key);
     }

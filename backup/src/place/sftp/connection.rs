@@ -89,7 +89,7 @@ impl Connection {
     }
 
     pub fn is_open(&self) -> bool {
-        self.requests.lock().ended.is_none()
+        self.requests.lock().ended.is_none() && !self.outgoing.is_closed()
     }
 
     pub fn offers(&self, extension: &str) -> bool {

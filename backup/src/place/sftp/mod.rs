@@ -1,4 +1,5 @@
-//! A place on an SFTP server. Such a server may allow only ten connections, so all tasks of a radiator share one.
+//! A place on an SFTP server. Such a server may allow only ten connections, so all tasks of a radiator share two: one
+//! for large uploads, and one for the other requests, which would wait behind those on a slow line.
 
 mod connection;
 mod packet;
@@ -28,13 +29,30 @@ const CHUNK: usize = 32 << 10;
 /// How many reads or writes of one file may be on their way.
 const CHUNKS_AT_ONCE: usize = 32;
 const FOLDERS_AT_ONCE: usize = 16;
+/// In bytes.
+const SMALL_UPLOAD_MAX: u64 = 256 << 10;
 
 /// The servers that some task uses.
 static SERVERS: Mutex<Vec<Weak<SharedServer>>> = Mutex::new(Vec::new());
 
 struct SharedServer {
     login: SshLogin,
-    connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
+    for_requests: SharedConnection,
+    for_large_uploads: SharedConnection,
+}
+
+#[derive(Default)]
+struct SharedConnection(tokio::sync::Mutex<Option<Arc<Connection>>>);
+
+impl SharedConnection {
+    /// It is opened when it is first needed, and again after it has ended.
+    async fn get(&self, login: &SshLogin) -> Result<Arc<Connection>, PlaceError> {
+        let mut current = self.0.lock().await;
+        match &*current {
+            Some(connection) if connection.is_open() => Ok(connection.clone()),
+            _ => Ok(current.insert(Arc::new(Connection::open(login).await?)).clone()),
+        }
+    }
 }
 
 pub struct SftpFolder {
@@ -50,20 +68,19 @@ impl SftpFolder {
 
         let known = servers.iter().filter_map(Weak::upgrade).find(|server| server.login == login);
         let server = known.unwrap_or_else(|| {
-            let server = Arc::new(SharedServer { login, connection: Default::default() });
+            let server = Arc::new(SharedServer {
+                login,
+                for_requests: Default::default(),
+                for_large_uploads: Default::default(),
+            });
             servers.push(Arc::downgrade(&server));
             server
         });
         Self { server, top: Path::new(path).join(TOP).display().to_string() }
     }
 
-    /// The shared connection. A new one replaces one that has ended.
     async fn connection(&self) -> Result<Arc<Connection>, PlaceError> {
-        let mut current = self.server.connection.lock().await;
-        match &*current {
-            Some(connection) if connection.is_open() => Ok(connection.clone()),
-            _ => Ok(current.insert(Arc::new(Connection::open(&self.server.login).await?)).clone()),
-        }
+        self.server.for_requests.get(&self.server.login).await
     }
 
     fn path(&self, below: &str) -> String {
@@ -123,8 +140,15 @@ impl SftpFolder {
     }
 
     /// The file gets its name only once it is complete.
-    pub(super) async fn write(&self, file: &RepositoryFile, pieces: Pieces) -> Result<(), PlaceError> {
-        let connection = self.connection().await?;
+    pub(super) async fn write(
+        &self,
+        file: &RepositoryFile,
+        size: u64,
+        pieces: Pieces,
+    ) -> Result<(), PlaceError> {
+        let SharedServer { login, for_requests, for_large_uploads } = &*self.server;
+        let shared = if size > SMALL_UPLOAD_MAX { for_large_uploads } else { for_requests };
+        let connection = shared.get(login).await?;
         let unfinished = self.path(&unfinished_folder(&file.repository));
         let upload = format!("{unfinished}/{:032x}", rand::random::<u128>());
 
@@ -140,25 +164,56 @@ impl SftpFolder {
         };
         write_all(handle, pieces).await?;
 
+        self.give_name(&upload, file, size).await?;
+        self.sync_folder(&file.folder()).await
+    }
+
+    async fn give_name(&self, upload: &str, file: &RepositoryFile, size: u64) -> Result<(), PlaceError> {
+        let connection = self.connection().await?;
         let target = self.path(&file.path());
-        let rename = || {
-            let request = if connection.offers(POSIX_RENAME) {
+        let rename = |request: Request| connection.ask(request.string(upload).string(&target));
+        let best = || {
+            if connection.offers(POSIX_RENAME) {
                 Request::extended(POSIX_RENAME)
             } else {
                 Request::new(Operation::Rename)
-            };
-            connection.ask(request.string(&upload).string(&target))
+            }
         };
-        if rename().await.is_ok() {
+
+        if rename(best()).await.is_ok() {
+            return Ok(());
+        }
+        make_folder(&connection, &self.path(&file.folder())).await?;
+        if rename(best()).await.is_ok() {
             return Ok(());
         }
 
-        // The folder may be missing, and the plain rename replaces no file, such as one whose answer was lost.
-        make_folder(&connection, &self.path(&file.folder())).await?;
-        if !connection.offers(POSIX_RENAME) && if_there(self.size(file).await)?.is_some() {
-            self.remove(&file.path()).await?;
+        // The plain rename replaces no file. One of the same name and size is the same, as after a lost answer.
+        match if_there(self.size(file).await)? {
+            Some(there) if there == size => {
+                return connection.ask(Request::new(Operation::Remove).string(upload)).await.map(drop);
+            }
+            Some(_) => self.remove(&file.path()).await?,
+            None => {}
         }
-        rename().await.map(drop)
+        rename(Request::new(Operation::Rename)).await.map(drop)
+    }
+
+    /// Has a new name written to the disk. SFTP has no request for that, but OpenSSH opens a folder like a file.
+    async fn sync_folder(&self, folder: &str) -> Result<(), PlaceError> {
+        let connection = self.connection().await?;
+        if !connection.offers(FSYNC) {
+            return Ok(());
+        }
+
+        let open = Request::new(Operation::Open).string(self.path(folder)).u32(FOR_READING).no_attributes();
+        match async { sync(&connection.handle(open).await?).await }.await {
+            Err(refusal) if connection.is_open() => {
+                tracing::debug!(folder, "an SFTP server can't sync a folder: {refusal}");
+                Ok(())
+            }
+            synced => synced,
+        }
     }
 
     pub(super) async fn remove(&self, path: &str) -> Result<(), PlaceError> {
@@ -232,9 +287,17 @@ async fn write_all(file: Handle, mut pieces: Pieces) -> Result<(), PlaceError> {
     }
 
     if connection.offers(FSYNC) {
-        connection.ask(Request::extended(FSYNC).string(file.name())).await?;
+        match sync(&file).await {
+            // A server may offer what its settings or its file system then refuse.
+            Err(PlaceError::Denied(_) | PlaceError::Unsupported) => {}
+            synced => synced?,
+        }
     }
     file.close().await
+}
+
+async fn sync(handle: &Handle) -> Result<(), PlaceError> {
+    handle.connection.ask(Request::extended(FSYNC).string(handle.name())).await.map(drop)
 }
 
 /// Makes a folder, and those above it that are missing.

@@ -111,6 +111,7 @@ impl Answer {
             3 => Err(PlaceError::Denied("permission denied".into())),
             // This version has one code for all that can be wrong with a disk.
             4 => Err(PlaceError::failed("the server reports a failure: its disk may be full or read-only")),
+            8 => Err(PlaceError::Unsupported),
             code => Err(PlaceError::Failed(format!("the server refuses a request with SFTP's code {code}"))),
         }
     }

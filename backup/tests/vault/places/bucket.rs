@@ -17,6 +17,12 @@ async fn prepared_bucket() -> (BucketServer, Owner) {
     (server, owner)
 }
 
+/// Makes the lists of mail's packs longer by so many objects.
+fn pad(server: &BucketServer, count: usize) {
+    let keys = (0..count).map(|number| format!("my home/thermidor/mail/data/padding/{number}"));
+    server.contents().objects.extend(keys.map(|key| (key, "foreign".into())));
+}
+
 /// Each kind of task is measured with one service, and multiplied by how often it runs on the costliest day.
 #[tokio::test(flavor = "multi_thread")]
 async fn five_hourly_services_stay_within_a_free_day_at_backblaze() {
@@ -25,10 +31,11 @@ async fn five_hourly_services_stay_within_a_free_day_at_backblaze() {
     (0..200).for_each(|number| owner.add_file(&format!("photo-{number}"), number, 200_000));
     let midnight = clock() - clock() % (24 * HOUR);
     let mut record = owner.back_up(&BackupRecord::default(), midnight - 24 * HOUR).await;
+    pad(&server, 100);
 
-    // Half a day, in which the service gets small and large files.
+    // A day in which the service gets small and large files.
     let mut hourly = Usage::default();
-    for hour in (1..=12).rev() {
+    for hour in (1..24).rev() {
         owner.add_file(
             &format!("letter-{hour}"),
             1000 + hour,
@@ -82,13 +89,25 @@ async fn a_reached_cap_is_named_and_is_no_damage() {
     let record = owner.back_up(&BackupRecord::default(), clock()).await;
     let open = owner.open().await.unwrap();
 
-    server.contents().is_capped = true;
+    server.contents().cap =
+        Some("Cannot download file, download bandwidth or transaction (Class B) cap exceeded.");
     assert!(matches!(owner.try_to_back_up(&record, clock()).await, Err(PlaceError::CapReached(_))));
     let audited = owner.job(&open).audit(&record, clock).await;
     assert_eq!(why(&audited).1, FailureEnds::ByItself);
     assert!(matches!(open.last_error(), Some(PlaceError::CapReached(words)) if words.contains("Class B")));
 
-    server.contents().is_capped = false;
+    server.contents().cap = Some("Access Denied");
+    assert!(
+        owner
+            .open()
+            .await
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("a daily cap of your account is probably reached")
+    );
+
+    server.contents().cap = None;
     owner.back_up(&audited, clock()).await;
 }
 
@@ -132,6 +151,15 @@ async fn a_busy_bucket_with_object_lock_short_pages_and_foreign_objects_works() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_that_does_not_sort_its_lists_shows_every_file() {
+    keep_clear_of_midnight().await;
+    let (server, owner) = prepared_bucket().await;
+    server.contents().is_unsorted = true;
+    pad(&server, 50);
+    owner.back_up_around(|| server.contents().page_size = Some(20)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn versions_are_noticed_also_with_a_key_that_may_not_ask() {
     let (server, owner) = prepared_bucket().await;
     for (keeps_versions, hides_settings) in [(false, false), (false, true), (true, true), (true, false)] {
@@ -153,7 +181,7 @@ async fn a_self_signed_bucket_gets_nothing_until_its_certificate_is_pinned() {
     assert_eq!(owner.prepare().await.err(), Some(PlaceError::UntrustedCertificate("is self-signed".into())));
     assert_eq!(server.take_usage(), Usage::default());
 
-    let shown = untrusted_certificate(&owner.place.address).await.unwrap().unwrap();
+    let shown = untrusted_certificate(&owner.place).await.unwrap().unwrap();
     assert_eq!(Fingerprint(shown.sha256()), fingerprint);
     owner.place.certificate = Some(fingerprint);
     owner.prepare().await.unwrap();

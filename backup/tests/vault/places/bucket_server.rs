@@ -37,7 +37,10 @@ pub struct Contents {
     pub usage: Usage,
     /// `None` is a thousand.
     pub page_size: Option<usize>,
-    pub is_capped: bool,
+    /// Lists are in the order of the keys' hashes.
+    pub is_unsorted: bool,
+    /// The words with which reads are refused.
+    pub cap: Option<&'static str>,
     pub keeps_versions: bool,
     /// The key may not read the bucket's settings.
     pub hides_settings: bool,
@@ -182,12 +185,8 @@ impl Contents {
 
     fn read(&mut self, key: &str, range: Option<&str>) -> Reply {
         self.usage.reads += 1;
-        if self.is_capped {
-            return refusal(
-                403,
-                "AccessDenied",
-                "Cannot download file, download bandwidth or transaction (Class B) cap exceeded.",
-            );
+        if let Some(words) = self.cap {
+            return refusal(403, "AccessDenied", words);
         }
         let Some(object) = self.objects.get(key) else { return refusal(404, "NoSuchKey", "Key not found") };
 
@@ -211,18 +210,24 @@ impl Contents {
             return reply(200, format!("<VersioningConfiguration>{status}</VersioningConfiguration>"));
         }
 
-        let after = query.get("continuation-token").or(query.get("start-after"));
-        let mut matching =
-            self.objects.iter().filter(|(key, _)| key.starts_with(&query["prefix"]) && Some(*key) > after);
-        let page = Vec::from_iter(matching.by_ref().take(self.page_size.unwrap_or(1000)));
-        let is_truncated = matching.next().is_some();
+        let rank = |key: &String| {
+            if self.is_unsorted { BlobName::of(key.as_bytes()).to_string() } else { key.clone() }
+        };
+        let after = query.get("marker").map(rank);
+        let mut page = Vec::from_iter(
+            self.objects
+                .iter()
+                .filter(|(key, _)| key.starts_with(&query["prefix"]) && Some(rank(key)) > after),
+        );
+        page.sort_by_cached_key(|(key, _)| rank(key));
+        let asked = query.get("max-keys").map_or(1000, |count| count.parse().unwrap());
+        let count = self.page_size.unwrap_or(1000).min(asked);
+        let is_truncated = page.len() > count;
+        page.truncate(count);
 
         let mut text = format!("<ListBucketResult><IsTruncated>{is_truncated}</IsTruncated>");
         for (key, object) in &page {
             text += &format!("<Contents><Key>{key}</Key><Size>{}</Size></Contents>", object.len());
-        }
-        if is_truncated {
-            text += &format!("<NextContinuationToken>{}</NextContinuationToken>", page[page.len() - 1].0);
         }
         reply(200, text + "</ListBucketResult>")
     }

@@ -101,7 +101,7 @@ fn accept(stream: TcpStream, mut sshd: Command, connections: Arc<Mutex<Connectio
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_uploads_to_a_server_share_one_connection_and_go_on_when_it_breaks() {
+async fn all_uploads_to_a_server_share_two_connections_and_go_on_when_one_breaks() {
     let server = SftpServer::start("");
     let (mut owners, mut places) = (Vec::new(), Vec::new());
     for number in 0..4 {
@@ -114,7 +114,7 @@ async fn all_uploads_to_a_server_share_one_connection_and_go_on_when_it_breaks()
 
     let first = BackupRecord::default();
     let records = futures::future::join_all(owners.iter().map(|owner| owner.back_up(&first, clock()))).await;
-    assert_eq!(server.connections.lock().streams.len(), 1);
+    assert_eq!(server.connections.lock().streams.len(), 2);
 
     // The connection breaks in the middle of an upload.
     owners[0].add_file("film", 9, 40 << 20);
@@ -124,11 +124,11 @@ async fn all_uploads_to_a_server_share_one_connection_and_go_on_when_it_breaks()
         while !uploads.read_dir().unwrap().flatten().any(is_large) {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
-        server.connections.lock().streams[0].shutdown(Shutdown::Both).unwrap();
+        server.connections.lock().streams[1].shutdown(Shutdown::Both).unwrap();
     };
     let (record, ()) = tokio::join!(owners[0].back_up(&records[0], clock()), cut);
     assert_eq!(owners[0].test_restore(&record, u64::MAX).await, record.size.unwrap().bytes);
-    assert_eq!(server.connections.lock().streams.len(), 2);
+    assert_eq!(server.connections.lock().streams.len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,6 @@ use std::io::{IsTerminal, Write};
 use std::process::{Command, Stdio};
 use thermidor_api::CommandError;
 use thermidor_backup::place::{PlaceError, untrusted_certificate};
-use thermidor_model::fingerprint::Fingerprint;
 use thermidor_model::place_address::{PlaceAddress, PlaceKind};
 use thermidor_model::spec::BackupPlaceSpec;
 use thermidor_tls::RefusedCertificate;
@@ -35,7 +34,7 @@ impl PlaceLogin {
         }
         // If the server can't be reached, using the place says so.
         if let Some((host, _)) = address.https_server()
-            && let Ok(Some(refused)) = look_at_certificate(&address)?
+            && let Ok(Some(refused)) = look_at_certificate(&place)?
         {
             place.certificate = Some(ask_to_pin(host, &refused, consent)?);
         }
@@ -69,15 +68,17 @@ pub fn trusted_anew(
         }
     }
 
-    if let Some((host, _)) = known.address.https_server() {
-        match look_at_certificate(&known.address)? {
-            Ok(Some(refused)) if known.certificate != Some(Fingerprint(refused.sha256())) => {
+    if let Some((host, _)) = known.address.https_server()
+        && let Ok(Some(_)) = look_at_certificate(known)?
+    {
+        match look_at_certificate(&BackupPlaceSpec::at(known.address.clone()))? {
+            Ok(Some(refused)) => {
                 warn_of_change(host, "certificate");
                 place.certificate = Some(ask_to_pin(host, &refused, consent)?);
             }
-            // An authority vouches for it, so a pin would only break at the next renewal.
+            // An authority vouches for the new one, so a pin would only break at the next renewal.
             Ok(None) => place.certificate = None,
-            Ok(Some(_)) | Err(_) => {}
+            Err(_) => {}
         }
     }
     Ok(place)
@@ -91,9 +92,9 @@ fn warn_of_change(host: &str, what: &str) {
 
 /// The inner error is why the server can't be reached.
 fn look_at_certificate(
-    address: &PlaceAddress,
+    place: &BackupPlaceSpec,
 ) -> Result<Result<Option<RefusedCertificate>, PlaceError>, CommandError> {
-    Ok(crate::arguments::runtime()?.block_on(untrusted_certificate(address)))
+    Ok(crate::arguments::runtime()?.block_on(untrusted_certificate(place)))
 }
 
 /// A further kind of key is no change, since ssh asks for a kind that it knows.

@@ -10,6 +10,9 @@ use super::{Backups, changes, kept, spread, test_restore};
 use crate::friends::spread_connection::{connect_to_place, connect_to_spread};
 use crate::friends::vault_connection::{confirmation_hint, connect_to_vault, passes_of};
 use crate::places::with_fault;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::backups::DeletedBackups;
@@ -20,7 +23,7 @@ use thermidor_backup::transport::DialError;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
-use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, HOME_EVERY_MS, Subject};
+use thermidor_model::backup::{BackupFailure, BackupMode, BackupRecord, FailureEnds, HOME_EVERY_MS, Subject};
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::state::{State, Weight};
 use thermidor_model::{Command, Outcome};
@@ -105,15 +108,17 @@ impl BackupJob {
 
     /// Runs the task and records the results in the home's state.
     pub async fn run(self, backups: &Backups, state: &State) {
-        let (restic, source) = match self.prepared(backups, state).await {
+        let prepared = match self.why_all_are_away(backups, state).await {
+            Some(errors) => Err(errors),
+            None => self.prepared(backups, state).await.map_err(|error| vec![error]),
+        };
+        let (restic, source) = match prepared {
             Ok(prepared) => prepared,
-            Err(e) => {
-                let why = format!("{e:#}");
-                for pair in self.pairs {
+            Err(errors) => {
+                for (pair, e) in self.pairs.into_iter().zip(errors.iter().cycle()) {
                     let was = pair.known(state);
-                    let record =
-                        with_fault(failed(&was, FailureEnds::ByItself, why.clone()), e.downcast_ref());
-                    pair.finish(&backups.node, &was, record).await;
+                    let record = failed(&was, FailureEnds::ByItself, format!("{e:#}"));
+                    pair.finish(&backups.node, &was, with_fault(record, e.downcast_ref())).await;
                 }
                 return;
             }
@@ -125,6 +130,28 @@ impl BackupJob {
         }
     }
 
+    /// A service is not held for friends who are all away. Returns the error of each, in the order of the pairs.
+    async fn why_all_are_away(&self, backups: &Backups, state: &State) -> Option<Vec<anyhow::Error>> {
+        let Subject::Service(service) = &self.subject else { return None };
+        let holds_service =
+            self.task.needs_source() && state.spec()?.backup_mode(service) != BackupMode::Running;
+        if !holds_service || state.kit.is_none() {
+            return None;
+        }
+
+        let (node, data) = (&backups.node, &backups.paths.data);
+        let attempt = |(index, pair): (usize, &PairTask)| {
+            let friend = pair.friend.clone();
+            async move { (index, connect_to_place(node, data, &self.subject, &friend).await) }
+        };
+        let mut attempts = FuturesUnordered::from_iter(self.pairs.iter().enumerate().map(attempt));
+        let mut errors = BTreeMap::new();
+        while let Some((index, connected)) = attempts.next().await {
+            errors.insert(index, connected.err()?);
+        }
+        Some(errors.into_values().collect())
+    }
+
     async fn prepared<'a>(
         &self,
         backups: &'a Backups,
@@ -134,19 +161,6 @@ impl BackupJob {
         let restic = backups.queue.restic(&backups.paths).await?;
         if !self.task.needs_source() {
             return Ok((restic, None));
-        }
-        // A service is not held for friends who are all away.
-        if let (Subject::Service(service), Some(spec)) = (&self.subject, state.spec())
-            && spec.backup_mode(service) != thermidor_model::backup::BackupMode::Running
-        {
-            let (node, data) = (&backups.node, &backups.paths.data);
-            let attempts = self
-                .pairs
-                .iter()
-                .map(|pair| Box::pin(connect_to_place(node, data, &self.subject, &pair.friend)));
-            if !self.pairs.is_empty() {
-                futures::future::select_ok(attempts).await?;
-            }
         }
         Ok((restic, Some(BackupSource::take(backups, state, &self.subject).await?)))
     }
