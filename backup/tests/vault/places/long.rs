@@ -39,6 +39,11 @@ fn shell(dir: &Path, script: &str) -> Command {
 impl SftpServer {
     /// It has one user, whose name is a mail address.
     fn start(sftp_options: &str) -> Self {
+        Self::start_under("", sftp_options)
+    }
+
+    /// `wrapper` is a command that runs the server.
+    fn start_under(wrapper: &str, sftp_options: &str) -> Self {
         let program =
             Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program")).arg("sshd").output();
         let program = String::from_utf8(program.unwrap().stdout).unwrap();
@@ -54,7 +59,7 @@ impl SftpServer {
 
         let script = format!(
             "mount --bind passwd /etc/passwd; mount -t tmpfs run /run; mkdir /run/sshd
-             exec {} -i -e -f /dev/null -h $PWD/host -o StrictModes=no -o LogLevel=ERROR \
+             exec {wrapper} {} -i -e -f /dev/null -h $PWD/host -o StrictModes=no -o LogLevel=ERROR \
                -o AuthorizedKeysFile=$PWD/marie.pub -o 'Subsystem=sftp internal-sftp {sftp_options}' 2>>log",
             program.trim()
         );
@@ -142,6 +147,23 @@ async fn foreign_files_on_a_server_without_extensions_disturb_nothing_and_stay()
     let mut foreign = Vec::new();
     owner.back_up_around(|| foreign = litter(&server.path("home"))).await;
     assert!(foreign.iter().all(|path| path.exists()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_and_then_its_name_are_on_the_servers_disk_before_an_upload_counts() {
+    let server = SftpServer::start_under("strace -fzy -e trace=/^fsync,/^rename -o calls", "");
+    server.owner("").await.prepare().await.unwrap();
+
+    let calls = fs::read_to_string(server.path("calls")).unwrap();
+    let step = |call: &str| match call {
+        _ if call.contains(" rename") => Some("rename"),
+        _ if !call.contains(" fsync(") => None,
+        _ if call.contains("home.claims/tmp/") => Some("sync the file"),
+        _ => Some("sync its folder"),
+    };
+    // The test of the place, and two copies of the claim.
+    let expected = ["sync the file", "rename", "sync its folder"].repeat(3);
+    assert_eq!(Vec::from_iter(calls.lines().filter_map(step)), expected, "{calls}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,6 +45,9 @@ pub fn after_failed_login(host: &str, account: &str, error: &ImportError) -> Str
         (ImportError::Refused(_), _) => format!("{}. {USER}", known.unwrap_or(OTHERS)),
         (ImportError::Later(_), Some(advice)) => format!("try again later. {advice}"),
         (ImportError::Later(_), None) => "try again later".into(),
+        (ImportError::Broken(why), _) if why.contains("certificate") => {
+            "on the server, `openssl x509 -noout -fingerprint -sha256 -in FILE` shows the right one".into()
+        }
         (ImportError::Broken(_), _) => {
             "check the name of the provider's IMAP server; another port is `--from HOST:PORT`".into()
         }
