@@ -13,16 +13,16 @@ use thermidor_model::name::UnixMs;
 
 /// The most that a sample reads.
 #[derive(Clone, Copy)]
-struct Allowance {
+struct SampleLimit {
     files: usize,
     bytes: u64,
 }
 
 /// A small backup adds a snapshot, an index, a pack of folders and a pack of content.
-const OF_NEW_FILES: Allowance = Allowance { files: 4, bytes: 1 << 20 };
+const OF_NEW_FILES: SampleLimit = SampleLimit { files: 4, bytes: 1 << 20 };
 /// A full pack has a little more than 16 MiB.
-const OF_PACKS_DAILY: Allowance = Allowance { files: 10, bytes: 22 << 20 };
-const OF_OTHERS_DAILY: Allowance = Allowance { files: 10, bytes: 2 << 20 };
+const OF_PACKS_DAILY: SampleLimit = SampleLimit { files: 10, bytes: 22 << 20 };
+const OF_OTHERS_DAILY: SampleLimit = SampleLimit { files: 10, bytes: 2 << 20 };
 /// Deleting old backups downloads what it packs again: this many bytes, or a hundredth of a large repository.
 const REPACKED_MAX: u64 = 32 << 20;
 
@@ -83,10 +83,10 @@ impl VaultJob<'_> {
     }
 }
 
-/// Draws random files among the wanted ones, as many as the allowance has room for.
+/// Draws random files among the wanted ones, as many as the limit allows.
 fn draw(
     stored: &Listing,
-    mut left: Allowance,
+    mut left: SampleLimit,
     is_wanted: impl Fn(&(BlobKind, BlobName)) -> bool,
 ) -> Vec<(BlobKind, BlobName)> {
     let mut candidates = Vec::from_iter(stored.sizes.iter().filter(|(file, _)| is_wanted(file)));

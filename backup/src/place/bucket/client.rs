@@ -53,7 +53,7 @@ pub(super) struct Object {
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct Refusal {
+struct BucketRefusal {
     code: String,
     message: String,
 }
@@ -130,7 +130,7 @@ impl S3Client {
                 return Ok(());
             }
 
-            let refusal = Refusal::of(response).await;
+            let refusal = BucketRefusal::of(response).await;
             if has_checksum || !refusal.message.to_lowercase().contains("content-md5") {
                 return Err(refusal.into_error(status));
             }
@@ -230,7 +230,7 @@ impl S3Client {
 async fn accepted(response: Response) -> Result<Response, PlaceError> {
     match response.status() {
         status if status.is_success() => Ok(response),
-        status => Err(Refusal::of(response).await.into_error(status)),
+        status => Err(BucketRefusal::of(response).await.into_error(status)),
     }
 }
 
@@ -240,7 +240,7 @@ async fn xml<T: DeserializeOwned>(response: Response) -> Result<T, PlaceError> {
         .map_err(|error| PlaceError::Failed(format!("it does not answer like a bucket ({error})")))
 }
 
-impl Refusal {
+impl BucketRefusal {
     /// It is empty if a proxy has answered with a page of its own.
     async fn of(response: Response) -> Self {
         xml(response).await.unwrap_or_default()

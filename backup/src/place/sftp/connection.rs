@@ -1,6 +1,6 @@
 //! One connection to an SFTP server. Each request has an id, so any number of tasks can use it at the same time.
 
-use super::packet::{Answer, INIT, Operation, Request, malformed};
+use super::packet::{INIT, Operation, Request, SftpAnswer, malformed};
 use super::ssh::{self, Ssh, SshLogin};
 use crate::place::error::{PlaceError, within};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ const WRITES_AT_ONCE: usize = 32;
 /// In bytes; OpenSSH sends a quarter of that at most.
 const PACKET_MAX: u32 = 1 << 20;
 
-pub(super) struct Connection {
+pub(super) struct SftpConnection {
     /// Ends `ssh` when it is dropped.
     _task: JoinSet<()>,
     /// It is bounded by the callers, who wait for their answers.
@@ -41,21 +41,21 @@ struct OpenRequests {
 }
 
 struct Waiter {
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<SftpAnswer>,
     _write_slot: Option<OwnedSemaphorePermit>,
 }
 
 /// A request that was sent. Its answer is ignored if this is dropped.
-pub(super) struct Sent(oneshot::Receiver<Answer>);
+pub(super) struct Sent(oneshot::Receiver<SftpAnswer>);
 
 /// A file or a folder that is open at the server. Dropping it closes that.
 pub(super) struct Handle {
-    pub connection: Arc<Connection>,
+    pub connection: Arc<SftpConnection>,
     name: Bytes,
     is_closed: bool,
 }
 
-impl Connection {
+impl SftpConnection {
     pub async fn open(login: &SshLogin) -> Result<Self, PlaceError> {
         let mut ssh =
             login.start().map_err(|error| PlaceError::Failed(format!("can't start ssh: {error}")))?;
@@ -96,12 +96,12 @@ impl Connection {
         self.extensions.iter().any(|name| name == extension)
     }
 
-    pub async fn ask(&self, request: Request) -> Result<Answer, PlaceError> {
+    pub async fn ask(&self, request: Request) -> Result<SftpAnswer, PlaceError> {
         self.ask_for_more(request).await?.ok_or_else(malformed)
     }
 
     /// `None` is the end of a file or a folder.
-    pub async fn ask_for_more(&self, request: Request) -> Result<Option<Answer>, PlaceError> {
+    pub async fn ask_for_more(&self, request: Request) -> Result<Option<SftpAnswer>, PlaceError> {
         self.answer(self.send(request, None)).await
     }
 
@@ -111,7 +111,7 @@ impl Connection {
         Ok(self.send(request, Some(slot)))
     }
 
-    pub async fn answer(&self, Sent(answer): Sent) -> Result<Option<Answer>, PlaceError> {
+    pub async fn answer(&self, Sent(answer): Sent) -> Result<Option<SftpAnswer>, PlaceError> {
         match answer.await {
             Ok(answer) => answer.checked(),
             Err(_) => Err(self.requests.lock().ended.clone().unwrap_or_else(malformed)),
@@ -205,7 +205,7 @@ async fn deliver_answers(
     }
 }
 
-async fn read_packet(output: &mut BufReader<ChildStdout>) -> Result<Answer, PlaceError> {
+async fn read_packet(output: &mut BufReader<ChildStdout>) -> Result<SftpAnswer, PlaceError> {
     let length = output.read_u32().await.map_err(lost)?;
     if length > PACKET_MAX {
         return Err(malformed());
@@ -213,7 +213,7 @@ async fn read_packet(output: &mut BufReader<ChildStdout>) -> Result<Answer, Plac
 
     let mut packet = vec![0; length as usize];
     output.read_exact(&mut packet).await.map_err(lost)?;
-    Answer::parse(packet.into())
+    SftpAnswer::parse(packet.into())
 }
 
 fn lost(_: std::io::Error) -> PlaceError {

@@ -13,7 +13,7 @@ use super::files::{
 };
 use crate::vault::{BlobKind, BlobName};
 use bytes::{Bytes, BytesMut};
-use connection::{Connection, Handle};
+use connection::{Handle, SftpConnection};
 use futures::{StreamExt, TryStreamExt, stream};
 use packet::{
     Attributes, FOR_NEW_FILE, FOR_READING, FSYNC, Operation, POSIX_RENAME, Request, STATVFS, malformed,
@@ -42,15 +42,15 @@ struct SharedServer {
 }
 
 #[derive(Default)]
-struct SharedConnection(tokio::sync::Mutex<Option<Arc<Connection>>>);
+struct SharedConnection(tokio::sync::Mutex<Option<Arc<SftpConnection>>>);
 
 impl SharedConnection {
     /// It is opened when it is first needed, and again after it has ended.
-    async fn get(&self, login: &SshLogin) -> Result<Arc<Connection>, PlaceError> {
+    async fn get(&self, login: &SshLogin) -> Result<Arc<SftpConnection>, PlaceError> {
         let mut current = self.0.lock().await;
         match &*current {
             Some(connection) if connection.is_open() => Ok(connection.clone()),
-            _ => Ok(current.insert(Arc::new(Connection::open(login).await?)).clone()),
+            _ => Ok(current.insert(Arc::new(SftpConnection::open(login).await?)).clone()),
         }
     }
 }
@@ -79,7 +79,7 @@ impl SftpFolder {
         Self { server, top: Path::new(path).join(TOP).display().to_string() }
     }
 
-    async fn connection(&self) -> Result<Arc<Connection>, PlaceError> {
+    async fn connection(&self) -> Result<Arc<SftpConnection>, PlaceError> {
         self.server.for_requests.get(&self.server.login).await
     }
 
@@ -301,7 +301,7 @@ async fn sync(handle: &Handle) -> Result<(), PlaceError> {
 }
 
 /// Makes a folder, and those above it that are missing.
-async fn make_folder(connection: &Connection, path: &str) -> Result<(), PlaceError> {
+async fn make_folder(connection: &SftpConnection, path: &str) -> Result<(), PlaceError> {
     let exists = |path: String| async move {
         if_there(connection.ask(Request::new(Operation::Stat).string(path)).await)
             .map(|found| found.is_some())

@@ -78,7 +78,7 @@ pub(super) struct Attributes {
 }
 
 /// A packet of the server, whose fields are taken in their order.
-pub(super) struct Answer {
+pub(super) struct SftpAnswer {
     kind: u8,
     /// The id of the request, or the version in the first packet.
     pub id: u32,
@@ -89,7 +89,7 @@ pub(super) fn malformed() -> PlaceError {
     PlaceError::failed("the server does not answer in SFTP")
 }
 
-impl Answer {
+impl SftpAnswer {
     const STATUS: u8 = 101;
 
     /// `packet` is what follows the length.

@@ -116,6 +116,23 @@ fn a_disk_that_takes_turns_may_be_away_for_30_days() {
 }
 
 #[test]
+fn a_disk_that_has_left_before_a_service_was_backed_up_has_missed_its_turn() {
+    let now = unix_ms();
+    for made in [Some(now - 60 * DAY), None] {
+        let mut state = home_with(&[("red", "/mnt/usb"), ("blue", "/mnt/usb")]);
+        backed_up(&mut state, "red", now);
+        backed_up(&mut state, "blue", now - DAY);
+        failed(&mut state, "blue", now, &unplugged());
+
+        let record = state.backups.get_mut(&Subject::Service(mail())).unwrap().get_mut("blue").unwrap();
+        record.made = made;
+        record.failure.as_mut().unwrap().since = now - 40 * DAY;
+        let days = if made.is_some() { 60 } else { 40 };
+        assert_only_problem(&state, &[&format!("has had no backup of mail for {days} days")]);
+    }
+}
+
+#[test]
 fn disks_in_turn_are_one_problem_if_none_is_there_or_one_is_broken() {
     let now = unix_ms();
     let mut state = home_with(&[("red", "/mnt/usb"), ("blue", "/mnt/usb")]);

@@ -1,5 +1,6 @@
 //! Lets disks that take turns count as one place in what the home says about its backups.
 
+use super::wanted::wanted_backups;
 use std::collections::BTreeMap;
 use thermidor_api::format::listed;
 use thermidor_backup::schedule::{BackupSchedule, JobKey};
@@ -46,17 +47,31 @@ pub(super) fn may_have_been_swapped(state: &State, subject: &Subject, disk: &Hom
     others.any(|other| other.at.saturating_add(TOGETHER_MS) < gone.since)
 }
 
-/// The problem of a disk that has missed its turn.
+/// The problem of a disk that has missed its turn, or has left before everything was backed up.
 pub(super) fn overdue(state: &State, disk: &HomeName, now: UnixMs) -> Option<Problem> {
-    let days = now.saturating_sub(state.last_backup_at(disk)?) / DAY_MS;
-    let is_away = state.backups.keys().any(|subject| state.is_away_in_turn(subject, disk));
-    if !is_away || days < AWAY_DAYS_MAX {
+    if !state.takes_turns(disk) {
         return None;
     }
 
+    let days_since = |at: UnixMs| now.saturating_sub(at) / DAY_MS;
+    let waiting = |wish: BackupSchedule| {
+        let record = state.backup_record(&wish.subject, disk);
+        let since = record.made.or(record.failure.map(|failure| failure.since))?;
+        let is_waiting = wish.friends.contains(disk) && state.is_away_in_turn(&wish.subject, disk);
+        is_waiting.then(|| (days_since(since), wish.subject))
+    };
+    let (days, subject) = wanted_backups(state).into_iter().filter_map(waiting).max()?;
+    if days < AWAY_DAYS_MAX {
+        return None;
+    }
+
+    let trouble = match days_since(state.last_backup_at(disk)?) {
+        away @ AWAY_DAYS_MAX.. => format!("has been away for {away} days"),
+        _ => format!("has had no backup of {subject} for {days} days"),
+    };
     let others =
         Vec::from_iter(state.disks_in_turn(disk).into_iter().filter(|it| *it != disk).map(HomeName::as_str));
-    let text = format!("{disk} takes turns with {}, but has been away for {days} days", listed(&others));
+    let text = format!("{disk} takes turns with {}, but {trouble}", listed(&others));
     let path = &state.backup_place(disk)?.address;
     let hint = format!("bring it home and mount it at {path}, then run `thermidor backup run --to {disk}`");
     Some(Problem::new(ProblemCode::BackupAtRisk, text).advise("; ", hint).about(disk))

@@ -148,7 +148,18 @@ fn declare(
         (Some(login), None) => with_new_place(file, &home_file.text, name, &login.place, &secret.secret)?,
         (None, _) => home_file.text.clone(),
     };
-    let (text, spec) = with_all_services(file, text, name)?;
+
+    // Accepting a server's new key is no wish to send services there that were left out.
+    let entries = login.as_ref().map(|login| &login.place).zip(old.backup_places.get(name));
+    let is_trusted_anew = entries
+        .is_some_and(|(new, known)| new.host_keys != known.host_keys || new.certificate != known.certificate);
+    let (text, spec) = if is_trusted_anew {
+        let (spec, _) = apply::validate(file, &text)?;
+        (text, spec)
+    } else {
+        with_all_services(file, text, name)?
+    };
+
     let proposal = home_file.proposal(paths, &text, consent)?;
     let password = login.and_then(|login| login.password).map(Password::Typed);
     proposal.show(password.as_ref().map(|_| secret.secret.as_str()).as_slice());
