@@ -79,7 +79,17 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
         let connections = nas.run("sh", &["-c", "sleep 0.5; ss -Htn state established sport 8000"])?;
         Ok(connections.trim().is_empty().then_some(()))
     })?;
+
+    // A service that is left out on purpose stays so.
+    let left_out = "  films: { image: localhost:1/none, volumes: [ 'films:/data' ] }\n";
+    let volume = "  films: { size: 64m }\n";
+    let text = std::fs::read_to_string(&file)?;
+    let text = text.replace("\nservices:\n", &format!("\nservices:\n{left_out}"));
+    home.apply(&text.replace("\nvolumes:\n", &format!("\nvolumes:\n{volume}")))?;
     accept_change("box", "the server shows another key", &key)?;
+    let text = std::fs::read_to_string(&file)?;
+    ensure!(text.contains(left_out), "{text}");
+    home.apply(&text.replace(left_out, "").replace(volume, ""))?;
     stop_server(nas)?;
 
     let address = BackupServer::SelfSignedRest.start(nas, MOUNTED)?;
