@@ -78,7 +78,7 @@ pub(super) struct Attributes {
 }
 
 /// A packet of the server, whose fields are taken in their order.
-pub(super) struct Answer {
+pub(super) struct SftpAnswer {
     kind: u8,
     /// The id of the request, or the version in the first packet.
     pub id: u32,
@@ -89,7 +89,7 @@ pub(super) fn malformed() -> PlaceError {
     PlaceError::failed("the server does not answer in SFTP")
 }
 
-impl Answer {
+impl SftpAnswer {
     const STATUS: u8 = 101;
 
     /// `packet` is what follows the length.
@@ -111,6 +111,7 @@ impl Answer {
             3 => Err(PlaceError::Denied("permission denied".into())),
             // This version has one code for all that can be wrong with a disk.
             4 => Err(PlaceError::failed("the server reports a failure: its disk may be full or read-only")),
+            8 => Err(PlaceError::Unsupported),
             code => Err(PlaceError::Failed(format!("the server refuses a request with SFTP's code {code}"))),
         }
     }

@@ -39,6 +39,11 @@ fn shell(dir: &Path, script: &str) -> Command {
 impl SftpServer {
     /// It has one user, whose name is a mail address.
     fn start(sftp_options: &str) -> Self {
+        Self::start_under("", sftp_options)
+    }
+
+    /// `wrapper` is a command that runs the server.
+    fn start_under(wrapper: &str, sftp_options: &str) -> Self {
         let program =
             Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program")).arg("sshd").output();
         let program = String::from_utf8(program.unwrap().stdout).unwrap();
@@ -54,7 +59,7 @@ impl SftpServer {
 
         let script = format!(
             "mount --bind passwd /etc/passwd; mount -t tmpfs run /run; mkdir /run/sshd
-             exec {} -i -e -f /dev/null -h $PWD/host -o StrictModes=no -o LogLevel=ERROR \
+             exec {wrapper} {} -i -e -f /dev/null -h $PWD/host -o StrictModes=no -o LogLevel=ERROR \
                -o AuthorizedKeysFile=$PWD/marie.pub -o 'Subsystem=sftp internal-sftp {sftp_options}' 2>>log",
             program.trim()
         );
@@ -101,7 +106,7 @@ fn accept(stream: TcpStream, mut sshd: Command, connections: Arc<Mutex<Connectio
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_uploads_to_a_server_share_one_connection_and_go_on_when_it_breaks() {
+async fn all_uploads_to_a_server_share_two_connections_and_go_on_when_one_breaks() {
     let server = SftpServer::start("");
     let (mut owners, mut places) = (Vec::new(), Vec::new());
     for number in 0..4 {
@@ -114,7 +119,7 @@ async fn all_uploads_to_a_server_share_one_connection_and_go_on_when_it_breaks()
 
     let first = BackupRecord::default();
     let records = futures::future::join_all(owners.iter().map(|owner| owner.back_up(&first, clock()))).await;
-    assert_eq!(server.connections.lock().streams.len(), 1);
+    assert_eq!(server.connections.lock().streams.len(), 2);
 
     // The connection breaks in the middle of an upload.
     owners[0].add_file("film", 9, 40 << 20);
@@ -124,11 +129,11 @@ async fn all_uploads_to_a_server_share_one_connection_and_go_on_when_it_breaks()
         while !uploads.read_dir().unwrap().flatten().any(is_large) {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
-        server.connections.lock().streams[0].shutdown(Shutdown::Both).unwrap();
+        server.connections.lock().streams[1].shutdown(Shutdown::Both).unwrap();
     };
     let (record, ()) = tokio::join!(owners[0].back_up(&records[0], clock()), cut);
     assert_eq!(owners[0].test_restore(&record, u64::MAX).await, record.size.unwrap().bytes);
-    assert_eq!(server.connections.lock().streams.len(), 2);
+    assert_eq!(server.connections.lock().streams.len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,6 +147,23 @@ async fn foreign_files_on_a_server_without_extensions_disturb_nothing_and_stay()
     let mut foreign = Vec::new();
     owner.back_up_around(|| foreign = litter(&server.path("home"))).await;
     assert!(foreign.iter().all(|path| path.exists()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_and_then_its_name_are_on_the_servers_disk_before_an_upload_counts() {
+    let server = SftpServer::start_under("strace -fzy -e trace=/^fsync,/^rename -o calls", "");
+    server.owner("").await.prepare().await.unwrap();
+
+    let calls = fs::read_to_string(server.path("calls")).unwrap();
+    let step = |call: &str| match call {
+        _ if call.contains(" rename") => Some("rename"),
+        _ if !call.contains(" fsync(") => None,
+        _ if call.contains("home.claims/tmp/") => Some("sync the file"),
+        _ => Some("sync its folder"),
+    };
+    // The test of the place, and two copies of the claim.
+    let expected = ["sync the file", "rename", "sync its folder"].repeat(3);
+    assert_eq!(Vec::from_iter(calls.lines().filter_map(step)), expected, "{calls}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
