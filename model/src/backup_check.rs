@@ -47,7 +47,7 @@ pub enum Question {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum BackupVerdict {
     /// No backup is newer.
     Serve,
     Restore(RestoreSource),
@@ -131,7 +131,7 @@ impl State {
         service: &ServiceName,
         check: &BackupCheck,
         answers: &BTreeMap<HomeName, PlaceAnswer>,
-    ) -> Verdict {
+    ) -> BackupVerdict {
         let shown = answers.values().flat_map(|answer| match answer {
             PlaceAnswer::Has(backups) => backups.as_slice(),
             PlaceAnswer::Silent => &[],
@@ -158,16 +158,16 @@ impl State {
             .collect();
         if !places.is_empty() {
             let available = complete.map(|backup| backup.source.clone());
-            return Verdict::Ask(Question::Unasked { places, available });
+            return BackupVerdict::Ask(Question::Unasked { places, available });
         }
 
-        let Some(backup) = complete.or(last) else { return Verdict::Serve };
+        let Some(backup) = complete.or(last) else { return BackupVerdict::Serve };
         let source = backup.source.clone();
-        Verdict::Ask(match compared(backup) {
+        BackupVerdict::Ask(match compared(backup) {
             _ if !backup.is_complete => Question::Incomplete(source),
-            Comparison::NothingNew => return Verdict::Serve,
+            Comparison::NothingNew => return BackupVerdict::Serve,
             Comparison::Newer if self.restores.contains_key(service) => Question::FilesSetAside(source),
-            Comparison::Newer => return Verdict::Restore(source),
+            Comparison::Newer => return BackupVerdict::Restore(source),
             Comparison::BothHaveWrites => Question::BothHaveWrites(source),
             Comparison::Unknown => Question::NoPosition(source),
         })

@@ -2,7 +2,7 @@
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
 use crate::Feature;
-use crate::backup_check::Verdict;
+use crate::backup_check::BackupVerdict;
 use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
 use crate::spec::RecipeSpec;
 use crate::state::{Event, State};
@@ -181,7 +181,7 @@ pub enum RestoreOrder {
     Checked {
         /// The check's number.
         number: u64,
-        verdict: Verdict,
+        verdict: BackupVerdict,
     },
     /// From the active: what a person asked for does not exist, so the restore ends before it has changed anything. Only
     /// with feature level `Feature::RestoresEnd`.

@@ -2,7 +2,7 @@
 
 use super::{Applied, stale};
 use crate::backup::Subject;
-use crate::backup_check::{BackupCheck, Verdict};
+use crate::backup_check::{BackupCheck, BackupVerdict};
 use crate::command::Outcome;
 use crate::disaster_recovery::RESTORES_APART;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
@@ -130,7 +130,7 @@ impl State {
         at: UnixMs,
         service: &ServiceName,
         number: u64,
-        verdict: &Verdict,
+        verdict: &BackupVerdict,
     ) -> Applied {
         let index = self.backup_check_index(service).filter(|at| self.backup_checks[*at].number == number);
         let Some(index) = index.filter(|_| self.fetching_restore(service).is_none()) else {
@@ -138,11 +138,11 @@ impl State {
         };
 
         let (weight, text) = match verdict {
-            Verdict::Serve => {
+            BackupVerdict::Serve => {
                 self.end_backup_check(at, service, false);
                 (Weight::Note, format!("{service} goes on from its replica, because no backup is newer"))
             }
-            Verdict::Restore(backup) => {
+            BackupVerdict::Restore(backup) => {
                 let wish = RestoreOptions { from: Some(backup.friend.clone()), ..RestoreOptions::default() };
                 self.begin_restore(at, service, &wish)?;
                 (
@@ -150,7 +150,7 @@ impl State {
                     format!("{backup} is newer than the replica of {service}, and is being restored"),
                 )
             }
-            Verdict::Ask(question) => {
+            BackupVerdict::Ask(question) => {
                 self.backup_checks[index].question = Some(question.clone());
                 (Weight::Mail, question.problem(service).to_string())
             }

@@ -83,7 +83,7 @@ fn promoted(mut state: State, positions: Option<Position>) -> State {
 }
 
 /// Places that show nothing here are silent.
-fn verdict(state: &State, shown: &[ShownBackup]) -> Verdict {
+fn verdict(state: &State, shown: &[ShownBackup]) -> BackupVerdict {
     let answer = |place| {
         let there = Vec::from_iter(shown.iter().filter(|it| it.source.friend == name(place)).cloned());
         (name(place), if there.is_empty() { PlaceAnswer::Silent } else { PlaceAnswer::Has(there) })
@@ -92,9 +92,9 @@ fn verdict(state: &State, shown: &[ShownBackup]) -> Verdict {
     state.backup_verdict(&mail(), state.backup_check(&mail()).unwrap(), &answers)
 }
 
-fn unasked(places: &[&str], available: Option<&ShownBackup>) -> Verdict {
+fn unasked(places: &[&str], available: Option<&ShownBackup>) -> BackupVerdict {
     let places = places.iter().map(|place| name(place)).collect();
-    Verdict::Ask(Question::Unasked { places, available: available.map(|it| it.source.clone()) })
+    BackupVerdict::Ask(Question::Unasked { places, available: available.map(|it| it.source.clone()) })
 }
 
 fn send(state: &mut State, order: RestoreOrder) -> Outcome {
@@ -115,22 +115,27 @@ fn a_rescued_service_gets_the_latest_position_or_a_person_is_asked() {
     let (summer, autumn) = (backup("disk", 8, SUMMER), backup("far", 9, AUTUMN));
     let of_0_2 = |backup: &ShownBackup| ShownBackup { positions: Vec::new(), ..backup.clone() };
     let incomplete = ShownBackup { is_complete: false, ..summer.clone() };
-    let restore = |backup: &ShownBackup| Verdict::Restore(backup.source.clone());
-    let ask = |question: fn(RestoreSource) -> Question| Verdict::Ask(question(summer.source.clone()));
+    let restore = |backup: &ShownBackup| BackupVerdict::Restore(backup.source.clone());
+    let ask = |question: fn(RestoreSource) -> Question| BackupVerdict::Ask(question(summer.source.clone()));
 
     let long_off = &rescued(home(), survivor());
     let just_on = &rescued(home(), Survivor { heard_leader_lately: true, ..survivor() });
     let only_voter = &rescued(home(), Survivor { was_only_voter: true, ..survivor() });
     for (case, state, shown, expected) in [
-        ("nothing new", long_off, vec![old_disk.clone(), old_far.clone()], Verdict::Serve),
-        ("unrecorded, but older", long_off, vec![backup("disk", 4, SPRING), old_far.clone()], Verdict::Serve),
+        ("nothing new", long_off, vec![old_disk.clone(), old_far.clone()], BackupVerdict::Serve),
+        (
+            "unrecorded, but older",
+            long_off,
+            vec![backup("disk", 4, SPRING), old_far.clone()],
+            BackupVerdict::Serve,
+        ),
         ("newer", long_off, vec![summer.clone(), old_far.clone()], restore(&summer)),
         ("the newest of two", long_off, vec![summer.clone(), autumn.clone()], restore(&autumn)),
         ("all away", long_off, vec![], unasked(&["disk", "far"], None)),
         ("one away", long_off, vec![summer.clone()], unasked(&["far"], Some(&summer))),
-        ("in sync moments ago", just_on, vec![], Verdict::Serve),
+        ("in sync moments ago", just_on, vec![], BackupVerdict::Serve),
         ("cut off moments ago", just_on, vec![summer.clone()], restore(&summer)),
-        ("0.2.0, recorded", long_off, vec![of_0_2(&old_disk), of_0_2(&old_far)], Verdict::Serve),
+        ("0.2.0, recorded", long_off, vec![of_0_2(&old_disk), of_0_2(&old_far)], BackupVerdict::Serve),
         ("0.2.0, unknown", long_off, vec![of_0_2(&summer), old_far.clone()], ask(Question::NoPosition)),
         (
             "incomplete",
@@ -164,24 +169,24 @@ fn the_backup_of_a_volume_that_was_created_again_is_not_taken_for_an_older_one()
     let of_new_volume = ShownBackup { positions, ..backup("disk", 8, WINTER) };
 
     let shown = [of_new_volume.clone(), backup("far", 3, WINTER)];
-    let expected = Verdict::Ask(Question::BothHaveWrites(of_new_volume.source));
+    let expected = BackupVerdict::Ask(Question::BothHaveWrites(of_new_volume.source));
     assert_eq!(verdict(&rescued(home(), survivor()), &shown), expected);
 }
 
 #[test]
 fn a_promotion_waits_only_for_a_place_whose_recorded_backup_is_newer_than_all_else() {
     let mut state = home();
-    assert_eq!(verdict(&promoted(state.clone(), Some(SPRING)), &[]), Verdict::Serve);
+    assert_eq!(verdict(&promoted(state.clone(), Some(SPRING)), &[]), BackupVerdict::Serve);
 
     record(&mut state, "disk", 8, SUMMER);
     let held = promoted(state.clone(), Some(SPRING));
     let later = backup("far", 9, AUTUMN);
     assert_eq!(verdict(&held, &[]), unasked(&["disk"], None));
-    assert_eq!(verdict(&held, std::slice::from_ref(&later)), Verdict::Restore(later.source.clone()));
+    assert_eq!(verdict(&held, std::slice::from_ref(&later)), BackupVerdict::Restore(later.source.clone()));
 
     let passed_over = PassedOver { at: WINTER, epoch: 2, is_later: true };
     state.volumes.get_mut(&box_volume()).unwrap().passed_over.insert(2, passed_over);
-    let both = Verdict::Ask(Question::BothHaveWrites(later.source.clone()));
+    let both = BackupVerdict::Ask(Question::BothHaveWrites(later.source.clone()));
     assert_eq!(verdict(&promoted(state.clone(), Some(SPRING)), &[later]), both);
     assert!(promoted(state, None).backup_checks.is_empty(), "an old log replays as it did");
 }
@@ -221,9 +226,9 @@ fn a_service_is_held_and_not_backed_up_until_the_newer_backup_is_in_place() {
     assert!(matches!(send(&mut state, RestoreOrder::Begin { wish: part }), Outcome::Refused(_)));
 
     let number = state.backup_checks[0].number;
-    let verdict = Verdict::Restore(backup("disk", 8, SUMMER).source);
+    let verdict = BackupVerdict::Restore(backup("disk", 8, SUMMER).source);
     send(&mut state, RestoreOrder::Checked { number, verdict });
-    let late = send(&mut state, RestoreOrder::Checked { number, verdict: Verdict::Serve });
+    let late = send(&mut state, RestoreOrder::Checked { number, verdict: BackupVerdict::Serve });
     assert!(matches!(late, Outcome::Refused(_)));
     let number = state.restores[&mail()].number;
     for stage in [RestoreStage::Filling { held: false }, RestoreStage::Swapping] {
@@ -247,7 +252,7 @@ fn a_person_may_keep_the_replica_and_is_asked_again_about_the_backup_that_it_has
     let positions = [(box_volume(), Position { epoch: 6, seq: 1 })].into();
     let state = rescued(state, Survivor { positions, ..survivor() });
     let summer = backup("disk", 8, SUMMER);
-    let both = Verdict::Ask(Question::BothHaveWrites(summer.source.clone()));
+    let both = BackupVerdict::Ask(Question::BothHaveWrites(summer.source.clone()));
     assert_eq!(verdict(&state, &[summer, backup("far", 3, WINTER)]), both);
 }
 
@@ -263,7 +268,7 @@ fn an_earlier_restore_is_neither_dropped_silently_nor_robbed_of_what_it_has_set_
     assert!(waited.last_restore_event(&mail()).unwrap().text.contains("has ended unfinished"));
 
     let summer = backup("disk", 8, SUMMER);
-    let set_aside = Verdict::Ask(Question::FilesSetAside(summer.source.clone()));
+    let set_aside = BackupVerdict::Ask(Question::FilesSetAside(summer.source.clone()));
     assert_eq!(verdict(&with_restore(RestoreStage::Swapped), &[summer, backup("far", 3, WINTER)]), set_aside);
 }
 

@@ -14,7 +14,7 @@ use thermidor_api::{CommandError, leader_contact};
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_model::backup::Subject;
-use thermidor_model::backup_check::{BackupCheck, PlaceAnswer, Question, ShownBackup, Verdict};
+use thermidor_model::backup_check::{BackupCheck, BackupVerdict, PlaceAnswer, Question, ShownBackup};
 use thermidor_model::name::HomeName;
 use thermidor_model::replica::Position;
 use thermidor_model::restore::{RestoreOrder, RestoreStage};
@@ -64,9 +64,9 @@ impl Restores {
             let verdict = self.verdict(&state, &service, check).await;
 
             // Only a place that is away may change the verdict.
-            let is_recorded = check.question.clone().map(Verdict::Ask).as_ref() == Some(&verdict);
+            let is_recorded = check.question.clone().map(BackupVerdict::Ask).as_ref() == Some(&verdict);
             let waits_for_a_person =
-                is_recorded && !matches!(verdict, Verdict::Ask(Question::Unasked { .. }));
+                is_recorded && !matches!(verdict, BackupVerdict::Ask(Question::Unasked { .. }));
             if !is_recorded {
                 tracing::info!(%service, ?verdict, "compared its replica with its backups");
                 self.tell_restore(&service, RestoreOrder::Checked { number: check.number, verdict }).await;
@@ -77,7 +77,7 @@ impl Restores {
         }
     }
 
-    async fn verdict(&self, state: &State, service: &ServiceName, check: &BackupCheck) -> Verdict {
+    async fn verdict(&self, state: &State, service: &ServiceName, check: &BackupCheck) -> BackupVerdict {
         let ask = async |place: HomeName| {
             let shown = self.last_backups(state, service, &place);
             let shown = if state.may_have_newer_backup(service, check, &place, None) {
