@@ -1,6 +1,6 @@
 //! What is in a backup: the names in a folder, how large a path is, and how much space its restore needs.
 
-use super::backed_up_databases::NamedDatabase;
+use super::backed_up_databases::{NamedDatabase, RestoredFolder};
 use super::maildir::KEYWORDS;
 use super::selection::{Child, Selection, Visitor, children, narrow, parts, walk};
 use crate::restic::reader::{Entry, EntryKind, ReadSession};
@@ -74,7 +74,8 @@ impl Contents {
         Self { reader, batch: 20_000, sizes: Arc::default() }
     }
 
-    /// The size of a path in the snapshot with this root folder; zero if nothing is there.
+    /// The size of a path in the snapshot with this root folder; zero if nothing is there. A file of a database stands for
+    /// all of them, because most of its rows may be in its log.
     pub async fn size(&self, tree: BlobName, path: &str) -> Result<ListedSize, ResticError> {
         let (size, damage) = self.measure(tree, path).await?;
         unless_damaged(size, damage)
@@ -89,7 +90,10 @@ impl Contents {
         let (path, sizes) = (path.to_owned(), self.sizes.clone());
         let work = move |session: &mut ReadSession| {
             let mut damage = None;
-            let found = find(session, &[tree], &path, &mut damage)?;
+            let found = match database_files(session, tree, &path)? {
+                Some(files) => files,
+                None => find(session, &[tree], &path, &mut damage)?,
+            };
             Ok((size_of(session, found, &sizes, &mut damage)?, damage))
         };
         self.reader.on_own_thread(work).await
@@ -157,6 +161,22 @@ fn find(
         narrow(&mut found, &parts[depth..]);
     }
     Ok(found)
+}
+
+/// The files of the database to which the last name of a path belongs.
+fn database_files(
+    session: &mut ReadSession,
+    tree: BlobName,
+    path: &str,
+) -> Result<Option<Vec<Child>>, ResticError> {
+    let Some((folder, name)) = path.rsplit_once('/') else { return Ok(None) };
+    let trees = find(session, &[tree], folder, &mut None)?.pop().map(|it| it.trees).unwrap_or_default();
+    let mut entries = children(session, &trees, false, &mut None)?;
+
+    let mut folder = RestoredFolder { session, path: Path::new(folder), trees: &trees };
+    let Some(database) = folder.database_with(&entries, name.as_ref())? else { return Ok(None) };
+    entries.retain(|child| database.has(&child.entry.name));
+    Ok(Some(entries))
 }
 
 fn size_of(

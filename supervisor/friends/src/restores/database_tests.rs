@@ -50,6 +50,21 @@ impl MailHome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_database_that_began_again_is_noticed_although_its_rows_were_in_its_log() {
+    let home = MailHome::new().await;
+    let (alice, db) = (home.add_friend("alice").await, home.root().join("data/db"));
+    create(&db);
+    add(&db, 200_000);
+    home.back_up(&alice).await;
+    std::fs::remove_dir_all(home.root().join("data")).unwrap();
+    create(&db);
+    home.back_up(&alice).await;
+
+    let refused = home.refusal(home.replacing("/srv/data/db")).await;
+    assert!(refused.contains("contains far less") && refused.contains("--replace --snapshot"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
     let home = MailHome::new().await;
     let (alice, db) = (home.add_friend("alice").await, home.root().join("data/my notes"));
