@@ -23,14 +23,13 @@ const BOOKKEEPING: [&str; 13] = [
     "content-length",
 ];
 /// Every message has one of these, also a draft.
-const MAIL_FIELDS: [&str; 12] = [
+const MAIL_FIELDS: [&str; 11] = [
     "from",
     "sender",
     "to",
     "cc",
     "bcc",
     "subject",
-    "date",
     "message-id",
     "mime-version",
     "received",
@@ -112,8 +111,12 @@ pub fn is_message(text: &[u8]) -> bool {
     if lines.peek().is_none_or(|first| is_folded(first)) {
         return false;
     }
-    let mut names = lines.filter(|line| !is_folded(line)).map_while(field_name);
-    names.any(|name| MAIL_FIELDS.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes())))
+    let mut fields = lines.filter(|line| !is_folded(line)).map_while(|line| Some((field_name(line)?, line)));
+    fields.any(|(name, line)| {
+        // A YAML file may have the same names, but in lower case and without an address.
+        let is_written_as_in_mail = name[0].is_ascii_uppercase() || line.contains(&b'@');
+        is_written_as_in_mail && MAIL_FIELDS.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+    })
 }
 
 fn field_name(line: &[u8]) -> Option<&[u8]> {

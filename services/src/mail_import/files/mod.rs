@@ -208,7 +208,7 @@ fn mbox_entries(
                     "going by its Content-Length, the `From ` lines in this message are part of its text";
                 remarks.push(FileEntry::Note(format!("{place}: {what}")));
             }
-            if !begins_with_field(&found.message.bytes) {
+            if !found.message.bytes.is_empty() && !begins_with_field(&found.message.bytes) {
                 return Some(FileEntry::Unreadable(format!("{place}: what follows is no message")));
             }
             let message = in_folder(file, found.message);

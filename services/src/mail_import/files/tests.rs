@@ -341,6 +341,7 @@ fn what_is_no_mail_is_refused_with_what_to_do() {
 fn only_what_is_a_message_is_imported_wherever_it_lies() {
     let messages = [
         "Subject: a draft",
+        "from: a@b\nsubject: in lower case\n",
         "X-Spam: no,\n really\nFrom : a@b\nbroken line\n\nnul \0 here\n",
         ">From a@b Mon Mar  1 10:00:00 2021\nReceived: by c\n\n",
     ];
@@ -349,6 +350,8 @@ fn only_what_is_a_message_is_imported_wherever_it_lies() {
         "\0\0\0\0",
         "UNHEARD-OF\x01\x02: \x03\nSubject: a\n",
         "%PDF-1.7\nDate: today\n",
+        "from: a\nto: b\nsubject: c\n",
+        "Note: buy milk\nDate: tomorrow\n\nx\n",
         "name: value\nother: value\n\nSubject: in the body\n",
         "Subject: \0\x01",
         "2 M1e C5f8d\n\x01\x02N 0000\nSubject: in dbox\n",

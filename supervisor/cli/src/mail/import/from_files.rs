@@ -83,8 +83,9 @@ pub(super) fn import(
         );
     }
     if counts.left_behind > 0 {
-        return Err(CommandError::new("not everything could be copied")
-            .with_hint("the same command tries what is named above again, and doubles nothing"));
+        return Err(CommandError::new("not everything could be copied").with_hint(
+            "if mail is among what is named above, remove the cause and run this again: it doubles nothing",
+        ));
     }
     Ok(())
 }
