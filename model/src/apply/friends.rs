@@ -374,14 +374,13 @@ impl State {
         record: &BackupRecord,
     ) {
         let Some((before, size)) = record.shrinking_since(was) else { return };
-        let kept = record.order.and_then(|order| self.kept_between(service, was, order));
-        let advice = match kept.zip(was.snapshot.as_ref()) {
-            Some((kept, id)) => {
+        let is_kept = record.order.is_some_and(|order| self.kept_between(service, was, order).is_some());
+        let advice = match was.snapshot.as_ref().filter(|_| is_kept) {
+            Some(id) => {
                 let fuller = NamedBackup::new(friend.clone(), id).snapshot;
                 format!(
                     "`thermidor restore {service} --snapshot {fuller}` restores the fuller one. It is kept until you \
-                     run `{}`",
-                    kept.release_command(service)
+                     run `thermidor backup release {service} {fuller}`"
                 )
             }
             None => format!("`thermidor backup ls {service}` lists the backups to restore it from"),

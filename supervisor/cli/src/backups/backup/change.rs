@@ -67,7 +67,7 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
     for (_, text) in list.kept.iter().filter(|(subject, _)| subject == name) {
         match request.change {
             BackupChange::ForgetAll => eprintln!("That includes what was to be kept: {text}."),
-            BackupChange::ForgetBefore(_) => eprintln!("This stays too: {text}."),
+            BackupChange::ForgetBefore(_) => eprintln!("Each place spares its own copy of this: {text}."),
             BackupChange::Repair => {}
         }
     }
