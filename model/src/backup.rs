@@ -240,14 +240,17 @@ pub struct TestRestore {
     /// The bytes of the whole backup, if only a random part was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_of: Option<u64>,
-    /// Set if the test did not pass. Only a failure that needs a person speaks against the backup.
+    /// All files came back, but a program of the user's did not start on them, and the cause is unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub did_not_start: bool,
+    /// Set if the test did not pass.
     pub failure: Option<BackupFailure>,
 }
 
 impl TestRestore {
-    /// Whether the test could not be carried out, so that it says nothing about the backup.
+    /// Whether the test has shown neither that the backup works nor that it is bad.
     pub fn is_inconclusive(&self) -> bool {
-        self.failure.as_ref().is_some_and(|failure| failure.passes == FailureEnds::ByItself)
+        self.failure.as_ref().is_some_and(|it| self.did_not_start || it.passes == FailureEnds::ByItself)
     }
 }
 

@@ -160,11 +160,13 @@ fn test_restore_text(
 ) -> Option<(bool, String)> {
     let age = |at: u64| duration_text(now.saturating_sub(at));
     let failure = record.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
-    if let Some(failure) = failure.filter(|failure| failure.passes == FailureEnds::ByItself) {
-        // That says nothing about the backup.
+    if let Some(failure) = failure
+        && record.drill.as_ref().is_some_and(|test| test.is_inconclusive())
+    {
+        let age = age(failure.at);
         return Some((
             false,
-            format!("no restore from {friend} could be tried {} ago: {}", age(failure.at), failure.why),
+            format!("a test restore from {friend} was inconclusive {age} ago: {}", failure.why),
         ));
     }
     if let Some(failure) = failure {

@@ -57,7 +57,7 @@ crate::open_enum! {
         DiskTooSmall = "disk-too-small",
         /// It is late or fails, or its restore was not tested.
         BackupAtRisk = "backup-at-risk",
-        /// Test restores can't be carried out, which says nothing about the backups.
+        /// Test restores are inconclusive.
         BackupUntested = "backup-untested",
         FriendUnusable = "friend-unusable",
         FriendClock = "friend-clock",

@@ -164,7 +164,7 @@ pub struct TestRestoreLine {
     pub text: String,
     /// Why the test did not pass.
     pub failure: Option<String>,
-    /// Whether it could not be carried out, so that the failure says nothing about the backup.
+    /// Whether the failure leaves open if the backup is good.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inconclusive: bool,
     /// Number of failures in a row.

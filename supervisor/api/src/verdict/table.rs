@@ -247,7 +247,7 @@ table! {
         "You can't rely on these backups until this is fixed.",
         "`thermidor status` names the step for the cause, and `thermidor backup run` tries again";
     BackupUntested: "Backups can't be tested", "Les sauvegardes ne peuvent pas être testées", "Backups können nicht getestet werden",
-        "Backups are still made and verified, but no restore of them is tried.",
+        "Backups are still made and verified, but no test shows that the service starts on them.",
         "fix the cause in the details, then run `thermidor backup check --drill`";
     RestoreStuck: "The restore of {} is stuck", "La restauration de {} est bloquée", "Die Wiederherstellung von {} hängt",
         "The home keeps trying.",

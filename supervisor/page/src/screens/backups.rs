@@ -33,7 +33,7 @@ fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Markup {
                     "Test restore of " (row.line.subject) ", " (when) ": "
                     @match &test.failure {
                         Some(why) if is_bad => { b { "failed" } ": " (why) }
-                        Some(why) => { "not possible, which says nothing about the backup: " (why) }
+                        Some(why) => { "inconclusive: " (why) }
                         None => (test.text),
                     }
                 }

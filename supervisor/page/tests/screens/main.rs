@@ -120,7 +120,7 @@ fn a_failed_test_restore_says_so_and_one_that_was_not_possible_blames_no_backup(
     let all = pages(Some("failed-tests"), &[Some(Admin)], &[English]);
     let screen = &all.iter().find(|page| page.path == "/backups").unwrap().html;
     let untested = between(screen, "<p class=\"proof\">", "</p>").next().unwrap();
-    assert!(untested.contains("says nothing about the backup: there is no room"), "{untested}");
+    assert!(untested.contains("inconclusive: there is no room"), "{untested}");
 }
 
 #[test]

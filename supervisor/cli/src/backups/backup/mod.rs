@@ -140,7 +140,7 @@ fn tried(line: &BackupLine) -> String {
     let Some(test_restore) = &line.drill else { return time_or_dash(line.drilled_ms) };
     let at = local_time(test_restore.at_ms);
     match (&test_restore.failure, test_restore.by_imap) {
-        (Some(why), _) if test_restore.inconclusive => format!("not possible {at}: {why}"),
+        (Some(why), _) if test_restore.inconclusive => format!("inconclusive {at}: {why}"),
         (Some(why), _) => format!("failed {at}: {why}"),
         (None, Some(shown)) => format!("{at}, {shown} messages"),
         (None, None) => at,
@@ -235,11 +235,7 @@ pub(crate) fn order(
             (line, Some(why)) => {
                 let is_inconclusive =
                     task == BackupTask::Drill && line.drill.is_some_and(|test| test.inconclusive);
-                let remark = if is_inconclusive {
-                    "no test is possible, which says nothing about the backup: "
-                } else {
-                    ""
-                };
+                let remark = if is_inconclusive { "the test is inconclusive: " } else { "" };
                 eprintln!("{subject} at {friend}: {remark}{why}");
                 failed_tasks.push((self::subject(subject)?, HomeName::new(friend).map_err(refused)?));
             }

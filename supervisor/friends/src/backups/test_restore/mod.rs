@@ -101,8 +101,8 @@ fn told(subject: &Subject, friend: &HomeName, was: &BackupRecord, record: &Backu
     let came = record.drill.as_ref().map(ToString::to_string).unwrap_or_default();
     let text = match failure(record) {
         None => format!("test restore of {subject} from {friend} passed: {came}"),
-        Some(failure) if failure.passes == FailureEnds::ByItself => {
-            format!("test restore of {subject} from {friend} was not possible: {}", failure.why)
+        Some(failure) if record.drill.as_ref().is_some_and(TestRestore::is_inconclusive) => {
+            format!("test restore of {subject} from {friend} was inconclusive: {}", failure.why)
         }
         Some(failure) => {
             format!("test restore of {subject} from {friend} failed: {}", failure.why)
@@ -117,11 +117,13 @@ fn speaks_against_backup(error: &JobError) -> bool {
     matches!(error, JobError::Restic(Damaged(_) | Missing | NoSnapshot | WrongPassword))
 }
 
-/// Takes the blame off the backup if the service has failed for lack of something that the test has denied it.
+/// Takes the blame off the backup if the service has failed for lack of something that the test has denied it. Only
+/// our own recipes are known to need nothing else, so of any other program a person has to judge the failure.
 async fn unless_caused_by_test<T>(
     ran: Result<T, TestRestoreError>,
     containers: impl Future<Output = Result<Vec<TestedContainer>, EngineError>>,
     is_recipe: bool,
+    test_restore: &mut TestRestore,
 ) -> Result<T, TestRestoreError> {
     let Err(TestRestoreError { passes: FailureEnds::ByAPerson, why }) = &ran else { return ran };
     let cause = match containers.await {
@@ -130,7 +132,14 @@ async fn unless_caused_by_test<T>(
     };
     match cause {
         Some(cause) => Err(TestRestoreError::inconclusive(format!("{cause}: {why}"))),
-        None => ran,
+        None if is_recipe => ran,
+        None => {
+            test_restore.did_not_start = true;
+            let why = format!(
+                "every file came back as it was backed up, but {why}. A test has no network, which may be the cause"
+            );
+            Err(TestRestoreError { passes: FailureEnds::ByAPerson, why })
+        }
     }
 }
 
@@ -180,7 +189,7 @@ impl RunningTestRestore<'_> {
             _ => self.run_service(service, spec, &plan, test_restore).await,
         };
         let containers = TestedContainer::of_service(&self.backups.engine, service);
-        unless_caused_by_test(ran, containers, spec.recipe.is_some()).await
+        unless_caused_by_test(ran, containers, spec.recipe.is_some(), test_restore).await
     }
 
     async fn run_service(
@@ -262,8 +271,8 @@ impl RunningTestRestore<'_> {
             let app = opened.as_ref().unwrap_or(app);
             let engine = self.backups.engine.for_test_restores();
             let started = app::start(&engine, &plan.for_test_restore(), app).await;
-            let took =
-                unless_caused_by_test(started, TestedContainer::of_app(&engine, service), false).await?;
+            let containers = TestedContainer::of_app(&engine, service);
+            let took = unless_caused_by_test(started, containers, false, test_restore).await?;
             test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
         }
         Ok(())
@@ -381,6 +390,21 @@ mod tests {
             assert!(!speaks_against_backup(&error.into()));
         }
         assert!(speaks_against_backup(&ResticError::Damaged("a pack is missing".into()).into()));
+    }
+
+    #[tokio::test]
+    async fn a_program_that_fails_for_an_unknown_cause_condemns_the_backup_only_if_it_is_ours() {
+        for is_recipe in [true, false] {
+            let ended: Result<(), _> =
+                Err(TestRestoreError::bad_backup("the restored wiki exited with code 3"));
+            let containers = async { Ok(vec![TestedContainer::default()]) };
+            let mut test = TestRestore::default();
+            let error = unless_caused_by_test(ended, containers, is_recipe, &mut test).await.unwrap_err();
+            assert_eq!(error.passes, FailureEnds::ByAPerson, "a person hears of it in either case");
+
+            let record = BackupRecord::default().after_test_restore(test, Some((error.passes, error.why)), 1);
+            assert_eq!(record.drill.unwrap().is_inconclusive(), !is_recipe);
+        }
     }
 
     #[test]

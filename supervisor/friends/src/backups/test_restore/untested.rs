@@ -3,20 +3,22 @@
 use crate::backups::wanted::declared;
 use std::collections::BTreeSet;
 use thermidor_api::format::listed;
-use thermidor_model::backup::{Subject, TestRestore};
+use thermidor_model::backup::{FailureEnds, Subject, TestRestore};
 use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::State;
 
-/// One problem for all services whose tests have been impossible for a whole interval. A shorter trouble, such as a
-/// full disk, has a problem of its own.
+/// One problem for all services that don't start in their tests, or whose tests have been impossible for a whole
+/// interval. A shorter trouble, such as a full disk, has a problem of its own.
 pub fn untested_problem(state: &State, now: UnixMs) -> Option<Problem> {
     let mut overdue = Vec::new();
     for (service, spec) in declared(state).filter(|(_, spec)| spec.drill_ms > 0) {
         let subject = Subject::Service(service.clone());
         let tests = spec.places().filter_map(|place| state.backup_record(&subject, &place).drill);
         let failures = tests.filter(TestRestore::is_inconclusive).filter_map(|test| test.failure);
-        let lasting = failures.filter(|failure| now.saturating_sub(failure.since) > spec.drill_ms);
+        let lasting = failures.filter(|failure| {
+            failure.passes == FailureEnds::ByAPerson || now.saturating_sub(failure.since) > spec.drill_ms
+        });
         overdue.extend(lasting.map(|failure| (service.as_str(), failure)));
     }
 
@@ -34,26 +36,29 @@ mod tests {
     use super::*;
     use crate::backups::backup_statuses;
     use crate::backups::wanted::tests::{home, state};
-    use thermidor_model::backup::{BackupRecord, FailureEnds, TEST_RESTORE_DEFAULT_MS};
+    use thermidor_model::backup::{BackupRecord, TEST_RESTORE_DEFAULT_MS};
     use thermidor_model::testing::mail;
 
     #[test]
     fn a_test_without_room_puts_no_backup_at_risk_and_is_reported_only_if_that_lasts() {
         let now = thermidor_host::clock::unix_ms();
-        let after_test = |passes| {
+        let after_test = |passes, did_not_start| {
             let mut state = state();
             let spec = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
             spec.backup.as_mut().unwrap().drill_ms = TEST_RESTORE_DEFAULT_MS;
             let good = BackupRecord { made: Some(now), proven: Some(now), ..BackupRecord::default() };
-            let record =
-                good.after_test_restore(TestRestore::default(), Some((passes, "no room".into())), now);
+            let test = TestRestore { did_not_start, ..TestRestore::default() };
+            let record = good.after_test_restore(test, Some((passes, "no room".into())), now);
             state.backups.insert(Subject::Service(mail()), [(home("alice"), record)].into());
             state
         };
         let is_at_risk =
             |state| backup_statuses(state).1.iter().any(|it| it.code == ProblemCode::BackupAtRisk);
-        let (inconclusive, failed) = (after_test(FailureEnds::ByItself), after_test(FailureEnds::ByAPerson));
+        let inconclusive = after_test(FailureEnds::ByItself, false);
+        let failed = after_test(FailureEnds::ByAPerson, false);
+        let not_started = after_test(FailureEnds::ByAPerson, true);
         assert!(!is_at_risk(&inconclusive) && is_at_risk(&failed));
+        assert!(!is_at_risk(&not_started) && untested_problem(&not_started, now).is_some());
 
         let next_week = now + TEST_RESTORE_DEFAULT_MS + 1;
         assert_eq!(untested_problem(&inconclusive, now), None);

@@ -83,7 +83,7 @@ impl SnapshotOffer {
         let what = |m: &ListedSize| {
             format!("{} files and folders, {}", m.entries, thermidor_api::format::bytes(m.bytes))
         };
-        let when = |s: &Snapshot| s.time.strftime("%Y-%m-%d %H:%M UTC").to_string();
+        let when = |s: &Snapshot| s.time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string();
         // Without the path the command would replace all files of the service.
         let path = path_options(wish);
         ChoiceNeeded::new(format!(
