@@ -3,8 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use thermidor_model::sentences::older;
-use thermidor_model::{ReplicaId, VolumeName};
-use thermidor_replication::{ImageHeader, ImageHistory, WIRE_VERSION};
+use thermidor_replication::{ImageHeader, ImageHistory};
 
 /// The first bytes of a slot.
 const MAGIC: [u8; 8] = *b"THERMVOL";
@@ -33,48 +32,6 @@ pub struct Header {
     pub formatted: bool,
     /// The error message, if `image.failed` is set.
     pub words: String,
-}
-
-/// The header of version 1, without a dirty-extent map.
-#[derive(Debug, Serialize, Deserialize)]
-struct HeaderV1 {
-    version: u32,
-    count: u64,
-    image: ImageHeaderV1,
-    formatted: bool,
-    words: String,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct ImageHeaderV1 {
-    version: u32,
-    volume: VolumeName,
-    replica: ReplicaId,
-    size_bytes: u64,
-    promised: u64,
-    epoch: u64,
-    durable_seq: u64,
-    torn: bool,
-    failed: bool,
-}
-
-impl HeaderV1 {
-    /// Converts it to the current version, with an empty map.
-    fn migrate(self) -> Header {
-        let old = self.image;
-        let image = ImageHeader {
-            version: WIRE_VERSION,
-            promised: old.promised,
-            epoch: old.epoch,
-            durable_seq: old.durable_seq,
-            torn: old.torn,
-            failed: old.failed,
-            past: ImageHistory::UNKNOWN,
-            ..ImageHeader::new(old.volume, old.replica, old.size_bytes)
-        };
-        let Self { count, formatted, words, .. } = self;
-        Header { version: HEADER_VERSION, count, image, formatted, words }
-    }
 }
 
 /// Why a header is unusable.
@@ -135,7 +92,6 @@ impl Header {
             return Err(BadHeader::TooNew(version));
         }
         let header = match version {
-            1 => postcard::from_bytes(body).map(HeaderV1::migrate),
             2 => postcard::from_bytes(body).map(|header| Self::with_past(header, ImageHistory::UNKNOWN)),
             _ => postcard::from_bytes(body).map(|(header, past)| Self::with_past(header, past)),
         };
@@ -230,26 +186,6 @@ mod tests {
         let mut now = header(4);
         let body = postcard::to_stdvec(&Header { version: 2, ..now.clone() }).unwrap();
         now.image.past = ImageHistory::UNKNOWN;
-        assert_eq!(Header::choose([&slot_of(&body), &[0; SLOT_BYTES]]), Ok(now));
-    }
-
-    #[test]
-    fn a_header_of_version_1_is_read_with_an_unknown_map() {
-        let mut now = header(4);
-        now.image.past = ImageHistory::UNKNOWN;
-        let image = ImageHeaderV1 {
-            version: 1,
-            volume: now.image.volume.clone(),
-            replica: now.image.replica,
-            size_bytes: now.image.size_bytes,
-            promised: 3,
-            epoch: 0,
-            durable_seq: 0,
-            torn: false,
-            failed: false,
-        };
-        let old = HeaderV1 { version: 1, count: 4, image, formatted: true, words: String::new() };
-        let body = postcard::to_stdvec(&old).unwrap();
         assert_eq!(Header::choose([&slot_of(&body), &[0; SLOT_BYTES]]), Ok(now));
     }
 
