@@ -43,7 +43,7 @@ impl Demo {
         self.warm_up(&room)?;
         self.tap_on_page(&room)?;
         self.give_way(&room)?;
-        self.home.run_here(&["target", &room, "yaml"])?;
+        self.home.run_here(&["target", &room, "auto"])?;
         self.home.apply(&self.yaml())?;
         let rests = |s: &Status| {
             RADIATORS

@@ -60,7 +60,7 @@ impl Demo {
         let primes = (0..TASKS).map(of_task).sum::<Result<u64>>()?;
         self.ledger.claim("the job's result is right", primes == PRIMES, format!("{primes} primes"));
 
-        self.home.run_here(&["target", &room, "yaml"])?;
+        self.home.run_here(&["target", &room, "auto"])?;
         self.home.apply(&self.yaml())?;
         self.home.wait(60, "the service jobs to end", |s| s.service("jobs").is_none())?;
         self.home.run_here(&["volume", "rm", "jobs", "--yes"]).map(drop)

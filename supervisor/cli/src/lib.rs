@@ -184,7 +184,7 @@ enum CliCommand {
     /// List the sites, their certificates and the DNS entries to make.
     Web(Output),
     /// List the services and where they run.
-    #[command(visible_alias = "ls", alias = "list")]
+    #[command(visible_alias = "ls")]
     Ps(Output),
     /// Show a service's logs.
     Logs(every_day::show::LogsArgs),

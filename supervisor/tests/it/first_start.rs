@@ -82,15 +82,17 @@ fn typed(dir: &Path, command: &str, answer: &str) -> Output {
 }
 
 #[test]
-fn leaving_for_good_is_asked_on_a_terminal_and_done_without_one() {
+fn leaving_for_good_needs_consent_also_without_a_terminal() {
     let dir = tempfile::tempdir().unwrap();
     let no = String::from_utf8(typed(dir.path(), "leave cave", "n\n").stdout).unwrap();
     assert!(no.contains("cave leaves the home for good") && no.contains("nothing was changed"), "{no}");
+    let unasked = said(thermidor(dir.path(), &["leave", "cave"]).output().unwrap());
+    assert!(unasked.contains("nothing was changed") && unasked.contains("leave cave --yes"), "{unasked}");
     // There is no home, so what follows the question is refused.
     let goes_on = [
         String::from_utf8(typed(dir.path(), "leave cave", "y\n").stdout).unwrap(),
         String::from_utf8(typed(dir.path(), "leave cave --yes", "").stdout).unwrap(),
-        said(thermidor(dir.path(), &["leave", "cave"]).output().unwrap()),
+        said(thermidor(dir.path(), &["leave", "cave", "--yes"]).output().unwrap()),
     ];
     assert!(goes_on.iter().all(|text| text.contains("belongs to no home")), "{goes_on:?}");
 }
@@ -225,7 +227,7 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
     );
     let caves = start(cave);
     once_it_works(cave, &["status"]);
-    for command in [&["invite"][..], &["leave", "salon"]] {
+    for command in [&["invite"][..], &["leave", "salon", "--yes"]] {
         let text = run(cave, command);
         assert!(text.contains("a witness only votes"), "{command:?}: {text}");
     }
@@ -237,7 +239,7 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
     // It is removed while it is off, and does not know that.
     drop(caves);
     assert!(run(cave, &["join", &token]).contains("belongs to a home already"));
-    once_it_works(salon, &["leave", "cave"]);
+    once_it_works(salon, &["leave", "cave", "--yes"]);
     let key = || std::fs::read(cave.join("data/identity/member.key")).unwrap();
     let before = key();
     assert!(run(cave, &["join", &used]).contains("it was used"));
@@ -247,7 +249,7 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
     assert!(key() != before && cave.join("data/identity/home.key").exists());
     assert_eq!(std::fs::read(cave.join("data/former.1/identity/member.key")).unwrap(), before);
 
-    once_it_works(salon, &["leave", "cave"]);
+    once_it_works(salon, &["leave", "cave", "--yes"]);
     assert!(run(salon, &["init", "alpes"]).contains("`thermidor init alpes --start-over`"));
     let text = said(with_restarts(salon, &mut salons, &["init", "alpes", "--start-over"]));
     assert!(text.lines().last().unwrap().starts_with("✓ alpes answers at"), "{text}");

@@ -306,7 +306,7 @@ fn followers_hear_what_comes_wherever_they_sit(home: &RecordHome, active: &str) 
     let aimed = ask(radiator, "target salon 21.5");
     assert!(aimed.status.success(), "{aimed:?}");
     events.hears("target temperature of salon set to 21.5");
-    assert!(ask(radiator, "target salon yaml").status.success());
+    assert!(ask(radiator, "target salon auto").status.success());
     home.home.run_on(standby, &["move", SERVICE, standby]).unwrap();
     // `logs -f` also follows the new instance on another radiator.
     logs.hears("listening");

@@ -334,7 +334,7 @@ fn quota_follows_the_room(heater: &Heater<'_>, group: &CpuGroup) {
     soon(PATIENCE_S, "a tenth of a core in the warm room", || cores_of(group) == Some(0.1));
     target("25");
     soon(PATIENCE_S, "most of a core in the cold room", || cores_of(group) > Some(0.8));
-    target("yaml");
+    target("auto");
     soon(PATIENCE_S, "a tenth of a core again", || cores_of(group) == Some(0.1));
 }
 

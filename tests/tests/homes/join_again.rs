@@ -40,7 +40,7 @@ fn token_from_the_past(home: &RecordHome, members: &[&str]) -> Result<String> {
 /// The last member creates a new home while its service runs. That has the same name, and begins with no data.
 fn start_over(home: &RecordHome, last: &str, others: &[&str]) -> Result<()> {
     for name in others {
-        home.home.run_here(&["leave", name])?;
+        home.home.run_here(&["leave", name, "--yes"])?;
     }
     home.home.run_here(&["init", "maison", "--start-over"])?;
     home.declare("")?;
@@ -78,7 +78,7 @@ fn a_radiator_that_left_joins_again_by_one_command_and_gets_only_the_differences
         ensure!(said.contains("belongs to a home already"), "{said}");
 
         home.wait_until_healed()?;
-        home.home.run_here(&["leave", leaves])?;
+        home.home.run_here(&["leave", leaves, "--yes"])?;
         // Its firewall keeps the others from one port.
         let rules = "add table inet wall; add chain inet wall input { type filter hook input priority 0; }; \
                      add rule inet wall input tcp dport 7471 drop";

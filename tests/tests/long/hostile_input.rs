@@ -77,7 +77,7 @@ fn invalid_tokens_are_refused_with_the_reason_and_change_nothing() {
     let after = state(&home);
     assert_eq!(before, after, "refused input changes nothing");
 
-    home.home.run_here(&["leave", "grenier"]).unwrap();
+    home.home.run_here(&["leave", "grenier", "--yes"]).unwrap();
     home.audit_during(|_| Ok(())).unwrap();
 }
 

@@ -95,7 +95,7 @@ fn a_home_is_upgraded_under_mail_without_a_refused_connection() {
 fn a_radiator_that_is_off_gets_the_upgrade_when_it_returns() -> Result<()> {
     let home = PackagedHome::form("package-summer")?;
     let away = home.home.lab.radiator("ballon")?;
-    home.home.run_here(&["off", "ballon", "--power-off"])?;
+    home.home.run_here(&["off", "ballon", "--power-off", "--yes"])?;
     // Its installed system would not outlive a power cut.
     away.freeze()?;
     home.home.wait(60, "it to be missed", |s| !s.in_sync("ballon"))?;

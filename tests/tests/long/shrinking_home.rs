@@ -34,7 +34,7 @@ fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
     let lease_end_ms = Timing::default().lease_ms + Timing::default().margin_ms;
     let shrink = |home: &RecordHome| -> Result<()> {
         for name in &go {
-            home.home.run_here(&["off", name, "--power-off"])?;
+            home.home.run_here(&["off", name, "--power-off", "--yes"])?;
             let free = |s: &Status| !votes(s, name) && s.runs_on(SERVICE) == Some(&stays);
             let status = home.home.wait(60, &format!("{name} to have nothing to do"), free)?;
             ensure!(status.voters() != 2, "a home never has two voters: {status:?}");
@@ -100,7 +100,7 @@ fn a_silent_voter_is_replaced_and_a_member_that_was_away_for_long_returns_by_sna
         let came = || Ok(snapshot.exists().then_some(()));
         until(Duration::from_secs(30), "the snapshot that brought it back", came)?;
         // The member gets its vote back when another voter leaves.
-        home.home.run_here(&["leave", "grenier"])?;
+        home.home.run_here(&["leave", "grenier", "--yes"])?;
         home.radiator("grenier")?.power_off()?;
         Ok(())
     };

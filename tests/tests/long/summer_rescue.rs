@@ -151,7 +151,7 @@ fn in_sync(home: &Home) -> Result<Vec<String>> {
 #[test]
 fn a_rescue_after_the_summer_restores_the_newer_backup_and_sets_the_replica_aside() -> Result<()> {
     let mut summer = Summer::begin("summer-rescue", "postgres", &["salon", "bureau"])?;
-    summer.home.run_here(&["off", &summer.standby, "--power-off"])?;
+    summer.home.run_here(&["off", &summer.standby, "--power-off", "--yes"])?;
     summer.pass()?;
     summer.plug_in()?;
     summer.rescue()?;

@@ -94,7 +94,7 @@ fn a_disk_that_is_put_back_while_the_only_voter_is_away_costs_neither_half_its_m
     home.lab.radiator(restored)?.power_on()?;
     home.wait(120, "a majority", |s| s.quorum && s.runs_on("mail").is_some())?;
     for name in [outdated, restored] {
-        home.run_here(&["off", name, "--power-off"])?;
+        home.run_here(&["off", name, "--power-off", "--yes"])?;
     }
     home.wait(60, "one voter", |s| {
         s.voters() == 1 && s.leader.as_deref() == Some(voter) && s.runs_on("mail") == Some(voter)

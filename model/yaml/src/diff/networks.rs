@@ -2,31 +2,16 @@
 //! and an upgrade alone does not change that.
 
 use super::{Difference, RESTARTS};
-use thermidor_model::spec::{HomeSpec, RecipeSpec, ServiceSpec};
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::{Feature, State};
 
-const STAY_SHARED: &str = "the services still share one network, and reach one another and the LAN. To give each its \
-    own, write `lan: true` for those that need the LAN, or `lan: false` for any one, and run `thermidor apply` on a terminal";
-
 /// Gives every service its own network, and adds those that run without one to the plan. If the plan is empty they
-/// stay as they are: the same file means the same after an upgrade. So they do if nobody `can_be_asked`, unless the
-/// file has a key that needs own networks; then this returns a warning.
-#[must_use]
-pub fn separate_networks(
-    spec: &mut HomeSpec,
-    state: &State,
-    plan: &mut Difference,
-    can_be_asked: bool,
-) -> Option<&'static str> {
+/// stay as they are: the same file means the same after an upgrade.
+pub fn separate_networks(spec: &mut HomeSpec, state: &State, plan: &mut Difference) {
     if !state.has(Feature::OwnNetworks) {
-        return None;
+        return;
     }
     let changes = !plan.changes.is_empty();
-    let has_shared = state.spec().is_some_and(|old| old.services.values().any(|was| !was.own_network));
-    let needs_them = spec.gateway.is_some() || spec.services.values().any(needs_own_network);
-    if changes && has_shared && !can_be_asked && !needs_them {
-        return Some(STAY_SHARED);
-    }
     let renamed = state.renamed(spec);
     for (name, service) in &mut spec.services {
         let former = renamed.iter().find(|(_, heir)| *heir == name).map_or(name, |(former, _)| former);
@@ -46,16 +31,4 @@ pub fn separate_networks(
             plan.lose(format!("services.{name}"), "shared network", "its own", consequence);
         }
     }
-    None
-}
-
-/// Whether it has a key that came with own networks or after them.
-fn needs_own_network(service: &ServiceSpec) -> bool {
-    let is_later_recipe = match &service.recipe {
-        Some(RecipeSpec::Mail(settings)) => {
-            thermidor_model::spec::older_members::first_new_key(settings).is_some()
-        }
-        recipe => matches!(recipe, Some(RecipeSpec::Web(_))),
-    };
-    service.lan.is_some() || !service.web.is_empty() || is_later_recipe
 }

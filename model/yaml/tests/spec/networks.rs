@@ -18,20 +18,16 @@ fn spec(text: &str) -> HomeSpec {
     read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
 }
 
-/// Applies a file as `apply` does on a terminal, and returns its plan.
+/// Applies a file as `apply` does, and returns its plan.
 fn apply(state: &mut State, text: &str) -> Difference {
-    apply_with(state, text, true).0
-}
-
-fn apply_with(state: &mut State, text: &str, is_terminal: bool) -> (Difference, Option<&'static str>) {
     let mut new = spec(text);
     let mut plan = difference(state.spec(), &new, state);
-    let warning = thermidor_yaml::separate_networks(&mut new, state, &mut plan, is_terminal);
+    thermidor_yaml::separate_networks(&mut new, state, &mut plan);
     if plan.refusals.is_empty() {
         let declared = declare(state, new);
         done(state, declared);
     }
-    (plan, warning)
+    plan
 }
 
 fn has_own_network(state: &State) -> bool {
@@ -97,16 +93,4 @@ fn a_search_of_the_intranet_reaches_the_lan_unless_it_is_forbidden() {
     assert!(reaches_lan("settings: { network: intranet }"));
     assert!(!reaches_lan("settings: { network: intranet }, lan: false"));
     assert!(!reaches_lan("settings: { network: freeworld }"));
-}
-
-#[test]
-fn a_script_keeps_the_shared_network_until_its_file_says_otherwise() {
-    let mut state = State { feature_level: 5, ..joined(1) };
-    apply(&mut state, HOME);
-    state.feature_level = 6;
-    let (plan, warning) = apply_with(&mut state, &format!("{HOME}  wiki: {{ image: wiki }}\n"), false);
-    assert!(!plan.needs_consent() && warning.unwrap().contains("still share one network"), "{plan}");
-    assert!(state.spec().unwrap().services.values().all(|service| !service.own_network));
-    let (plan, warning) = apply_with(&mut state, &with_lan(true), false);
-    assert!(plan.needs_consent() && warning.is_none() && has_own_network(&state), "{plan}");
 }

@@ -2,7 +2,6 @@
 
 use crate::console::output::ensure_confirmed;
 use crate::console::secret_input::{ensure_long_enough, read_value};
-use std::io::IsTerminal;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{ServiceName, State};
@@ -39,19 +38,18 @@ pub fn print_lost_app_passwords(before: &State, service: &ServiceName, account: 
 
 pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    // Without a terminal it never asked, and scripts rely on that.
-    let asks = !yes && std::io::stdin().is_terminal();
+    let asks = !yes && state.secrets.contains_key(&name);
     let users = state.spec().and_then(|spec| spec.secrets().remove(name.as_str()));
-    if let Some(users) = users.filter(|_| asks && state.secrets.contains_key(&name)) {
+    if asks && let Some(users) = users {
         eprintln!("`{}` needs {name}: without it the service can't start again.", users.join("`, `"));
         let hint = format!(
             "take it out of home.yaml first, or delete it nevertheless: `thermidor secret rm {name} --yes`"
         );
         ensure_confirmed("Delete it?", Some(&hint))?;
     }
-    if asks && state.secrets.contains_key(&name) && state.dkim_secrets().contains(&name) {
+    if asks && state.dkim_secrets().contains(&name) {
         eprintln!("{name} is a DKIM key. The home will make another, which needs new DNS records.");
-        ensure_confirmed("Delete it?", None)?;
+        ensure_confirmed("Delete it?", Some(&format!("`thermidor secret rm {name} --yes` deletes it")))?;
     }
     client::ask(paths, request::SetSecret { name, value: None }).map(drop)
 }

@@ -14,7 +14,7 @@ pub struct BoostArgs {
     /// Name of the radiator.
     radiator: RadiatorName,
     /// When it ends: a duration like 30m, or a time like 18:00.
-    #[arg(long, alias = "for", value_name = "TIME", default_value = "1h")]
+    #[arg(long, value_name = "TIME", default_value = "1h")]
     until: String,
 }
 

@@ -5,7 +5,6 @@ use crate::console::outcome::{self, Progress, Wait};
 use crate::console::output::{ensure_confirmed, local_time, time_of_day};
 use crate::every_day::show;
 use clap::Args;
-use std::io::IsTerminal;
 use std::net::SocketAddr;
 use thermidor_api::states::RadiatorUse;
 use thermidor_api::status::{HomeStatus, RadiatorLine, VolumeLine};
@@ -54,8 +53,11 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     let home = show::home(paths)?;
     if power_off && let Some(warning) = failover_warning(&home, radiator.as_str()) {
         eprintln!("warning: {warning}");
-        if !yes && std::io::stdin().is_terminal() {
-            ensure_confirmed(&format!("Switch {radiator} off anyway?"), None)?;
+        if !yes {
+            ensure_confirmed(
+                &format!("Switch {radiator} off anyway?"),
+                Some("`--yes` switches it off anyway"),
+            )?;
         }
     }
     client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
@@ -131,7 +133,7 @@ enum TargetWish {
 fn target_wish(text: &str) -> Result<TargetWish, CommandError> {
     let number = text.trim_end_matches(['C', 'c', '°', ' ']).trim().replace(',', ".").parse::<f64>();
     match number.ok().filter(|c| c.is_finite()) {
-        _ if ["yaml", "auto"].contains(&text) => Ok(TargetWish::Schedule),
+        _ if text == "auto" => Ok(TargetWish::Schedule),
         Some(k) if text.starts_with(['+', '-']) && k <= CHANGE_MAX_K => Ok(TargetWish::Change(k)),
         Some(c) => Ok(TargetWish::Celsius(c)),
         None => Err(CommandError::new(format!("invalid temperature `{text}`"))
@@ -167,7 +169,7 @@ pub fn target(
             eprintln!("{radiator} follows home.yaml again.");
             return Ok(());
         }
-        TargetWish::Celsius(c) if celsius.starts_with('+') && std::io::stdin().is_terminal() => {
+        TargetWish::Celsius(c) if celsius.starts_with('+') => {
             let error =
                 CommandError::new(format!("a target changes by at most {CHANGE_MAX_K} degrees at a time"));
             return Err(error.with_hint(format!("for {c} °C, leave the plus out")));
@@ -241,20 +243,11 @@ mod tests {
     #[test]
     fn a_sign_means_a_change_and_a_temperature_is_read_as_people_type_it() {
         use TargetWish::*;
-        let read = ["+2", "-0,5", "21,5", "21C", "21 °C", "+21", "auto", "yaml"]
-            .map(|text| target_wish(text).unwrap());
+        let read =
+            ["+2", "-0,5", "21,5", "21C", "21 °C", "+21", "auto"].map(|text| target_wish(text).unwrap());
         assert_eq!(
             read,
-            [
-                Change(2.0),
-                Change(-0.5),
-                Celsius(21.5),
-                Celsius(21.0),
-                Celsius(21.0),
-                Celsius(21.0),
-                Schedule,
-                Schedule
-            ]
+            [Change(2.0), Change(-0.5), Celsius(21.5), Celsius(21.0), Celsius(21.0), Celsius(21.0), Schedule]
         );
         assert!(["warm", "NaN", "", "70F"].iter().all(|text| target_wish(text).is_err()));
     }

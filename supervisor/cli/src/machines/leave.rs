@@ -3,7 +3,6 @@
 use crate::arguments::refused;
 use crate::console::output::ensure_confirmed;
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use thermidor_api::status::RemovedStolenRadiator;
 use thermidor_api::{CommandError, client, refusal, request};
 use thermidor_host::paths::Paths;
@@ -27,16 +26,14 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
         return Err(refused);
     }
     warn_of_last_copies(state.as_ref(), &radiator);
-    // Without a terminal it never asked, and scripts rely on that.
-    if !yes
-        && std::io::stdin().is_terminal()
-        && state.as_ref().is_none_or(|state| may_leave(state, &radiator))
-    {
+    if !yes && state.as_ref().is_none_or(|state| may_leave(state, &radiator)) {
         eprintln!(
             "{radiator} leaves the home for good: its copies of volumes no longer count, and to return, it must join \
              again."
         );
-        let hint = format!("`thermidor off {radiator}` switches it off for a while");
+        let hint = format!(
+            "`thermidor leave {radiator} --yes` removes it, and `thermidor off {radiator}` switches it off for a while"
+        );
         ensure_confirmed("Remove it?", Some(&hint))?;
     }
     let left = client::ask(paths, request::Leave { radiator: radiator.clone() });

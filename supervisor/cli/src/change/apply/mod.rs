@@ -273,14 +273,7 @@ impl Proposal {
             let warnings = former.guard_variables(&spec, &variables, &mut difference);
             warnings.iter().for_each(|words| eprintln!("warning: {words}"));
         }
-        if let Some(words) = thermidor_yaml::separate_networks(
-            &mut spec,
-            &state,
-            &mut difference,
-            std::io::stdin().is_terminal(),
-        ) {
-            eprintln!("warning: {words}");
-        }
+        thermidor_yaml::separate_networks(&mut spec, &state, &mut difference);
         // This comes after the networks, because another store is no reason to restart a service.
         let old_text = state.declared.as_ref().map_or("", |it| &it.text);
         thermidor_yaml::compare_stores(old_text, &text, &mut difference);
