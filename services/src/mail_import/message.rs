@@ -22,7 +22,7 @@ const BOOKKEEPING: [&str; 13] = [
     "x-tuid",
     "content-length",
 ];
-/// Every message has one of these, also a draft.
+/// Every message has one of these or a date, also a draft.
 const MAIL_FIELDS: [&str; 11] = [
     "from",
     "sender",
@@ -115,7 +115,9 @@ pub fn is_message(text: &[u8]) -> bool {
     fields.any(|(name, line)| {
         // A YAML file may have the same names, but in lower case and without an address.
         let is_written_as_in_mail = name[0].is_ascii_uppercase() || line.contains(&b'@');
-        is_written_as_in_mail && MAIL_FIELDS.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+        let is_mail_field = MAIL_FIELDS.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()));
+        // A note may have a `Date:` too, but hardly in the format of mail.
+        is_written_as_in_mail && (is_mail_field || header_date(line).is_some())
     })
 }
 
