@@ -152,7 +152,7 @@ fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers) -> Result<()> {
     ensure!(words.split_whitespace().all(|word| page.contains(word)), "{words} are not those on the page");
     // home.yaml still means the same, so `apply` changes nothing. It would remove the override, so that is removed
     // first.
-    home.run_here(&["target", "salon", "yaml"])?;
+    home.run_here(&["target", "salon", "auto"])?;
     let yaml = folder.join("home.yaml");
     let changes = home.run_here(&["apply", "--dry-run", &yaml.to_string_lossy()])?;
     ensure!(changes.trim() == "nothing changes", "{changes}");
