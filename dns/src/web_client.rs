@@ -76,7 +76,7 @@ mod tests {
     use rustls::pki_types::PrivateKeyDer;
     use std::sync::Arc;
 
-    /// The providers' clients are built like these, so this is the test of the stand-in for native-tls.
+    /// The providers' clients are built like these.
     #[tokio::test]
     async fn https_carries_long_bodies_and_refuses_unknown_roots_and_other_names() {
         let made = rcgen::generate_simple_self_signed(["api.test".to_owned()]).unwrap();
@@ -110,6 +110,5 @@ mod tests {
         assert!(other_name.contains("not valid for name"), "{other_name}");
         let unknown_root = echo(builder(), "api.test").await.unwrap_err().to_string();
         assert!(unknown_root.contains("UnknownIssuer"), "{unknown_root}");
-        assert!(builder().tls_danger_accept_invalid_certs(true).build().is_err());
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// The product's crates, each with those that it may use. It may also use whatever those may.
-const ARROWS: [(&str, &[&str]); 29] = [
+const ARROWS: [(&str, &[&str]); 28] = [
     ("model", &[]),
     ("yaml", &["model"]),
     ("replication", &["model"]),
@@ -14,7 +14,6 @@ const ARROWS: [(&str, &[&str]); 29] = [
     ("host", &[]),
     ("tls", &[]),
     ("dns", &[]),
-    ("native-tls", &[]),
     ("histogram", &[]),
     ("raft", &["model", "host", "tls"]),
     ("backup", &["model", "host", "tls"]),
@@ -123,4 +122,10 @@ fn one_package_depends_on_every_library() {
     let libraries: BTreeSet<&str> =
         names.filter(|name| !name.starts_with(['#', ' ']) && !name.starts_with("thermidor-")).collect();
     assert_eq!(dependencies(&manifest, "dependencies"), libraries);
+}
+
+/// With it, every client of reqwest would use OpenSSL, and the package would need that.
+#[test]
+fn no_library_brings_native_tls() {
+    assert!(!fs::read_to_string(root().join("Cargo.lock")).unwrap().contains("native-tls"));
 }

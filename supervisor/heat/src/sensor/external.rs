@@ -24,7 +24,6 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
     };
     // dns-update switches on more features of reqwest; devices are still asked in the plainest way.
     reqwest::Client::builder()
-        .tls_backend_rustls()
         .http1_only()
         .no_gzip()
         .no_deflate()

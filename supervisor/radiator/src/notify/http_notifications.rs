@@ -85,7 +85,7 @@ impl Endpoint {
 
     /// A POST that is redirected would arrive as a GET, without its message.
     fn client(&self, redirects: Policy) -> anyhow::Result<Client> {
-        let builder = Client::builder().tls_backend_rustls().http1_only().timeout(ANSWER_MAX);
+        let builder = Client::builder().http1_only().timeout(ANSWER_MAX);
         let builder = match &self.checked {
             // A proxy would look the name up again.
             Some(addresses) => builder
