@@ -66,6 +66,9 @@ fn a_wrong_line_of_weather_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let error = simulate(folder.path(), b"hour,dry_bulb_C,ghi_Wm2\n0,warm,0\n", &[]).unwrap_err();
     assert!(error.contains("can't read weather.csv: line 2: the temperature"), "{error}");
+
+    let error = simulate(folder.path(), b"time,temperature\n,\xb0C\n", &[]).unwrap_err();
+    assert!(error.contains("weather.csv: line 2 is not UTF-8 text: save the file as UTF-8"), "{error}");
 }
 
 fn one_room(keys: &str) -> String {

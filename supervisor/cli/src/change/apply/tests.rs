@@ -27,6 +27,15 @@ fn a_compose_file_may_be_in_utf16() {
 }
 
 #[test]
+fn a_file_in_latin_1_is_refused_with_its_name_and_its_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("home.yaml");
+    std::fs::write(&file, b"home: maison\n# chauff\xe9e\n").unwrap();
+    let wanted = format!("can't read {}: line 2 is not UTF-8 text: save the file as UTF-8", file.display());
+    assert_eq!(read(&file).unwrap_err().to_string(), wanted);
+}
+
+#[test]
 fn a_folder_is_pointed_to_apps() {
     let folder = tempfile::tempdir().unwrap();
     assert!(read(folder.path()).unwrap_err().hint.unwrap().contains("apps: { NAME: "));

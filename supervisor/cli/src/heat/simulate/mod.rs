@@ -94,7 +94,7 @@ fn read<T>(file: &Path, parse: fn(&str) -> Result<T, TableError>) -> Result<T, C
     let text = || -> std::io::Result<String> {
         use std::io::Read as _;
         let mut limited = std::fs::File::open(file)?.take(DATA_MAX_BYTES);
-        let text = text_file::read_data(&mut limited);
+        let text = text_file::read_all(&mut limited);
         match limited.limit() {
             0 => Err(std::io::Error::other("it is larger than 64 MiB: keep its last year")),
             _ => text,
