@@ -1,7 +1,8 @@
 //! Reading secrets: from the terminal or standard input, never from arguments, which every user of the machine can see.
 
 use super::question::typed_line;
-use std::io::{IsTerminal, Read};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use std::io::{self, IsTerminal, Read};
 use thermidor_api::CommandError;
 use thermidor_model::mail::people::PASSWORD_MIN;
 
@@ -66,13 +67,7 @@ pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
 
 /// Reads one line, which may be empty, without showing it.
 pub fn read_hidden(prompt: &str) -> Result<String, CommandError> {
-    // Before the prompt: a password manager types as soon as it sees one.
-    let is_hidden = std::io::stdin().is_terminal() && hide_typing(true);
-    let read = typed_line(prompt);
-    if is_hidden {
-        hide_typing(false);
-        eprintln!();
-    }
+    let read = if io::stdin().is_terminal() { line_without_echo(prompt) } else { typed_line(prompt) };
     let line = read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
     Ok(line.trim_end_matches(['\r', '\n']).to_string())
 }
@@ -81,8 +76,15 @@ fn empty_secret() -> CommandError {
     CommandError::new("the secret is empty").with_hint("type it, or pipe it to standard input")
 }
 
-/// Switches the terminal's echo off or on; returns whether that worked.
-fn hide_typing(hide: bool) -> bool {
-    let word = if hide { "-echo" } else { "echo" };
-    std::process::Command::new("stty").arg(word).status().is_ok_and(|s| s.success())
+fn line_without_echo(prompt: &str) -> io::Result<String> {
+    let usual = tcgetattr(io::stdin())?;
+    let mut hidden = usual.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+
+    // Before the prompt: a password manager types as soon as it sees one.
+    tcsetattr(io::stdin(), OptionalActions::Drain, &hidden)?;
+    let line = typed_line(prompt);
+    tcsetattr(io::stdin(), OptionalActions::Drain, &usual)?;
+    eprintln!();
+    line
 }
