@@ -60,7 +60,7 @@ impl Image {
     /// An image with a program. The build has no files besides the Dockerfile, so the program replaces `@PROGRAM@`
     /// there, in hex.
     pub fn with_program(tag: &str, dockerfile: &str, program: &str) -> Self {
-        let packed: String = program.bytes().map(|byte| format!("{byte:02x}")).collect();
+        let packed = hex::encode(program);
         Self { tag: tag.into(), context: BuildSource::Dockerfile(dockerfile.replace("@PROGRAM@", &packed)) }
     }
 }

@@ -19,13 +19,7 @@ impl FromStr for Fingerprint {
     type Err = NotAFingerprint;
 
     fn from_str(text: &str) -> Result<Self, NotAFingerprint> {
-        let digits = text.chars().filter(|c| !matches!(c, ':' | ' ')).map(|c| c.to_digit(16));
-        let digits: Vec<u32> = digits.collect::<Option<_>>().ok_or(NotAFingerprint)?;
-        if digits.len() != 64 {
-            return Err(NotAFingerprint);
-        }
-
-        Ok(Self(std::array::from_fn(|index| (digits[2 * index] * 16 + digits[2 * index + 1]) as u8)))
+        hex::FromHex::from_hex(text.replace([':', ' '], "")).map(Self).map_err(|_| NotAFingerprint)
     }
 }
 

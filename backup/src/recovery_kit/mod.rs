@@ -133,22 +133,17 @@ mod tests {
         HomeName::new(name).unwrap()
     }
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|b| format!("{b:02x}")).collect()
-    }
-
-    /// A printed kit must result in the same keys for ever.
     #[test]
     fn a_kit_gives_the_same_keys_in_every_version() {
         let kit = Kit(Zeroizing::new([0; 32]));
         let words = kit.words().unwrap();
         assert!(words[..23].iter().all(|word| *word == "abandon") && words[23] == "art", "{words:?}");
         assert_eq!(
-            hex(&kit.signer().unwrap().public().0),
+            hex::encode(kit.signer().unwrap().public().0),
             "f3fabd9a6afc1e03315a34ec3080bc7545aa1c91f4a9b45c085ade842b617329"
         );
         assert_eq!(
-            hex(&kit.transport().unwrap().public().0),
+            hex::encode(kit.transport().unwrap().public().0),
             "da563336e1ebbe82abbd84cb93fded7ca8132c4682509180e547ba43efe359df"
         );
         assert_eq!(
@@ -156,11 +151,11 @@ mod tests {
             "_yrxgk4S1uYX4TC2QsKebGcWGZolSGpKBrYFHMM1Rvs"
         );
         assert_eq!(
-            hex(&kit.authority_seal().unwrap()[..]),
+            hex::encode(&kit.authority_seal().unwrap()[..]),
             "27056143e57de6477d05bc4f87ea34d25645bf08aaa628570eb8b07b33cf052e"
         );
         assert_eq!(
-            hex(&kit.home_seal().unwrap()[..]),
+            hex::encode(&kit.home_seal().unwrap()[..]),
             "fb6e7299d42cd469ffe6358a33495ecfc21f299c66ebb2c46f5976ebb12a68e1"
         );
     }
@@ -169,10 +164,10 @@ mod tests {
     fn all_keys_of_all_kits_are_different() {
         let mut all = BTreeSet::new();
         for kit in [Kit::generate().unwrap(), Kit::generate().unwrap()] {
-            all.insert(hex(&kit.signer().unwrap().public().0));
-            all.insert(hex(&kit.transport().unwrap().public().0));
-            all.insert(hex(&kit.authority_seal().unwrap()[..]));
-            all.insert(hex(&kit.home_seal().unwrap()[..]));
+            all.insert(hex::encode(kit.signer().unwrap().public().0));
+            all.insert(hex::encode(kit.transport().unwrap().public().0));
+            all.insert(hex::encode(&kit.authority_seal().unwrap()[..]));
+            all.insert(hex::encode(&kit.home_seal().unwrap()[..]));
             for friend in ["alice", "carol"] {
                 all.insert(kit.repository(&home(friend)).unwrap().expose().to_owned());
             }

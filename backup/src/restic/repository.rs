@@ -2,6 +2,7 @@
 //! they are removed from restic's output before it is used.
 
 use crate::vault::Folder;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fmt;
 use std::net::SocketAddr;
 use thermidor_model::name::HomeName;
@@ -72,13 +73,10 @@ impl Repository {
     }
 }
 
-/// Percent-encodes a text for a URL.
+/// Percent-encodes all but the signs that RFC 3986 leaves unreserved.
 fn escape(text: &str) -> String {
-    let one = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => char::from(byte).to_string(),
-        other => format!("%{other:02X}"),
-    };
-    text.bytes().map(one).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -58,8 +58,7 @@ impl TransportKey {
     /// that the same key is expected as before.
     pub(crate) fn name(&self) -> String {
         let hash = blake3::derive_key("thermidor 2026 name of an expected transport key", &self.0);
-        let digits: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{digits}.{NAME}")
+        format!("{}.{NAME}", hex::encode(&hash[..8]))
     }
 
     /// The key of a certificate; `None` if it is not Ed25519.

@@ -42,17 +42,11 @@ pub struct BlobName([u8; 32]);
 
 impl BlobName {
     pub fn read(text: &str) -> Option<Self> {
-        let digit = |b: u8| match b {
-            b'0'..=b'9' => Some(b - b'0'),
-            b'a'..=b'f' => Some(b - b'a' + 10),
-            _ => None,
-        };
-        let text: &[u8; 64] = text.as_bytes().try_into().ok()?;
-        let mut name = [0; 32];
-        for (byte, pair) in name.iter_mut().zip(text.chunks(2)) {
-            *byte = digit(pair[0])? << 4 | digit(pair[1])?;
+        // A blob has one name only.
+        if text.bytes().any(|digit| digit.is_ascii_uppercase()) {
+            return None;
         }
-        Some(Self(name))
+        hex::FromHex::from_hex(text).ok().map(Self)
     }
 
     pub fn of(content: &[u8]) -> Self {
@@ -77,7 +71,7 @@ impl BlobName {
 
 impl fmt::Display for BlobName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

@@ -78,7 +78,7 @@ impl Node {
         }
         let mut bytes = [0; SECRET_BYTES];
         SystemRandom::new().fill(&mut bytes).map_err(|_| IdentityError::Random)?;
-        let secret: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let secret = hex::encode(bytes);
         let token_hash = hash_of(&secret, role);
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let now_ms = self.home_time_ms().await;

@@ -60,7 +60,7 @@ impl MailProbe {
     pub(super) async fn round_trip(&self, legs: &mut Legs) -> Result<(), ProbeError> {
         let mut random = [0; 12];
         rand::rng().fill_bytes(&mut random);
-        let token: String = random.iter().map(|b| format!("{b:02x}")).collect();
+        let token = hex::encode(random);
         if let Some(smtp) = self.smtp {
             let stream = self.leg("connection", connect(smtp)).await?;
             self.leg(GREETING_LEG, greet_over(stream, smtp)).await?;

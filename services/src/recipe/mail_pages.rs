@@ -85,7 +85,7 @@ impl<'a> ProgramSettings<'a> {
 }
 
 pub fn escaped_html(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    html_escape::encode_double_quoted_attribute(text).into_owned()
 }
 
 /// A whole page around a body in HTML.

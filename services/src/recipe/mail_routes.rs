@@ -153,7 +153,7 @@ pub fn hold_request(settings: &MailSpec, addresses: &BTreeSet<String>, keys: &st
     let mailbox = mailbox(key);
     let hash = |address: &String| -> String {
         let hash = digest(&SHA256, format!("{mailbox} {}", address.to_ascii_lowercase()).as_bytes());
-        hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(hash)
     };
     let recipients = addresses.iter().map(hash).collect();
     let order = HoldOrder {

@@ -29,7 +29,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 pub(crate) type JobsLine = BufReader<Box<dyn Duplex>>;
 
 fn token(node: &Node) -> anyhow::Result<String> {
-    Ok(home_keys::derive(node, "token of jobs")?.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(home_keys::derive(node, "token of jobs")?))
 }
 
 pub fn write_token(node: &Node, folder: &Path) -> anyhow::Result<()> {

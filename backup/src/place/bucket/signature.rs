@@ -58,7 +58,7 @@ impl Credentials {
             key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec();
         }
 
-        let signature = String::from_iter(key.iter().map(|byte| format!("{byte:02x}")));
+        let signature = hex::encode(key);
         let credential = format!("{}/{}", self.key_id, scope.join("/"));
         headers.insert(
             "authorization",

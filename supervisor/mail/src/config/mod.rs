@@ -216,6 +216,5 @@ pub(crate) fn import_password(node: &Node, name: &ServiceName) -> anyhow::Result
 }
 
 fn derived_password(node: &Node, purpose: &str) -> anyhow::Result<String> {
-    let bytes = home_keys::derive(node, purpose)?;
-    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
+    Ok(hex::encode(home_keys::derive(node, purpose)?))
 }

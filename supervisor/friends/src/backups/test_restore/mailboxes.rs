@@ -60,7 +60,7 @@ impl RestoredMailboxes {
     ) -> Result<(MailConfig, String), mail::ConfigError> {
         let mut drawn = [0; PASSWORD];
         rand::rng().fill_bytes(&mut drawn);
-        let password: String = drawn.iter().map(|byte| format!("{byte:02x}")).collect();
+        let password = hex::encode(drawn);
         let hash = mail::hash_password(&password)?;
         for name in self.0.keys().filter(|name| mail::is_account(name)) {
             let nobody = || Account { password_hash: String::new(), aliases: Default::default() };
