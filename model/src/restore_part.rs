@@ -160,21 +160,11 @@ fn in_volume(mounts: &[MountSpec], path: &[&str]) -> Option<String> {
 
 /// The name of a mail folder on the disk, in IMAP's modified UTF-7 (RFC 3501, section 5.1.3).
 pub fn encode(name: &str) -> String {
-    let is_plain = |sign: &char| (' '..='~').contains(sign);
-    let signs: Vec<char> = name.chars().collect();
-    let runs = signs.chunk_by(|one, next| is_plain(one) == is_plain(next));
-    runs.map(|run| {
-        let text: String = run.iter().collect();
-        if run.iter().all(is_plain) {
-            return text.replace('&', "&-");
-        }
-        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        format!("&{}-", BASE64_STANDARD_NO_PAD.encode(bytes).replace('/', ","))
-    })
-    .collect()
+    encodify::utf7::IMAP.encode(name)
 }
 
-/// From modified UTF-7. A name that is not in it is taken as it is.
+/// From modified UTF-7. A name that is not in it is taken as it is. Imported folders are named by this, and neither mode of
+/// encodify gives the same: the strict one refuses `é &- co`, and the lenient one misreads `R&D`.
 pub fn decode(name: &str) -> String {
     let decoded = || {
         let mut runs = name.split('&');
@@ -212,6 +202,7 @@ mod tests {
             ("marie/Archive.2024", "box/boxes/marie/Maildir/.Archive.2024", "marie/Archive/2024"),
             ("luc/Entwürfe & Co", "box/boxes/luc/Maildir/.Entw&APw-rfe &- Co", "luc/Entwürfe & Co"),
             ("luc/台北", "box/boxes/luc/Maildir/.&U,BTFw-", "luc/台北"),
+            ("luc/é&😀", "box/boxes/luc/Maildir/.&AOk-&-&2D3eAA-", "luc/é&😀"),
             ("/srv/mail/queue", "box/queue", "/srv/mail/queue"),
         ] {
             assert_eq!(state.path_of_part(&mail(), typed).as_deref(), Ok(path));
