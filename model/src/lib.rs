@@ -67,7 +67,6 @@ pub mod testing;
 pub mod timing;
 mod unknown_names;
 pub mod update;
-mod url;
 pub mod volume_history;
 
 pub use backoff::Backoff;

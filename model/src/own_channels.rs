@@ -2,15 +2,15 @@
 
 use crate::spec::{EnvValue, HomeSpec, NotifyUrl, RecipeSpec, SecretName};
 use crate::state::{Role, State};
-use crate::url::host_of;
 use std::net::IpAddr;
+use url::Url;
 
 impl HomeSpec {
     /// Whether a message can arrive while the home's services are down. `own_secrets` are the
     /// [`Self::own_secret_channels`].
     pub fn notifies_from_outside(&self, state: &State, own_secrets: &[&str]) -> bool {
         self.channel_hosts().iter().any(|(key, host)| {
-            !own_secrets.contains(key) && !host.is_some_and(|host| self.is_own_host(state, host))
+            !own_secrets.contains(key) && !host.as_ref().is_some_and(|host| self.is_own_host(state, host))
         })
     }
 
@@ -22,15 +22,14 @@ impl HomeSpec {
     ) -> Vec<&'static str> {
         let is_own = |channel: &NotifyUrl| {
             let EnvValue::Secret(name) = &channel.url else { return false };
-            open(name)
-                .is_some_and(|url| host_of(url.trim()).is_some_and(|host| self.is_own_host(state, host)))
+            open(name).is_some_and(|url| host_of(&url).is_some_and(|host| self.is_own_host(state, &host)))
         };
         let urls = self.notify.iter().flat_map(|notify| notify.urls());
         urls.filter(|(key, url)| *key != "heartbeat" && is_own(url)).map(|(key, _)| key).collect()
     }
 
     pub fn own_channel_warnings(&self, state: &State) -> Vec<String> {
-        let warning = |(key, host): (&str, Option<&str>)| {
+        let warning = |(key, host): (&str, Option<String>)| {
             let host = host.filter(|host| self.is_own_host(state, host))?;
             Some(format!(
                 "`notify.{key}` can't report that this home is down, because {host} is the home itself"
@@ -40,11 +39,11 @@ impl HomeSpec {
     }
 
     /// The key of each channel that carries messages, with its host unless that is a secret.
-    fn channel_hosts(&self) -> Vec<(&'static str, Option<&str>)> {
+    fn channel_hosts(&self) -> Vec<(&'static str, Option<String>)> {
         let Some(notify) = &self.notify else { return Vec::new() };
         let urls =
             notify.urls().filter(|(key, _)| *key != "heartbeat").map(|(key, url)| (key, plain_host(url)));
-        notify.smtp.iter().map(|smtp| ("smtp", Some(smtp.host.as_str()))).chain(urls).collect()
+        notify.smtp.iter().map(|smtp| ("smtp", Some(smtp.host.clone()))).chain(urls).collect()
     }
 
     pub fn is_own_host(&self, state: &State, host: &str) -> bool {
@@ -64,7 +63,12 @@ impl HomeSpec {
     }
 }
 
-fn plain_host(channel: &NotifyUrl) -> Option<&str> {
+fn plain_host(channel: &NotifyUrl) -> Option<String> {
     let EnvValue::Plain(url) = &channel.url else { return None };
     host_of(url)
+}
+
+/// The host as the client that sends the message finds it.
+fn host_of(url: &str) -> Option<String> {
+    Some(Url::parse(url.trim()).ok()?.host_str()?.trim_matches(['[', ']']).to_owned())
 }

@@ -3,7 +3,6 @@
 use super::declaration::is_default;
 use super::{EnvValue, FillerSpec, HomeSpec, RecipeSpec, SecretName, ServiceSpec};
 use crate::name::ServiceName;
-use crate::url::authority_of;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -74,8 +73,9 @@ impl CrawledSite {
     pub fn url_of(given: &str) -> Option<String> {
         let url = if given.contains("://") { given.to_owned() } else { format!("https://{given}") };
         let is_plain = !url.contains(|letter: char| letter.is_whitespace() || letter.is_control());
-        let is_web = url.starts_with("https://") || url.starts_with("http://");
-        (is_plain && is_web && is_address(authority_of(&url)?)).then(|| url.replace('|', "%7C"))
+        let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
+        let authority = rest.split(['/', '?', '#']).next()?;
+        (is_plain && is_address(authority)).then(|| url.replace('|', "%7C"))
     }
 }
 

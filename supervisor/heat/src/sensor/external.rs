@@ -36,10 +36,8 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
 
 /// A URL without its login and query, which may have a password: troubles are logged and mailed.
 pub(super) fn shown_url(url: &str) -> String {
-    let url = url.split('?').next().unwrap_or_default();
-    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
-    let host_at = rest.split('/').next().and_then(|server| server.rfind('@')).map_or(0, |at| at + 1);
-    format!("{scheme}://{}", &rest[host_at..])
+    let Ok(url) = reqwest::Url::parse(url) else { return "its malformed URL".to_owned() };
+    url.origin().ascii_serialization() + url.path()
 }
 
 /// A command without its arguments, which may have a token.
