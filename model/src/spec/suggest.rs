@@ -1,6 +1,7 @@
-//! The nearest known word to a mistyped one, and splitting a line as a shell does.
+//! The nearest known word to a mistyped one, and words for the commands that a hint suggests.
 
 use crate::problem::{Problem, ProblemCode};
+use std::borrow::Cow;
 use strsim::osa_distance;
 
 /// The candidate that a mistyped word most likely means, if one is near enough.
@@ -34,50 +35,9 @@ pub fn unknown_name<'a>(kind: &str, given: &str, known: impl IntoIterator<Item =
     problem.advise(": ", unknown_name_hint(kind, given, known))
 }
 
-/// Splits a line as a shell would, without expanding anything. An error names the open quote.
-pub fn split_shell(line: &str) -> Result<Vec<String>, &'static str> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
-    let mut chars = line.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            ' ' | '\t' | '\n' => words.extend(word.take()),
-            '\'' => {
-                let word = word.get_or_insert_default();
-                loop {
-                    match chars.next() {
-                        Some('\'') => break,
-                        Some(c) => word.push(c),
-                        None => return Err("a ' is not closed"),
-                    }
-                }
-            }
-            '"' => {
-                let word = word.get_or_insert_default();
-                loop {
-                    match chars.next() {
-                        Some('"') => break,
-                        Some('\\') => match chars.next() {
-                            Some(c @ ('"' | '\\' | '$' | '`')) => word.push(c),
-                            Some('\n') => {}
-                            Some(c) => word.extend(['\\', c]),
-                            None => return Err("a \" is not closed"),
-                        },
-                        Some(c) => word.push(c),
-                        None => return Err("a \" is not closed"),
-                    }
-                }
-            }
-            '\\' => match chars.next() {
-                Some('\n') => {}
-                Some(c) => word.get_or_insert_default().push(c),
-                None => return Err("a \\ is at the end of the line"),
-            },
-            c => word.get_or_insert_default().push(c),
-        }
-    }
-    words.extend(word);
-    Ok(words)
+/// A word as it is typed in a shell.
+pub fn shell_word(word: &str) -> Cow<'_, str> {
+    shlex::Quoter::new().allow_nul(true).quote(word).expect("only a zero byte is ever refused")
 }
 
 #[cfg(test)]
@@ -101,23 +61,5 @@ mod tests {
         assert_eq!(refusal("mial"), format!("there is no service mial: did you mean `mail`? {list}"));
         assert_eq!(refusal("wiki"), format!("there is no service wiki: {list}"));
         assert_eq!(refusal("mail"), format!("there is no service mail: {list}"));
-    }
-
-    #[test]
-    fn a_line_splits_like_in_a_shell() {
-        let cases: [(&str, &[&str]); 6] = [
-            ("a b  c", &["a", "b", "c"]),
-            ("sh -c 'a b'", &["sh", "-c", "a b"]),
-            (r#"x="1 2"y"#, &["x=1 2y"]),
-            (r#"a\ b "q\"q" '' "#, &["a b", "q\"q", ""]),
-            ("", &[]),
-            (r#""\n""#, &["\\n"]),
-        ];
-        for (line, words) in cases {
-            assert_eq!(split_shell(line).unwrap(), words, "{line}");
-        }
-        for bad in ["a 'b", "a \"b", "a\\"] {
-            assert!(split_shell(bad).is_err(), "{bad}");
-        }
     }
 }

@@ -8,7 +8,6 @@ use super::{backup, build, compose, environment, mail, ports, recipe, volumes};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::RadiatorName;
 use thermidor_model::gateway::Passage;
-use thermidor_model::spec::suggest::split_shell;
 use thermidor_model::spec::{
     HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, RecipeSpec, STOP_GRACE_DEFAULT_S, ServiceSpec,
 };
@@ -143,13 +142,15 @@ pub(super) fn refuse_reserved_name(key: &Key, findings: &mut Findings) {
 /// A command as a list, or as one line that is split as a shell would.
 pub(super) fn argv(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
     match &node.value {
-        Value::Text(line) => match split_shell(line) {
-            Ok(words) => Some(words),
-            Err(what) => {
-                findings.error(node.place, format!("`{path}`: {what}")).help("or write it as a list");
-                None
+        Value::Text(line) => {
+            let words = shlex::split(line);
+            if words.is_none() {
+                findings
+                    .error(node.place, format!("`{path}`: a quote is not closed, or a \\ is at the end"))
+                    .help("or write it as a list");
             }
-        },
+            words
+        }
         _ => items(node, path, findings)
             .iter()
             .map(|item| text(item, path, findings).map(str::to_string))

@@ -195,7 +195,7 @@ fn services() {
     one(&web("    mem_limit: 512\n"), "4:16", &["512 bytes", "write `512g`"]);
     one(&web("    restart: sometimes\n"), "4:14", &["`sometimes`", "unless-stopped"]);
     one(&web("    heat: elastc\n"), "4:11", &["did you mean `elastic`?"]);
-    one(&web("    command: run 'it\n"), "4:14", &["a ' is not closed"]);
+    one(&web("    command: run 'it\n"), "4:14", &["a quote is not closed"]);
     one(&web("    environment: [\"A=1\", \"A=2\"]\n"), "4:26", &["sets `A` twice"]);
     one(
         &web("    environment: { A: secret:Über }\n"),

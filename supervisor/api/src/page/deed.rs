@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Mode;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::ComfortSpec;
+use thermidor_model::spec::suggest::shell_word;
 use thermidor_model::{RadiatorName, ServiceName};
 
 /// The most spans of a schedule that is set on the page.
@@ -284,14 +285,7 @@ impl Deed {
 
     /// As a person would type it into a shell.
     pub fn command(&self) -> String {
-        let quoted = |word: String| {
-            let is_plain = |c: char| c.is_alphanumeric() || "-_./:=@+,".contains(c);
-            match !word.is_empty() && word.chars().all(is_plain) {
-                true => format!(" {word}"),
-                false => format!(" '{}'", word.replace('\'', r"'\''")),
-            }
-        };
-        "thermidor".to_owned() + &self.arguments().into_iter().map(quoted).collect::<String>()
+        self.arguments().iter().fold("thermidor".to_owned(), |line, word| line + " " + &shell_word(word))
     }
 }
 
@@ -314,7 +308,7 @@ mod tests {
         assert_eq!(restore("--to=/etc", "--keep").arguments()[3..], ["--as-of=--keep", "--", "--to=/etc"]);
         assert_eq!(
             restore("marie/L'été; id", "3d").command(),
-            r"thermidor restore mail --yes --as-of 3d 'marie/L'\''été; id'"
+            r#"thermidor restore mail --yes --as-of 3d "marie/L'été; id""#
         );
         let colder = Deed::Target { radiator: "salon".parse().unwrap(), celsius: -3.0, until: None };
         assert_eq!(colder.command(), "thermidor target salon 0");

@@ -1,13 +1,14 @@
 //! What a person is told when a restore of one path meets a database.
 
 use super::Restores;
-use super::find_snapshot::{ALL_VOLUMES, MissingPath, SnapshotOffer, shell_word, short_id};
+use super::find_snapshot::{ALL_VOLUMES, MissingPath, SnapshotOffer, short_id};
 use super::stages::{path_in_volume, places};
 use std::collections::BTreeSet;
 use std::path::Path;
 use thermidor_backup::restore::{self, DatabaseAtPath, NamedDatabase, OpenFolder};
 use thermidor_backup::vault::BlobName;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
+use thermidor_model::spec::suggest::shell_word;
 use thermidor_model::{ServiceName, State};
 
 /// So many of the databases that a merge has left alone are named.
@@ -148,7 +149,7 @@ fn replace_command(
     wish: &RestoreOptions,
     snapshot: &str,
 ) -> String {
-    let part = shell_word(&state.part_in_container(service, path));
+    let part = shell_word(&state.part_in_container(service, path)).into_owned();
     let mut command = format!("thermidor restore {service} {part} --replace");
     if let Some(from) = &wish.from {
         command += &format!(" --from {from}");

@@ -22,6 +22,7 @@ use thermidor_model::backup::Subject;
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::restore::{RestoreOptions, RestoreSource, RestoreStage};
+use thermidor_model::spec::suggest::shell_word;
 use thermidor_model::{ServiceName, State};
 
 /// Folder of a snapshot with the files of all volumes.
@@ -420,14 +421,6 @@ fn path_options(wish: &RestoreOptions) -> String {
     let Some(path) = &wish.path else { return String::new() };
     let replace = if wish.replace { " --replace" } else { "" };
     format!(" --path {}{replace}", shell_word(path))
-}
-
-/// A path as it is typed in a shell.
-pub(super) fn shell_word(path: &str) -> String {
-    if path.chars().all(|sign| sign.is_alphanumeric() || "/._-:".contains(sign)) {
-        return path.to_owned();
-    }
-    format!("'{}'", path.replace('\'', r"'\''"))
 }
 
 /// The beginning of a snapshot's id, as people type it.
